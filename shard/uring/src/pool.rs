@@ -50,7 +50,7 @@ impl Pool {
     /// Takes back an outbox; frees it if it is very large or the pool is full.
     pub(crate) fn give(&mut self, mut outbox: Box<Outbox>) {
         let cost = cost(&outbox);
-        if outbox.capacity() > OUTBOX_KEPT_BYTES || self.bytes + cost > self.bytes_max {
+        if outbox.capacity() > OUTBOX_KEPT_BYTES || !self.make_room(cost) {
             return;
         }
         self.bytes += cost;
@@ -63,6 +63,17 @@ impl Pool {
             &mut self.small
         };
         list.push(outbox);
+    }
+
+    /// Whether there is room for `bytes` more. A huge outbox gives way to a smaller one: ordinary writes never take it, so
+    /// what one burst left behind would keep theirs out for good.
+    fn make_room(&mut self, bytes: usize) -> bool {
+        if self.bytes + bytes > self.bytes_max
+            && let Some(freed) = self.huge.pop_if(|huge| cost(huge) > bytes)
+        {
+            self.bytes -= cost(&freed);
+        }
+        self.bytes + bytes <= self.bytes_max
     }
 }
 
@@ -116,5 +127,19 @@ mod tests {
         let (small, large) = (pool.take(10), pool.take(50_000));
         assert!(small.capacity().max(large.capacity()) < 100_000);
         assert!(pool.take(100_000).capacity() >= 100_000);
+    }
+
+    #[test]
+    fn huge_buffers_do_not_keep_ordinary_ones_out() {
+        let mut huge = Box::new(Outbox::new());
+        huge.push(&vec![0; 100_000]);
+        let mut pool = Pool::new(cost(&huge));
+        pool.give(huge);
+        let mut small = pool.take(10);
+        small.push(&[0; 10]);
+        let bytes = cost(&small);
+        pool.give(small);
+        assert_eq!((pool.small.len(), pool.huge.len()), (1, 0));
+        assert_eq!(pool.bytes, bytes);
     }
 }
