@@ -3,6 +3,7 @@
 use std::mem;
 
 use rustls::AlertDescription;
+use wire_message::append;
 
 use crate::direction::{Content, Direction};
 use crate::limits::{RECORD_PLAIN_MAX, TEXTLESS_RECORDS_MAX};
@@ -17,9 +18,6 @@ const KEY_UPDATE_REQUESTED: [u8; 5] = [24, 0, 0, 1, 1];
 
 /// `client_hello`, with which a client of TLS 1.2 asks for another handshake.
 const CLIENT_HELLO: u8 = 1;
-
-/// Bytes that the C library copies with vectors on every processor.
-const COPIED_AT_ONCE: usize = 2048;
 
 const LEVEL_WARNING: u8 = 1;
 const LEVEL_FATAL: u8 = 2;
@@ -340,15 +338,6 @@ impl Traffic {
         wire.resize(wire.len() + self.send.tail_bytes(), 0);
         let key = self.send.expand();
         self.send.seal(&key, content, &mut wire[begin..]);
-    }
-}
-
-/// Appends `bytes` piece by piece: the C library leaves larger copies to one instruction, with which processors of
-/// AMD are twenty times slower if the target stands a few bytes behind the source in its page, as it does here.
-fn append(to: &mut Vec<u8>, bytes: &[u8]) {
-    to.reserve(bytes.len());
-    for piece in bytes.chunks(COPIED_AT_ONCE) {
-        to.extend_from_slice(piece);
     }
 }
 
