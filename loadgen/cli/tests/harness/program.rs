@@ -43,9 +43,10 @@ impl Program {
         Self::start_words(&target)
     }
 
-    /// Starts it with nothing but these words.
+    /// Starts it with nothing but these words: that of this build, unless `LOADGEN_BIN` names another.
     pub fn start_words(words: &str) -> Self {
-        let child = Command::new(env!("CARGO_BIN_EXE_loadgen"))
+        let built = || env!("CARGO_BIN_EXE_loadgen").into();
+        let child = Command::new(std::env::var_os("LOADGEN_BIN").unwrap_or_else(built))
             .args(words.split_whitespace())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
