@@ -21,7 +21,7 @@ use super::content::owned;
 use super::frame;
 
 pub use self::evacuation::{Count, Counted, Delay, Delayed, Delays, Offer};
-pub use self::replicas::{Differing, Missing, Replica, Replicas, Sums};
+pub use self::replicas::{Differing, Lookup, Matches, Missing, Replica, Replicas, Sums};
 
 macro_rules! letters {
     ($($(#[doc = $what:literal])+ $name:ident = $kind:literal,)+) => {
@@ -96,6 +96,10 @@ letters! {
     Delays = 16,
     /// The answer.
     Delayed = 17,
+    /// The sender has not caught up, and wants the retained messages of a filter.
+    Lookup = 18,
+    /// The answer.
+    Matches = 19,
 }
 
 /// A client connects to the sender.

@@ -6,9 +6,9 @@ use cluster_link::NodeId;
 use cluster_link::interest::{Delta, Inquiry, Pattern, Repair, Wish};
 use cluster_link::link::{
     Change, Changes, Claim, Clearance, Content, Count, Counted, Delay, Delayed, Delays, Differing,
-    Feeds, Fence, Fenced, Fetch, Found, Freight, Greeting, Introduction, Letter, MessageFreight,
-    Missing, Offer, Older, PacketsFreight, Part, Piece, Places, RegisterWord, Release, Removed,
-    Replica, Replicas, Report, Sums, Verdict,
+    Feeds, Fence, Fenced, Fetch, Found, Freight, Greeting, Introduction, Letter, Lookup, Matches,
+    MessageFreight, Missing, Offer, Older, PacketsFreight, Part, Piece, Places, RegisterWord,
+    Release, Removed, Replica, Replicas, Report, Sums, Verdict,
 };
 use wire_message::ShardId;
 
@@ -255,6 +255,17 @@ fn retained() -> Vec<(&'static str, Letter)> {
         takes_messages: true,
         takes_removals: false,
     };
+    let lookup = Lookup {
+        number: 1,
+        filter: "site/+".into(),
+        from: "site/6".into(),
+    };
+    let matches = Matches {
+        number: 1,
+        replicas: vec![replica.clone()],
+        next: Some("site/8".into()),
+        is_whole: true,
+    };
     let replicas = Replicas {
         number: 1,
         replicas: vec![replica],
@@ -265,6 +276,8 @@ fn retained() -> Vec<(&'static str, Letter)> {
         ("differing", Letter::Differing(differing)),
         ("missing", Letter::Missing(missing)),
         ("replicas", Letter::Replicas(replicas)),
+        ("lookup", Letter::Lookup(lookup)),
+        ("matches", Letter::Matches(matches)),
     ]
 }
 

@@ -47,7 +47,7 @@ impl Engine {
                 self.item_stored(key, &Waits::on(from, entry));
             }
             (Request::Retained(session), Answer::Retained(_, chunk)) => {
-                self.retained_answered(session, from, *chunk, now, out);
+                self.retained_answered(session, from, chunk.map(|chunk| *chunk), now, out);
             }
             (Request::Route(key), Answer::Route(_, route)) => {
                 self.route_answered(from, key, *route, out);

@@ -233,8 +233,8 @@ pub enum Answer {
     Claimed(RequestId, bool),
     /// It is done: the filter is routed from here on.
     Known(RequestId),
-    /// The next retained messages.
-    Retained(RequestId, Box<RetainedChunk>),
+    /// The next retained messages; `None`: they are being fetched from another node, ask again.
+    Retained(RequestId, Option<Box<RetainedChunk>>),
     /// The owner's part of a topic's route.
     Route(RequestId, Box<Route>),
     /// The message is retained, and durable with the requester's entry of this number; 0: it is

@@ -5,6 +5,7 @@
 //! holds is dropped when a newer one on its topic is delivered, so that a client never ends with an
 //! older value than the last one published.
 
+use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -19,6 +20,10 @@ use crate::events::text_as_indexed;
 use crate::limits::{PUMP_MESSAGES_MAX, SUPERSEDED_MAX};
 use crate::output::Outputs;
 use crate::requests::Request;
+
+/// How long a feed waits at first and at most before it asks an owner again that is fetching its messages.
+const PAUSE_MIN: Duration = Duration::from_millis(4);
+const PAUSE_MAX: Duration = Duration::from_millis(256);
 
 /// The feeds of one session, in the order of its subscriptions. As many as it has subscriptions
 /// at the most.
@@ -36,6 +41,8 @@ pub(crate) struct Feed {
     cursor: Option<RetainedCursor>,
     chunk: VecDeque<Arc<Message>>,
     asked: bool,
+    /// The owner was not ready: when it is asked again, and how long that pause is.
+    pause: Option<(Instant, Duration)>,
     /// Topics delivered live while a chunk was under way that may hold older values.
     superseded: BTreeSet<TopicName>,
     /// Whether owners hear of what is retained a moment after it was delivered live, as that of other nodes.
@@ -131,6 +138,7 @@ impl Engine {
             cursor: None,
             chunk: VecDeque::new(),
             asked: false,
+            pause: None,
             superseded: BTreeSet::new(),
             is_ahead,
             is_noted: is_stored && is_owed(&subscription),
@@ -173,6 +181,9 @@ impl Engine {
                 self.end_feed(key);
             } else if feed.asked {
                 return;
+            } else if let Some((until, _)) = feed.pause.filter(|(until, _)| now < *until) {
+                self.clients.arm_session(key, until);
+                return;
             } else if feed.chunk.is_empty() {
                 self.ask_chunk(key, now, out);
             } else if !self.feed_one(key, now, out) {
@@ -197,8 +208,8 @@ impl Engine {
             after: feed.cursor.take(),
         };
         if owner == here {
-            let chunk = self.retained_chunk(query, now);
-            self.chunk_came(key, owner, chunk);
+            let chunk = self.chunk_for_feed(query, now, out);
+            self.chunk_came(key, owner, chunk, now);
             return;
         }
         feed.asked = true;
@@ -212,11 +223,11 @@ impl Engine {
         &mut self,
         key: SessionKey,
         from: ShardId,
-        chunk: RetainedChunk,
+        chunk: Option<RetainedChunk>,
         now: Instant,
         out: &mut Outputs,
     ) {
-        self.chunk_came(key, from, chunk);
+        self.chunk_came(key, from, chunk, now);
         // If there is nothing, it is over though the client may have gone.
         if self.front_feed(key).is_some_and(|feed| feed.is_over()) {
             self.end_feed(key);
@@ -224,12 +235,23 @@ impl Engine {
         self.pump(key, now, out);
     }
 
-    fn chunk_came(&mut self, key: SessionKey, from: ShardId, chunk: RetainedChunk) {
-        let RetainedChunk { messages, after } = chunk;
+    fn chunk_came(
+        &mut self,
+        key: SessionKey,
+        from: ShardId,
+        chunk: Option<RetainedChunk>,
+        now: Instant,
+    ) {
         let Some(feed) = self.front_feed(key) else {
             return;
         };
         feed.asked = false;
+        let before = feed.pause.take();
+        let Some(RetainedChunk { messages, after }) = chunk else {
+            let pause = before.map_or(PAUSE_MIN, |(_, pause)| PAUSE_MAX.min(2 * pause));
+            feed.pause = Some((now + pause, pause));
+            return;
+        };
         let superseded = core::mem::take(&mut feed.superseded);
         if !feed.owners.contains(from) {
             // The subscription ended while the answer was under way.

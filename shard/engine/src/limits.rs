@@ -96,6 +96,12 @@ pub const REPLICA_LOOKS_MAX: usize = 4096;
 /// about others later.
 pub const KNOWN_PER_LETTER_MAX: usize = 4096;
 
+/// Filters for which a shard that has not caught up fetches retained messages at once. Full: other subscriptions ask again.
+pub const LOOKUPS_MAX: usize = 64;
+
+/// Filters of which such a shard remembers that their messages are here: some 1 MB. Full: it forgets them, and fetches again.
+pub const LOOKED_UP_MAX: usize = 1 << 16;
+
 /// Topics that have no retained message any more and are remembered, on all shards together: some 50 MB. Full: the oldest
 /// is forgotten, and a node that was away may bring back what was removed.
 pub const REMOVALS_MAX: usize = 1 << 18;

@@ -125,8 +125,19 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let chunk = Box::new(self.retained_chunk(query, now));
+        let chunk = self.chunk_for_feed(query, now, out).map(Box::new);
         Self::answer(from, Answer::Retained(id, chunk), out);
+    }
+
+    /// A chunk for a new subscription; `None`: not yet, its messages are being fetched from another node.
+    pub(crate) fn chunk_for_feed(
+        &mut self,
+        query: RetainedQuery,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<RetainedChunk> {
+        let is_here = query.after.is_some() || self.has_retained_for(&query.filter, now, out);
+        is_here.then(|| self.retained_chunk(query, now))
     }
 
     /// The next retained messages of this shard that match, and where to go on.

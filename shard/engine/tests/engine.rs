@@ -5,6 +5,8 @@ const STORED: bool = false;
 
 #[path = "engine/addresses.rs"]
 mod addresses;
+#[path = "engine/catching_up.rs"]
+mod catching_up;
 #[path = "engine/clients.rs"]
 mod clients;
 #[path = "engine/cluster.rs"]

@@ -7,6 +7,8 @@ const STORED: bool = true;
 mod addresses;
 #[path = "engine/away.rs"]
 mod away;
+#[path = "engine/catching_up.rs"]
+mod catching_up;
 #[path = "engine/clients.rs"]
 mod clients;
 #[path = "engine/connecting.rs"]

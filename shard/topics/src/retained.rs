@@ -51,6 +51,23 @@ impl RetainedCursor {
     pub fn behind(topic: &str) -> Self {
         Self(Position::Behind(topic.into()))
     }
+
+    /// A walk that goes on with this text, or what follows it.
+    #[must_use]
+    pub fn at(text: &str) -> Self {
+        Self(Position::From(text.into()))
+    }
+
+    /// The text that [`Self::at`] makes the same walk of.
+    #[must_use]
+    pub fn start(&self) -> Box<str> {
+        match &self.0 {
+            // No text lies between these two.
+            Position::Behind(text) => format!("{text}\0").into(),
+            Position::From(text) => text.clone(),
+            Position::Start => Box::default(),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -427,6 +427,19 @@ def test_a_node_that_was_away_gets_what_is_retained(nodes):
     assert retained(victim, "s") == retained(one, "s")
 
 
+def test_a_node_that_is_catching_up_misses_no_retained_message(nodes):
+    """Its subscribers get what it has not been given yet."""
+    one, other, victim = nodes
+    victim.kill()
+    other.client("p").publish_many([(f"state/{number % 100}/{number}", "x") for number in range(20_000)], retain=True)
+    all_have([one, other], 20_000)
+    victim.start()
+    until(lambda: connected(victim) == NODES - 1, "it has met the others")
+    client = victim.client("s")
+    client.subscribe(("state/7/+", 0))
+    assert {client.message().topic for _ in range(200)} == {f"state/7/{number}" for number in range(7, 20_000, 100)}
+
+
 def test_suback_that_all_nodes_stand_by(start, tmp_path, idle):
     """With `subscribe_wait = cluster` nothing is missed that is published elsewhere after SUBACK, or retained before."""
     nodes = form(start, tmp_path, idle, {"mqtt.subscribe_wait": "cluster"})

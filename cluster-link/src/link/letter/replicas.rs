@@ -8,6 +8,10 @@
 //!                             <- Differing: which slices
 //!   Missing: all it has there ->
 //!                             <- Replicas: what is later
+//!
+//! has a subscriber meanwhile
+//!   Lookup of its filter      ->
+//!                             <- Matches
 //! ```
 //!
 //! A topic's *place* is its hash with the 16 bits in front that say who owns it: these are its slice, and the first
@@ -61,6 +65,30 @@ pub struct Replicas {
     pub replicas: Vec<Replica>,
     /// The place up to which the question is answered; `None`: it is answered whole.
     pub after: Option<u64>,
+}
+
+/// Asks for the retained messages that match a filter, on topics that the sender owns too.
+#[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct Lookup {
+    /// Given back with the answer.
+    pub number: u64,
+    /// The filter.
+    pub filter: Box<str>,
+    /// Topics that sort before this text are left out.
+    pub from: Box<str>,
+}
+
+/// The answer to [`Lookup`].
+#[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct Matches {
+    /// That of the question.
+    pub number: u64,
+    /// In the order of their topics. May be none though more follow.
+    pub replicas: Vec<Replica>,
+    /// From where to ask again; `None`: there are no more.
+    pub next: Option<Box<str>>,
+    /// Whether the sender has caught up since its own start.
+    pub is_whole: bool,
 }
 
 /// What is known of a topic.

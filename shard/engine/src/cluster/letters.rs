@@ -100,6 +100,8 @@ impl Engine {
             }
             Letter::Fenced(fenced) => self.fenced(from, fenced.number, now, out),
             Letter::Fetch(fetch) => self.fetched(from, fetch, now, out),
+            Letter::Lookup(lookup) => self.give_matches(from, &lookup, now, out),
+            Letter::Matches(matches) => self.take_matches(from, matches, now, out),
             Letter::Missing(missing) => self.give_missing(from, &missing, now, out),
             Letter::Offer(offer) => self.offered(from, &offer, now, out),
             Letter::Older(older) => self.hear_of_older(from, &older, now, out),

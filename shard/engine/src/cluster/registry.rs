@@ -162,6 +162,7 @@ impl Engine {
         }
         self.tell_replicas(now, out);
         self.look_at_repairs(now, out);
+        self.look_at_lookups(now, out);
         self.report_more(now, out);
         self.look_at_fences(now, out);
         self.look_at_moves(now, out);

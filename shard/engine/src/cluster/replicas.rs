@@ -2,9 +2,10 @@
 //!
 //! Every write has a [`Stamp`], and the latest holds. That a topic has no message any more is remembered for a while, or
 //! a node that was away would bring back what was removed. What clients here write is told at once (`news.rs`); what
-//! was missed is found by comparing sums (`repairs.rs`). A topic's *place* is its hash with the bits in front that say who
-//! owns it, its *slice*.
+//! was missed is found by comparing sums (`repairs.rs`), and after a start what subscribers want comes first (`lookups.rs`). A
+//! topic's *place* is its hash with the bits in front that say who owns it, its *slice*.
 
+mod lookups;
 mod news;
 mod repairs;
 mod writes;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use store_model::{Stamp, UnixMillis};
 use wire_message::{Instant, Message, Seed, TopicRef};
 
+use self::lookups::Lookups;
 use self::repairs::Repairs;
 use crate::engine::Place;
 use crate::limits::REMOVALS_MAX;
@@ -53,6 +55,8 @@ pub(crate) struct Replicas {
     /// Places of which other nodes are to be told.
     news: BTreeSet<u64>,
     repairs: Repairs,
+    /// `None`: this shard has caught up with the nodes that were up after its start.
+    lookups: Option<Lookups>,
 }
 
 impl Share {
@@ -100,13 +104,15 @@ impl Replicas {
                 latest: 0,
                 news: BTreeSet::new(),
                 repairs: Repairs::default(),
+                lookups: Some(Lookups::default()),
             })
         })
     }
 
     /// Whether something is to be told, or missed.
     pub(super) fn is_busy(&self) -> bool {
-        !self.news.is_empty() || self.repairs.is_busy()
+        let is_looking_up = self.lookups.as_ref().is_some_and(Lookups::is_busy);
+        !self.news.is_empty() || self.repairs.is_busy() || is_looking_up
     }
 
     fn place_of(&self, topic: TopicRef<'_>) -> u64 {

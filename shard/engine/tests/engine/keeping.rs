@@ -3,28 +3,17 @@
 use std::time::Duration;
 
 use wire_message::Qos;
-use wire_mqtt::{
-    Connect, FilterRequest, FilterRequests, Packet, Publish, Subscribe, SubscribeProperties,
-    Version,
-};
+use wire_mqtt::{Connect, FilterRequest, Packet, Publish, Version};
 
 use crate::clients::{id, topic};
 use crate::harness::Client;
+use crate::knowing::subscribe;
 use crate::nodes::Nodes;
 
 const ALL: &[FilterRequest<'static>] = &[FilterRequest::new("#", Qos::AtLeastOnce)];
 
-/// A subscription to everything.
-fn everything() -> Packet<'static> {
-    Packet::Subscribe(Subscribe {
-        packet_id: id(5),
-        properties: SubscribeProperties::default(),
-        requests: FilterRequests::new(ALL),
-    })
-}
-
 impl Nodes {
-    fn publisher(&mut self, node: usize) -> Client {
+    pub(crate) fn publisher(&mut self, node: usize) -> Client {
         let name = format!("p{node}");
         self.connect(node, &Connect::new(Version::V5, &name)).0
     }
@@ -39,7 +28,7 @@ impl Nodes {
     fn retained(&mut self, node: usize) -> Vec<(String, String)> {
         let name = format!("reader{node}");
         let client = self.connect(node, &Connect::new(Version::V5, &name)).0;
-        self.brokers[node].send(client, &everything());
+        self.brokers[node].send(client, &subscribe(ALL));
         self.pass(Duration::from_millis(200));
         let mut messages = self.brokers[node].messages(client);
         messages.sort();
@@ -56,7 +45,7 @@ impl Nodes {
         }
     }
 
-    fn count_retained(&self, node: usize) -> u64 {
+    pub(crate) fn count_retained(&self, node: usize) -> u64 {
         let engines = self.brokers[node].engines.iter();
         engines.map(|engine| engine.gauges().retained).sum()
     }
@@ -295,7 +284,7 @@ fn a_subscriber_never_ends_with_an_older_message_than_the_last_one_it_got() {
     let mut connect = Connect::new(Version::V5, "slow");
     connect.properties.receive_maximum = core::num::NonZeroU16::new(10);
     let client = nodes.connect(1, &connect).0;
-    nodes.brokers[1].send(client, &everything());
+    nodes.brokers[1].send(client, &subscribe(ALL));
     nodes.settle();
     // The other node's message is here before its owner hears that it is retained.
     retain(&mut nodes, "t/190", b"new");

@@ -12,7 +12,8 @@ use crate::clients::id;
 use crate::harness::Client;
 use crate::nodes::Nodes;
 
-fn subscribe<'a>(requests: &'a [FilterRequest<'a>]) -> Packet<'a> {
+/// A SUBSCRIBE, for those who look at all that follows it.
+pub(crate) fn subscribe<'a>(requests: &'a [FilterRequest<'a>]) -> Packet<'a> {
     Packet::Subscribe(Subscribe {
         packet_id: id(5),
         properties: SubscribeProperties::default(),
@@ -41,9 +42,11 @@ fn nodes(shards: &[usize]) -> Nodes {
 fn suback_comes_when_other_nodes_know_the_filter_and_what_they_retain_is_here() {
     for shards in [[1, 1, 1], [2, 3, 1]] {
         let mut nodes = nodes(&shards);
+        // Nodes that have just started would fetch it by themselves.
+        nodes.pass(Duration::from_millis(100));
         let publisher = nodes.connect(0, &Connect::new(Version::V5, "p")).0;
         let client = nodes.connect(1, &Connect::new(Version::V5, "s")).0;
-        // No time passes, so other nodes have not been told of it.
+        // No more time passes, so other nodes have not been told of it.
         nodes.brokers[0].retain(publisher, "kept/x", "old");
         nodes.settle();
         let requests = ["kept/x", "live/+", "+/any"];

@@ -267,3 +267,19 @@ fn expired_messages_are_not_delivered_and_go_when_told() {
         (1, 1, None)
     );
 }
+
+#[test]
+fn a_walk_goes_on_elsewhere_from_a_text() {
+    let retained = retained(&["a", "a/b", "a/b/c", "a/c", "a0", "b/b", "c/a", "c/b"]);
+    for (text, wanted) in [("#", 8), ("+/b", 3), ("a/#", 4), ("c/b", 1)] {
+        let (mut start, mut found) = (RetainedCursor::default().start(), Vec::new());
+        loop {
+            let mut cursor = RetainedCursor::at(&start);
+            if retained.scan(filter(text), &mut cursor, 1, Instant::ZERO, &mut found) {
+                break;
+            }
+            start = cursor.start();
+        }
+        assert_eq!(found.len(), wanted, "{text}");
+    }
+}

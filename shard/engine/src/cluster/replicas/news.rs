@@ -107,7 +107,7 @@ impl Engine {
     }
 
     /// Shards of other nodes that are up, as far as they own topics that this one owns.
-    fn counterparts(&self) -> Vec<(Address, Share)> {
+    pub(super) fn counterparts(&self) -> Vec<(Address, Share)> {
         let others = self.others().into_iter();
         let shared = others.filter_map(|other| Some((other, self.share_of(other)?)));
         shared.collect()

@@ -20,7 +20,7 @@ use crate::output::Outputs;
 
 /// How long an answer is awaited. A node that does not give one is asked again when nodes compare next; older versions
 /// never do.
-const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 
 /// How long a node without room does not ask for what it could not keep.
 const REST: Duration = Duration::from_mins(10);
@@ -61,6 +61,16 @@ struct Repair {
 impl Repairs {
     pub(super) fn is_busy(&self) -> bool {
         self.current.is_some() || !self.next.is_empty()
+    }
+
+    /// The shard from which is being fetched.
+    pub(super) fn source(&self) -> Option<Address> {
+        self.current.as_ref().map(|repair| repair.from)
+    }
+
+    /// Whether a shard is being asked, or is to be.
+    pub(super) fn is_due(&self, other: Address) -> bool {
+        self.source() == Some(other) || self.next.contains(&other)
     }
 
     pub(super) fn rest_from_messages(&mut self, now: Instant) {
@@ -219,9 +229,8 @@ impl Engine {
 
     /// Asks whoever is being asked which slices of a group differ, or which groups.
     fn send_sums(&mut self, group: Option<u8>, now: Instant, out: &mut Outputs) {
-        let current = self.cluster.replicas.as_deref();
-        let current = current.and_then(|replicas| replicas.repairs.current.as_ref());
-        let Some(from) = current.map(|repair| repair.from) else {
+        let replicas = self.cluster.replicas.as_deref();
+        let Some(from) = replicas.and_then(|replicas| replicas.repairs.source()) else {
             return;
         };
         let share = self.share_of(from);
@@ -245,9 +254,8 @@ impl Engine {
 
     /// Asks the next question of a repair, or begins the next repair.
     fn ask_on(&mut self, now: Instant, out: &mut Outputs) {
-        let current = self.cluster.replicas.as_deref();
-        let current = current.and_then(|replicas| replicas.repairs.current.as_ref());
-        let Some(from) = current.map(|repair| repair.from) else {
+        let replicas = self.cluster.replicas.as_deref();
+        let Some(from) = replicas.and_then(|replicas| replicas.repairs.source()) else {
             return;
         };
         // The node may have begun anew with other shards.
@@ -273,6 +281,9 @@ impl Engine {
             self.send_sums(Some(group), now, out);
         } else {
             replicas.repairs.current = None;
+            if is_there {
+                self.note_compared(from);
+            }
             self.repair_next(now, out);
         }
     }

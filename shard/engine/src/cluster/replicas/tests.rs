@@ -19,6 +19,7 @@ fn replicas(shard: usize, shards: usize) -> Replicas {
         latest: 0,
         news: BTreeSet::new(),
         repairs: Repairs::default(),
+        lookups: None,
     }
 }
 
