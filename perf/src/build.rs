@@ -46,6 +46,8 @@ pub(crate) struct Programs(BTreeMap<Program, PathBuf>);
 #[derive(Deserialize)]
 struct Line {
     reason: String,
+    #[serde(default)]
+    manifest_path: String,
     target: Option<LineTarget>,
     executable: Option<PathBuf>,
 }
@@ -75,8 +77,8 @@ impl Programs {
 
     /// Builds a program with the release profile, unless that was done before.
     ///
-    /// Each in a call of its own: features that packages share would else depend on what else is
-    /// measured, and with them the figures.
+    /// Features of libraries, and with them the figures, must not depend on what else is measured. So a binary has those
+    /// of its package, as users build it. Benchmarks have those of the workspace, with which they share what is compiled.
     ///
     /// # Errors
     ///
@@ -86,15 +88,16 @@ impl Programs {
             return Ok(());
         }
         let Program { package, target } = program;
+        let own = ["build", "--release", "--package", package];
         let (verb, kind, name) = match target {
-            Target::Bench(name) => (["bench", "--no-run"], "--bench", name),
-            Target::Bin(name) => (["build", "--release"], "--bin", name),
-            Target::Example(name) => (["build", "--release"], "--example", name),
+            Target::Bench(name) => (&["bench", "--no-run", "--workspace"][..], "--bench", name),
+            Target::Bin(name) => (&own[..], "--bin", name),
+            Target::Example(name) => (&own[..], "--example", name),
         };
         eprintln!("perf: building {name} of {package}");
         let output = Command::new(tool("CARGO", "cargo"))
             .args(verb)
-            .args(["--locked", "--quiet", "--package", package, kind, name])
+            .args(["--locked", "--quiet", kind, name])
             .arg("--message-format=json-render-diagnostics")
             .current_dir(root())
             // An incremental build is split finely, and slower for it.
@@ -108,7 +111,7 @@ impl Programs {
             "{name} of {package} does not build, see above"
         );
         let said = String::from_utf8_lossy(&output.stdout);
-        let Some(path) = executable(&said, name) else {
+        let Some(path) = executable(&said, package, name) else {
             bail!("cargo does not say where {name} of {package} is");
         };
         self.0.insert(program, path);
@@ -151,8 +154,10 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// The program of this name among the lines that cargo said.
-fn executable(said: &str, name: &str) -> Option<PathBuf> {
+/// A package's program of this name among the lines that cargo said.
+fn executable(said: &str, package: &str, name: &str) -> Option<PathBuf> {
+    // A package's name is its path.
+    let manifest = format!("-{package}-Cargo.toml");
     let lines = said
         .lines()
         .filter_map(|line| serde_json::from_str(line).ok());
@@ -161,7 +166,8 @@ fn executable(said: &str, name: &str) -> Option<PathBuf> {
             .target
             .as_ref()
             .is_some_and(|target| target.name == name);
-        line.reason == "compiler-artifact" && is_named
+        let is_its = line.manifest_path.replace('/', "-").ends_with(&manifest);
+        line.reason == "compiler-artifact" && is_named && is_its
     });
     built.find_map(|line| line.executable)
 }
@@ -172,14 +178,15 @@ mod tests {
 
     #[test]
     fn the_program_is_found_among_libraries_and_others() {
-        let said = r#"{"reason":"compiler-artifact","target":{"name":"cost"},"executable":null}
-{"reason":"compiler-artifact","target":{"name":"other"},"executable":"/a/other-1"}
+        let said = r#"{"reason":"compiler-artifact","manifest_path":"/a/b/Cargo.toml","target":{"name":"cost"},"executable":null}
+{"reason":"compiler-artifact","manifest_path":"/a/b/Cargo.toml","target":{"name":"other"},"executable":"/a/other-1"}
+{"reason":"compiler-artifact","manifest_path":"/a/c/Cargo.toml","target":{"name":"cost"},"executable":"/a/cost-2"}
+{"reason":"compiler-artifact","manifest_path":"/a/b/Cargo.toml","target":{"name":"cost"},"executable":"/a/cost-1"}
 {"reason":"build-script-executed","package_id":"x"}
-{"reason":"compiler-artifact","target":{"name":"cost"},"executable":"/a/cost-1"}
 {"reason":"build-finished","success":true}
 "#;
-        assert_eq!(executable(said, "cost"), Some("/a/cost-1".into()));
-        assert_eq!(executable(said, "none"), None);
+        assert_eq!(executable(said, "a-b", "cost"), Some("/a/cost-1".into()));
+        assert_eq!(executable(said, "a-b", "none"), None);
     }
 
     #[test]
