@@ -22,7 +22,7 @@ struct Seen {
     id: PacketId,
     /// The stream on which it was given, if the first one has inherited it.
     from: Option<Stream>,
-    /// A message of QoS 2 whose PUBREC the client was sent.
+    /// A message of QoS 2 whose PUBREC the client was sent, and whose PUBREL has not come.
     is_received: bool,
 }
 
@@ -67,9 +67,11 @@ impl PacketIds {
         seen.is_received.then_some(seen.id)
     }
 
-    /// What the engine sees for an id that the client has given before.
-    pub(crate) fn find(&self, stream: Stream, id: PacketId) -> Option<PacketId> {
-        self.seen.get(&(stream, id)).map(|seen| seen.id)
+    /// The client sends PUBREL. Returns what the engine sees for its id, if the client has given that before.
+    pub(crate) fn release(&mut self, stream: Stream, id: PacketId) -> Option<PacketId> {
+        let seen = self.seen.get_mut(&(stream, id))?;
+        seen.is_received = false;
+        Some(seen.id)
     }
 
     /// Who gave an id, for an answer; `last` if there is none after it.
@@ -98,6 +100,13 @@ impl PacketIds {
 
     /// The client says no more on a stream, and waits there for its answers.
     pub(crate) fn finish(&mut self, stream: Stream) {
+        // These have had their answer, and go on with a PUBREL on the first stream.
+        let received = self
+            .under_way(stream)
+            .filter(|id| self.seen[id].is_received);
+        for given in received.collect::<Vec<_>>() {
+            self.pass_on(given);
+        }
         if self.owes(stream) {
             self.finished.insert(stream);
         }

@@ -69,7 +69,7 @@ impl Streams {
                 Packet::Unsubscribe(unsubscribe)
             }
             Packet::Pubrel(mut ack) => {
-                let seen = self.ids.find(stream, ack.packet_id);
+                let seen = self.ids.release(stream, ack.packet_id);
                 // Of a message from an earlier connection, perhaps: the answer must find the way back.
                 let seen = seen.or_else(|| self.ids.take((stream, ack.packet_id), true, is_taken));
                 ack.packet_id = seen.ok_or(Refused::Ids)?;

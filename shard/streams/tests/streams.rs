@@ -347,6 +347,26 @@ fn a_client_that_has_said_all_on_a_stream_gets_its_answers_there() {
 }
 
 #[test]
+fn a_stream_that_is_finished_after_pubrec_waits_for_no_pubrel() {
+    let mut streams = Streams::new(Version::V5, 0, LIMITS);
+    let [released, left] = [1, 2].map(|number| {
+        let sent = publish("t", number, Qos::ExactlyOnce);
+        let known = packet_id(&seen(&mut streams, SECOND, &sent));
+        dealt(&mut streams, ack(Packet::Pubrec, known));
+        known
+    });
+    seen(&mut streams, SECOND, &ack(Packet::Pubrel, id(1)));
+    streams.finish(SECOND);
+    let complete = dealt(&mut streams, ack(Packet::Pubcomp, released));
+    assert_eq!(complete, [(SECOND, ack(Packet::Pubcomp, id(1)))]);
+    assert!(!streams.owes(SECOND), "it can be closed");
+    let release = seen(&mut streams, FIRST, &ack(Packet::Pubrel, id(2)));
+    assert_eq!(packet_id(&release), left);
+    let complete = dealt(&mut streams, ack(Packet::Pubcomp, left));
+    assert_eq!(complete, [(FIRST, ack(Packet::Pubcomp, id(2)))]);
+}
+
+#[test]
 fn pubrel_goes_where_pubrec_came_from() {
     let mut streams = Streams::new(Version::V5, 0, LIMITS);
     take_subscription(&mut streams, SECOND, &["a"], None);

@@ -126,6 +126,18 @@ def test_a_finished_stream_still_gets_its_answers(listening):
     several.first.quiet()
 
 
+def test_a_stream_that_is_finished_after_pubrec_ends(listening):
+    several = Several(listening, "several")
+    data = several.open()
+    data.send(wire.publish("t", b"", 2, 7))
+    data.expect(wire.PUBREC)
+    data.socket.finish()
+    assert data.socket.recv(100) == b"", "nothing follows"
+    several.first.send(wire.ack(wire.PUBREL, 7))
+    done = several.first.expect(wire.PUBCOMP)
+    assert (done.packet_id, done.code) == (7, 0)
+
+
 def test_a_new_message_is_not_taken_for_one_that_a_lost_stream_has_left(listening):
     several, sink = Several(listening, "several"), listening.client("sink")
     sink.subscribe(("t", 1))
