@@ -119,10 +119,11 @@ fn the_audit_finds_what_is_lost_with_the_data_folder() {
 /// Control: what is acknowledged before it is synced is really gone.
 #[test]
 fn the_audit_finds_what_is_lost_with_unsynced_bytes() {
-    let outcomes = rounds(Ending::PowerLoss, Durability::Late, 3);
-    let found = |outcome: &Outcome| outcome.report.contains("Lost");
-    assert!(
-        outcomes.iter().any(found),
-        "nothing was lost without syncs: {outcomes:?}"
-    );
+    let first = first_seed();
+    // In some rounds all was synced.
+    let found = (first..first + 10).any(|seed| {
+        let outcome = round(Ending::PowerLoss, Durability::Late, seed);
+        outcome.report.contains("Lost")
+    });
+    assert!(found, "nothing was lost without syncs");
 }
