@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::env;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -100,6 +100,8 @@ impl Programs {
             .args(["--locked", "--quiet", kind, name])
             .arg("--message-format=json-render-diagnostics")
             .current_dir(root())
+            .env_clear()
+            .envs(env::vars_os().filter(|(name, _)| !is_about_this_package(name)))
             // An incremental build is split finely, and slower for it.
             .env("CARGO_INCREMENTAL", "0")
             .stdin(Stdio::null())
@@ -147,6 +149,13 @@ pub(crate) fn compiler() -> Result<String> {
 /// The tool that cargo names to programs that it runs, else the one on the path.
 fn tool(variable: &str, name: &str) -> OsString {
     env::var_os(variable).unwrap_or_else(|| name.into())
+}
+
+/// Whether a variable is one with which cargo tells a program that it runs about its package. The build script of `ring` watches
+/// them: passed on, they would have all that needs it compiled anew, and once more by the next build without them.
+fn is_about_this_package(name: &OsStr) -> bool {
+    let name = name.to_string_lossy();
+    name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
 }
 
 /// The workspace.
