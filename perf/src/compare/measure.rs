@@ -48,6 +48,8 @@ impl Bench<'_> {
         let mut running = target.start(self.interrupt)?;
         let mut run = |count| self.run(target, &mut running, scenario, arguments, count, label);
         if let Some([few, many]) = scenario.counts {
+            // What a broker needed to start it may give back only when it has something to do again.
+            run(Some(few.div_ceil(10)))?;
             // By the same process: what two of them take by themselves differs by more than some connections.
             let (few_report, many_report) = (run(Some(few))?, run(Some(many))?);
             let slope = bytes_per_connection((few, &few_report), (many, &many_report))?;
