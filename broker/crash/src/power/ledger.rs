@@ -23,7 +23,7 @@ pub(crate) struct Item {
     pub(crate) is_named: bool,
     /// The durable name that it had before.
     pub(crate) former: Option<PathBuf>,
-    /// A write had begun and not ended, so that there may be more bytes than were counted.
+    /// A write or a change of its length had begun and not ended, so that there may be more bytes than were counted.
     pub(crate) is_torn: bool,
     /// When the writes were begun that no sync has covered, since 1970.
     unsynced: Vec<Duration>,
@@ -152,6 +152,11 @@ impl Ledger {
                 if let Some(item) = item {
                     item.is_torn = true;
                     item.unsynced.push(call.at);
+                }
+            }
+            "ftruncate" => {
+                if let Some(item) = call.file().and_then(|path| self.items.get_mut(&path)) {
+                    item.is_torn = true;
                 }
             }
             _ => {}
@@ -302,6 +307,7 @@ impl Ledger {
         if let Some(item) = self.items.get_mut(path) {
             item.written = length;
             item.synced = item.synced.min(length);
+            item.is_torn = false;
         }
     }
 }

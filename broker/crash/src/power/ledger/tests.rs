@@ -155,3 +155,17 @@ fn the_log_is_durable_up_to_the_first_write_that_no_sync_covers() {
     let table = format!("{written}{}", sync(13, "0")).replace("1.log", "1.sst");
     assert_eq!(since(&table), None);
 }
+
+#[test]
+fn a_file_may_be_longer_if_the_process_ended_while_it_set_the_length() {
+    let begun = format!("{CREATE}1 ftruncate(3</d/a>, 600 <unfinished ...>\n");
+    // What strace writes of a call whose thread was killed.
+    for end in ["", "?", "-1 (errno 18446744073709551485)"] {
+        let killed = after(&format!("{begun}1 <... ftruncate resumed>) = {end}\n"));
+        let file = item(&killed, "/d/a");
+        assert_eq!((file.written, file.is_torn), (10, true), "{end}");
+    }
+    let ended = after(&format!("{begun}1 <... ftruncate resumed>) = 0\n"));
+    let file = item(&ended, "/d/a");
+    assert_eq!((file.written, file.is_torn), (600, false));
+}
