@@ -1,4 +1,7 @@
 //! Pings, by a scan that comes by each client several times in its keep alive.
+//!
+//! Neighbours have connected at the same time, and so are due at the same time. A step takes clients from all over the crew, so that
+//! pings come at an even rate, as those of devices do, and not in bursts that are many times as dense.
 
 use core::time::Duration;
 
@@ -19,6 +22,7 @@ pub(super) struct Scan {
     /// Time for all clients; none if no client has a keep alive.
     round: Option<Duration>,
     next_at: Option<Instant>,
+    /// The step of the round that comes next, which is also the first client that it visits.
     cursor: u32,
 }
 
@@ -53,11 +57,10 @@ impl Crew {
         let steps = round.as_nanos() / step.as_nanos();
         let steps = u32::try_from(steps).unwrap_or(u32::MAX);
         let all = u32::try_from(self.members.len()).expect("clients are counted with 32 bits");
-        for _ in 0..all.div_ceil(steps) {
-            let local = self.scan.cursor;
-            self.scan.cursor = if local + 1 >= all { 0 } else { local + 1 };
+        for local in (self.scan.cursor..all).step_by(steps as usize) {
             self.visit(local, now, out);
         }
+        self.scan.cursor = (self.scan.cursor + 1) % steps;
         // A late scan does not hurry: clients have time to spare.
         self.scan.next_at = Some(now + step);
     }
@@ -76,7 +79,8 @@ impl Crew {
             return;
         }
         let keep_alive = Duration::from_secs(member.keep_alive_s.into());
-        if now.since(member.last_sent) >= keep_alive / 2 {
+        // With the third visit after a ping; after other packets when 7/8 of the keep alive are over, at the latest.
+        if now.since(member.last_sent) >= keep_alive * 5 / 8 {
             member.flags.set(Flags::PINGED, true);
             // It is connected, and PINGREQ always fits.
             let _ = member.client.ping(now, &mut out.bytes);

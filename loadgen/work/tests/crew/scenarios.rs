@@ -334,10 +334,26 @@ fn silent_clients_ping_within_their_keep_alive() {
     let mut world = World::new(plan.expect("the plan is fine"), 1);
     world.run();
     assert_eq!(world.tally.connections.lost, 0);
-    // Every client each 2 to 3 s in 60 s.
+    // Every client each 3 s in 60 s.
     assert!(
-        (400..=620).contains(&world.broker.pings),
+        (380..=400).contains(&world.broker.pings),
         "{}",
         world.broker.pings
     );
+}
+
+#[test]
+fn pings_come_no_faster_than_their_clients_did() {
+    let options = Options {
+        keep_alive_s: 20,
+        connect_rate: Some(200.0),
+        ..options()
+    };
+    let plan = scenario::idle(&options, 2500, Duration::from_secs(40), false);
+    let mut world = World::new(plan.expect("the plan is fine"), 1);
+    world.run();
+    assert!(world.broker.pings > 2 * 2500, "{}", world.broker.pings);
+    // A step of 100 ms visits 50 clients, and 20 have connected in such a time.
+    let most = world.pings.values().max();
+    assert!(most <= Some(&25), "{most:?}");
 }

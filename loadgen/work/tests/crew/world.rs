@@ -45,6 +45,8 @@ pub(crate) struct World {
     pub(crate) took: BTreeMap<String, Duration>,
     /// Each stage's deliveries.
     pub(crate) delivered: BTreeMap<String, u64>,
+    /// How many pings came to the broker at the same time.
+    pub(crate) pings: BTreeMap<Instant, u64>,
     steps: u64,
 }
 
@@ -92,6 +94,7 @@ impl World {
             stalls: 0,
             took: BTreeMap::new(),
             delivered: BTreeMap::new(),
+            pings: BTreeMap::new(),
             steps: 0,
         }
     }
@@ -194,7 +197,11 @@ impl World {
                 .is_some_and(|(at, ..)| *at <= self.now)
         {
             let (_, client, bytes) = self.to_broker.pop_front().expect("it was there");
+            let before = self.broker.pings;
             self.broker.receive(client, &bytes);
+            if self.broker.pings > before {
+                *self.pings.entry(self.now).or_default() += 1;
+            }
         }
         self.collect();
         while self
