@@ -27,7 +27,7 @@ use crate::connection::{Connection, OfQuic, Origin, QuicKey};
 use crate::connection_id::{Generator, SteeringKey};
 use crate::limits::{
     HELLO_BYTES_MAX, HELLOS_BYTES_MAX, PACKETS_PER_ACKNOWLEDGEMENT, RECEIVED_BYTES_MAX,
-    RESET_INTERVAL, STREAMS_AT_FIRST, TIMERS_PER_CALL_MAX,
+    RESET_INTERVAL, RETRY_TOKEN_TIME, STREAMS_AT_FIRST, TIMERS_PER_CALL_MAX,
 };
 use crate::tls::version::{VERSION_1, VERSION_2};
 use crate::tls::{RandomBytes, ServerTls, reset_key, token_key};
@@ -37,6 +37,7 @@ pub use connect::{ConnectError, QuicClient};
 pub use home::EndpointMessage;
 pub use streams::{ReadError, Taken, WriteError};
 
+use accept::Door;
 use home::Home;
 
 /// The TLS configuration has no TLS 1.3 with AES-128-GCM, which QUIC needs.
@@ -50,6 +51,8 @@ pub struct Endpoint {
     settings: EndpointSettings,
     /// Accepts connections, and tells whose a datagram is.
     router: quinn_proto::Endpoint,
+    /// What `router` goes by with first packets; `None`: nobody connects to it.
+    door: Option<Door>,
     /// Where the connections live that were accepted here, by their number in `router`.
     homes: Vec<Home>,
     connections: Slab<Connection, OfQuic>,
@@ -112,6 +115,7 @@ impl Endpoint {
             shard,
             settings,
             router: quinn_proto::Endpoint::new(Arc::new(config), None, true, None),
+            door: None,
             homes: Vec::new(),
             connections: Slab::new(),
             arrived: Map::with_hasher(Seed::default()),
@@ -150,9 +154,11 @@ impl Endpoint {
             .migration(self.settings.migration)
             .incoming_buffer_size(HELLO_BYTES_MAX)
             .incoming_buffer_size_total(HELLOS_BYTES_MAX)
+            .retry_token_lifetime(RETRY_TOKEN_TIME)
             .validation_token_config(tokens)
             .time_source(Arc::new(self.token_time.clone()));
-        self.router.set_server_config(Some(Arc::new(config)));
+        self.door = Some(Door::new(config));
+        self.mind_door();
         Ok(())
     }
 

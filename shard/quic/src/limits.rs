@@ -16,6 +16,10 @@ pub(crate) const HELLO_BYTES_MAX: u64 = 16 * 1024;
 /// The same of all clients that wait: room for a second packet of each, as long hellos have. Full: the same.
 pub(crate) const HELLOS_BYTES_MAX: u64 = 12 * 1024 * 1024;
 
+/// For how long the proof of an address is good. A client that brings it while too many handshakes are under way is ignored, and
+/// asks again after twice the time, for the sixth time after 63 s. Full: it is refused, and has to begin anew.
+pub(crate) const RETRY_TOKEN_TIME: Duration = Duration::from_secs(90);
+
 /// Timers served in one call. Full: the rest is due at once.
 pub(crate) const TIMERS_PER_CALL_MAX: usize = 4096;
 

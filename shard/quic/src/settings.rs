@@ -80,7 +80,7 @@ pub struct EndpointCounts {
     pub accepted: u64,
     /// First packets answered with a refusal, because there were too many connections or none are taken.
     pub refused: u64,
-    /// First packets ignored, because too many handshakes were under way.
+    /// First packets that got no answer while too many handshakes were under way; clients that wait repeat theirs, too.
     pub ignored: u64,
     /// First packets answered with Retry.
     pub retried: u64,

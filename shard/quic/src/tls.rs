@@ -1,8 +1,8 @@
 //! TLS 1.3 and keys for `quinn-proto`.
 //!
-//! `quinn-proto` has an adapter to rustls of its own. This one differs in two things: it lets go of the
-//! TLS state once the handshake is over, several kilobytes for each connection, and it speaks version 2
-//! of QUIC.
+//! `quinn-proto` has an adapter to rustls of its own. This one differs in three things: it lets go of the
+//! TLS state once the handshake is over, several kilobytes for each connection; it speaks version 2
+//! of QUIC; and it chooses the cipher suite for clients to whom that is all the same.
 
 mod client;
 mod keys;

@@ -336,6 +336,38 @@ fn too_many_connections_are_refused_and_too_many_handshakes_wait() {
 }
 
 #[test]
+fn the_proof_of_an_address_is_good_while_a_crowd_comes_in_and_not_for_ever() {
+    for (seconds, is_good) in [(40, true), (100, false)] {
+        let open = EndpointSettings {
+            retry_from: 0,
+            ..EndpointSettings::default()
+        };
+        let full = EndpointSettings {
+            handshakes_max: 0,
+            ..open.clone()
+        };
+        let patient = EndpointSettings {
+            handshake_timeout: Duration::from_mins(10),
+            ..EndpointSettings::default()
+        };
+        let mut world = World::new(20, &open);
+        world.client = endpoint(patient, 0, 2, false);
+        world.connect();
+        world.run_until(|world| world.shards[0].counts().retried == 1);
+        world.shards[0].retune(full, &TRUST.server).unwrap();
+        world.run_for(Duration::from_secs(seconds));
+        assert!(world.shards[0].counts().ignored > 3);
+        world.shards[0].retune(open, &TRUST.server).unwrap();
+        if is_good {
+            world.served_connection();
+        } else {
+            // INVALID_TOKEN, [RFC 9000 section 20.1].
+            assert_eq!(loss(&mut world), LossReason::Failed(0xb));
+        }
+    }
+}
+
+#[test]
 fn new_clients_wait_while_others_are_served() {
     let mut world = World::new(18, &EndpointSettings::default());
     let (client, server) = world.established();
@@ -388,6 +420,39 @@ fn little_is_kept_of_a_client_whose_hello_waits() {
     assert!(used.bytes_current < 32 * 1024, "{}", used.bytes_current);
     endpoint.answer_hello(now, &mut out);
     assert_eq!(endpoint.connections(), 1);
+}
+
+#[test]
+fn no_keys_are_made_for_a_client_that_is_ignored() {
+    let settings = EndpointSettings {
+        handshakes_max: 1,
+        ..EndpointSettings::default()
+    };
+    let mut world = World::new(21, &settings);
+    world.connect();
+    world.connect();
+    world.send();
+    let packets = std::mem::take(&mut world.flying);
+    let (now, mut out) = (world.now, Vec::new());
+    let endpoint = &mut world.shards[0];
+    let allocations = packets.values().map(|packet| {
+        let datagrams = Datagrams {
+            header: packet.header,
+            bytes: &packet.bytes,
+        };
+        let take = || endpoint.handle_datagrams(&datagrams, now, &mut out);
+        allocation_counter::measure(take).count_total
+    });
+    let [taken, ignored] = allocations.collect::<Vec<_>>()[..] else {
+        panic!("each has sent one packet");
+    };
+    // Keys are four, each in a box or two; the datagram is copied.
+    assert!(taken > 4 && ignored <= 2, "{taken}, {ignored}");
+    assert_eq!(endpoint.counts().ignored, 1);
+    // Who is not welcome anyway is told so.
+    endpoint.take_clients(false);
+    world.arrive(packets.values().next_back().unwrap());
+    assert_eq!(world.shards[0].counts().refused, 1);
 }
 
 #[test]

@@ -250,7 +250,7 @@ impl TlsAcceptor {
                 None => Arc::new(NoClientAuth),
             })
             .with_cert_resolver(Arc::new(Witness::new(Arc::clone(&certificates))));
-        // The operator's order if there is one. Without it QUIC goes by the client's, and `begin` decides for TLS.
+        // The operator's order if there is one. Without it each client's hello decides: in `begin`, and so does QUIC.
         config.ignore_client_order = !settings.suites.is_empty();
         config.alpn_protocols = settings
             .protocols

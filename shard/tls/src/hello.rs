@@ -1,6 +1,7 @@
 //! Whether a client's whole `ClientHello` has arrived.
 
 use rustls::CipherSuite;
+use wire_framing::first_cipher_suite;
 
 use crate::direction::{Content, HEADER_BYTES};
 use crate::limits::RECORD_PLAIN_MAX;
@@ -66,18 +67,7 @@ pub(crate) fn find_hello(bytes: &[u8]) -> Hello {
 pub(crate) fn first_suite(hello: &[u8]) -> Option<CipherSuite> {
     let ([.., high, low], body) = hello.split_first_chunk::<HEADER_BYTES>()?;
     let body = body.get(..usize::from(u16::from_be_bytes([*high, *low])))?;
-    // Type and length of the message, version, random; then the session's id with its length.
-    let (session_bytes, rest) = body.get(4 + 2 + 32..)?.split_first()?;
-    let (length, suites) = rest
-        .get(usize::from(*session_bytes)..)?
-        .split_first_chunk::<2>()?;
-    let (suites, _) = suites
-        .get(..usize::from(u16::from_be_bytes(*length)))?
-        .as_chunks::<2>();
-    let mut suites = suites.iter().map(|suite| u16::from_be_bytes(*suite));
-    // Numbers that mean nothing keep servers used to such (RFC 8701).
-    let first = suites.find(|suite| suite & 0x0f0f != 0x0a0a);
-    first.map(CipherSuite::from)
+    first_cipher_suite(body).map(CipherSuite::from)
 }
 
 #[cfg(test)]

@@ -23,6 +23,7 @@ mod limits;
 mod mask;
 mod proxy;
 mod settings;
+mod tls_hello;
 mod websocket;
 mod websocket_client;
 
@@ -32,5 +33,6 @@ pub use error::{ClientError, FrameError, ProxyError, UpgradeError, WebSocketErro
 pub use frame::MessageHead;
 pub use proxy::{ProxyAddresses, ProxyHeader, ProxyTls};
 pub use settings::{Origins, WebSocketSettings};
+pub use tls_hello::first_cipher_suite;
 pub use websocket::{PeerClose, Received, Upgrade, WebSocket};
 pub use websocket_client::{Subprotocol, UpgradeRequest, WebSocketClient};

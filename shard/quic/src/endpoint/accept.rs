@@ -1,6 +1,8 @@
 //! New clients.
 
-use quinn_proto::{Connection as QuicConnection, ConnectionHandle, Incoming, VarInt};
+use std::sync::Arc;
+
+use quinn_proto::{Connection as QuicConnection, ConnectionHandle, Incoming, ServerConfig, VarInt};
 use wire_message::Instant;
 
 use super::home::Home;
@@ -8,21 +10,55 @@ use super::{Endpoint, HANDSHAKE_TIMER};
 use crate::connection::{Connection, Origin, Phase, QuicKey};
 use crate::{LossReason, Output};
 
+/// Settings for first packets, twice.
+///
+/// A crowd asks again and again. To derive the keys of each such packet, only to ignore it, would take the time that those
+/// need whose handshakes are under way.
+pub(super) struct Door {
+    open: Arc<ServerConfig>,
+    /// With these the router drops the first packet of a new client when it has read the header.
+    closed: Arc<ServerConfig>,
+}
+
+impl Door {
+    pub(super) fn new(open: ServerConfig) -> Self {
+        let mut closed = open.clone();
+        closed.max_incoming(0);
+        Self {
+            open: Arc::new(open),
+            closed: Arc::new(closed),
+        }
+    }
+}
+
 impl Endpoint {
+    /// Prepares the router for what may be a client's first packet; whether it will ignore a new client, because too many
+    /// handshakes are under way. Those who would be refused are told so all the same.
+    pub(super) fn mind_door(&mut self) -> bool {
+        let Some(door) = &self.door else {
+            return false;
+        };
+        let is_closed =
+            self.handshakes + self.hellos.len() >= self.settings.handshakes_max && !self.refuses();
+        let config = if is_closed { &door.closed } else { &door.open };
+        self.router.set_server_config(Some(Arc::clone(config)));
+        is_closed
+    }
+
+    fn refuses(&self) -> bool {
+        let connections = self.router.open_connections() + self.hellos.len();
+        connections >= self.settings.connections_max || !self.takes_clients
+    }
+
     /// Takes in a client's first packet: it waits for [`Self::answer_hello`], unless the answer is a short one.
     pub(super) fn greet(&mut self, incoming: Incoming) {
         let mut reply = Vec::new();
-        let connections = self.router.open_connections() + self.hellos.len();
-        if connections >= self.settings.connections_max || !self.takes_clients {
+        if self.refuses() {
             self.counts.refused += 1;
             let transmit = self.router.refuse(incoming, &mut reply);
             return self.reply(&transmit, reply);
         }
         let handshakes = self.handshakes + self.hellos.len();
-        if handshakes >= self.settings.handshakes_max {
-            self.counts.ignored += 1;
-            return self.router.ignore(incoming);
-        }
         let proved = incoming.remote_address_validated();
         if proved || handshakes < self.settings.retry_from {
             return self.hellos.push_back(incoming);

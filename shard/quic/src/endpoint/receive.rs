@@ -48,6 +48,7 @@ impl Endpoint {
         let ecn = EcnCodepoint::from_bits(header.ecn);
         let system_now = self.clock.system(now);
         let mut reply = Vec::new();
+        let is_shut_out = is_initial(&bytes) && self.mind_door();
         let event = self.router.handle(
             system_now,
             header.peer,
@@ -55,8 +56,9 @@ impl Endpoint {
             ecn,
             bytes,
             &mut reply,
-        )?;
-        match event {
+        );
+        self.counts.ignored += u64::from(is_shut_out && event.is_none());
+        match event? {
             DatagramEvent::ConnectionEvent(handle, event) => self.deliver(handle, event, out),
             DatagramEvent::NewConnection(incoming) => {
                 self.greet(incoming);
@@ -161,6 +163,11 @@ impl Endpoint {
 /// Whether it is a packet of a connection whose handshake is over (RFC 8999 section 5.2).
 fn is_short(datagram: &[u8]) -> bool {
     datagram.first().is_some_and(|first| first & 0x80 == 0)
+}
+
+/// Whether it begins with an Initial packet, numbered as in version 1 (RFC 9000 section 17.2.2).
+fn is_initial(datagram: &[u8]) -> bool {
+    datagram.first().is_some_and(|first| first & 0xb0 == 0x80)
 }
 
 pub(super) fn header(transmit: &Transmit) -> DatagramHeader {

@@ -6,7 +6,7 @@ use quinn_proto::ConnectError;
 use quinn_proto::crypto::{ClientConfig, Session as QuicSession};
 use quinn_proto::transport_parameters::TransportParameters;
 use rustls::pki_types::ServerName;
-use rustls::quic::{ClientConnection, Connection, Suite};
+use rustls::quic::{ClientConnection, Suite};
 
 use super::parameters::encode;
 use super::session::Session;
@@ -44,10 +44,6 @@ impl ClientConfig for ClientTls {
         let parameters = encode(parameters, version);
         let client = ClientConnection::new(Arc::clone(&self.config), version, name, parameters)
             .map_err(|_| invalid())?;
-        Ok(Box::new(Session::new(
-            Connection::Client(client),
-            version,
-            self.suite,
-        )))
+        Ok(Box::new(Session::client(client, version, self.suite)))
     }
 }

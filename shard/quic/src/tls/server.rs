@@ -5,8 +5,10 @@ use std::sync::Arc;
 use quinn_proto::crypto::{Keys, ServerConfig, Session as QuicSession, UnsupportedVersion};
 use quinn_proto::transport_parameters::TransportParameters;
 use quinn_proto::{ConnectionId, Side};
+use rustls::CipherSuite;
 use rustls::quic::{Connection, ServerConnection, Suite, Version};
 use rustls::server::{ProducesTickets, ServerSessionMemoryCache};
+use wire_framing::first_cipher_suite;
 
 use super::parameters::encode;
 use super::provider::aead;
@@ -18,7 +20,35 @@ use crate::limits::REMEMBERED_SESSIONS_MAX;
 
 pub(crate) struct ServerTls {
     config: Arc<rustls::ServerConfig>,
+    /// The same, with suites chosen in its own order, whatever the client's is.
+    own_order: Arc<rustls::ServerConfig>,
     suite: Suite,
+}
+
+/// A handshake whose client has not said anything yet.
+pub(super) struct Unbegun {
+    tls: Arc<ServerTls>,
+    /// The server's transport parameters.
+    parameters: Vec<u8>,
+}
+
+impl Unbegun {
+    /// The handshake for a client whose first bytes are `hello`.
+    pub(super) fn begin(&mut self, hello: &[u8], version: Version) -> Connection {
+        // Who has no hardware for AES says so by what it puts first; to others the suites are alike.
+        let has_aes = matches!(
+            first_cipher_suite(hello).map(CipherSuite::from),
+            Some(CipherSuite::TLS13_AES_128_GCM_SHA256 | CipherSuite::TLS13_AES_256_GCM_SHA384)
+        );
+        let config = if has_aes {
+            &self.tls.own_order
+        } else {
+            &self.tls.config
+        };
+        let parameters = core::mem::take(&mut self.parameters);
+        let server = ServerConnection::new(Arc::clone(config), version, parameters);
+        Connection::Server(server.expect("the same configuration worked when it was taken over"))
+    }
 }
 
 impl ServerTls {
@@ -35,11 +65,17 @@ impl ServerTls {
         } else {
             config.max_early_data_size = 0;
         }
+        let mut own_order = config.clone();
+        own_order.ignore_client_order = true;
         let config = Arc::new(config);
         // Fails without TLS 1.3; later it can't.
         ServerConnection::new(Arc::clone(&config), Version::V1, Vec::new())
             .map_err(|_| UnsuitableTls)?;
-        Ok(Self { config, suite })
+        Ok(Self {
+            config,
+            own_order: Arc::new(own_order),
+            suite,
+        })
     }
 }
 
@@ -88,14 +124,12 @@ impl ServerConfig for ServerTls {
         parameters: &TransportParameters,
     ) -> Box<dyn QuicSession> {
         let version = version_of(version);
-        let config = Arc::clone(&self.config);
-        let server = ServerConnection::new(config, version, encode(parameters, version));
-        let server = server.expect("the same configuration worked when it was taken over");
-        Box::new(Session::new(
-            Connection::Server(server),
-            version,
-            self.suite,
-        ))
+        let suite = self.suite;
+        let unbegun = Unbegun {
+            tls: self,
+            parameters: encode(parameters, version),
+        };
+        Box::new(Session::server(unbegun, version, suite))
     }
 }
 

@@ -9,10 +9,11 @@ use quinn_proto::crypto::{
 use quinn_proto::transport_parameters::TransportParameters;
 use quinn_proto::{ConnectionId, Side, TransportError, TransportErrorCode};
 use rustls::HandshakeKind;
-use rustls::quic::{Connection, KeyChange, Space, Suite, Version};
+use rustls::quic::{ClientConnection, Connection, KeyChange, Space, Suite, Version};
 
 use super::keys::{Renumbering, keys};
 use super::next_keys::NextKeys;
+use super::server::Unbegun;
 use super::{parameters, server, version};
 use crate::QuicPeer;
 
@@ -30,17 +31,28 @@ pub(super) struct Session {
 }
 
 enum State {
+    /// A server's, until its client speaks.
+    Unbegun(Box<Unbegun>),
     Handshaking(Box<Connection>),
     /// What is worth keeping; `None` if nothing is, which is usual.
     Done(Option<Box<QuicPeer>>),
 }
 
 impl Session {
-    pub(super) fn new(connection: Connection, version: Version, suite: Suite) -> Self {
+    pub(super) fn client(client: ClientConnection, version: Version, suite: Suite) -> Self {
+        let state = State::Handshaking(Box::new(Connection::Client(client)));
+        Self::new(state, version, suite)
+    }
+
+    pub(super) fn server(unbegun: Unbegun, version: Version, suite: Suite) -> Self {
+        Self::new(State::Unbegun(Box::new(unbegun)), version, suite)
+    }
+
+    const fn new(state: State, version: Version, suite: Suite) -> Self {
         Self {
             version,
             suite,
-            state: State::Handshaking(Box::new(connection)),
+            state,
             space: Space::Initial,
             next: None,
             next_taken: false,
@@ -51,7 +63,7 @@ impl Session {
         match &self.state {
             State::Handshaking(tls) if matches!(**tls, Connection::Client(_)) => Side::Client,
             // Clients keep their state.
-            State::Handshaking(_) | State::Done(_) => Side::Server,
+            State::Unbegun(_) | State::Handshaking(_) | State::Done(_) => Side::Server,
         }
     }
 }
@@ -68,6 +80,7 @@ impl QuicSession for Session {
     /// A [`QuicPeer`], once the handshake is over.
     fn peer_identity(&self) -> Option<Box<dyn Any>> {
         let peer = match &self.state {
+            State::Unbegun(_) => QuicPeer::default(),
             State::Handshaking(tls) => peer(tls),
             State::Done(peer) => peer.as_deref().cloned().unwrap_or_default(),
         };
@@ -93,15 +106,22 @@ impl QuicSession for Session {
                 Connection::Client(client) => Some(client.is_early_data_accepted()),
                 Connection::Server(_) => None,
             },
-            State::Done(_) => None,
+            State::Unbegun(_) | State::Done(_) => None,
         }
     }
 
     fn is_handshaking(&self) -> bool {
-        matches!(&self.state, State::Handshaking(tls) if tls.is_handshaking())
+        match &self.state {
+            State::Unbegun(_) => true,
+            State::Handshaking(tls) => tls.is_handshaking(),
+            State::Done(_) => false,
+        }
     }
 
     fn read_handshake(&mut self, bytes: &[u8]) -> Result<bool, TransportError> {
+        if let State::Unbegun(unbegun) = &mut self.state {
+            self.state = State::Handshaking(Box::new(unbegun.begin(bytes, self.version)));
+        }
         let State::Handshaking(tls) = &mut self.state else {
             // [RFC 9001 section 6] rules out key updates, and a client has nothing else to say.
             return Err(TransportError {
