@@ -80,6 +80,8 @@ impl Engine {
             arrival.number = 0;
         }
         self.meet(partner, out);
+        // The node may have been asked before it had a link to answer on.
+        self.reopen_inlet(key, out);
         key
     }
 

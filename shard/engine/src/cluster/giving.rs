@@ -97,16 +97,22 @@ impl Engine {
                 Found::Later(epoch)
             });
         }
+        let key = self.clients.find(&fetch.client);
+        let epoch = key.map(|key| self.clients.epoch_of(key));
+        let later = epoch
+            .filter(|epoch| *epoch >= fetch.epoch)
+            .map(Found::Later);
+        // If nodes take over from each other in a circle, the one with the latest session says so, and does.
+        if fetch.is_late && later.is_some() {
+            return later;
+        }
         if let Some(merge) = registry.merges.get(&client) {
-            // If two nodes take over from each other, the one with the later session does.
             let asker = giving.to.node.and_then(|peer| registry.roster.node(peer));
             if asker != Some(merge.from()) {
                 return Some(Found::Busy);
             }
         }
-        let key = self.clients.find(&fetch.client)?;
-        let epoch = self.clients.epoch_of(key);
-        (epoch >= fetch.epoch).then_some(Found::Later(epoch))
+        later
     }
 
     /// What can be said of a session at once; `None` if it must be read first.

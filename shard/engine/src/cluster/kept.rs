@@ -78,8 +78,9 @@ impl Engine {
         waiting.is_some_and(Waiting::has_more)
     }
 
-    /// Whether there is room on the disk for what comes for a node; `None`: it goes another way.
-    pub(super) fn keeps(&self, peer: Peer, is_away: bool) -> Option<bool> {
+    /// Whether there is room on the disk for what comes for a node; `None`: it goes another way. `is_read`: what waits
+    /// there is being sent.
+    pub(super) fn keeps(&self, peer: Peer, is_away: bool, is_read: bool) -> Option<bool> {
         let is_keeping = self.is_keeping(peer);
         if !self.clients.journal.can_write() || !is_away && !is_keeping {
             return None;
@@ -88,7 +89,7 @@ impl Engine {
         let node = self.node_of(peer)?;
         let behind = kept.nodes.get(&node).and_then(Waiting::behind);
         // Nobody adds to the last ones, so that they can be read before more has come.
-        let is_last = !is_away && behind.is_some_and(|behind| behind <= CATCH_UP_MAX);
+        let is_last = is_read && !is_away && behind.is_some_and(|behind| behind <= CATCH_UP_MAX);
         let has_room = kept.bytes() < self.clients.settings.node_disk_bytes_max;
         Some(has_room && !is_last && !self.clients.journal.is_congested())
     }

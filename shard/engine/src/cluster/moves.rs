@@ -70,6 +70,8 @@ pub(crate) struct Move {
     pub(super) stage: Stage,
     /// Sessions that other nodes have.
     found: Vec<Head>,
+    /// When the wait began.
+    begun_at: Instant,
     /// When somebody answered last.
     pub(super) heard_at: Instant,
     /// When to ask again.
@@ -117,6 +119,7 @@ impl Move {
             renewal: None,
             stage: Stage::Claiming,
             found: Vec::new(),
+            begun_at: now,
             heard_at: now,
             again_at: now,
         }

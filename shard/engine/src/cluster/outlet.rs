@@ -5,6 +5,8 @@
 //! rely on is written to the disk instead, where `kept.rs` keeps it in order until the node is back. Only what is on the
 //! disk, or done with by the node, counts as taken.
 
+mod frame;
+
 use core::ops::Range;
 use std::collections::VecDeque;
 
@@ -12,8 +14,7 @@ use cluster_link::link::{Freight, LinkError, Sender};
 use cluster_link::{NodeId, Peer};
 use wire_message::{Expiry, Instant, ShardId};
 
-use super::frames::has_relied_on;
-use super::kept::DiskCopy;
+use self::frame::{Frame, is_relied_on};
 use crate::engine::Engine;
 use crate::entry::Entry;
 use crate::input::Input;
@@ -53,35 +54,22 @@ pub struct Outlet {
     room_known: usize,
     /// Since when there is no connection; `None`: there is one.
     lost_at: Option<Instant>,
-    is_away: bool,
+    standing: Standing,
     /// Whether frames have waited, so that what they hold is older than they say.
     is_stale: bool,
     is_compressed: bool,
 }
 
-/// A frame that the node has not said to be done with.
-#[derive(Debug)]
-struct Frame {
-    /// The entry that it is of.
-    entry: u64,
-    /// Where it is on the disk, too.
-    copy: Option<DiskCopy>,
-    /// When what it holds expires.
-    expiry: Expiry,
-}
-
-impl Frame {
-    /// Has `content` say how long it lives from now on.
-    fn age(&self, content: &mut [u8], now: Instant) {
-        if let Some(left_s) = self.expiry.remaining_s(now)
-            && let Ok(Some(Freight::Message(mut message))) = Freight::read(content)
-        {
-            message.expiry_s = Some(left_s);
-            let mut aged = Vec::with_capacity(content.len());
-            Freight::Message(message).write(&mut aged);
-            content.copy_from_slice(&aged);
-        }
-    }
+/// Whether anybody waits for a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Standing {
+    /// With a connection, and for [`NODE_PATIENCE`] without one.
+    Awaited,
+    /// Nobody.
+    Away,
+    /// For as long as this connection stands: the node was away, and has not answered on it. A process that is about to end still
+    /// takes connections.
+    InDoubt,
 }
 
 /// What became of an entry for a node.
@@ -110,7 +98,7 @@ impl Outlet {
             told: 0,
             room_known: 0,
             lost_at: Some(now),
-            is_away: false,
+            standing: Standing::Awaited,
             is_stale: false,
             is_compressed: false,
         }
@@ -124,7 +112,10 @@ impl Outlet {
 
     /// There is a connection: appends its first bytes. The one before is over.
     pub fn connect(&mut self, out: &mut Vec<u8>) {
-        (self.lost_at, self.is_away, self.is_stale) = (None, false, true);
+        if self.is_away() {
+            self.standing = Standing::InDoubt;
+        }
+        (self.lost_at, self.is_stale) = (None, true);
         self.sender.connect(out);
     }
 
@@ -147,7 +138,7 @@ impl Outlet {
     /// The next frame whose message others may take: its place among all, what it holds, and when that expires.
     pub(super) fn next_offer(&mut self) -> Option<(u64, &[u8], Expiry)> {
         self.offers.start = self.offers.start.max(self.released);
-        let frame = self.offers.next().filter(|_| self.is_away)?;
+        let frame = self.offers.next().filter(|_| self.is_away())?;
         let place = usize::try_from(frame - self.released).ok()?;
         let expiry = self.frames.get(place)?.expiry;
         Some((frame, self.sender.content(place)?, expiry))
@@ -182,7 +173,7 @@ impl Outlet {
         }
         self.frames.clear();
         (self.released, self.offers) = (0, 0..0);
-        self.is_away = true;
+        self.standing = Standing::Away;
     }
 
     /// Takes what the node has sent.
@@ -191,7 +182,11 @@ impl Outlet {
     ///
     /// [`LinkError`]: it makes no sense. Close the connection.
     pub fn handle_bytes(&mut self, bytes: &[u8]) -> Result<(), LinkError> {
-        self.sender.handle_bytes(bytes)
+        self.sender.handle_bytes(bytes)?;
+        if self.standing == Standing::InDoubt && self.is_open() {
+            self.standing = Standing::Awaited;
+        }
+        Ok(())
     }
 
     /// Appends what the node takes now: `limit` bytes at most, or one frame that has more.
@@ -218,9 +213,18 @@ impl Outlet {
         self.is_stale = false;
     }
 
+    fn is_away(&self) -> bool {
+        self.standing == Standing::Away
+    }
+
+    /// Whether there is a connection on which the node has answered.
+    const fn is_open(&self) -> bool {
+        self.sender.version().is_some()
+    }
+
     /// Whether more can be sent than what waits in memory.
     const fn has_room(&self) -> bool {
-        self.sender.version().is_some() && self.sender.bytes() < NODE_BYTES_MAX / 4
+        self.is_open() && self.sender.bytes() < NODE_BYTES_MAX / 4
     }
 
     /// Free slots, if the engine should be told of them.
@@ -230,7 +234,7 @@ impl Outlet {
         let slots = match keeps {
             Some(true) => RING_ENTRIES,
             Some(false) => RING_RESERVE,
-            None if self.is_away => RING_ENTRIES,
+            None if self.is_away() => RING_ENTRIES,
             None => RING_RESERVE + share.min(RING_ENTRIES - RING_RESERVE),
         };
         let is_news = slots < self.room_known
@@ -244,7 +248,7 @@ impl Outlet {
     /// Up to which entry nobody waits for the node any more, if the engine does not know yet. `unwritten` is the first
     /// entry that is not on the disk yet and has to be.
     fn done(&mut self, unwritten: Option<u64>) -> Option<u64> {
-        let first = self.frames.front().filter(|_| !self.is_away);
+        let first = self.frames.front().filter(|_| !self.is_away());
         let first = first.map(|frame| frame.entry).into_iter().chain(unwritten);
         let done = first.min().map_or(self.pushed, |entry| entry - 1);
         (done > self.told).then(|| {
@@ -268,7 +272,7 @@ impl Engine {
         let (peer, number) = (outlet.peer, outlet.pushed);
         let copy = entry.copy();
         let is_relied_on = entry.is_relied_on();
-        if copy.is_none() && is_relied_on && (outlet.is_away || self.is_keeping(peer)) {
+        if copy.is_none() && is_relied_on && (outlet.is_away() || self.is_keeping(peer)) {
             entry.write_frame(self.place.clock, now, buffer);
             let kept = self.keep(peer, number, buffer, now);
             buffer.clear();
@@ -277,7 +281,7 @@ impl Engine {
             }
         }
         let has_room = is_relied_on && outlet.sender.bytes() < NODE_BYTES_MAX || copy.is_some();
-        if outlet.is_away && !has_room {
+        if outlet.is_away() && !has_room {
             return Placed::Dropped;
         }
         let (clock, expiry) = (self.place.clock, entry.expiry());
@@ -300,7 +304,7 @@ impl Engine {
 
     /// Nobody waits for a node any more, until there is a connection. What clients rely on is on the disk from here on.
     pub fn give_up_node(&mut self, outlet: &mut Outlet, now: Instant) {
-        if core::mem::replace(&mut outlet.is_away, true) {
+        if core::mem::replace(&mut outlet.standing, Standing::Away) == Standing::Away {
             return;
         }
         self.cluster.heirs.away.insert(outlet.peer);
@@ -336,11 +340,12 @@ impl Engine {
             outlet.age(now);
         }
         let peer = outlet.peer;
-        let is_lost = |lost_at: Instant| now.since(lost_at) >= NODE_PATIENCE;
+        let is_in_doubt = outlet.standing == Standing::InDoubt;
+        let is_lost = |at: Instant| is_in_doubt || now.since(at) >= NODE_PATIENCE;
         if outlet.lost_at.is_some_and(is_lost) {
             self.give_up_node(outlet, now);
         }
-        if outlet.is_away {
+        if outlet.is_away() {
             self.offer_frames(outlet, now);
         } else if self.cluster.heirs.away.contains(peer) {
             self.cluster.heirs.away.remove(peer);
@@ -351,7 +356,7 @@ impl Engine {
             self.read_kept(peer, now);
         }
         let node = self.node_shard(peer);
-        let keeps = self.keeps(peer, outlet.is_away);
+        let keeps = self.keeps(peer, outlet.is_away(), outlet.is_open());
         if let Some(slots) = outlet.room(keeps) {
             self.handle_input(Input::Room { to: node, slots }, now, out);
         }
@@ -371,13 +376,4 @@ const fn sender(origin: Origin) -> Sender {
         shards,
     } = origin;
     Sender::new(node, run, shard.0, shards, usize::MAX)
-}
-
-/// Whether somebody relies on what a frame holds: a message of QoS 1 or 2.
-fn is_relied_on(content: &[u8]) -> bool {
-    match Freight::read(content) {
-        Ok(Some(Freight::Message(message))) => message.qos > 0,
-        Ok(Some(Freight::Packets(packets))) => has_relied_on(&packets),
-        Ok(Some(Freight::Interest(..) | Freight::Letter(..)) | None) | Err(_) => false,
-    }
 }

@@ -115,6 +115,44 @@ impl Engine {
         })
     }
 
+    /// Whether any client has such messages.
+    pub(crate) fn has_any_open_exchange(&self) -> bool {
+        let mut sessions = self.clients.sessions.iter();
+        sessions.any(|(key, _)| self.has_open_exchanges(key))
+    }
+
+    /// The process ends, and no PUBREL is taken any more: receipts say of messages that other nodes have that they are whole.
+    ///
+    /// Nodes leave no receipts, so they would get such a message again if its client has missed PUBREC.
+    pub(crate) fn complete_receipts(&mut self, now: Instant) {
+        let taken_at = self.clients.journal.clock().at(now);
+        let here = self.home_of(self.place.shard);
+        let mut operations = Vec::new();
+        for (key, session) in self.clients.sessions.iter() {
+            let Some((disk, number)) = session.disk.as_ref().zip(self.clients.stored(key)) else {
+                continue;
+            };
+            for (id, exchange) in &disk.exchanges {
+                if exchange.is_partial || self.clients.awaiting.unmet(&exchange.waits).is_some() {
+                    continue;
+                }
+                let mut homes = exchange.parts.clone();
+                homes.retain(|home| home.shards() == here.shards() && *home != here);
+                homes.push(here);
+                let parts = u16::try_from(homes.len()).unwrap_or(u16::MAX);
+                operations.extend(homes.into_iter().map(|part| Operation::PutReceipt {
+                    origin: Origin {
+                        number,
+                        packet_id: Some(*id),
+                    },
+                    part,
+                    receipt: Receipt { parts, taken_at },
+                }));
+            }
+        }
+        self.write_after(Waits::NONE, operations);
+    }
+
     /// The exchange under a packet id is over: its receipts go. Whether there were any.
     pub(crate) fn close_exchange(&mut self, key: SessionKey, id: PacketId) -> bool {
         let Some(number) = self.clients.stored(key) else {

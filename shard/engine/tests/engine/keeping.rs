@@ -123,17 +123,23 @@ fn nodes_that_did_not_see_each_other_agree_afterwards() {
 
 #[test]
 fn a_node_that_can_answer_only_later_is_asked_again() {
-    let mut nodes = Nodes::new(&[1, 2]);
-    let publisher = nodes.publisher(1);
-    nodes.cut(0, 1, true);
-    nodes.retain(1, publisher, "t", "x");
-    nodes.mute.insert((1, 0));
-    nodes.cut(0, 1, false);
-    nodes.pass(Duration::from_secs(4));
-    assert_eq!(nodes.count_retained(0), 0, "its answer is on the way");
-    nodes.mute.clear();
-    nodes.pass(Duration::from_secs(1));
-    assert_eq!(nodes.count_retained(0), 1);
+    // Also by one that has had no link from it since its start, which takes a store.
+    for is_restarted in [false, crate::STORED] {
+        let mut nodes = Nodes::new(&[1, 2]);
+        let publisher = nodes.publisher(1);
+        nodes.cut(0, 1, true);
+        nodes.retain(1, publisher, "t", "x");
+        if is_restarted {
+            nodes.restart(0);
+        }
+        nodes.mute.insert((1, 0));
+        nodes.cut(0, 1, false);
+        nodes.pass(Duration::from_secs(4));
+        assert_eq!(nodes.count_retained(0), 0, "its answer is on the way");
+        nodes.mute.clear();
+        nodes.pass(Duration::from_secs(1));
+        assert_eq!(nodes.count_retained(0), 1, "{is_restarted}");
+    }
 }
 
 #[test]

@@ -135,6 +135,19 @@ impl Nodes {
         }
     }
 
+    /// Links to a node that is cut off get a connection on which nothing is ever answered; or lose it.
+    pub(crate) fn connect_in_vain(&mut self, there: usize, stands: bool) {
+        let now = self.now();
+        for (_, link) in self.links.iter_mut().filter(|((.., to), _)| *to == there) {
+            if stands {
+                link.outlet.connect(&mut Vec::new());
+            } else {
+                link.close(now);
+            }
+        }
+        self.settle();
+    }
+
     /// The others are told that a node won't come back, from which they are cut off.
     pub(crate) fn remove(&mut self, gone: usize) {
         let now = self.now();

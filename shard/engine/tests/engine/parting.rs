@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use shard_engine::Input;
 use wire_message::Qos;
 use wire_mqtt::Packet;
 
@@ -72,4 +73,81 @@ fn a_node_that_starts_keeps_what_it_takes_for_one_that_is_away() {
     assert!(nodes.publish(1, publisher, "u", "not sent"));
     let unwanted = nodes.brokers[0].count(|it| it.messages_nodes_unwanted);
     assert_eq!(unwanted, 1, "it knows again what is wanted");
+}
+
+#[test]
+fn a_node_that_has_left_and_still_takes_a_connection_holds_nobody() {
+    if !crate::STORED {
+        return;
+    }
+    let mut nodes = Nodes::new(&[1, 1]);
+    let [near, far] = [(0, "near"), (1, "far")].map(|(node, name)| {
+        let (client, _) = nodes.resume(node, name);
+        nodes.subscribe(node, client, "t", Qos::AtLeastOnce);
+        client
+    });
+    let (publisher, _) = nodes.resume(0, "p");
+    nodes.cut(0, 1, true);
+    assert!(nodes.publish(0, publisher, "t", "1"));
+    nodes.connect_in_vain(1, true);
+    assert!(nodes.publish(0, publisher, "t", "2"));
+    nodes.connect_in_vain(1, false);
+    assert!(nodes.publish(0, publisher, "t", "3"));
+    assert_eq!(nodes.receive(0, near), ["1", "2", "3"]);
+    nodes.cut(0, 1, false);
+    nodes.pass(Duration::from_secs(1));
+    assert_eq!(nodes.receive(1, far), ["1", "2", "3"]);
+
+    // Nothing waits on the disk now, so what is published waits for the connection, as long as that stands.
+    nodes.cut(0, 1, true);
+    nodes.connect_in_vain(1, true);
+    assert!(!nodes.publish(0, publisher, "t", "4"));
+    nodes.connect_in_vain(1, false);
+    assert!(nodes.brokers[0].take(publisher)[0].starts_with("Puback"));
+}
+
+#[test]
+fn a_message_of_qos_2_comes_once_though_its_node_was_stopped_before_pubrel() {
+    if !crate::STORED {
+        return;
+    }
+    // Whether the other node is slow to say that it has it, and how many sessions beside the publisher's want it.
+    for (is_slow, near) in [(false, 0), (true, 0), (false, 4), (true, 4)] {
+        let mut nodes = Nodes::new(&[2, 1]);
+        let (far, _) = nodes.resume(1, "far");
+        nodes.subscribe(1, far, "t", Qos::AtLeastOnce);
+        let names: Vec<String> = (0..near).map(|number| format!("near{number}")).collect();
+        for name in &names {
+            let (client, _) = nodes.resume(0, name);
+            nodes.subscribe(0, client, "t", Qos::AtLeastOnce);
+        }
+        let (publisher, _) = nodes.resume(0, "p");
+        nodes.brokers[0].publish(publisher, "t", "once", Qos::ExactlyOnce);
+        for shard in 0..2 {
+            nodes.brokers[0].input(shard, Input::Stop);
+        }
+        if is_slow {
+            for broker in &mut nodes.brokers {
+                broker.pass(Duration::from_secs(2));
+            }
+            assert!(!nodes.brokers[0].is_closed(publisher));
+        }
+        nodes.pass(Duration::from_millis(100));
+        assert!(nodes.brokers[0].is_closed(publisher));
+        nodes.restart(0);
+        // As if it had not read PUBREC.
+        let (publisher, _) = nodes.resume(0, "p");
+        nodes.brokers[0].publish(publisher, "t", "once", Qos::ExactlyOnce);
+        nodes.pass(Duration::from_secs(2));
+        let answers = nodes.brokers[0].take(publisher);
+        assert!(
+            answers.iter().any(|one| one.starts_with("Pubrec")),
+            "{answers:?}"
+        );
+        assert_eq!(nodes.receive(1, far), ["once"], "{is_slow}, {near}");
+        for name in &names {
+            let (client, _) = nodes.resume(0, name);
+            assert_eq!(nodes.receive(0, client), ["once"], "{name}");
+        }
+    }
 }

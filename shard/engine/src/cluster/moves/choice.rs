@@ -1,9 +1,12 @@
 //! Which session a client gets when all who may have one have answered, or are not waited for any more.
 
+use std::sync::Arc;
+
+use cluster_link::NodeId;
 use wire_message::{ClientId, Instant};
 
 use super::{AGAIN, Move, Stage};
-use crate::cluster::Claimed;
+use crate::cluster::{Claimed, Roster};
 use crate::engine::Engine;
 use crate::hold::Wait;
 use crate::key::ConnectionKey;
@@ -24,6 +27,24 @@ impl Move {
             stage: Stage::Admitted,
             ..Self::new(client, Some(connection), false, now)
         }
+    }
+
+    /// Whether those who have not answered were waited for long enough.
+    ///
+    /// Each answer gives the next ones their time. Not so for nodes that are down: the client may have waited for one of them as
+    /// its arbiter, and be sent back to it by the next arbiter, who has not heard yet.
+    fn is_in_vain(&self, roster: &Roster, now: Instant) -> bool {
+        let is_down = |node: &NodeId| roster.peer(*node).is_some_and(|it| !roster.up.contains(it));
+        let since = match &self.stage {
+            Stage::Asking(nodes) if nodes.iter().all(is_down) => self.begun_at,
+            Stage::Admitted
+            | Stage::Arriving(_)
+            | Stage::Asking(_)
+            | Stage::Ceding(_)
+            | Stage::Claiming
+            | Stage::Confirming => self.heard_at,
+        };
+        since + roster.patience <= now
     }
 }
 
@@ -172,9 +193,9 @@ impl Engine {
         let Some(registry) = self.cluster.registry.as_deref() else {
             return;
         };
-        let patience = registry.roster.patience;
+        let roster = Arc::clone(&registry.roster);
         let moves = registry.moves.iter();
-        let due = moves.filter(|(_, one)| now >= one.again_at || one.heard_at + patience <= now);
+        let due = moves.filter(|(_, one)| now >= one.again_at || one.is_in_vain(&roster, now));
         let due: Vec<u64> = due.map(|(client, _)| *client).collect();
         for client in due {
             let Some(one) = self.move_of(client) else {
@@ -187,7 +208,7 @@ impl Engine {
                 }
                 continue;
             }
-            if one.heard_at + patience <= now {
+            if one.is_in_vain(&roster, now) {
                 self.wait_no_longer(client, now, out);
                 continue;
             }
