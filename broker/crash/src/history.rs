@@ -85,8 +85,10 @@ pub(crate) enum Event {
     Looked(ClientId),
     /// The client begins to look at all retained messages.
     Looking(ClientId),
-    /// A node of a cluster was ended: what it was not done with comes again.
+    /// A node of a cluster was killed: what it was not done with comes again.
     NodeKilled(usize),
+    /// The same for one that ends in peace: noted when it is asked to, and when it has.
+    NodeStopped(usize),
     /// A node of a cluster has lost its disk, and the sessions there.
     NodeWiped(usize),
     /// PUBLISH, or CONNECT with a will, was written, for the first time or again.
@@ -121,6 +123,8 @@ pub(crate) struct History {
     pub(crate) events: Vec<(Duration, Event)>,
     /// How long after its SUBACK a subscription may be unknown to other nodes.
     pub(crate) known_after: Duration,
+    /// Whether nodes may have stopped waiting for one, and given others what was on its way to its members of groups.
+    pub(crate) has_given_up: bool,
 }
 
 impl History {
@@ -162,6 +166,7 @@ impl History {
                 Event::Forgotten { .. }
                 | Event::Killed
                 | Event::NodeKilled(_)
+                | Event::NodeStopped(_)
                 | Event::NodeWiped(_)
                 | Event::Started { .. } => true,
                 Event::Sent(id) | Event::Taken(id) | Event::Withdrawn(id) => message == Some(*id),

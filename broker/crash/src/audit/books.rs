@@ -73,6 +73,8 @@ pub(super) struct Books<'a> {
     /// How often the broker was ended.
     ends: usize,
     /// When which node of a cluster was ended.
+    ended: Vec<(At, usize)>,
+    /// The same, if it had no say in that.
     killed: Vec<(At, usize)>,
 }
 
@@ -83,6 +85,7 @@ impl<'a> Books<'a> {
             fates: vec![Fate::default(); history.messages.len()],
             accounts: vec![Account::default(); history.clients.len()],
             ends: 0,
+            ended: Vec::new(),
             killed: Vec::new(),
         };
         for (at, (_, event)) in history.events.iter().enumerate() {
@@ -134,8 +137,31 @@ impl<'a> Books<'a> {
     /// with, comes again.
     pub(super) fn comes_again(&self, client: ClientId, sent: At, arrived: At) -> bool {
         let node = self.history.client(client).node;
-        let mut killed = self.killed.iter();
-        killed.any(|(at, killed)| *killed == node && (sent..arrived).contains(at))
+        let mut ended = self.ended.iter();
+        ended.any(|(at, ended)| *ended == node && (sent..arrived).contains(at))
+    }
+
+    /// How often a message of QoS 2 may have gone to the node of a client once more: its own node was killed, did not know
+    /// afterwards whether others have it, and got it again from its publisher or had it still to publish.
+    pub(super) fn doubts(&self, client: ClientId, message: &Message, fate: &Fate) -> usize {
+        let node = self.history.client(message.publisher).node;
+        if message.qos != Qos::ExactlyOnce || self.history.client(client).node == node {
+            return 0;
+        }
+        let is_delayed = matches!(message.kind, Kind::Delayed(_));
+        let kills = self.killed.iter().filter(|(at, killed)| {
+            let before = fate.sent.partition_point(|sent| sent < at);
+            *killed == node && before > 0 && (is_delayed || before < fate.sent.len())
+        });
+        kills.count()
+    }
+
+    fn end(&mut self, at: At, node: usize, is_killed: bool) {
+        self.ends += 1;
+        self.ended.push((at, node));
+        if is_killed {
+            self.killed.push((at, node));
+        }
     }
 
     fn enter(&mut self, at: At, event: &'a Event) {
@@ -147,10 +173,8 @@ impl<'a> Books<'a> {
             Event::Withdrawn(id) => self.change(*id, |fate| fate.withdrawn = Some(at)),
             Event::Forgotten { since } => self.forget(at, *since),
             Event::Killed => self.ends += 1,
-            Event::NodeKilled(node) => {
-                self.ends += 1;
-                self.killed.push((at, *node));
-            }
+            Event::NodeKilled(node) => self.end(at, *node, true),
+            Event::NodeStopped(node) => self.end(at, *node, false),
             Event::NodeWiped(node) => {
                 let clients = self.history.clients.iter().zip(&mut self.accounts);
                 for (_, account) in clients.filter(|(client, _)| client.node == *node) {

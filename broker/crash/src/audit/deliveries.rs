@@ -125,10 +125,12 @@ pub(super) fn check(books: &Books<'_>, found: &mut Vec<Violation>) {
                     if !arrival.delivery.retain
                         && books.comes_again(client, fate.sent[0], arrival.at) => {}
                 Ok((id, message, fate)) if !arrival.delivery.retain => {
-                    let mut sends = books.sends(message, fate);
+                    let mut sends =
+                        books.sends(message, fate) + books.doubts(client, message, fate);
                     if counts.is_shared {
-                        // A group is served again if a crash leaves open whether it was.
-                        sends = sends.max(fate.sent.len());
+                        // A group is served again if a crash, or a node that is given up, leaves open whether it was.
+                        sends =
+                            sends.max(fate.sent.len()) + usize::from(books.history.has_given_up);
                     }
                     counts.count(client, arrival, id, sends, found);
                 }

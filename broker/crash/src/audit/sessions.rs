@@ -78,6 +78,7 @@ pub(super) fn check(history: &History, found: &mut Vec<Violation>) {
             | Event::Looked(_)
             | Event::Looking(_)
             | Event::NodeKilled(_)
+            | Event::NodeStopped(_)
             | Event::Sent(_)
             | Event::Subscribed(..)
             | Event::Subscribing { .. }

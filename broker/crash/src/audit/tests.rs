@@ -451,6 +451,29 @@ fn what_comes_again_after_a_node_was_killed_is_excused_at_that_node_only() {
 }
 
 #[test]
+fn what_is_published_again_to_a_node_that_was_killed_may_come_twice_to_other_nodes_only() {
+    let (killed, stopped) = (Event::NodeKilled(1), Event::NodeStopped(1));
+    for (end, is_sent_again, deliveries, wrongs) in [
+        (&killed, true, 2, vec![]),
+        (&killed, true, 3, vec![Wrong::Twice]),
+        (&killed, false, 2, vec![Wrong::Twice]),
+        (&stopped, true, 2, vec![Wrong::Twice]),
+    ] {
+        let mut tale = Tale::subscribed(TWO);
+        tale.history.clients[PUBLISHER.0].node = 1;
+        let id = tale.send(TWO, Kind::Plain);
+        tale.tell(end.clone());
+        tale.reconnect(PUBLISHER);
+        if is_sent_again {
+            tale.tell(Event::Sent(id));
+        }
+        tale.tell(Event::Taken(id));
+        (0..deliveries).for_each(|_| tale.deliver(id, TWO));
+        assert_eq!(tale.wrongs(), wrongs, "{end:?}, {is_sent_again}");
+    }
+}
+
+#[test]
 fn delays_are_those_of_messages_that_nothing_was_in_the_way_of() {
     let mut tale = Tale::subscribed(ONE);
     let id = tale.send(ONE, Kind::Plain);

@@ -66,6 +66,7 @@ impl<'a> Act<'a> {
         };
         let (name, nodes) = (format!("act{number}"), cluster.nodes.len());
         let trouble = Trouble::choose(kind, nodes, &mut chance);
+        log.history.has_given_up = trouble.is_noticed();
         let clients = cast(&name, nodes, kind != Kind::Wipe, &mut chance, &mut log);
         let stage = Stage {
             log,
@@ -161,7 +162,8 @@ impl<'a> Act<'a> {
     fn begin(&mut self) -> Result<(), String> {
         let node = self.trouble.node;
         match self.trouble.kind {
-            Kind::Kill | Kind::Restart => self.stage.log.note(Event::NodeKilled(node)),
+            Kind::Kill => self.stage.log.note(Event::NodeKilled(node)),
+            Kind::Restart => self.stage.log.note(Event::NodeStopped(node)),
             Kind::Wipe => {
                 self.stage.log.note(Event::NodeKilled(node));
                 self.stage.log.note(Event::NodeWiped(node));
@@ -173,6 +175,13 @@ impl<'a> Act<'a> {
     }
 
     fn end(&mut self) -> Result<(), String> {
+        let deadline = self.stage.log.now() + SETTLE_WITHIN;
+        while !self.cluster.nodes[self.trouble.node].has_left() {
+            if self.stage.log.now() > deadline {
+                return Err("a node goes on after a signal".to_owned());
+            }
+            self.load(5 * PACE)?;
+        }
         let Cluster {
             nodes,
             network,
@@ -183,7 +192,7 @@ impl<'a> Act<'a> {
         if self.trouble.kind == Kind::Restart {
             // It has taken messages until it ended.
             let node = self.trouble.node;
-            self.stage.log.note(Event::NodeKilled(node));
+            self.stage.log.note(Event::NodeStopped(node));
         }
         Ok(())
     }

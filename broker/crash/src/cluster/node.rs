@@ -22,6 +22,8 @@ pub(super) struct Node {
     broker: Option<Broker>,
     /// The process before, which was asked to stop.
     leaving: Option<Broker>,
+    /// Or was killed.
+    killed: Option<Broker>,
 }
 
 /// What nodes of a cluster have in common, and how they differ.
@@ -65,6 +67,7 @@ impl Node {
             binary: plan.binary.to_owned(),
             broker: None,
             leaving: None,
+            killed: None,
         })
     }
 
@@ -91,9 +94,15 @@ impl Node {
 
     /// Ends it at once, as it is.
     pub(super) fn kill(&mut self) -> Result<(), String> {
-        self.broker
-            .take()
-            .map_or(Ok(()), |mut broker| broker.kill())
+        self.signal(Signal::SIGKILL)?;
+        self.killed = self.broker.take();
+        Ok(())
+    }
+
+    /// Whether the process before is gone. On a busy machine that takes even a killed one seconds, in which clients go on.
+    pub(super) fn has_left(&mut self) -> bool {
+        self.killed.take_if(Broker::has_ended);
+        self.killed.is_none() && self.leaving.as_mut().is_none_or(Broker::has_ended)
     }
 
     /// Has it end in peace.

@@ -41,6 +41,9 @@ pub(super) const KINDS: [Kind; 7] = [
     Kind::Wipe,
 ];
 
+/// For how long a node may say nothing without being given up by others.
+const UNNOTICED_MAX: Duration = Duration::from_secs(3);
+
 /// Something that goes wrong.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Trouble {
@@ -74,13 +77,12 @@ impl Trouble {
                 cut.try_for_each(|(from, to)| network.cut(from, to))
             }
             Kind::Freeze => node.signal(Signal::SIGSTOP),
-            Kind::Kill => node.kill(),
+            Kind::Kill | Kind::Wipe => node.kill(),
             Kind::Restart => node.ask_to_stop(),
-            Kind::Wipe => node.kill().and_then(|()| node.wipe()),
         }
     }
 
-    /// Ends it. `binary` is what a node runs as that is stopped in peace; what it ran as before comes back.
+    /// Ends it, once a process that was ended has left. `binary` is what a node runs as that is stopped in peace; what it ran as before comes back.
     pub(super) fn end(
         &self,
         nodes: &mut [Node],
@@ -94,7 +96,8 @@ impl Trouble {
                 cut.try_for_each(|(from, to)| Network::heal(from, to))
             }
             Kind::Freeze => node.signal(Signal::SIGCONT),
-            Kind::Kill | Kind::Wipe => node.start(),
+            Kind::Kill => node.start(),
+            Kind::Wipe => node.wipe().and_then(|()| node.start()),
             Kind::Restart => {
                 swap(binary, &mut node.binary);
                 node.start()
@@ -110,6 +113,11 @@ impl Trouble {
             Kind::Isolate => from == node || to == node,
             Kind::Freeze | Kind::Kill | Kind::Restart | Kind::Wipe => false,
         }
+    }
+
+    /// Whether nodes may stop waiting for another one because of it.
+    pub(super) fn is_noticed(&self) -> bool {
+        matches!(self.kind, Kind::Kill | Kind::Restart | Kind::Wipe) || self.lasts > UNNOTICED_MAX
     }
 
     /// Whether the process of a node went on all the time.
