@@ -47,6 +47,9 @@ pub(crate) struct ClusterOptions {
     /// Have nodes speak TLS with each other, to be compared with a measurement without
     #[arg(long)]
     tls: bool,
+    /// Have nodes compress what they send each other, to be compared in the same way
+    #[arg(long)]
+    compress: bool,
 }
 
 /// Clients that say little, so that each message comes alone.
@@ -91,6 +94,7 @@ pub(crate) fn run(options: &ClusterOptions) -> Result<ExitCode> {
     let kind = Kind {
         program: programs.path(BROKER)?,
         has_tls: options.tls,
+        compresses: options.compress,
     };
     let raw = TempDir::with_prefix("skein-perf-").context("make a folder")?;
     let generator = Generator::at(programs.path(GENERATOR)?.to_owned())?;

@@ -49,6 +49,8 @@ pub(crate) struct Kind<'a> {
     pub(crate) program: &'a Path,
     /// Whether they have certificates for each other.
     pub(crate) has_tls: bool,
+    /// Whether they compress what they send each other.
+    pub(crate) compresses: bool,
 }
 
 /// Some nodes; ended when dropped.
@@ -59,6 +61,7 @@ pub(super) struct Nodes {
     /// Holds the cluster's key, and perhaps a certificate.
     folder: TempDir,
     has_tls: bool,
+    compresses: bool,
 }
 
 impl Nodes {
@@ -67,7 +70,12 @@ impl Nodes {
     /// # Errors
     ///
     /// If the program makes no key, or there is no certificate.
-    pub(super) fn new(Kind { program, has_tls }: Kind<'_>, interrupt: &Interrupt) -> Result<Self> {
+    pub(super) fn new(kind: Kind<'_>, interrupt: &Interrupt) -> Result<Self> {
+        let Kind {
+            program,
+            has_tls,
+            compresses,
+        } = kind;
         let folder = TempDir::with_prefix("skein-perf-").context("make a folder")?;
         let mut command = Command::new(program);
         let command = command.args(["cluster", "keygen"]).arg(key_path(&folder));
@@ -81,6 +89,7 @@ impl Nodes {
             interrupt: interrupt.clone(),
             folder,
             has_tls,
+            compresses,
         })
     }
 
@@ -100,6 +109,9 @@ impl Nodes {
             key.display(),
             seed.unwrap_or_default()
         );
+        if self.compresses {
+            config += "cluster.compress = true\n";
+        }
         if self.has_tls {
             // It is its own authority.
             for (key, file) in [

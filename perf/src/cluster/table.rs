@@ -32,6 +32,7 @@ pub(super) fn render(rounds: &[Round]) -> String {
     for (index, load) in LOADS.iter().enumerate() {
         let each = |figure: fn(&Forwarding) -> f64| of(&|round| figure(&round.forwarding[index]));
         let (near, far) = (each(|it| it.near.cpu_us), each(|it| it.far.cpu_us));
+        let bytes = each(Forwarding::link_bytes);
         row(
             &format!(
                 "processor time of a message {}, to another node: both nodes",
@@ -40,7 +41,7 @@ pub(super) fn render(rounds: &[Round]) -> String {
             each(Forwarding::ratio),
             FORWARDING_MAX,
             "times",
-            &format!(": {far:.2} us, and {near:.2} us if it stays"),
+            &format!(": {far:.2} us, and {near:.2} us if it stays; {bytes:.0} B between nodes"),
         );
     }
     let p50 = of(&|round| round.visibility.p50_ms);
@@ -70,11 +71,11 @@ mod tests {
     use super::*;
 
     fn round(far_us: f64, p99_ms: f64) -> Round {
-        let cost = |cpu_us| Cost {
+        let cost = |cpu_us, network_bytes| Cost {
             cpu_us,
-            network_bytes: 400.0,
+            network_bytes,
         };
-        let (near, far) = (cost(1.0), cost(far_us));
+        let (near, far) = (cost(1.0, 400.0), cost(far_us, 690.0));
         Round {
             forwarding: [Forwarding { near, far }; LOADS.len()],
             visibility: Visibility {
@@ -95,6 +96,7 @@ mod tests {
             text.contains("QoS 0, to another node: both nodes | 1.60 times | 1.7 times | reached"),
             "{text}"
         );
+        assert!(text.contains("stays; 290 B between nodes"), "{text}");
         assert!(text.contains("p99 | 11.00 ms | 10 ms | missed"), "{text}");
         assert!(
             text.contains("1000000 filters | 2.00 s | 5 s | reached"),

@@ -83,6 +83,7 @@ impl Measured {
             kind: Kind {
                 program: broker,
                 has_tls: false,
+                compresses: false,
             },
             generator: &generator,
             seconds: SECONDS,
