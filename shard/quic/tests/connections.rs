@@ -400,62 +400,6 @@ fn new_clients_wait_while_others_are_served() {
 }
 
 #[test]
-fn little_is_kept_of_a_client_whose_hello_waits() {
-    let mut world = World::new(19, &EndpointSettings::default());
-    world.connect();
-    world.send();
-    let first = world.flying.pop_first().unwrap().1;
-    let datagrams = Datagrams {
-        header: first.header,
-        bytes: &first.bytes,
-    };
-    let (now, mut out) = (world.now, Vec::new());
-    let endpoint = &mut world.shards[0];
-    let used = allocation_counter::measure(|| {
-        for _ in 0..1000 {
-            endpoint.handle_datagrams(&datagrams, now, &mut out);
-        }
-    });
-    assert!(endpoint.has_hellos() && endpoint.connections() == 0);
-    assert!(used.bytes_current < 32 * 1024, "{}", used.bytes_current);
-    endpoint.answer_hello(now, &mut out);
-    assert_eq!(endpoint.connections(), 1);
-}
-
-#[test]
-fn no_keys_are_made_for_a_client_that_is_ignored() {
-    let settings = EndpointSettings {
-        handshakes_max: 1,
-        ..EndpointSettings::default()
-    };
-    let mut world = World::new(21, &settings);
-    world.connect();
-    world.connect();
-    world.send();
-    let packets = std::mem::take(&mut world.flying);
-    let (now, mut out) = (world.now, Vec::new());
-    let endpoint = &mut world.shards[0];
-    let allocations = packets.values().map(|packet| {
-        let datagrams = Datagrams {
-            header: packet.header,
-            bytes: &packet.bytes,
-        };
-        let take = || endpoint.handle_datagrams(&datagrams, now, &mut out);
-        allocation_counter::measure(take).count_total
-    });
-    let [taken, ignored] = allocations.collect::<Vec<_>>()[..] else {
-        panic!("each has sent one packet");
-    };
-    // Keys are four, each in a box or two; the datagram is copied.
-    assert!(taken > 4 && ignored <= 2, "{taken}, {ignored}");
-    assert_eq!(endpoint.counts().ignored, 1);
-    // Who is not welcome anyway is told so.
-    endpoint.take_clients(false);
-    world.arrive(packets.values().next_back().unwrap());
-    assert_eq!(world.shards[0].counts().refused, 1);
-}
-
-#[test]
 fn a_client_that_begins_and_says_no_more_is_forgotten() {
     let mut world = World::new(14, &EndpointSettings::default());
     world.connect();

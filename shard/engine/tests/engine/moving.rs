@@ -299,25 +299,6 @@ fn a_session_whose_node_says_nothing_is_left_behind_and_counted() {
 }
 
 #[test]
-fn a_dead_arbiter_is_not_waited_for_again_because_the_next_one_has_not_heard_of_its_death() {
-    let mut nodes = Nodes::new(&[1, 1, 1]);
-    // The first node hears nothing of the third one, and takes it for alive.
-    nodes.cut(0, 2, true);
-    nodes.mute.extend([(0, 2), (2, 0)]);
-    nodes.cut(0, 2, false);
-    let names = (0..24).map(|number| format!("c{number}"));
-    let clients = names.map(|name| nodes.brokers[0].connect(&lasting(&name)));
-    let mut waiting: Vec<Client> = clients.collect();
-    nodes.pass(PATIENCE * 3 / 4);
-    waiting.retain(|client| is_present(&mut nodes.brokers[0], *client).is_none());
-    assert!(!waiting.is_empty());
-    nodes.cut(0, 2, true);
-    nodes.pass(PATIENCE / 4 + Duration::from_millis(100));
-    waiting.retain(|client| is_present(&mut nodes.brokers[0], *client).is_none());
-    assert_eq!(waiting.len(), 0);
-}
-
-#[test]
 fn a_client_that_comes_back_to_an_older_session_has_the_present_one() {
     let mut nodes = Nodes::new(&[1, 1]);
     let (publisher, _) = nodes.resume(1, "p");

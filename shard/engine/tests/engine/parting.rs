@@ -7,6 +7,7 @@ use wire_message::Qos;
 use wire_mqtt::Packet;
 
 use crate::harness::Client;
+use crate::moving::{is_present, lasting};
 use crate::nodes::{Nodes, PATIENCE};
 
 impl Nodes {
@@ -150,4 +151,23 @@ fn a_message_of_qos_2_comes_once_though_its_node_was_stopped_before_pubrel() {
             assert_eq!(nodes.receive(0, client), ["once"], "{name}");
         }
     }
+}
+
+#[test]
+fn a_dead_arbiter_is_not_waited_for_again_because_the_next_one_has_not_heard_of_its_death() {
+    let mut nodes = Nodes::new(&[1, 1, 1]);
+    // The first node hears nothing of the third one, and takes it for alive.
+    nodes.cut(0, 2, true);
+    nodes.mute.extend([(0, 2), (2, 0)]);
+    nodes.cut(0, 2, false);
+    let names = (0..24).map(|number| format!("c{number}"));
+    let clients = names.map(|name| nodes.brokers[0].connect(&lasting(&name)));
+    let mut waiting: Vec<Client> = clients.collect();
+    nodes.pass(PATIENCE * 3 / 4);
+    waiting.retain(|client| is_present(&mut nodes.brokers[0], *client).is_none());
+    assert!(!waiting.is_empty());
+    nodes.cut(0, 2, true);
+    nodes.pass(PATIENCE / 4 + Duration::from_millis(100));
+    waiting.retain(|client| is_present(&mut nodes.brokers[0], *client).is_none());
+    assert_eq!(waiting.len(), 0);
 }
