@@ -451,11 +451,16 @@ fn what_comes_again_after_a_node_was_killed_is_excused_at_that_node_only() {
 }
 
 #[test]
-fn what_is_published_again_to_a_node_that_was_killed_may_come_twice_to_other_nodes_only() {
+fn what_is_published_again_to_a_node_that_was_killed_may_come_once_more() {
     let (killed, stopped) = (Event::NodeKilled(1), Event::NodeStopped(1));
     for (end, is_sent_again, deliveries, wrongs) in [
         (&killed, true, 2, vec![]),
-        (&killed, true, 3, vec![Wrong::Twice]),
+        (
+            &killed,
+            true,
+            3,
+            vec![Wrong::Repeated { times: 2 }, Wrong::Twice],
+        ),
         (&killed, false, 2, vec![Wrong::Twice]),
         (&stopped, true, 2, vec![Wrong::Twice]),
     ] {
