@@ -185,11 +185,7 @@ impl Engine {
     /// Everything has come from a shard of another node. Once that holds for all that are up, this one has caught up.
     pub(super) fn note_compared(&mut self, other: Address) {
         let counterparts = self.counterparts();
-        let registry = self.cluster.registry.as_deref();
-        let knows_all = registry.is_some_and(|registry| {
-            let mut up = registry.roster.up.iter();
-            up.all(|peer| self.cluster.nodes.contains_key(&peer))
-        });
+        let knows_all = self.cluster.registry.is_some() && self.has_met_all();
         if let Some(replicas) = self.cluster.replicas.as_deref_mut() {
             replicas.lookups.take_if(|lookups| {
                 lookups.compared.insert(other);
