@@ -291,6 +291,8 @@ impl<'a> Round<'a> {
                 self.lost.names += lost.names;
                 Ok(())
             }
+            // A broker that is killed while it starts may not have made its folder.
+            Ending::Wiped if !self.launch.data().exists() => Ok(()),
             Ending::Wiped => {
                 fs::remove_dir_all(self.launch.data()).map_err(|error| format!("wipe: {error}"))
             }

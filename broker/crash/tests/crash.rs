@@ -104,26 +104,33 @@ fn nothing_is_lost_when_nobody_is_killed() {
 /// Control: without its data no broker can pass.
 #[test]
 fn the_audit_finds_what_is_lost_with_the_data_folder() {
-    let [outcome] = &rounds(Ending::Wiped, Durability::Strict, 1)[..] else {
-        unreachable!()
-    };
-    for wrong in ["Lost", "SessionLost", "RetainedLost"] {
-        assert!(
-            outcome.report.contains(wrong),
-            "no {wrong} in:\n{}",
-            outcome.report
-        );
-    }
+    let violations = ["SessionLost", "RetainedLost"];
+    assert_found(Ending::Wiped, Durability::Strict, &violations);
 }
 
 /// Control: what is acknowledged before it is synced is really gone.
 #[test]
 fn the_audit_finds_what_is_lost_with_unsynced_bytes() {
+    assert_found(Ending::PowerLoss, Durability::Late, &["Lost"]);
+}
+
+/// Plays rounds until the audit has named each of these violations. One round need not have them all: a broker may end before
+/// anything is retained, or just after a sync.
+fn assert_found(ending: Ending, durability: Durability, violations: &[&str]) {
+    let mut missed = violations.to_vec();
     let first = first_seed();
-    // In some rounds all was synced.
-    let found = (first..first + 10).any(|seed| {
-        let outcome = round(Ending::PowerLoss, Durability::Late, seed);
-        outcome.report.contains("Lost")
-    });
-    assert!(found, "nothing was lost without syncs");
+    for seed in first..first + 20 {
+        let report = round(ending, durability, seed).report;
+        let names = report.lines().filter_map(|line| {
+            let name = line.trim_start().split([':', ' ']).next();
+            name.filter(|name| violations.contains(name))
+        });
+        for name in names {
+            missed.retain(|other| *other != name);
+        }
+        if missed.is_empty() {
+            return;
+        }
+    }
+    panic!("no round had {missed:?}");
 }
