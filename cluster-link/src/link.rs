@@ -24,6 +24,7 @@ mod receiver;
 mod register;
 mod sealed_stream;
 mod sender;
+mod ticket;
 
 use thiserror::Error;
 
@@ -45,6 +46,7 @@ pub use self::receiver::Receiver;
 pub use self::register::{Change, Changes, Clearance, Feeds, Places, RegisterWord, Removed};
 pub use self::sealed_stream::{End, Exchange, SealedStream, Unsealed};
 pub use self::sender::{Full, Sender};
+pub use self::ticket::Ticket;
 
 /// Who opens a link, and from where on it can send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -85,10 +85,9 @@ pub(crate) enum Event {
     Looked(ClientId),
     /// The client begins to look at all retained messages.
     Looking(ClientId),
-    /// A node of a cluster was killed: what it was not done with comes again.
-    NodeKilled(usize),
-    /// The same for one that ends in peace: noted when it is asked to, and when it has.
-    NodeStopped(usize),
+    /// A node of a cluster has ended: what it was not done with comes again. If that is in peace, it is noted when the node is
+    /// asked to, and when it has.
+    NodeEnded(usize),
     /// A node of a cluster has lost its disk, and the sessions there.
     NodeWiped(usize),
     /// PUBLISH, or CONNECT with a will, was written, for the first time or again.
@@ -165,8 +164,7 @@ impl History {
             let concerns = match event {
                 Event::Forgotten { .. }
                 | Event::Killed
-                | Event::NodeKilled(_)
-                | Event::NodeStopped(_)
+                | Event::NodeEnded(_)
                 | Event::NodeWiped(_)
                 | Event::Started { .. } => true,
                 Event::Sent(id) | Event::Taken(id) | Event::Withdrawn(id) => message == Some(*id),

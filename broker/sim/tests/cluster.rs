@@ -19,12 +19,6 @@ use seeds::{end_of, wanted};
 /// Seeds of a normal run, all parts together.
 const SEEDS: Range<u64> = 0..1_000;
 
-/// Seeds in which a property does not hold, and that is not mended yet; each with a few words on what breaks. A normal run leaves them
-/// out, `SIM_SEED` shows one.
-///
-/// 187, 507: a session that a cut caught on its way is in both parts with one lane, and both use a packet id that its client has not released.
-const OPEN: [u64; 2] = [187, 507];
-
 /// Parts in which the seeds run side by side.
 const PARTS: u64 = 4;
 
@@ -34,12 +28,9 @@ const LINES_SHOWN: usize = 150;
 /// Runs a part of the seeds, and sees that they met what the properties are about.
 fn part(part: u64) {
     let mut sum = ClusterStats::default();
-    let seeds: Vec<u64> = wanted().map_or_else(
-        || SEEDS.filter(|seed| !OPEN.contains(seed)).collect(),
-        Vec::from_iter,
-    );
+    let seeds = wanted().unwrap_or(SEEDS);
     let mut failed = Vec::new();
-    for seed in seeds.into_iter().filter(|seed| seed % PARTS == part) {
+    for seed in seeds.filter(|seed| seed % PARTS == part) {
         match run_cluster(seed, None) {
             Ok(stats) => {
                 sum.taken += stats.taken;

@@ -10,7 +10,7 @@ use rkyv::{Archive, Serialize};
 use wire_message::{ShardId, append};
 
 use super::frame::{self, Archived, FRAME_ROOM};
-use super::{Content, Letter, LinkError};
+use super::{Content, Letter, LinkError, Ticket};
 
 /// The content of a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,8 +47,10 @@ pub struct MessageFreight<'a> {
     /// Shared subscriptions of which one member gets it, by their hashes.
     pub groups: Vec<u64>,
     /// When the node that it was published to received it, in milliseconds since 1970 by that node's clock; `None`: that has an
-    /// earlier version. Stands behind everything else.
+    /// earlier version. Stands behind the payload.
     pub received_at: Option<u64>,
+    /// What it is known by if it comes again: for QoS 2. Stands behind the time, and needs one.
+    pub ticket: Option<Ticket>,
 }
 
 /// Publishes of one client, in order, as they came.
@@ -60,16 +62,18 @@ pub struct PacketsFreight<'a> {
     pub is_v5: bool,
     /// The packets.
     pub bytes: &'a [u8],
-    /// When they came, as for a message. Stands behind everything else.
+    /// When they came, as for a message.
     pub received_at: Option<u64>,
+    /// As for a message, if one of them has QoS 2.
+    pub ticket: Option<Ticket>,
 }
 
 impl PacketsFreight<'_> {
     /// Bytes before the packets of a frame that is made where they stand.
     pub const ROOM: usize = FRAME_ROOM + PACKETS_HEAD;
 
-    /// Bytes behind them.
-    pub const END: usize = 8;
+    /// Bytes behind them, at the most.
+    pub const END: usize = 8 + Ticket::BYTES;
 
     /// Makes a frame for [`super::Sender::push_frame`] of these packets, which stand in `frame` behind [`Self::ROOM`] bytes.
     /// What `self` has of them does not count.
@@ -93,7 +97,7 @@ impl PacketsFreight<'_> {
         begin[0] = PACKETS;
         begin[1..].copy_from_slice(&length(archive).to_le_bytes());
         frame::put_into(&particulars, archive);
-        out.extend(self.received_at.iter().flat_map(|at| at.to_le_bytes()));
+        put_end(self.received_at, self.ticket, out);
     }
 }
 
@@ -158,7 +162,7 @@ impl<'a> Freight<'a> {
                 };
                 let parts = [message.topic, message.properties, message.payload];
                 put(MESSAGE, &particulars, &parts, out);
-                out.extend(message.received_at.iter().flat_map(|at| at.to_le_bytes()));
+                put_end(message.received_at, message.ticket, out);
             }
             Self::Packets(packets) => {
                 let start = out.len();
@@ -196,6 +200,7 @@ impl<'a> Freight<'a> {
                     is_v5: particulars.is_v5,
                     bytes: part(&mut rest, particulars.bytes.to_native())?,
                     received_at: rest.first_chunk().map(|at| u64::from_le_bytes(*at)),
+                    ticket: rest.get(8..).and_then(Ticket::read),
                 })))
             }
             _ => Ok(None),
@@ -222,6 +227,7 @@ fn read_message(body: &[u8]) -> Result<MessageFreight<'_>, LinkError> {
             .map(|hash| hash.to_native())
             .collect(),
         received_at: rest.first_chunk().map(|at| u64::from_le_bytes(*at)),
+        ticket: rest.get(8..).and_then(Ticket::read),
     })
 }
 
@@ -230,6 +236,15 @@ fn put<T: Archived>(kind: u8, particulars: &T, parts: &[&[u8]], out: &mut Vec<u8
     frame::put(particulars, out);
     for part in parts {
         append(out, part);
+    }
+}
+
+/// Appends what the first version did not have.
+fn put_end(received_at: Option<u64>, ticket: Option<Ticket>, out: &mut Vec<u8>) {
+    let Some(at) = received_at else { return };
+    out.extend(at.to_le_bytes());
+    if let Some(ticket) = ticket {
+        ticket.write(out);
     }
 }
 
@@ -255,124 +270,4 @@ fn part<'a>(rest: &mut &'a [u8], length: u32) -> Result<&'a [u8], LinkError> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::interest::Delta;
-    use crate::link::Fence;
-
-    #[test]
-    fn freight_comes_back_and_what_is_cut_is_refused() {
-        let freights = [
-            Freight::Interest(ShardId(3), Content::Delta(Delta::default())),
-            Freight::Letter(ShardId(3), Cow::Owned(Letter::Fence(Fence { number: 1 }))),
-            Freight::Message(MessageFreight {
-                topic: b"a/b",
-                properties: &[1, 1],
-                payload: b"payload",
-                publisher: 7,
-                expiry_s: Some(60),
-                qos: 2,
-                retain: true,
-                plain: false,
-                groups: vec![1, 2],
-                received_at: None,
-            }),
-            Freight::Packets(PacketsFreight {
-                publisher: 8,
-                is_v5: true,
-                bytes: b"packets",
-                received_at: None,
-            }),
-        ];
-        for freight in freights {
-            let mut bytes = Vec::new();
-            freight.write(&mut bytes);
-            assert_eq!(Freight::read(&bytes), Ok(Some(freight.clone())));
-            for end in 0..bytes.len() {
-                assert_eq!(Freight::read(&bytes[..end]), Err(LinkError::Malformed));
-            }
-            bytes.push(9);
-            assert_eq!(
-                Freight::read(&bytes),
-                Ok(Some(freight)),
-                "of a later version"
-            );
-        }
-        assert_eq!(Freight::read(&[99]), Ok(None), "of a later version");
-    }
-
-    #[test]
-    fn packets_become_a_frame_where_they_stand() {
-        let mut packets = PacketsFreight {
-            publisher: 8,
-            is_v5: true,
-            bytes: b"packets",
-            received_at: Some(9),
-        };
-        let mut frame = vec![7; PacketsFreight::ROOM];
-        frame.extend(packets.bytes);
-        packets.bytes = &[];
-        packets.frame(&mut frame);
-        packets.bytes = b"packets";
-        let content = &frame[FRAME_ROOM..];
-        assert_eq!(Freight::read(content), Ok(Some(Freight::Packets(packets))));
-        let mut written = Vec::new();
-        Freight::Packets(packets).write(&mut written);
-        assert_eq!(content, written);
-    }
-
-    #[test]
-    fn packets_are_written_as_earlier_versions_read_them() {
-        let mut bytes = Vec::new();
-        let packets = PacketsFreight {
-            publisher: 0x0102,
-            is_v5: true,
-            bytes: b"packets",
-            received_at: Some(9),
-        };
-        Freight::Packets(packets).write(&mut bytes);
-        let archive = [2, 1, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 1];
-        let end = 9_u64.to_le_bytes();
-        assert_eq!(
-            bytes,
-            [&[PACKETS, 13, 0, 0, 0][..], &archive, b"packets", &end].concat()
-        );
-    }
-
-    #[test]
-    fn a_message_says_when_it_came_to_those_who_read_so_far() {
-        let message = MessageFreight {
-            topic: b"a/b",
-            properties: &[],
-            payload: b"payload",
-            publisher: 7,
-            expiry_s: None,
-            qos: 2,
-            retain: false,
-            plain: true,
-            groups: Vec::new(),
-            received_at: Some(1_700_000_000_000),
-        };
-        let mut bytes = Vec::new();
-        Freight::Message(message.clone()).write(&mut bytes);
-        assert_eq!(
-            Freight::read(&bytes),
-            Ok(Some(Freight::Message(message.clone())))
-        );
-        let earlier = MessageFreight {
-            received_at: None,
-            ..message
-        };
-        bytes.truncate(bytes.len() - 8);
-        assert_eq!(Freight::read(&bytes), Ok(Some(Freight::Message(earlier))));
-        let packets = PacketsFreight {
-            publisher: 8,
-            is_v5: true,
-            bytes: b"packets",
-            received_at: Some(9),
-        };
-        let mut bytes = Vec::new();
-        Freight::Packets(packets).write(&mut bytes);
-        assert_eq!(Freight::read(&bytes), Ok(Some(Freight::Packets(packets))));
-    }
-}
+mod tests;

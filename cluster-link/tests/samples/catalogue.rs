@@ -8,7 +8,7 @@ use cluster_link::link::{
     Change, Changes, Claim, Clearance, Content, Count, Counted, Delay, Delayed, Delays, Differing,
     Feeds, Fence, Fenced, Fetch, Found, Freight, Greeting, Introduction, Letter, Lookup, Matches,
     MessageFreight, Missing, Offer, Older, PacketsFreight, Part, Piece, Places, RegisterWord,
-    Release, Removed, Replica, Replicas, Report, Sums, Verdict,
+    Release, Removed, Replica, Replicas, Report, Sums, Ticket, Verdict,
 };
 use wire_message::ShardId;
 
@@ -96,6 +96,7 @@ fn messages() -> Vec<(&'static str, Freight<'static>)> {
         plain: false,
         groups: vec![0x1122, 0x3344],
         received_at: Some(1_700_000_000_000),
+        ticket: None,
     };
     let undated = MessageFreight {
         expiry_s: None,
@@ -108,8 +109,23 @@ fn messages() -> Vec<(&'static str, Freight<'static>)> {
         is_v5: true,
         bytes: b"packets",
         received_at: Some(1_700_000_000_000),
+        ticket: None,
+    };
+    let ticket = Some(Ticket {
+        digest: 0x1112_1314_1516_1718,
+        number: 0x2122,
+        since: 0x2021,
+    });
+    let ticketed = MessageFreight {
+        ticket,
+        ..message.clone()
     };
     vec![
+        ("message-ticket", Freight::Message(ticketed)),
+        (
+            "packets-ticket",
+            Freight::Packets(PacketsFreight { ticket, ..packets }),
+        ),
         ("message", Freight::Message(message)),
         ("message-undated", Freight::Message(undated)),
         ("packets", Freight::Packets(packets)),

@@ -5,8 +5,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use shard_session::Lane;
 use shard_table::{Slab, Wheel};
 use shard_topics::{SessionIndex, Subscriber};
+use store_model::Number;
 use wire_message::{ClientId, Instant, Seed, ShardId, Table};
 use wire_mqtt::{
     AckKind, Connack, ConnackProperties, Disconnect, PLAIN_ACK_BYTES, Packet, PacketId, ReasonCode,
@@ -83,6 +85,10 @@ pub(crate) struct Clients {
     pub(crate) endings: BTreeMap<ClientId, u64>,
     /// In a cluster: the claims by which this node has its sessions, by their index.
     pub(crate) epochs: BTreeMap<u32, u64>,
+    /// In a cluster: the highest ticket among a client's QoS 2 exchanges that are over.
+    pub(crate) closed: BTreeMap<SessionKey, Number>,
+    /// In a cluster: stored sessions whose lane is not the one that their number says.
+    pub(crate) lanes: BTreeMap<SessionKey, Lane>,
     /// Questions to the store.
     pub(crate) asks: Asks,
     /// What did not go well lately.
@@ -137,6 +143,8 @@ impl Clients {
             writing: Writing::default(),
             endings: BTreeMap::new(),
             epochs: BTreeMap::new(),
+            closed: BTreeMap::new(),
+            lanes: BTreeMap::new(),
             asks: Asks::new(),
             troubles: Troubles::new(seed),
             slow: None,

@@ -6,7 +6,8 @@
 //! such entries to the link ([`Engine::push_to_node`] in `outlet.rs`), which makes frames of them and says how much room
 //! there is. What clients rely on waits on the disk while a node is away (`kept.rs`).
 //!
-//! What comes from a node goes to sessions of this one only: the node has sent it to all others itself.
+//! What comes from a node goes to sessions of this one only: the node has sent it to all others itself. A message of QoS 2 that
+//! comes again because either node has begun anew is known by its ticket: `tickets.rs`.
 //!
 //! A client has one session in the whole cluster. `registry.rs` says who decides which node has it, `moves.rs` how it
 //! gets to where its client connects, and `giving.rs` how it leaves. A node that is to be taken out of the cluster gives all of
@@ -22,6 +23,7 @@ mod frames;
 mod giving;
 mod groups;
 mod heirs;
+mod inlet;
 mod kept;
 mod letters;
 mod merges;
@@ -33,6 +35,7 @@ mod replicas;
 mod reports;
 mod roster;
 mod surveys;
+mod tickets;
 mod wishes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,8 +46,8 @@ use cluster_link::{Peer, PeerSet};
 use shard_topics::{Place as FilterPlace, node_shard};
 use wire_message::{ShardId, ShardSet};
 
-use self::arrivals::Inlet;
 use self::heirs::Heirs;
+use self::inlet::Inlet;
 use self::kept::Kept;
 use self::registry::Registry;
 use self::replicas::Replicas;
@@ -52,12 +55,12 @@ use self::surveys::Surveys;
 use crate::engine::{Engine, Place};
 use crate::key::ConnectionKey;
 
-pub use self::arrivals::InletKey;
 pub(crate) use self::claims::Claimed;
 pub use self::evacuation::Evacuation;
 pub(crate) use self::fences::Behind;
 pub(crate) use self::giving::GivingKey;
 pub(crate) use self::heirs::Stranded;
+pub use self::inlet::InletKey;
 pub use self::kept::DiskCopy;
 pub use self::letters::{Address, Post};
 pub use self::outlet::{Origin, Outlet, Placed};
@@ -98,6 +101,8 @@ pub(crate) struct Cluster {
     /// What shards of other nodes have asked, and are still to be told.
     surveys: Surveys,
     inlets: BTreeMap<InletKey, Inlet>,
+    /// Tickets given to frames whose messages have none of their own.
+    tickets_given: u64,
     /// Who connects before this node knows anything of others; `None`: nobody has to wait for that.
     early: Option<Vec<ConnectionKey>>,
     /// What concerns the sessions of all nodes; `None`: this process is no node, or has not begun.
@@ -119,6 +124,7 @@ impl Cluster {
             asked: BTreeSet::new(),
             surveys: Surveys::default(),
             inlets: BTreeMap::new(),
+            tickets_given: 0,
             early: None,
             registry: None,
             kept: Kept::default(),

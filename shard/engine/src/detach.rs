@@ -245,6 +245,8 @@ impl Engine {
         let Some(session) = self.clients.remove(key) else {
             return 0;
         };
+        self.clients.closed.remove(&key);
+        self.clients.lanes.remove(&key);
         if let Some(epoch) = self.clients.epochs.remove(&key.index()) {
             self.release_claim(&session.client, epoch, now, out);
         }

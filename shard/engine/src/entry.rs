@@ -14,7 +14,7 @@ use std::sync::Arc;
 use cluster_link::Peer;
 use shard_topics::{Mark, Presence, RetainedCursor, Route, SessionIndex};
 use wire_message::{
-    Expiry, Instant, Message, MessageRef, PublisherId, TopicFilter, TopicName, TopicRef,
+    Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicFilter, TopicName, TopicRef,
 };
 use wire_mqtt::{PlainPublish, Version};
 
@@ -150,8 +150,8 @@ pub struct Packets {
     pub is_far: bool,
     /// The publisher's version.
     pub version: Version,
-    /// Whether one of them is acknowledged.
-    pub is_relied_on: bool,
+    /// The highest quality of service among them.
+    pub qos_max: Qos,
     /// The packets.
     pub(crate) bundle: Bundle,
 }

@@ -2,13 +2,15 @@
 //! go from one to the other as if they were one: see [`Lane`].
 //!
 //! The number of a stored session says which lane it has, and it gets another number of the same lane where it goes. So it
-//! has its lane for as long as it lives.
+//! has its lane for as long as it lives. What stays behind takes another one: a cut may leave it there.
 
 use shard_session::{Lane, Outbound};
 use store_model::Number;
 use wire_message::SHARDS_MAX;
 use wire_mqtt::PacketId;
 
+use crate::clients::Clients;
+use crate::connection::SessionKey;
 use crate::engine::Engine;
 use crate::key::ConnectionKey;
 use crate::persist::Journal;
@@ -42,7 +44,41 @@ impl Journal {
     }
 }
 
+impl Clients {
+    /// The lane of a session in a cluster.
+    pub(crate) fn lane_of(&self, key: SessionKey) -> Lane {
+        let stored = self.lanes.get(&key).copied();
+        let stored = stored.or_else(|| self.stored(key).map(lane_of));
+        let lane = stored.or_else(|| self.sessions.get(key)?.outbound.lane());
+        lane.unwrap_or(Lane::HOME)
+    }
+
+    /// The number under which a session goes to another node: one that says its lane; 0 if it is not stored.
+    pub(crate) fn number_to_give(&self, key: SessionKey) -> Number {
+        let number = self.stored(key).unwrap_or_default();
+        self.lanes.get(&key).map_or(number, |lane| {
+            let turn = u64::from(Lane::COUNT + lane.number());
+            Number(turn * SHARDS_MAX as u64)
+        })
+    }
+}
+
 impl Engine {
+    /// Another node gets a session with its lane. If the one here stays, it has another.
+    pub(crate) fn leave_lane(&mut self, key: SessionKey) {
+        let random = self.random.next();
+        let lane = self.clients.lane_of(key).other(random);
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        session.outbound.keep_to(lane, lane.id(random >> 32));
+        if session.is_stored() {
+            self.clients.lanes.insert(key, lane);
+            self.clients.write_head(key);
+            self.clients.journal.hurry();
+        }
+    }
+
     /// The number of a session that begins for a connection's client, 0 if it is not stored, and its window.
     pub(crate) fn begin_outbound(
         &mut self,

@@ -222,6 +222,10 @@ pub const SURVEYED_FILTERS_MAX: usize = 4096;
 /// wildcards. Full: further ones wait until one has all, or has asked for nothing for a second.
 pub const SURVEYS_MAX: usize = 4;
 
+/// Tickets of QoS 2 messages that are kept for one link, about 150 bytes each; fewer than there are packet ids. Full: the oldest is
+/// forgotten, and its message comes twice if it comes again.
+pub const TICKETS_MAX: usize = 60_000;
+
 /// Expired timers handled in one call. Full: the rest follows in the next turn.
 pub const TIMERS_PER_TURN_MAX: usize = 1024;
 

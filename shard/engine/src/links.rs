@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use wire_message::{Instant, PublisherId, ShardId, ShardSet};
+use wire_message::{Instant, PublisherId, Qos, ShardId, ShardSet};
 use wire_mqtt::Version;
 
 use crate::entry::{Entry, Packets};
@@ -28,8 +28,8 @@ struct Link {
     waiting: Vec<ConnectionKey>,
     /// Usual publishes that go together, and have their slot; empty between calls.
     packets: Bundle,
-    /// Whether one of them is acknowledged.
-    is_relied_on: bool,
+    /// The first bytes of them, all in one: that tells their qualities of service.
+    firsts: u8,
     /// Entries pushed so far, without adoptions: the number of the last one.
     pushed: u64,
     /// The shard has as much to write as it may.
@@ -151,7 +151,7 @@ impl Links {
             }
             let link = &mut self.links[to.index()];
             link.packets.push(packet);
-            link.is_relied_on |= packet.first().is_some_and(|first| first & QOS_BITS != 0);
+            link.firsts |= packet.first().copied().unwrap_or(0);
         }
         count
     }
@@ -223,7 +223,7 @@ impl Links {
         let link = &mut self.links[to.index()];
         link.packets.push(packets);
         // The entry may be another than that of the first.
-        link.is_relied_on |= self.run.first & QOS_BITS != 0;
+        link.firsts |= self.run.first;
     }
 
     /// The number of the entry in which the publishes go that were collected for a shard or node.
@@ -340,12 +340,13 @@ impl Links {
 
 impl Link {
     fn send_packets(&mut self, to: ShardId, sender: Sender, out: &mut Outputs) {
+        let bits = (core::mem::take(&mut self.firsts) & QOS_BITS) >> 1;
         let packets = Box::new(Packets {
             publisher: sender.publisher,
             received_at: sender.now,
             is_far: sender.is_far,
             version: sender.version,
-            is_relied_on: core::mem::take(&mut self.is_relied_on),
+            qos_max: Qos::from_bits(bits).unwrap_or(Qos::ExactlyOnce),
             bundle: self.packets.take(),
         });
         self.pushed += 1;

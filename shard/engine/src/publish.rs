@@ -213,8 +213,8 @@ impl Engine {
             Routed::Sent(any, mut waits) => {
                 self.count_published(any);
                 waits.join(&retained);
-                if let Some(id) = publish.packet_id.filter(|_| !waits.is_empty()) {
-                    self.note_exchange(session, publish.qos, id, &waits);
+                if let Some(taking) = &parcel.taking {
+                    self.note_exchange(session, taking, &waits);
                 }
                 // [v5 3.4.2.1]: told to those who publish, if they can be told.
                 let none = ReasonCode::NoMatchingSubscribers;
@@ -268,14 +268,13 @@ impl Engine {
             clients.deny_topic(session, publish, message.topic, reason, out);
             return Some(self.refuse_publish(key, publish, reason, out));
         }
-        if self.clients.journal.is_on()
-            && let Some(taking) = self.taking(session, publish, now)
-        {
-            self.write_receipt(&taking);
+        let taking = self.taking(session, publish, now);
+        if let Some(taking) = &taking {
+            self.write_receipt(taking);
         }
         let waits = self.clients.waits_since(before);
-        if let Some(id) = publish.packet_id.filter(|_| !waits.is_empty()) {
-            self.note_exchange(session, publish.qos, id, &waits);
+        if let Some(taking) = &taking {
+            self.note_exchange(session, taking, &waits);
         }
         self.acknowledge(key, publish, reason, waits, out);
         Some(Step::Done)

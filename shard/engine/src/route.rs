@@ -145,10 +145,8 @@ impl Engine {
             self.clients.counters.ring_full += 1;
             return Routed::NoRoom(full);
         }
-        if let Some(taking) = parcel.taking.as_mut() {
-            // Nodes count and leave no receipt: after a crash nobody knows whether they have the message, so it comes again.
-            let parts = storing.iter().count();
-            taking.receipt.parts = u16::try_from(parts).unwrap_or(u16::MAX);
+        if parcel.taking.is_some() && self.count_parts(parcel, &mut storing) {
+            targets.insert(here);
         }
         let mut waits = Waits::NONE;
         for shard in targets.iter() {

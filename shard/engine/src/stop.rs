@@ -12,7 +12,6 @@ use crate::connection::SessionKey;
 use crate::control::ControlOutput;
 use crate::engine::Engine;
 use crate::key::ConnectionKey;
-use crate::limits::NODE_PATIENCE;
 use crate::output::{Output, Outputs};
 use crate::token::Token;
 
@@ -21,7 +20,7 @@ use crate::token::Token;
 pub(crate) enum Stopping {
     /// Not begun.
     No,
-    /// Wills are on their way; clients are told to go at this time, unless messages of QoS 2 still wait for other nodes.
+    /// Wills are on their way; clients are told to go at this time.
     Wills(Instant),
     /// Everybody was told.
     Over,
@@ -73,20 +72,13 @@ impl Engine {
             || !self.requests.is_empty()
             || !self.links.is_idle(self.place.shards)
             || !self.is_settled();
-        // What a client sends again after the start would come twice to a node that has it and was slow to say so.
-        let is_joined = self.cluster.is_joined();
-        let waits_for_nodes =
-            || is_joined && now < latest + NODE_PATIENCE && self.has_any_open_exchange();
-        if busy && now < latest || waits_for_nodes() {
+        if busy && now < latest {
             self.clients
                 .wheel
                 .schedule(now + LOOK, Token::Stop.to_bits());
             return;
         }
         self.stopping = Stopping::Over;
-        if is_joined {
-            self.complete_receipts(now);
-        }
         let connections: Vec<_> = self
             .clients
             .connections

@@ -69,6 +69,8 @@ mod parting;
 mod publishing;
 #[path = "engine/rates.rs"]
 mod rates;
+#[path = "engine/repeating.rs"]
+mod repeating;
 #[path = "engine/reviewing.rs"]
 mod reviewing;
 #[path = "engine/rights.rs"]

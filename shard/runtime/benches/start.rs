@@ -194,6 +194,7 @@ fn session(index: u64, number: Number) -> [Operation; 2] {
         epoch: 0,
         is_arriving: false,
         zone: Box::default(),
+        lane: None,
     };
     let subscription = PutSubscription {
         session: number,

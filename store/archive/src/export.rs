@@ -171,6 +171,8 @@ impl<'a, S: Source> Choice<'a, S> {
                     session
                 })
             }
+            // Other nodes send nothing again to the store that an archive goes into.
+            Stored::Receipt(place, _) if place.origin.is_of_link() => Ok(Chosen::Ended),
             // Of a session that is there, or of what the broker published itself.
             Stored::Receipt(place, _) => Ok(match self.session(place.origin)? {
                 Chosen::Ended => Chosen::Ended,

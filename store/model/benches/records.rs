@@ -116,6 +116,7 @@ fn sizes() {
         epoch: 0,
         is_arriving: false,
         zone: Box::default(),
+        lane: None,
     }));
     let subscribe = Operation::PutSubscription(Box::new(PutSubscription {
         session,

@@ -97,6 +97,8 @@ pub struct StoredSession {
     pub is_arriving: bool,
     /// The zone whose limits hold for it; empty: none.
     pub zone: Box<str>,
+    /// The lane of its packet ids, if that is not the one which its number says.
+    pub lane: Option<u8>,
     /// Its will, unless that was published or withdrawn.
     pub will: Option<StoredWill>,
     /// In the order of the filters' bytes.
@@ -117,6 +119,7 @@ impl StoredSession {
             epoch: self.epoch,
             is_arriving: self.is_arriving,
             zone: self.zone.clone(),
+            lane: self.lane,
         }
     }
 }

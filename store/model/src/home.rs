@@ -13,6 +13,12 @@ pub struct Home {
 }
 
 impl Home {
+    /// Where all sessions live. A receipt of one part that stands there says that everybody has the message.
+    pub const ALL: Self = Self {
+        last: 0,
+        shard: ShardId(0),
+    };
+
     /// `shard` of `shards`; `None` if there is no such shard, or more than [`SHARDS_MAX`].
     #[must_use]
     pub fn new(shard: ShardId, shards: usize) -> Option<Self> {

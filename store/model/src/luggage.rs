@@ -28,6 +28,7 @@ impl StoredSession {
             epoch: self.epoch,
             is_arriving: self.is_arriving,
             zone: &self.zone,
+            lane: self.lane,
         };
         let head = record(SessionPart::Head, &|key, value| head.write(key, value));
         let will = self.will.as_ref().map(|will| {
@@ -110,6 +111,7 @@ mod tests {
             epoch: 11,
             is_arriving: true,
             zone: "field".into(),
+            lane: Some(3),
             will: Some(StoredWill {
                 message: message(),
                 expiry_s: None,

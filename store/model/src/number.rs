@@ -10,10 +10,34 @@ use wire_message::{SHARDS_MAX, ShardId};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Number(pub u64);
 
+/// Numbers from here on stand for links from other nodes.
+const FIRST_OF_LINKS: u64 = 1 << 63;
+
+impl Number {
+    /// What receipts stand under whose messages have come over a link from another node, by the hash of its name. No shard gives
+    /// such a number.
+    #[must_use]
+    pub const fn of_link(hash: u64) -> Self {
+        Self(hash | FIRST_OF_LINKS)
+    }
+
+    /// Whether it is one [of a link](Self::of_link).
+    #[must_use]
+    pub const fn is_of_link(self) -> bool {
+        self.0 >= FIRST_OF_LINKS
+    }
+
+    /// The shard that gave it.
+    #[must_use]
+    pub const fn shard(self) -> ShardId {
+        ShardId(self.0.to_le_bytes()[0])
+    }
+}
+
 /// Gives numbers to what one shard stores.
 ///
 /// Shards take turns: a shard's numbers are those that leave its own number when divided by
-/// [`SHARDS_MAX`]. They last for 2^56 things.
+/// [`SHARDS_MAX`]. They last for 2^55 things.
 #[derive(Clone, Copy, Debug)]
 pub struct Numbers(u64);
 
@@ -58,6 +82,7 @@ mod tests {
                     let number = numbers.take();
                     assert!(number.0 >= first && Some(number) > last);
                     assert!(seen.insert(number), "{number:?} was given twice");
+                    assert_eq!(number.shard(), ShardId(shard));
                     last = Some(number);
                 }
             }

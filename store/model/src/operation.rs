@@ -127,7 +127,8 @@ pub enum Operation {
 /// Where a message came from, as far as repetitions go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Origin {
-    /// The publisher's session; of a delayed message or a will, its own number or its session's.
+    /// The publisher's session; of a delayed message or a will, its own number or its session's; of what another node has sent,
+    /// [that of the link](Number::of_link).
     pub number: Number,
     /// The packet id of a client's PUBLISH; `None` for what the broker publishes itself.
     pub packet_id: Option<PacketId>,
@@ -212,6 +213,8 @@ pub struct PutSession {
     pub is_arriving: bool,
     /// The zone whose limits hold for it; empty: none.
     pub zone: Box<str>,
+    /// The lane of its packet ids, if that is not the one which its number says.
+    pub lane: Option<u8>,
 }
 
 /// A subscription.
@@ -239,4 +242,4 @@ pub struct PutWill {
 }
 
 /// Rings hold many of these.
-const _: () = assert!(size_of::<Operation>() <= 56);
+const _: () = assert!(size_of::<Operation>() <= 64);

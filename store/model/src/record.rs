@@ -10,7 +10,7 @@ use thiserror::Error;
 
 pub use self::body::Body;
 pub use self::entry::Entry;
-pub use self::exchange::{Flight, FlightStage, Receipt};
+pub use self::exchange::{Flight, FlightStage, Receipt, Ticket};
 pub use self::session::{Session, Subscription, Will};
 
 /// Why a value can't be read. It stays as it is; the caller sets the record aside.

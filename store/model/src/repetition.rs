@@ -45,6 +45,7 @@ mod tests {
             receipt: Receipt {
                 parts,
                 taken_at: UnixMillis(0),
+                ticket: None,
             },
         }
     }

@@ -178,6 +178,7 @@ impl Writer {
     }
 
     fn drop_session(&mut self, session: Number, sink: &mut impl Sink) {
+        self.raise(session);
         // The rest goes key by key when it is purged: many removed ranges would slow down reads.
         self.delete_part(session, SessionPart::Head, sink);
         self.begin(|key| BodyKey(session).write_to(key));
@@ -197,6 +198,7 @@ impl Writer {
             epoch: put.epoch,
             is_arriving: put.is_arriving,
             zone: &put.zone,
+            lane: put.lane,
         };
         session.write(&self.key, &mut self.value);
         sink.put(Family::Sessions, &self.key, &self.value);
@@ -214,6 +216,9 @@ impl Writer {
     }
 
     fn put_receipt(&mut self, origin: Origin, part: Home, receipt: Receipt, sink: &mut impl Sink) {
+        if let Some(ticket) = receipt.ticket.filter(|_| !origin.number.is_of_link()) {
+            self.raise(ticket.number);
+        }
         self.begin_receipt(origin, part);
         receipt.write(&self.key, &mut self.value);
         sink.put(Family::Receipts, &self.key, &self.value);

@@ -74,8 +74,6 @@ pub(super) struct Books<'a> {
     ends: usize,
     /// When which node of a cluster was ended.
     ended: Vec<(At, usize)>,
-    /// The same, if it had no say in that.
-    killed: Vec<(At, usize)>,
 }
 
 impl<'a> Books<'a> {
@@ -86,7 +84,6 @@ impl<'a> Books<'a> {
             accounts: vec![Account::default(); history.clients.len()],
             ends: 0,
             ended: Vec::new(),
-            killed: Vec::new(),
         };
         for (at, (_, event)) in history.events.iter().enumerate() {
             books.enter(at, event);
@@ -141,27 +138,9 @@ impl<'a> Books<'a> {
         ended.any(|(at, ended)| *ended == node && (sent..arrived).contains(at))
     }
 
-    /// How often a message of QoS 2 may have gone to the node of a client once more: its own node was killed, did not know
-    /// afterwards whether others have it, and got it again from its publisher or had it still to publish.
-    pub(super) fn doubts(&self, client: ClientId, message: &Message, fate: &Fate) -> usize {
-        let node = self.history.client(message.publisher).node;
-        if message.qos != Qos::ExactlyOnce || self.history.client(client).node == node {
-            return 0;
-        }
-        let is_delayed = matches!(message.kind, Kind::Delayed(_));
-        let kills = self.killed.iter().filter(|(at, killed)| {
-            let before = fate.sent.partition_point(|sent| sent < at);
-            *killed == node && before > 0 && (is_delayed || before < fate.sent.len())
-        });
-        kills.count()
-    }
-
-    fn end(&mut self, at: At, node: usize, is_killed: bool) {
+    fn end(&mut self, at: At, node: usize) {
         self.ends += 1;
         self.ended.push((at, node));
-        if is_killed {
-            self.killed.push((at, node));
-        }
     }
 
     fn enter(&mut self, at: At, event: &'a Event) {
@@ -173,8 +152,7 @@ impl<'a> Books<'a> {
             Event::Withdrawn(id) => self.change(*id, |fate| fate.withdrawn = Some(at)),
             Event::Forgotten { since } => self.forget(at, *since),
             Event::Killed => self.ends += 1,
-            Event::NodeKilled(node) => self.end(at, *node, true),
-            Event::NodeStopped(node) => self.end(at, *node, false),
+            Event::NodeEnded(node) => self.end(at, *node),
             Event::NodeWiped(node) => {
                 let clients = self.history.clients.iter().zip(&mut self.accounts);
                 for (_, account) in clients.filter(|(client, _)| client.node == *node) {

@@ -121,12 +121,13 @@ pub(super) fn check(books: &Books<'_>, found: &mut Vec<Violation>) {
                 continue;
             }
             match judge(books, account, arrival) {
+                // A session knows a message of QoS 2 that comes again; a group does not.
                 Ok((_, _, fate))
                     if !arrival.delivery.retain
+                        && (arrival.delivery.qos != Qos::ExactlyOnce || counts.is_shared)
                         && books.comes_again(client, fate.sent[0], arrival.at) => {}
                 Ok((id, message, fate)) if !arrival.delivery.retain => {
-                    let mut sends =
-                        books.sends(message, fate) + books.doubts(client, message, fate);
+                    let mut sends = books.sends(message, fate);
                     if counts.is_shared {
                         // A group is served again if a crash, or a node that is given up, leaves open whether it was.
                         sends =

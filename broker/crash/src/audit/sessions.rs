@@ -77,8 +77,7 @@ pub(super) fn check(history: &History, found: &mut Vec<Violation>) {
             | Event::Killed
             | Event::Looked(_)
             | Event::Looking(_)
-            | Event::NodeKilled(_)
-            | Event::NodeStopped(_)
+            | Event::NodeEnded(_)
             | Event::Sent(_)
             | Event::Subscribed(..)
             | Event::Subscribing { .. }

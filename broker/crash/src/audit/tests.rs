@@ -438,44 +438,39 @@ fn filters_match_level_by_level() {
 }
 
 #[test]
-fn what_comes_again_after_a_node_was_killed_is_excused_at_that_node_only() {
-    for (node, wrongs) in [(0, vec![]), (1, vec![Wrong::Twice])] {
-        let mut tale = Tale::subscribed(TWO);
-        let id = tale.publish(TWO);
-        tale.deliver(id, TWO);
-        tale.tell(Event::NodeKilled(node));
+fn what_comes_again_after_a_node_has_ended_is_excused_at_that_node_and_for_qos_1_only() {
+    let often = vec![Wrong::Repeated { times: 1 }, Wrong::TooOften { times: 2 }];
+    for (node, qos, wrongs) in [
+        (0, ONE, vec![]),
+        (1, ONE, often),
+        (0, TWO, vec![Wrong::Twice]),
+    ] {
+        let mut tale = Tale::subscribed(qos);
+        let id = tale.publish(qos);
+        tale.tell(Event::NodeEnded(node));
         tale.reconnect(SUBSCRIBER);
-        tale.deliver(id, TWO);
-        assert_eq!(tale.wrongs(), wrongs, "node {node}");
+        tale.deliver(id, qos);
+        if qos == TWO {
+            tale.reconnect(SUBSCRIBER);
+        }
+        tale.deliver(id, qos);
+        assert_eq!(tale.wrongs(), wrongs, "node {node}, {qos:?}");
     }
 }
 
 #[test]
-fn what_is_published_again_to_a_node_that_was_killed_may_come_once_more() {
-    let (killed, stopped) = (Event::NodeKilled(1), Event::NodeStopped(1));
-    for (end, is_sent_again, deliveries, wrongs) in [
-        (&killed, true, 2, vec![]),
-        (
-            &killed,
-            true,
-            3,
-            vec![Wrong::Repeated { times: 2 }, Wrong::Twice],
-        ),
-        (&killed, false, 2, vec![Wrong::Twice]),
-        (&stopped, true, 2, vec![Wrong::Twice]),
-    ] {
-        let mut tale = Tale::subscribed(TWO);
-        tale.history.clients[PUBLISHER.0].node = 1;
-        let id = tale.send(TWO, Kind::Plain);
-        tale.tell(end.clone());
-        tale.reconnect(PUBLISHER);
-        if is_sent_again {
-            tale.tell(Event::Sent(id));
-        }
-        tale.tell(Event::Taken(id));
-        (0..deliveries).for_each(|_| tale.deliver(id, TWO));
-        assert_eq!(tale.wrongs(), wrongs, "{end:?}, {is_sent_again}");
-    }
+fn what_is_published_again_to_a_node_that_has_ended_must_not_come_twice() {
+    let mut tale = Tale::subscribed(TWO);
+    tale.history.clients[PUBLISHER.0].node = 1;
+    let id = tale.send(TWO, Kind::Plain);
+    tale.deliver(id, TWO);
+    tale.tell(Event::NodeEnded(1));
+    tale.reconnect(PUBLISHER);
+    tale.tell(Event::Sent(id));
+    tale.tell(Event::Taken(id));
+    assert_eq!(tale.wrongs(), []);
+    tale.deliver(id, TWO);
+    assert_eq!(tale.wrongs(), [Wrong::Twice]);
 }
 
 #[test]

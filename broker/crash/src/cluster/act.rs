@@ -162,10 +162,9 @@ impl<'a> Act<'a> {
     fn begin(&mut self) -> Result<(), String> {
         let node = self.trouble.node;
         match self.trouble.kind {
-            Kind::Kill => self.stage.log.note(Event::NodeKilled(node)),
-            Kind::Restart => self.stage.log.note(Event::NodeStopped(node)),
+            Kind::Kill | Kind::Restart => self.stage.log.note(Event::NodeEnded(node)),
             Kind::Wipe => {
-                self.stage.log.note(Event::NodeKilled(node));
+                self.stage.log.note(Event::NodeEnded(node));
                 self.stage.log.note(Event::NodeWiped(node));
             }
             Kind::Cut | Kind::CutOneWay | Kind::Freeze | Kind::Isolate => {}
@@ -192,7 +191,7 @@ impl<'a> Act<'a> {
         if self.trouble.kind == Kind::Restart {
             // It has taken messages until it ended.
             let node = self.trouble.node;
-            self.stage.log.note(Event::NodeStopped(node));
+            self.stage.log.note(Event::NodeEnded(node));
         }
         Ok(())
     }

@@ -59,7 +59,7 @@ impl Inlet {
             }
             machine.call(shard, now, |engine, _, out| {
                 if is_new {
-                    engine.open_inlet(partner, sender, hello.first, out);
+                    engine.open_inlet(partner, &hello, out);
                 } else {
                     engine.reopen_inlet(key, out);
                 }

@@ -3,7 +3,7 @@
 //! | property | in short |
 //! | --- | --- |
 //! | `acknowledged` | what a publisher was told to be taken reaches every client that wanted it, whatever was cut or lost its power |
-//! | `doubled` | a QoS 2 message comes once, unless a node has lost its power, or a client changed its node while not all nodes saw each other |
+//! | `doubled` | a QoS 2 message comes once, whatever loses its power, unless a client changed its node just then or while not all nodes saw each other; to a group unless a node has lost its power |
 //! | `fair` | in the end no member of a shared subscription gets much more than others, on whatever nodes they are |
 //! | `liveness` | when nothing is wrong any more, all nodes see each other and all clients are served, in time |
 //! | `once` | in the end each message comes once, in the order of its publisher, whatever the nodes have been through |
@@ -151,7 +151,10 @@ impl World {
     /// What a client has got twice though it must not.
     fn doubled(&self, person: &Person) -> Vec<usize> {
         let mut faults = self.plan.faults.iter();
-        if faults.any(|(fault, _)| *fault == Fault::Power) || person.has_gaps() {
+        // What was on its way to a node that ends goes to members elsewhere, too.
+        let is_served_again =
+            person.filter.starts_with("$share/") && faults.any(|(fault, _)| *fault == Fault::Power);
+        if person.has_gaps() || person.has_leftover || is_served_again {
             return Vec::new();
         }
         let mut seen = BTreeSet::new();

@@ -36,6 +36,12 @@ pub(super) struct Person {
     pub(super) filter: String,
     protocol: Client,
     pub(super) call: Option<Call>,
+    /// The node that it has gone to last.
+    pub(super) home: Option<usize>,
+    /// When it was let in last.
+    pub(super) connected_at: Instant,
+    /// Whether a node has lost its power before the one that its session came from had forgotten that.
+    pub(super) has_leftover: bool,
     /// Connections to other nodes of a client that is in two places at once.
     pub(super) ghosts: Vec<Call>,
     subscribing: Option<PacketId>,
@@ -56,6 +62,9 @@ impl Person {
                 ..Settings::default()
             }),
             call: None,
+            home: None,
+            connected_at: Instant::ZERO,
+            has_leftover: false,
             ghosts: Vec::new(),
             subscribing: None,
             is_subscribed: false,
@@ -97,7 +106,7 @@ impl Person {
         let written = self.protocol.connect(&lasting(&self.id), now, &mut out);
         written.expect("it is short");
         self.subscribing = None;
-        self.call = Some(call);
+        (self.call, self.home) = (Some(call), Some(call.0));
         out
     }
 

@@ -44,6 +44,8 @@ pub(super) struct ClusterPlan {
     pub(super) delay: Duration,
     /// Whether a node gives its clients away in the end.
     pub(super) is_left: bool,
+    /// Whether clients wait for their node while not all nodes see each other.
+    pub(super) are_loyal: bool,
     pub(super) defect: Option<ClusterDefect>,
 }
 
@@ -75,6 +77,7 @@ impl ClusterPlan {
             delay: Duration::from_millis(rng.pick(&[1, 1, 5, 30])),
             is_left: rng.chance(400),
             members: rng.pick(&[1, 2, 3, 5]),
+            are_loyal: rng.chance(300),
             defect,
         }
     }

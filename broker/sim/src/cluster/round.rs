@@ -19,6 +19,9 @@ const TOPICS: usize = 4;
 /// How long it may take until all is as it should be when nothing is wrong any more.
 const CALM_MAX: Duration = Duration::from_secs(100);
 
+/// How long after its client is let in elsewhere a session may still be on the disk of the node that it comes from.
+const FORGOTTEN_WITHIN: Duration = Duration::from_millis(100);
+
 impl World {
     pub(super) fn run(&mut self) -> Checked {
         for place in 0..self.plan.nodes {
@@ -126,6 +129,18 @@ impl World {
             node.machine.lose(line, self.now);
         }
         let alive = self.alive();
+        let is_loyal = self.plan.are_loyal && self.broken_at.is_some();
+        match self.persons[number].home.filter(|_| is_loyal) {
+            Some(home) if alive.contains(&home) => {
+                let call = (home, self.next_line());
+                let line = format_args!("client {number} returns to {call:?}");
+                self.trace.line(self.now, line);
+                let first = self.persons[number].connect(call, self.now);
+                return self.dial_in(call, &first);
+            }
+            Some(home) if self.disks.contains_key(&home) => return,
+            Some(_) | None => {}
+        }
         let call = (self.rng.pick(&alive), self.next_line());
         let ghost = races.then(|| (self.rng.pick(&alive), self.next_line()));
         self.trace.line(
@@ -168,6 +183,7 @@ impl World {
             self.now,
             format_args!("client {number} is connected, session present: {is_present}"),
         );
+        self.persons[number].connected_at = self.now;
         if !is_present {
             self.persons[number].is_subscribed = false;
             self.is_elsewhere(number);
@@ -211,6 +227,9 @@ impl World {
             }
             Fault::Join => self.start(self.nodes.len()),
             Fault::Loss | Fault::Power => {
+                for person in &mut self.persons {
+                    person.has_leftover |= self.now.since(person.connected_at) < FORGOTTEN_WITHIN;
+                }
                 for place in alive.iter().filter(|place| is_there(**place)) {
                     self.cut_power(*place);
                 }

@@ -53,7 +53,7 @@ impl Link {
         let hello = Hello::read(&greeting).expect("it is sound");
         let (hello, _) = hello.expect("it is whole");
         let mut receiver = Receiver::new(&hello, WINDOW);
-        let inlet = to.open_inlet(partner, ShardId(0), hello.first, out);
+        let inlet = to.open_inlet(partner, &hello, out);
         receiver.connect(&hello, &mut answer).expect("they agree");
         outlet.handle_bytes(&answer).expect("they agree");
         Self {

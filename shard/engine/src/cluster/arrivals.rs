@@ -1,14 +1,13 @@
 //! What comes from other nodes, on its way to the sessions of this one.
 
-use std::collections::VecDeque;
-
-use cluster_link::Peer;
-use cluster_link::link::{Freight, LinkError};
+use cluster_link::link::{Freight, LinkError, Ticket};
 use shard_topics::Pending;
-use wire_message::{Instant, Qos, ShardId};
+use wire_message::{Instant, Qos};
 
 use super::frames::{self, Cargo};
-use super::{Partner, Tidings};
+use super::inlet::Arrival;
+use super::tickets::{Seen, ticket_within};
+use super::{InletKey, Tidings};
 use crate::clients::Clients;
 use crate::engine::Engine;
 use crate::entry::Entry;
@@ -16,84 +15,22 @@ use crate::limits::FRAMES_PER_RUN_MAX;
 use crate::output::Outputs;
 use crate::packets::PacketsRef;
 use crate::parcel::Parcel;
-use crate::persist::{Waiter as Settler, Waits};
+use crate::persist::Waits;
 use crate::route::{Near, Routed, Waiter};
 
-/// The link from a shard of another node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct InletKey {
-    /// The node.
-    pub peer: Peer,
-    /// Its shard.
-    pub shard: ShardId,
-}
-
-/// Frames of one link, in their order. Bounded by the link's window.
-#[derive(Debug)]
-pub(crate) struct Inlet {
-    partner: Partner,
-    arrivals: VecDeque<Arrival>,
-    /// Frames whose messages are on their way, and what must be durable before they are done with.
-    unsettled: VecDeque<(u64, Waits)>,
-    /// All frames up to this one are done with.
-    settled: u64,
-    /// The route of the first message, if it was asked for.
-    route: Option<Box<Pending>>,
-    /// Somebody will call [`Engine::run_inlet`].
-    is_busy: bool,
-}
-
-#[derive(Debug)]
-struct Arrival {
-    /// Its frame; 0: one of an earlier run, of which nobody waits to hear.
-    number: u64,
-    cargo: Cargo,
-    waits: Waits,
+/// A message on its way from its frame to sessions.
+struct Passage<'a> {
+    key: InletKey,
+    /// The number of the frame.
+    frame: u64,
+    ticket: Option<Ticket>,
+    /// The route that was asked for it.
+    route: &'a mut Option<Box<Pending>>,
+    /// What the frame waits for.
+    waits: &'a mut Waits,
 }
 
 impl Engine {
-    /// A link begins, or begins anew in another run of its node, with frame `first`. Messages that have come
-    /// before go on their way.
-    pub fn open_inlet(
-        &mut self,
-        partner: Partner,
-        shard: ShardId,
-        first: u64,
-        out: &mut Outputs,
-    ) -> InletKey {
-        let key = InletKey {
-            peer: partner.peer,
-            shard,
-        };
-        let inlet = self.cluster.inlets.entry(key).or_insert_with(|| Inlet {
-            partner,
-            arrivals: VecDeque::new(),
-            unsettled: VecDeque::new(),
-            settled: 0,
-            route: None,
-            is_busy: false,
-        });
-        inlet.partner = partner;
-        inlet.settled = first.saturating_sub(1);
-        inlet.unsettled.clear();
-        for arrival in &mut inlet.arrivals {
-            arrival.number = 0;
-        }
-        self.meet(partner, out);
-        // The node may have been asked before it had a link to answer on.
-        self.reopen_inlet(key, out);
-        key
-    }
-
-    /// A link goes on, on another connection. What its node was asked meanwhile, by any shard of this one, it could not answer.
-    pub fn reopen_inlet(&mut self, key: InletKey, out: &mut Outputs) {
-        self.compare_replicas_anew(key.peer);
-        let shards = (0..=u8::MAX).map(ShardId).take(self.place.shards);
-        for shard in shards.filter(|shard| *shard != self.place.shard) {
-            self.links.push(shard, Entry::NodeBack(key.peer), out);
-        }
-    }
-
     /// Takes a frame. Usual publishes go on at once if nothing is before them. What follows from others is done by the next
     /// call of [`Self::handle_timeout`], which is due at once.
     ///
@@ -112,6 +49,7 @@ impl Engine {
             return Ok(());
         };
         let partner = inlet.partner;
+        let mut ticket = None;
         let cargo = match Freight::read(content)? {
             Some(Freight::Interest(to, content)) => {
                 if self.is_node(to) {
@@ -136,8 +74,19 @@ impl Engine {
                 }
                 Cargo::Letter(to, Some(Box::new(letter.into_owned())))
             }
-            Some(Freight::Message(freight)) => Cargo::message(freight, self.place.clock, now)?,
+            Some(Freight::Message(freight)) => {
+                ticket = freight.ticket;
+                Cargo::message(freight, self.place.clock, now)?
+            }
+            Some(Freight::Packets(freight))
+                if freight
+                    .ticket
+                    .is_some_and(|it| self.has_come(key, it, number, now)) =>
+            {
+                Cargo::Known
+            }
             Some(Freight::Packets(freight)) => {
+                ticket = freight.ticket;
                 let packets = frames::packets(&freight, self.place.clock, now);
                 let Some(done) = self.deliver_at_once(key, number, &packets, now, out) else {
                     return Ok(());
@@ -150,6 +99,7 @@ impl Engine {
             inlet.arrivals.push_back(Arrival {
                 number,
                 cargo,
+                ticket,
                 waits: Waits::NONE,
             });
             let (shard, end) = (self.place.shard, Instant::from_nanos(u64::MAX));
@@ -188,14 +138,6 @@ impl Engine {
         None
     }
 
-    /// All frames up to this one are done with: their messages are delivered, and durable where that was
-    /// promised.
-    #[must_use]
-    pub fn settled_frames(&self, key: InletKey) -> u64 {
-        let inlet = self.cluster.inlets.get(&key);
-        inlet.map_or(0, |inlet| inlet.settled)
-    }
-
     /// Takes the messages of a link on as far as they go, within a budget.
     pub(crate) fn run_inlet(&mut self, key: InletKey, now: Instant, out: &mut Outputs) {
         for _ in 0..FRAMES_PER_RUN_MAX {
@@ -228,35 +170,6 @@ impl Engine {
         }
     }
 
-    /// Something that a link's frames waited for is durable.
-    pub(crate) fn settle_frames(&mut self, key: InletKey) {
-        let Some(inlet) = self.cluster.inlets.get_mut(&key) else {
-            return;
-        };
-        while let Some((number, waits)) = inlet.unsettled.front() {
-            if let Some(unmet) = self.clients.awaiting.unmet(waits) {
-                let settler = Settler::Inlet(key);
-                self.clients.awaiting.register(unmet, settler);
-                return;
-            }
-            inlet.settled = *number;
-            inlet.unsettled.pop_front();
-        }
-        self.note_done(key.peer, self.clients.now);
-    }
-
-    /// Has the other shards know that this one is done with all that has come from a node, if it is.
-    fn note_done(&self, peer: Peer, now: Instant) {
-        let [first, last] = [0, u8::MAX].map(|shard| InletKey {
-            peer,
-            shard: ShardId(shard),
-        });
-        let mut inlets = self.cluster.inlets.range(first..=last);
-        if inlets.all(|(_, inlet)| inlet.arrivals.is_empty() && inlet.unsettled.is_empty()) {
-            self.place.epochs.set_heard(self.place.shard, peer, now);
-        }
-    }
-
     /// Sends what a frame brought to sessions of this node; false if it must wait, and goes on by itself.
     fn send_arrival(
         &mut self,
@@ -266,8 +179,18 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
-        let waits = &mut arrival.waits;
+        let mut passage = Passage {
+            key,
+            frame: arrival.number,
+            ticket: arrival.ticket,
+            route,
+            waits: &mut arrival.waits,
+        };
         match &mut arrival.cargo {
+            Cargo::Known => {
+                passage.waits.join(&self.waits_of_inlet(key));
+                true
+            }
             Cargo::Letter(to, letter) => {
                 if let Some(letter) = letter.take() {
                     self.pass_letter(key, *to, *letter, now, out);
@@ -284,12 +207,11 @@ impl Engine {
                     groups,
                 };
                 let mut parcel = Parcel::shared(message, now);
-                self.send_near(key, &mut parcel, &near, (route, waits), now, out)
+                self.send_near(&mut passage, &mut parcel, near, now, out)
             }
             Cargo::Nothing => true,
             Cargo::Packets { packets, done } => {
-                let packets = packets.borrowed();
-                let is_over = self.send_packets(key, (&packets, done), (route, waits), now, out);
+                let is_over = self.send_packets(&mut passage, &packets.borrowed(), done, now, out);
                 self.links.send_packets(out);
                 is_over
             }
@@ -298,9 +220,9 @@ impl Engine {
 
     fn send_packets(
         &mut self,
-        key: InletKey,
-        (packets, done): (&PacketsRef<'_>, &mut usize),
-        (route, waits): (&mut Option<Box<Pending>>, &mut Waits),
+        passage: &mut Passage<'_>,
+        packets: &PacketsRef<'_>,
+        done: &mut usize,
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
@@ -308,8 +230,9 @@ impl Engine {
             plain: true,
             groups: &[],
         };
+        let of_frame = passage.ticket;
         loop {
-            if route.is_none() {
+            if passage.route.is_none() {
                 self.packets_from_node(packets, done, out);
             }
             let Some((plain, packet)) = packets.parse(*done) else {
@@ -318,7 +241,9 @@ impl Engine {
             if let Some(message) = packets.checked(&plain) {
                 self.links.send_packets(out);
                 let mut parcel = Parcel::borrowed(message, now).arrived(packets.arrived_at(now));
-                if !self.send_near(key, &mut parcel, &near, (route, waits), now, out) {
+                let ticket = of_frame.filter(|_| plain.qos == Qos::ExactlyOnce);
+                passage.ticket = ticket.map(|ticket| ticket_within(ticket, *done));
+                if !self.send_near(passage, &mut parcel, near, now, out) {
                     return false;
                 }
             }
@@ -328,19 +253,37 @@ impl Engine {
 
     fn send_near(
         &mut self,
-        key: InletKey,
+        passage: &mut Passage<'_>,
         parcel: &mut Parcel<'_>,
-        near: &Near<'_>,
-        (route, waits): (&mut Option<Box<Pending>>, &mut Waits),
+        mut near: Near<'_>,
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
+        let key = passage.key;
         parcel.is_urgent = parcel.message().qos != Qos::AtMostOnce;
-        let route = route.take();
-        match self.route_near(parcel, route.as_deref(), near, now, out) {
+        let route = passage.route.take();
+        let seen = passage
+            .ticket
+            .map(|it| self.check_ticket(key, it, parcel, now));
+        match seen {
+            None | Some(Seen::New) => {}
+            Some(Seen::Unknown) => return false,
+            Some(seen @ (Seen::Again | Seen::Repeated)) => {
+                passage.waits.join(&self.waits_of_inlet(key));
+                // The attempt before may have chosen members on other nodes, and not have reached them.
+                if seen == Seen::Again || near.groups.is_empty() {
+                    return true;
+                }
+                near.plain = false;
+            }
+        }
+        match self.route_near(parcel, route.as_deref(), &near, now, out) {
             Routed::Sent(any, more) => {
                 self.clients.count_from_node(any, 1);
-                waits.join(&more);
+                if let Some(ticket) = passage.ticket {
+                    self.keep_ticket((key, passage.frame), ticket, parcel, &more, now);
+                }
+                passage.waits.join(&more);
                 true
             }
             Routed::Behind | Routed::NoRoom(_) => {
@@ -352,28 +295,6 @@ impl Engine {
                 self.ask_route(&topic, Waiter::Inlet(key), false, out);
                 false
             }
-        }
-    }
-
-    /// A frame's messages are on their way.
-    fn note_sent(&mut self, key: InletKey, number: u64, waits: Waits) {
-        if waits.shards().any(|shard| shard == self.place.shard) {
-            self.clients.journal.hurry();
-        }
-        let Some(inlet) = self.cluster.inlets.get_mut(&key) else {
-            return;
-        };
-        if number == 0 {
-            return;
-        }
-        let is_first = inlet.unsettled.is_empty();
-        if is_first && self.clients.awaiting.unmet(&waits).is_none() {
-            inlet.settled = number;
-            return;
-        }
-        inlet.unsettled.push_back((number, waits));
-        if is_first {
-            self.settle_frames(key);
         }
     }
 }

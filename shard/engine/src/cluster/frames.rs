@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use cluster_link::link::{Freight, Letter, LinkError, MessageFreight, PacketsFreight};
+use cluster_link::link::{Freight, Letter, LinkError, MessageFreight, PacketsFreight, Ticket};
 use store_model::{UnixMillis, WallClock};
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicRef};
 use wire_mqtt::{PlainPublish, Version};
@@ -14,22 +14,29 @@ use crate::links::Sender;
 use crate::packets::{Bundle, PacketsRef};
 
 /// Bytes of a frame beside what clients have sent, as long as no shared subscription is among them.
-const PARTICULARS_BYTES: usize = 64;
+const PARTICULARS_BYTES: usize = 64 + Ticket::BYTES;
 
 impl Entry {
-    /// Appends what a frame to the node holds for which the entry was pushed, at `now` on `clock`.
+    /// Appends what a frame to the node holds for which the entry was pushed, at `now` on `clock`; messages with their
+    /// `ticket`.
     ///
     /// # Panics
     ///
     /// If the entry is one of those that stay in a process.
-    pub fn write_frame(&self, clock: WallClock, now: Instant, out: &mut Vec<u8>) {
+    pub fn write_frame(
+        &self,
+        ticket: Option<Ticket>,
+        clock: WallClock,
+        now: Instant,
+        out: &mut Vec<u8>,
+    ) {
         let freight = match self {
             Self::Kept(frame) => return frame.write_to(now, out),
             Self::NodeInterest(tidings) => {
                 Freight::Interest(tidings.shard, tidings.content.clone())
             }
             Self::Letter(post) => Freight::Letter(post.address.shard, Cow::Borrowed(&post.letter)),
-            Self::Packets(packets) => Freight::Packets(packets.freight(clock)),
+            Self::Packets(packets) => Freight::Packets(packets.freight(ticket, clock)),
             Self::Publish(publish) => {
                 let message = &publish.message;
                 let groups = publish.groups.iter().flat_map(|groups| &groups.0);
@@ -44,6 +51,7 @@ impl Entry {
                     plain: publish.plain,
                     groups: groups.map(|group| group.hash).collect(),
                     received_at: Some(clock.at(message.received_at()).0),
+                    ticket,
                 })
             }
             Self::Adopt(_)
@@ -84,10 +92,18 @@ impl Entry {
         if let Self::Letter(post) = self {
             return matches!(post.letter, Letter::Fenced(_));
         }
+        self.qos() != Qos::AtMostOnce
+    }
+
+    /// The highest quality of service of the messages that it is pushed with.
+    pub(super) fn qos(&self) -> Qos {
         if let Self::Packets(packets) = self {
-            return packets.is_relied_on;
+            packets.qos_max
+        } else if let Self::Publish(publish) = self {
+            publish.message.qos()
+        } else {
+            Qos::AtMostOnce
         }
-        matches!(self, Self::Publish(publish) if publish.message.qos() != Qos::AtMostOnce)
     }
 
     /// When what it holds expires.
@@ -112,19 +128,20 @@ impl Entry {
 }
 
 impl Packets {
-    fn freight(&self, clock: WallClock) -> PacketsFreight<'_> {
+    fn freight(&self, ticket: Option<Ticket>, clock: WallClock) -> PacketsFreight<'_> {
         PacketsFreight {
             publisher: self.publisher.0,
             is_v5: self.version == Version::V5,
             bytes: self.bundle.packets(),
             received_at: Some(clock.at(self.received_at).0),
+            ticket,
         }
     }
 
     /// The frame that [`Entry::write_frame`] writes, made of the packets where they stand.
-    pub(super) fn into_frame(mut self, clock: WallClock) -> Vec<u8> {
+    pub(super) fn into_frame(mut self, ticket: Option<Ticket>, clock: WallClock) -> Vec<u8> {
         let bundle = core::mem::take(&mut self.bundle);
-        bundle.into_frame(&self.freight(clock))
+        bundle.into_frame(&self.freight(ticket, clock))
     }
 }
 
@@ -156,6 +173,8 @@ const fn version(packets: &PacketsFreight<'_>) -> Version {
 /// What messages a frame brought.
 #[derive(Debug)]
 pub(super) enum Cargo {
+    /// Those that it has brought before.
+    Known,
     /// No message, but what must not overtake any.
     Letter(ShardId, Option<Box<Letter>>),
     Message {
@@ -211,7 +230,8 @@ impl Cargo {
             received_at: now,
             is_far,
             version,
-            is_relied_on: false,
+            // Nobody asks: they go to no other node.
+            qos_max: Qos::AtMostOnce,
             bundle: Bundle::copied(packets.bytes),
         };
         Self::Packets { packets, done }

@@ -123,6 +123,10 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Option<Found> {
+        if giving.fetch.part == Part::Receipts {
+            // From here on the other node may keep what it has, whether this one hears of it or not.
+            self.leave_lane(key);
+        }
         let session = self.clients.sessions.get(key)?;
         let (is_stored, is_unread) = (session.is_stored(), session.unread);
         match giving.fetch.part {

@@ -166,6 +166,7 @@ impl Engine {
             epoch: 0,
             is_arriving: false,
             zone: Box::default(),
+            lane: None,
         };
         let head = Operation::PutSession(Box::new(head));
         self.clients.journal.push(head);

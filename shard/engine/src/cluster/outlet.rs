@@ -272,8 +272,9 @@ impl Engine {
         let (peer, number) = (outlet.peer, outlet.pushed);
         let copy = entry.copy();
         let is_relied_on = entry.is_relied_on();
+        let ticket = self.ticket_of(&entry, outlet.origin.run);
         if copy.is_none() && is_relied_on && (outlet.is_away() || self.is_keeping(peer)) {
-            entry.write_frame(self.place.clock, now, buffer);
+            entry.write_frame(ticket, self.place.clock, now, buffer);
             let kept = self.keep(peer, number, buffer, now);
             buffer.clear();
             if kept.is_some() {
@@ -286,9 +287,9 @@ impl Engine {
         }
         let (clock, expiry) = (self.place.clock, entry.expiry());
         let pushed = if let Entry::Packets(packets) = entry {
-            outlet.sender.push_frame(packets.into_frame(clock))
+            outlet.sender.push_frame(packets.into_frame(ticket, clock))
         } else {
-            let write = |frame: &mut Vec<u8>| entry.write_frame(clock, now, frame);
+            let write = |frame: &mut Vec<u8>| entry.write_frame(ticket, clock, now, frame);
             outlet.sender.push_with(entry.frame_bytes(), write)
         };
         if pushed.is_err() {

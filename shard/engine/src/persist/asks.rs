@@ -10,7 +10,7 @@ use wire_message::Instant;
 
 use crate::backlog::ItemKey;
 use crate::clients::Clients;
-use crate::cluster::GivingKey;
+use crate::cluster::{GivingKey, InletKey};
 use crate::connection::SessionKey;
 use crate::engine::Engine;
 use crate::limits::COUNTS_MAX;
@@ -41,6 +41,8 @@ enum Haste {
 enum Asker {
     /// Another node, for a session that goes there.
     Giving(GivingKey),
+    /// A link from another node, for what has come over it before the start.
+    Inlet(InletKey),
     /// A publish of the engine itself, for receipts from before a crash.
     Item(ItemKey),
     /// A link to another node, for what waits for that.
@@ -125,6 +127,11 @@ impl Clients {
         self.ask_for(Asker::Item(key), Read::Receipts { origin });
     }
 
+    /// Asks for the receipts of what has come over a link.
+    pub(crate) fn ask_tickets(&mut self, key: InletKey, origin: Number) {
+        self.ask_for(Asker::Inlet(key), Read::Receipts { origin });
+    }
+
     /// Asks for what another node wants of a session.
     pub(crate) fn ask_to_give(&mut self, key: GivingKey, read: Read) {
         self.ask_for(Asker::Giving(key), read);
@@ -183,6 +190,7 @@ impl Engine {
         let (key, asked) = match self.clients.answered(id) {
             Some(Asker::Session(key, asked)) => (key, asked),
             Some(Asker::Giving(key)) => return self.give_read(key, answer, now, out),
+            Some(Asker::Inlet(key)) => return self.tickets_read(key, answer, now),
             Some(Asker::Item(key)) => return self.receipts_told(key, answer, now),
             Some(Asker::Node(node)) => return self.kept_read(node, answer, now, out),
             None => return,

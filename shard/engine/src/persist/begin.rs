@@ -143,6 +143,7 @@ impl Engine {
             let exchange = Exchange {
                 waits: Waits::NONE,
                 parts: vec![part],
+                ticket: None,
                 is_partial: false,
             };
             session.disk_mut().exchanges.insert(id, exchange);
@@ -152,7 +153,7 @@ impl Engine {
                     packet_id: Some(id),
                 },
                 part,
-                receipt: Receipt { parts: 1, taken_at },
+                receipt: Receipt::only(taken_at),
             });
         }
     }

@@ -42,6 +42,7 @@ impl Clients {
             epoch: self.epoch_of(key),
             is_arriving,
             zone: self.listeners.name_to_keep(session.zone).into(),
+            lane: self.lanes.get(&key).map(|lane| lane.number()),
         };
         self.journal.push(Operation::PutSession(Box::new(head)));
     }

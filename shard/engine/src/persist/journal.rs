@@ -43,6 +43,8 @@ pub(crate) struct Journal {
     operations: u64,
     /// In the batch submitted last: the next one is likely to have as many.
     usual_operations: usize,
+    /// The number by which the store knows of this run: see [`Self::mark_run`].
+    marked: Option<Number>,
 }
 
 impl Journal {
@@ -53,6 +55,7 @@ impl Journal {
         let begin = Number(first.map_or(1, |first| first.0.saturating_add(LOST_MAX)));
         Self {
             numbers: Numbers::new(begin, shard),
+            marked: None,
             clock,
             is_on: first.is_some(),
             state: StoreState::Healthy,
@@ -122,6 +125,15 @@ impl Journal {
     /// A number that nothing else ever had.
     pub(crate) const fn take_number(&mut self) -> Number {
         self.numbers.take()
+    }
+
+    /// Has the next run begin behind the numbers of this one, though nothing may be stored under them: other nodes put tickets
+    /// in the order of those. It holds when what is written down after it is durable.
+    pub(crate) fn mark_run(&mut self) {
+        if self.marked.is_none() {
+            let session = *self.marked.insert(self.numbers.take());
+            self.push(Operation::DropSession { session });
+        }
     }
 
     /// Sets numbers aside: see [`Numbers::reserve`].

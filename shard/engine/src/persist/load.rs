@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use shard_session::Lane;
 use store_model::{FlightStage, Number, QueueChunk, Read, StoredFlight, StoredReceipt};
 use wire_message::Instant;
 use wire_mqtt::{PacketId, ReasonCode};
@@ -16,7 +15,7 @@ use crate::connection::SessionKey;
 use crate::engine::Engine;
 use crate::hold::Wait;
 use crate::key::ConnectionKey;
-use crate::lanes::{ahead_in, lane_of};
+use crate::lanes::ahead_in;
 use crate::output::Outputs;
 
 /// How far at least packet ids go on after a start, in both directions: clients may still speak of some that are not
@@ -294,7 +293,8 @@ impl Engine {
             outbound.restore(id, delivery, now);
         }
         if unread && self.place.epochs.is_in_cluster() {
-            let lane = self.clients.stored(key).map_or(Lane::HOME, lane_of);
+            self.clients.journal.mark_run();
+            let lane = self.clients.lane_of(key);
             let last = (flying > 0).then_some(last);
             outbound.keep_to(lane, ahead_in(lane, last, random));
         } else if unread {

@@ -43,7 +43,7 @@ impl Engine {
             .push_once(message, Once { number, parts }, gone);
         if self.place.store.is_some_and(|first| number < first) {
             self.ask_receipts(key);
-        } else if self.place.shards > 1 {
+        } else if !self.place.epochs.is_alone() {
             self.publish_when_durable(key);
         } else {
             // What this shard stores for it is on the disk after the message itself, or with it.
@@ -51,7 +51,7 @@ impl Engine {
         }
     }
 
-    /// Other shards may have it on the disk before this one has: then the next run would not know
+    /// Other shards and nodes may have it on the disk before this one has: then the next run would not know
     /// under which number.
     fn publish_when_durable(&mut self, key: ItemKey) {
         let written = self.clients.waits_written();
@@ -109,11 +109,9 @@ impl Once {
     pub(crate) fn taking(&self, engine: &Engine, now: Instant) -> Taking {
         Taking {
             origin: self.origin(),
-            receipt: Receipt {
-                parts: 1,
-                taken_at: engine.clients.journal.clock().at(now),
-            },
+            receipt: Receipt::only(engine.clients.journal.clock().at(now)),
             skip: self.parts.clone(),
+            since: Some(self.number),
         }
     }
 

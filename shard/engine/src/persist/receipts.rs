@@ -1,16 +1,20 @@
 //! QoS 2 messages from stored sessions: every shard that stores one leaves a receipt, so that its
 //! repetition is known as such after a crash.
+//!
+//! Other nodes leave no receipt here. They get a ticket with the message, and a repetition says from which number on an earlier
+//! ticket was for the same one: above that of the client's last exchange that is over. Exchanges end in the order in which they begin.
 
 use std::collections::BTreeMap;
 
-use store_model::{Home, Operation, Origin, Receipt, StoredReceipt, UnixMillis, is_taken_over};
-use wire_message::{Instant, Qos, ShardId};
+use store_model::{Home, Number, Operation, Origin, Receipt, StoredReceipt, Ticket, is_taken_over};
+use wire_message::{Instant, Qos, Seed, ShardId, ShardSet};
 use wire_mqtt::{PacketId, Publish};
 
 use super::Waits;
 use super::disk::Exchange;
 use crate::connection::SessionKey;
 use crate::engine::Engine;
+use crate::parcel::Parcel;
 
 /// What goes with a QoS 2 message of a stored session to every shard that stores it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +25,8 @@ pub struct Taking {
     pub receipt: Receipt,
     /// Sessions that lived there have it from before a crash.
     pub skip: Vec<Home>,
+    /// Other nodes may have it from before a crash, with a ticket above this number.
+    pub since: Option<Number>,
 }
 
 impl Engine {
@@ -40,15 +46,41 @@ impl Engine {
             .disk
             .as_ref()
             .and_then(|disk| disk.exchanges.get(&id));
-        let taken_at: UnixMillis = self.clients.journal.clock().at(now);
+        let taken_at = self.clients.journal.clock().at(now);
+        let closed = || self.clients.closed.get(&key).copied().unwrap_or(number);
         Some(Box::new(Taking {
             origin: Origin {
                 number,
                 packet_id: Some(id),
             },
-            receipt: Receipt { parts: 1, taken_at },
+            receipt: Receipt::only(taken_at),
             skip: exchange.map_or_else(Vec::new, |exchange| exchange.parts.clone()),
+            since: publish.dup.then(closed),
         }))
+    }
+
+    /// Has a message that must not be stored twice say how many store it. If other nodes are among them, it gets a ticket,
+    /// and this shard is one more: its receipt keeps the ticket. Whether that is so.
+    pub(crate) fn count_parts(&mut self, parcel: &mut Parcel<'_>, storing: &mut ShardSet) -> bool {
+        let message = *parcel.message();
+        let Some(taking) = parcel.taking.as_mut() else {
+            return false;
+        };
+        let has_nodes = storing.iter().any(|shard| self.is_node(shard));
+        if has_nodes {
+            storing.insert(self.place.shard);
+            let Origin { number, packet_id } = taking.origin;
+            let id = packet_id.map_or(0, PacketId::value).to_le_bytes();
+            let parts = [&id, message.topic.as_str().as_bytes(), message.payload];
+            let first = self.place.seed.hash(&number.0.to_le_bytes());
+            let parts = parts.into_iter();
+            let digest = parts.fold(first, |hash, part| Seed(hash).hash(part));
+            let number = self.clients.journal.take_number();
+            taking.receipt.ticket = Some(Ticket { digest, number });
+        }
+        // Nodes count, so the message is not whole until a receipt says that they have it.
+        taking.receipt.parts = u16::try_from(storing.iter().count()).unwrap_or(u16::MAX);
+        has_nodes
     }
 
     /// Leaves this shard's receipt.
@@ -66,22 +98,37 @@ impl Engine {
     }
 
     /// The shards of this process that write something. Other nodes leave no receipts here.
-    pub(super) fn homes_of(&self, waits: &Waits) -> Vec<Home> {
+    pub(crate) fn homes_of(&self, waits: &Waits) -> Vec<Home> {
         let shards = waits.shards().filter(|shard| !self.is_node(*shard));
         shards.map(|shard| self.home_of(shard)).collect()
     }
 
-    /// If it is a QoS 2 message of a stored session, it is on its way to shards that store it.
-    pub(crate) fn note_exchange(&mut self, key: SessionKey, qos: Qos, id: PacketId, waits: &Waits) {
-        if qos != Qos::ExactlyOnce || self.clients.stored(key).is_none() {
+    /// A QoS 2 message of a stored session is on its way to those who store it, if `waits` names any.
+    pub(crate) fn note_exchange(&mut self, key: SessionKey, taking: &Taking, waits: &Waits) {
+        let Some(id) = taking.origin.packet_id.filter(|_| !waits.is_empty()) else {
             return;
+        };
+        let mut parts = self.homes_of(waits);
+        let ticket = taking.receipt.ticket;
+        if ticket.is_some() {
+            // Other nodes forget tickets soon, and the client may repeat the message much later.
+            let whole = Operation::PutReceipt {
+                origin: taking.origin,
+                part: Home::ALL,
+                receipt: Receipt {
+                    parts: 1,
+                    ..taking.receipt
+                },
+            };
+            self.write_after(waits.clone(), vec![whole]);
+            parts.push(Home::ALL);
         }
-        let parts = self.homes_of(waits);
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
         };
         let exchange = session.disk_mut().exchanges.entry(id).or_default();
         exchange.waits = waits.clone();
+        exchange.ticket = ticket.or(exchange.ticket);
         // Receipts of an earlier run are removed with those of this one.
         for part in parts {
             if !exchange.parts.contains(&part) {
@@ -115,44 +162,6 @@ impl Engine {
         })
     }
 
-    /// Whether any client has such messages.
-    pub(crate) fn has_any_open_exchange(&self) -> bool {
-        let mut sessions = self.clients.sessions.iter();
-        sessions.any(|(key, _)| self.has_open_exchanges(key))
-    }
-
-    /// The process ends, and no PUBREL is taken any more: receipts say of messages that other nodes have that they are whole.
-    ///
-    /// Nodes leave no receipts, so they would get such a message again if its client has missed PUBREC.
-    pub(crate) fn complete_receipts(&mut self, now: Instant) {
-        let taken_at = self.clients.journal.clock().at(now);
-        let here = self.home_of(self.place.shard);
-        let mut operations = Vec::new();
-        for (key, session) in self.clients.sessions.iter() {
-            let Some((disk, number)) = session.disk.as_ref().zip(self.clients.stored(key)) else {
-                continue;
-            };
-            for (id, exchange) in &disk.exchanges {
-                if exchange.is_partial || self.clients.awaiting.unmet(&exchange.waits).is_some() {
-                    continue;
-                }
-                let mut homes = exchange.parts.clone();
-                homes.retain(|home| home.shards() == here.shards() && *home != here);
-                homes.push(here);
-                let parts = u16::try_from(homes.len()).unwrap_or(u16::MAX);
-                operations.extend(homes.into_iter().map(|part| Operation::PutReceipt {
-                    origin: Origin {
-                        number,
-                        packet_id: Some(*id),
-                    },
-                    part,
-                    receipt: Receipt { parts, taken_at },
-                }));
-            }
-        }
-        self.write_after(Waits::NONE, operations);
-    }
-
     /// The exchange under a packet id is over: its receipts go. Whether there were any.
     pub(crate) fn close_exchange(&mut self, key: SessionKey, id: PacketId) -> bool {
         let Some(number) = self.clients.stored(key) else {
@@ -172,9 +181,38 @@ impl Engine {
         };
         let parts = exchange.parts.into_iter();
         let operations = parts.map(|part| Operation::DropReceipt { origin, part });
-        self.write_after(exchange.waits, operations.collect());
+        let last = exchange
+            .ticket
+            .and_then(|it| self.close_ticket(key, number, it));
+        self.write_after(exchange.waits, operations.chain(last).collect());
         self.clients.tidy_disk(key);
         true
+    }
+
+    /// The exchange with this ticket is over; what writes that down, if it is the latest. It stands under no packet id.
+    fn close_ticket(
+        &mut self,
+        key: SessionKey,
+        number: Number,
+        ticket: Ticket,
+    ) -> Option<Operation> {
+        let closed = self.clients.closed.entry(key).or_default();
+        if ticket.number <= *closed {
+            return None;
+        }
+        *closed = ticket.number;
+        let taken_at = self.clients.journal.clock().at(self.clients.now);
+        Some(Operation::PutReceipt {
+            origin: Origin {
+                number,
+                packet_id: None,
+            },
+            part: Home::ALL,
+            receipt: Receipt {
+                ticket: Some(ticket),
+                ..Receipt::only(taken_at)
+            },
+        })
     }
 
     /// Exchanges whose PUBREL is not awaited any more are over.
@@ -201,6 +239,9 @@ impl Engine {
         for one in receipts {
             if let Some(id) = one.key.packet_id {
                 by_id.entry(id).or_default().push(one);
+            } else if let Some(ticket) = one.receipt.ticket {
+                let closed = self.clients.closed.entry(key).or_default();
+                *closed = ticket.number.max(*closed);
             }
         }
         let now = self.clients.now;
@@ -212,7 +253,9 @@ impl Engine {
             if is_whole {
                 session.inbound.restore(id, now);
             }
+            let tickets = receipts.iter().filter_map(|one| one.receipt.ticket);
             let exchange = Exchange {
+                ticket: tickets.max_by_key(|ticket| ticket.number),
                 waits: Waits::NONE,
                 parts: receipts.iter().map(|one| one.key.part).collect(),
                 is_partial: !is_whole,

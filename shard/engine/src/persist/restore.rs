@@ -1,6 +1,6 @@
 //! The start: what the store has goes back into the engines, before they turn.
 
-use shard_session::{Inbound, Outbound, Queue, SessionExpiry, Subscriptions, Will};
+use shard_session::{Inbound, Lane, Outbound, Queue, SessionExpiry, Subscriptions, Will};
 use shard_topics::{Mark, Presence, SessionIndex};
 use store_model::{
     Number, Operation, PutSession, StoredDelayed, StoredRetained, StoredSession, StoredSubscription,
@@ -104,6 +104,9 @@ impl Engine {
         let key = self.clients.insert(session);
         if stored.epoch != 0 {
             self.clients.epochs.insert(key.index(), stored.epoch);
+        }
+        if let Some(lane) = stored.lane {
+            self.clients.lanes.insert(key, Lane::new(lane.into()));
         }
         let mut others = Vec::new();
         for subscription in &stored.subscriptions {

@@ -104,7 +104,7 @@ impl Node {
                 Output::Push { to, entry } => {
                     assert_eq!(to, self.engine.node_shard(OTHER));
                     let mut frame = Vec::new();
-                    entry.write_frame(CLOCK, NOW, &mut frame);
+                    entry.write_frame(None, CLOCK, NOW, &mut frame);
                     self.frames.push(frame);
                 }
                 Output::Send { range, .. } => {
@@ -120,8 +120,15 @@ impl Node {
     /// Takes what the other node has sent.
     fn take(&mut self, frames: Vec<Vec<u8>>) {
         let inlet = *self.inlet.get_or_insert_with(|| {
-            self.engine
-                .open_inlet(PARTNER, ShardId(0), 1, &mut self.out)
+            let hello = cluster_link::link::Hello {
+                node: cluster_link::NodeId([2; 16]),
+                run: PARTNER.run,
+                shard: 0,
+                shards: PARTNER.shards,
+                first: 1,
+                versions: (1, 1),
+            };
+            self.engine.open_inlet(PARTNER, &hello, &mut self.out)
         });
         for frame in frames {
             self.arrived += 1;

@@ -328,7 +328,7 @@ impl Nodes {
                 link.receiver = Some(Receiver::new(&hello, WINDOW));
                 link.settled = hello.first - 1;
                 self.brokers[to].call(receiver, |engine, _, out| {
-                    engine.open_inlet(partner, key.shard, hello.first, out);
+                    engine.open_inlet(partner, &hello, out);
                 });
             } else {
                 self.brokers[to].call(receiver, |engine, _, out| {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use shard_engine::Input;
 use wire_message::Qos;
 use wire_mqtt::Packet;
 
@@ -47,6 +46,37 @@ fn a_client_between_two_sessions_takes_no_message_for_a_repeated_one() {
     used.sort_unstable();
     used.dedup();
     assert_eq!(used.len(), 40, "each has ids of its own");
+}
+
+#[test]
+fn a_session_that_a_cut_leaves_on_two_nodes_has_another_lane_on_each() {
+    for ends in [false, crate::STORED] {
+        let mut nodes = Nodes::new(&[1, 1]);
+        let (client, _) = nodes.resume(0, "s");
+        nodes.subscribe(0, client, "t", Qos::AtLeastOnce);
+        nodes.brokers[1].connect(&lasting("s"));
+        while nodes.brokers[1].count(|it| it.session_moved_in) == 0 {
+            if !nodes.step(0) {
+                nodes
+                    .brokers
+                    .iter_mut()
+                    .for_each(|it| it.pass(Duration::from_millis(20)));
+            }
+        }
+        nodes.cut(0, 1, true);
+        if ends {
+            nodes.restart(0);
+        }
+        nodes.pass(PATIENCE);
+        let lanes = [1, 0].map(|node| {
+            let (client, is_present) = nodes.resume(node, "s");
+            assert!(is_present);
+            let publisher = nodes.publisher(node);
+            nodes.publish(node, publisher, "t", "x");
+            nodes.packet_ids(node, client)[0] / 4096
+        });
+        assert_ne!(lanes[0], lanes[1]);
+    }
 }
 
 #[test]
@@ -105,52 +135,6 @@ fn a_node_that_has_left_and_still_takes_a_connection_holds_nobody() {
     assert!(!nodes.publish(0, publisher, "t", "4"));
     nodes.connect_in_vain(1, false);
     assert!(nodes.brokers[0].take(publisher)[0].starts_with("Puback"));
-}
-
-#[test]
-fn a_message_of_qos_2_comes_once_though_its_node_was_stopped_before_pubrel() {
-    if !crate::STORED {
-        return;
-    }
-    // Whether the other node is slow to say that it has it, and how many sessions beside the publisher's want it.
-    for (is_slow, near) in [(false, 0), (true, 0), (false, 4), (true, 4)] {
-        let mut nodes = Nodes::new(&[2, 1]);
-        let (far, _) = nodes.resume(1, "far");
-        nodes.subscribe(1, far, "t", Qos::AtLeastOnce);
-        let names: Vec<String> = (0..near).map(|number| format!("near{number}")).collect();
-        for name in &names {
-            let (client, _) = nodes.resume(0, name);
-            nodes.subscribe(0, client, "t", Qos::AtLeastOnce);
-        }
-        let (publisher, _) = nodes.resume(0, "p");
-        nodes.brokers[0].publish(publisher, "t", "once", Qos::ExactlyOnce);
-        for shard in 0..2 {
-            nodes.brokers[0].input(shard, Input::Stop);
-        }
-        if is_slow {
-            for broker in &mut nodes.brokers {
-                broker.pass(Duration::from_secs(2));
-            }
-            assert!(!nodes.brokers[0].is_closed(publisher));
-        }
-        nodes.pass(Duration::from_millis(100));
-        assert!(nodes.brokers[0].is_closed(publisher));
-        nodes.restart(0);
-        // As if it had not read PUBREC.
-        let (publisher, _) = nodes.resume(0, "p");
-        nodes.brokers[0].publish(publisher, "t", "once", Qos::ExactlyOnce);
-        nodes.pass(Duration::from_secs(2));
-        let answers = nodes.brokers[0].take(publisher);
-        assert!(
-            answers.iter().any(|one| one.starts_with("Pubrec")),
-            "{answers:?}"
-        );
-        assert_eq!(nodes.receive(1, far), ["once"], "{is_slow}, {near}");
-        for name in &names {
-            let (client, _) = nodes.resume(0, name);
-            assert_eq!(nodes.receive(0, client), ["once"], "{name}");
-        }
-    }
 }
 
 #[test]

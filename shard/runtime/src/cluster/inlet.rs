@@ -79,7 +79,7 @@ impl Inlet {
             .connect(&hello, &mut self.answer)?;
         if is_new {
             self.settled = hello.first - 1;
-            engine.open_inlet(self.partner, self.key.shard, hello.first, out);
+            engine.open_inlet(self.partner, &hello, out);
         } else {
             engine.reopen_inlet(self.key, out);
         }

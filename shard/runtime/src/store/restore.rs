@@ -246,9 +246,8 @@ impl Dealer<'_> {
         for delayed in chunk.messages {
             self.found.delayed += 1;
             self.records += 1;
-            let shards = self.round.len() as u64;
-            let owner = usize::try_from(delayed.key.number.0 % shards);
-            let owner = owner.expect("it is less than the number of shards");
+            // Other nodes know a message that comes again if it comes from the same shard.
+            let owner = delayed.key.number.shard().index() % self.round.len();
             self.round[owner].delayed.push(delayed);
         }
     }

@@ -35,6 +35,12 @@ impl Lane {
         Self((number % Self::COUNT as u64) as u8)
     }
 
+    /// Its number, below [`Self::COUNT`].
+    #[must_use]
+    pub const fn number(self) -> u8 {
+        self.0
+    }
+
     /// Any lane but this one and [`Self::HOME`].
     #[must_use]
     pub const fn other(self, random: u64) -> Self {

@@ -46,6 +46,7 @@ fn enqueue(number: u64, sessions: &[u64]) -> Operation {
     let receipt = Receipt {
         parts: 2,
         taken_at: UnixMillis(5),
+        ticket: None,
     };
     let origin = Origin {
         number: session,
@@ -70,6 +71,7 @@ fn session(session: u64) -> Operation {
         epoch: 0,
         is_arriving: false,
         zone: "".into(),
+        lane: None,
     }))
 }
 

@@ -72,6 +72,7 @@ impl Receiver {
         let receipt = Receipt {
             parts: entry.parts,
             taken_at: UnixMillis(0),
+            ticket: None,
         };
         let queued = Queued {
             session: Number(u64::from(self.shard.0)),

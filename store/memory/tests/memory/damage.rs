@@ -23,6 +23,7 @@ fn disk() -> Disk {
             epoch: 0,
             is_arriving: false,
             zone: "".into(),
+            lane: None,
         }))
     };
     let operations = vec![

@@ -49,5 +49,6 @@ pub(crate) fn put_session(session: u64) -> Operation {
         epoch: 0,
         is_arriving: false,
         zone: "".into(),
+        lane: None,
     }))
 }

@@ -73,6 +73,7 @@ fn parts(
         let receipt = Receipt {
             parts: count,
             taken_at: UnixMillis(0),
+            ticket: None,
         };
         let home = Home::new(shard, shards).expect("one of the shards");
         Operation::Enqueue(Box::new(Enqueue {

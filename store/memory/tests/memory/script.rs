@@ -218,6 +218,7 @@ const fn receipt() -> Receipt {
     Receipt {
         parts: 1,
         taken_at: UnixMillis(7),
+        ticket: None,
     }
 }
 

@@ -182,6 +182,7 @@ impl Parts {
                     epoch: session.epoch,
                     is_arriving: session.is_arriving,
                     zone: session.zone.into(),
+                    lane: session.lane,
                     will: None,
                     subscriptions: Vec::new(),
                 });

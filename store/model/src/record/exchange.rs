@@ -3,7 +3,7 @@
 use rkyv::{Archive, Serialize};
 use wire_message::SHARDS_MAX;
 
-use super::{RecordError, archive};
+use super::{RecordError, archive, open};
 use crate::{Number, UnixMillis};
 
 /// What a packet id stands for, of [`crate::Family::Flight`].
@@ -90,6 +90,17 @@ pub struct Receipt {
     pub parts: u16,
     /// When the message came.
     pub taken_at: UnixMillis,
+    /// What it is known by between nodes, if it has gone from one to another.
+    pub ticket: Option<Ticket>,
+}
+
+/// Names one attempt to bring a QoS 2 message to other nodes of a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Ticket {
+    /// The same for all attempts, and for later messages that look the same.
+    pub digest: u64,
+    /// A later attempt has a larger one. It is a number of the node that the message was published on.
+    pub number: Number,
 }
 
 /// The archive, version 1.
@@ -99,14 +110,40 @@ struct ReceiptV1 {
     parts: u16,
 }
 
+/// The archive, version 2: with a ticket.
+#[derive(Archive, Serialize)]
+struct ReceiptV2 {
+    receipt: ReceiptV1,
+    digest: u64,
+    number: u64,
+}
+
 impl Receipt {
+    /// That of a message which one shard stores, and which has no ticket.
+    #[must_use]
+    pub const fn only(taken_at: UnixMillis) -> Self {
+        Self {
+            parts: 1,
+            taken_at,
+            ticket: None,
+        }
+    }
+
     /// Writes the record for `key` into `out`, whose former content is gone.
     pub fn write(&self, key: &[u8], out: &mut Vec<u8>) {
         let receipt = ReceiptV1 {
             taken_at: self.taken_at.0,
             parts: self.parts,
         };
-        archive::write(1, key, &receipt, out);
+        let Some(ticket) = self.ticket else {
+            return archive::write(1, key, &receipt, out);
+        };
+        let receipt = ReceiptV2 {
+            receipt,
+            digest: ticket.digest,
+            number: ticket.number.0,
+        };
+        archive::write(2, key, &receipt, out);
     }
 
     /// Reads the record at `key`.
@@ -115,7 +152,18 @@ impl Receipt {
     ///
     /// [`RecordError`].
     pub fn read(key: &[u8], value: &[u8]) -> Result<Self, RecordError> {
-        let archive: &ArchivedReceiptV1 = archive::read(key, value)?;
+        let (archive, ticket) = match open(key, value)? {
+            (1, bytes) => (archive::access::<ArchivedReceiptV1>(bytes)?, None),
+            (2, bytes) => {
+                let whole: &ArchivedReceiptV2 = archive::access(bytes)?;
+                let ticket = Ticket {
+                    digest: whole.digest.to_native(),
+                    number: Number(whole.number.to_native()),
+                };
+                (&whole.receipt, Some(ticket))
+            }
+            (version, _) => return Err(RecordError::Version { version }),
+        };
         let parts = archive.parts.to_native();
         if parts == 0 || usize::from(parts) > SHARDS_MAX {
             return Err(RecordError::Meaning { what: "part count" });
@@ -123,6 +171,7 @@ impl Receipt {
         Ok(Self {
             parts,
             taken_at: UnixMillis(archive.taken_at.to_native()),
+            ticket,
         })
     }
 }

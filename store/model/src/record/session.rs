@@ -30,6 +30,8 @@ pub struct Session<'a> {
     pub is_arriving: bool,
     /// Whose limits hold for it; empty: those of all.
     pub zone: &'a str,
+    /// The lane of its packet ids, if that is not the one which its number says.
+    pub lane: Option<u8>,
 }
 
 /// The archive, version 1.
@@ -61,6 +63,13 @@ struct SessionV3<'a> {
     zone: &'a str,
 }
 
+/// The archive, version 4: with a lane.
+#[derive(Archive, Serialize)]
+struct SessionV4<'a> {
+    session: SessionV3<'a>,
+    lane: u8,
+}
+
 impl<'a> Session<'a> {
     /// Writes the record for `key` into `out`, whose former content is gone.
     pub fn write(&self, key: &[u8], out: &mut Vec<u8>) {
@@ -72,7 +81,8 @@ impl<'a> Session<'a> {
             expiry_s: self.expiry_s,
         };
         let (epoch, is_arriving) = (self.epoch, self.is_arriving);
-        if epoch == 0 && !is_arriving && self.zone.is_empty() {
+        let is_plain = self.zone.is_empty() && self.lane.is_none();
+        if epoch == 0 && !is_arriving && is_plain {
             archive::write(1, key, &session, out);
             return;
         }
@@ -81,12 +91,16 @@ impl<'a> Session<'a> {
             epoch,
             is_arriving,
         };
-        if self.zone.is_empty() {
+        if is_plain {
             archive::write(2, key, &session, out);
             return;
         }
         let zone = self.zone;
-        archive::write(3, key, &SessionV3 { session, zone }, out);
+        let session = SessionV3 { session, zone };
+        match self.lane {
+            None => archive::write(3, key, &session, out),
+            Some(lane) => archive::write(4, key, &SessionV4 { session, lane }, out),
+        }
     }
 
     /// Reads the record at `key`.
@@ -98,14 +112,22 @@ impl<'a> Session<'a> {
         match open(key, value)? {
             (1, bytes) => Ok(Self::from_archive(archive::access(bytes)?)),
             (2, bytes) => Ok(Self::from_cluster(archive::access(bytes)?)),
-            (3, bytes) => {
-                let whole: &'a ArchivedSessionV3<'a> = archive::access(bytes)?;
+            (3, bytes) => Ok(Self::from_zoned(archive::access(bytes)?)),
+            (4, bytes) => {
+                let whole: &'a ArchivedSessionV4<'a> = archive::access(bytes)?;
                 Ok(Self {
-                    zone: whole.zone.as_ref(),
-                    ..Self::from_cluster(&whole.session)
+                    lane: Some(whole.lane),
+                    ..Self::from_zoned(&whole.session)
                 })
             }
             (version, _) => Err(RecordError::Version { version }),
+        }
+    }
+
+    fn from_zoned(archive: &'a ArchivedSessionV3<'a>) -> Self {
+        Self {
+            zone: archive.zone.as_ref(),
+            ..Self::from_cluster(&archive.session)
         }
     }
 
@@ -127,6 +149,7 @@ impl<'a> Session<'a> {
             epoch: 0,
             is_arriving: false,
             zone: "",
+            lane: None,
         }
     }
 }

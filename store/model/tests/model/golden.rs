@@ -81,6 +81,7 @@ fn session_parts() -> Vec<Stored<'static>> {
         epoch: 0,
         is_arriving: false,
         zone: "",
+        lane: None,
     };
     let connected = Session {
         username: None,
@@ -136,6 +137,7 @@ fn all() -> Vec<Stored<'static>> {
             Receipt {
                 parts: 2,
                 taken_at: UnixMillis(1_700_000_000_000),
+                ticket: None,
             },
         ),
         Stored::Retained(body()),
@@ -161,6 +163,7 @@ fn all() -> Vec<Stored<'static>> {
         epoch: 3,
         is_arriving: false,
         zone: "field",
+        lane: None,
     };
     all.push(Stored::Session(Number(259), in_zone));
     all

@@ -130,6 +130,7 @@ pub(crate) fn receipt() -> impl Strategy<Value = Receipt> {
     (1..=256_u16, any::<u64>()).prop_map(|(parts, taken_at)| Receipt {
         parts,
         taken_at: UnixMillis(taken_at),
+        ticket: None,
     })
 }
 
@@ -255,6 +256,7 @@ fn session_record() -> impl Strategy<Value = Record> {
                 epoch: 0,
                 is_arriving: false,
                 zone: &zone,
+                lane: None,
             };
             record(Family::Sessions, key, |key, out| session.write(key, out))
         },

@@ -44,7 +44,7 @@ impl Engine {
                         packet_id: Some(id),
                     },
                     part,
-                    receipt: Receipt { parts: 1, taken_at },
+                    receipt: Receipt::only(taken_at),
                 });
             }
         }

@@ -28,7 +28,7 @@ impl Engine {
             delay_s: will.delay_s(),
         });
         Some(StoredSession {
-            number: session.number,
+            number: self.clients.number_to_give(key),
             client: session.client.clone(),
             username: None,
             mount: Box::default(),
@@ -37,6 +37,7 @@ impl Engine {
             epoch: self.clients.epoch_of(key),
             is_arriving: false,
             zone: self.clients.listeners.name_to_keep(session.zone).into(),
+            lane: None,
             will,
             subscriptions: subscriptions.collect(),
         })
@@ -71,7 +72,7 @@ impl Engine {
                 part: part?,
             };
             receipt.write_to(&mut key);
-            Receipt { parts: 1, taken_at }.write(&key, &mut value);
+            Receipt::only(taken_at).write(&key, &mut value);
             Some((key, value))
         });
         records.collect()
