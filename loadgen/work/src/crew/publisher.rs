@@ -146,13 +146,7 @@ impl Publisher {
         let size = head.len() + *payload as usize;
         let fitting = u32::try_from(bytes_max / size).unwrap_or(u32::MAX);
         let messages = count.min(fitting.saturating_add(1));
-        out.reserve(messages as usize * size);
-        for sequence in first.sequence..first.sequence + messages {
-            let (stamp, filler) = series.payload(sequence);
-            out.extend_from_slice(head);
-            out.extend_from_slice(&stamp);
-            out.extend_from_slice(filler);
-        }
+        series.append(head, first.sequence..first.sequence + messages, out);
         messages
     }
 

@@ -69,6 +69,17 @@ impl Known<'_> {
     }
 }
 
+/// Whether two heads of equal length are the same; those of a usual length without a call.
+#[inline]
+fn are_same(one: &[u8], other: &[u8]) -> bool {
+    const HALF: usize = 16;
+    if !(HALF..=2 * HALF).contains(&one.len()) {
+        return one == other;
+    }
+    one.first_chunk::<HALF>() == other.first_chunk()
+        && one.last_chunk::<HALF>() == other.last_chunk()
+}
+
 impl Crew {
     /// Takes a message that continues the streak; whether it does.
     #[inline]
@@ -119,7 +130,7 @@ impl Crew {
         for next in bytes.chunks_exact(size) {
             let (own, payload) = next.split_at(front);
             let sequence = known.next.wrapping_add(messages);
-            if !series.is(payload, sequence) || *own != packet[..front] {
+            if !series.is(payload, sequence) || !are_same(own, &packet[..front]) {
                 break;
             }
             messages += 1;
