@@ -15,7 +15,7 @@ use broker_config::{
     ApiConfig, ClusterConfig, Config, Listener, SslOptionsConfig, WebSocketConfig,
 };
 use shard_runtime::{AccessRules, SharedTls, TransportSettings, WebSocketTransport};
-use shard_tls::{CertificateFiles, Staple, TlsAcceptor, TlsSettings, TlsSettingsError};
+use shard_tls::{CertificateFiles, Staple, TlsAcceptor, TlsSettings, TlsSettingsError, TlsVersion};
 use tracing::{info, warn};
 use wire_framing::{Origins, WebSocketSettings};
 
@@ -139,6 +139,10 @@ impl Certificates {
         }
         let place = || format!("`{}.ssl_options`", listener.path());
         let mut settings = tls_settings(options, protocol);
+        if listener.quic_options.is_some() && settings.versions.contains(&TlsVersion::Tls13) {
+            // RFC 9001 section 4.2: no other is spoken, so none needs suites.
+            settings.versions = vec![TlsVersion::Tls13];
+        }
         let wanted = fetched_staples(options, &mut settings, data_dir).with_context(place)?;
         settings.fetched_lists = options
             .enable_crl_check

@@ -26,6 +26,6 @@ def test_who_has_aes_gets_the_short_key_and_others_what_they_want(start):
 
 def test_an_order_in_the_configuration_holds_for_all(start):
     order = ["TLS_AES_256_GCM_SHA384", "TLS_AES_128_GCM_SHA256", "TLS_CHACHA20_POLY1305_SHA256"]
-    listening = Listening(start, {f"{PATH}.ssl_options.ciphers": order, f"{PATH}.ssl_options.versions": ["tlsv1.3"]})
+    listening = Listening(start, {f"{PATH}.ssl_options.ciphers": order})
     assert chosen(listening, [SHORT, LONG]) == LONG
     assert chosen(listening, [CHACHA, LONG]) == LONG
