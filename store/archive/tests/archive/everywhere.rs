@@ -140,6 +140,15 @@ fn the_rest_of_what_ended_and_what_is_damaged_is_left_out() {
     let mut writer = store_model::Writer::new(store_model::WallClock::default(), Number(15), 0);
     let session = Number(1);
     writer.apply(&store_model::Operation::DropSession { session }, &mut image);
+    let of_link = store_model::Operation::PutReceipt {
+        origin: store_model::Origin {
+            number: Number::of_link(7),
+            packet_id: None,
+        },
+        part: store_model::Home::ALL,
+        receipt: store_model::Receipt::only(store_model::UnixMillis(5)),
+    };
+    writer.apply(&of_link, &mut image);
     let body = image.value_mut(Family::Bodies, &11_u64.to_be_bytes());
     body.expect("it is there")[9] ^= 1;
     let mut bytes = Vec::new();
@@ -148,8 +157,8 @@ fn the_rest_of_what_ended_and_what_is_damaged_is_left_out() {
         Ok::<(), std::convert::Infallible>(())
     });
     let exported = exported.expect("it can be read");
-    // The first session's subscription, entry, flight and receipt; the message, and what shares it.
-    assert_eq!((exported.ended, exported.damaged), (4, 3));
+    // The first session's subscription, entry, flight and receipt, and that of the link; the message, and what shares it.
+    assert_eq!((exported.ended, exported.damaged), (5, 3));
     let (_, records) = read(&bytes, &mut |_| ()).expect("it is whole");
     assert_eq!(records as u64, exported.records.iter().sum::<u64>());
     let Check { wrong, .. } = check(&image);

@@ -166,7 +166,24 @@ fn all() -> Vec<Stored<'static>> {
         lane: None,
     };
     all.push(Stored::Session(Number(259), in_zone));
+    let lane = Some(5);
+    all.push(Stored::Session(Number(260), Session { lane, ..in_zone }));
+    all.push(receipt_of_link());
     all
+}
+
+fn receipt_of_link() -> Stored<'static> {
+    let key = ReceiptKey {
+        origin: Number::of_link(258),
+        packet_id: PacketId::new(9),
+        part: Home::ALL,
+    };
+    let (digest, number) = (0x0102_0304_0506_0708, Number(515));
+    let receipt = Receipt {
+        ticket: Some(store_model::Ticket { digest, number }),
+        ..Receipt::only(UnixMillis(1_700_000_000_000))
+    };
+    Stored::Receipt(key, receipt)
 }
 
 /// Family and key, and the value as this version writes it.

@@ -127,10 +127,13 @@ pub(crate) fn flight() -> impl Strategy<Value = Flight> {
 }
 
 pub(crate) fn receipt() -> impl Strategy<Value = Receipt> {
-    (1..=256_u16, any::<u64>()).prop_map(|(parts, taken_at)| Receipt {
+    let ticket = (any::<u64>(), number());
+    let ticket = ticket.prop_map(|(digest, number)| store_model::Ticket { digest, number });
+    let parts = (1..=256_u16, any::<u64>(), prop::option::of(ticket));
+    parts.prop_map(|(parts, taken_at, ticket)| Receipt {
         parts,
         taken_at: UnixMillis(taken_at),
-        ticket: None,
+        ticket,
     })
 }
 

@@ -189,6 +189,30 @@ fn an_ended_session_leaves_its_entries_to_be_purged_and_nothing_else() {
 }
 
 #[test]
+fn numbers_of_own_tickets_are_not_given_again_and_those_of_other_nodes_count_for_nothing() {
+    for (origin, next) in [(Number(1), Some(10)), (Number::of_link(1), None)] {
+        let (mut writer, mut records) = (writer(8), Records::default());
+        let (digest, number) = (3, Number(9));
+        let put = Operation::PutReceipt {
+            origin: store_model::Origin {
+                number: origin,
+                packet_id: None,
+            },
+            part: store_model::Home::ALL,
+            receipt: store_model::Receipt {
+                ticket: Some(store_model::Ticket { digest, number }),
+                ..store_model::Receipt::only(store_model::UnixMillis(0))
+            },
+        };
+        writer.apply(&put, &mut records);
+        writer.finish_group(&mut records);
+        let value = records.0.get(&(Family::Meta, b"next".to_vec()));
+        let next = next.map(|next| store_model::MetaKey::Next.value(next));
+        assert_eq!(value, next.as_ref());
+    }
+}
+
+#[test]
 fn a_group_that_uses_numbers_says_so() {
     let (mut writer, mut records) = (writer(8), Records::default());
     writer.finish_group(&mut records);
