@@ -207,7 +207,7 @@ impl Engine {
                 group_hash: pick.hash,
                 ..wish
             };
-            self.clients.twins.note_shared(session, parcel, pick.hash);
+            self.note_member(session, parcel, pick.hash);
             if self.clients.deliver(session, &wish, parcel, now, out) == Delivered::Refused {
                 self.refused.push(session);
             }

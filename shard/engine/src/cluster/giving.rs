@@ -165,7 +165,7 @@ impl Engine {
         if self.has_open_exchanges(key) {
             return Found::Busy;
         }
-        self.rejoin_groups(client, now, out);
+        self.rejoin_for_now(client, now, out);
         let next = self.clients.journal.take_number();
         let Some(session) = self.session_as_stored(key, now) else {
             return Found::Nothing;
@@ -323,13 +323,12 @@ impl Engine {
         }
         self.change_members(key, false, out);
         self.clients.epochs.remove(&key.index());
-        let shared = self.clients.twins.take_shared(key);
+        let shared = self.take_unshared(key, client);
         self.take_session_out(key, now, out);
         for (message, group) in shared {
             self.redispatch(message, group, Vec::new());
         }
         if let Some(registry) = self.cluster.registry.as_deref_mut() {
-            registry.parted.remove(&client);
             registry.tentative.remove(&client);
             registry.halted.remove(&client);
             if let Some(departure) = &mut registry.departure {

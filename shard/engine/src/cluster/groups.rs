@@ -4,17 +4,20 @@
 //! waits is read.
 
 use core::time::Duration;
+use std::sync::Arc;
 
 use cluster_link::arbiter::OWN;
 use cluster_link::interest::Members;
 use cluster_link::{Peer, PeerSet};
 use shard_topics::{GroupRoute, GroupShard, Pick, Strategy, SubscriptionId};
 use store_model::StoredSubscription;
-use wire_message::{Instant, ShardId, ShardSet};
+use wire_message::{Instant, Message, Qos, ShardId, ShardSet};
 
 use crate::connection::SessionKey;
 use crate::engine::Engine;
+use crate::limits::ASIDE_MAX;
 use crate::output::Outputs;
+use crate::parcel::Parcel;
 use crate::requests::Request;
 
 /// When a session that should have left is a member again.
@@ -25,6 +28,9 @@ const BACK: Duration = Duration::from_secs(10);
 pub(crate) struct Parted {
     subscriptions: Vec<StoredSubscription>,
     since: Instant,
+    /// What it has got as a member since it is one again for another node's sake, and for which groups. The node that has asked
+    /// first may have all that there was before, and have the session end here.
+    late: Vec<(Arc<Message>, u64)>,
 }
 
 impl Engine {
@@ -152,6 +158,7 @@ impl Engine {
             let parted = Parted {
                 subscriptions,
                 since,
+                late: Vec::new(),
             };
             registry.parted.insert(client, parted);
         }
@@ -172,6 +179,51 @@ impl Engine {
             self.restore_subscription(key, subscription, &mut told);
         }
         self.tell_owners(told, Request::Nobody, out);
+    }
+
+    /// One more node asks for a session: it is to have all subscriptions, and the groups a member until it has them.
+    pub(super) fn rejoin_for_now(&mut self, client: u64, now: Instant, out: &mut Outputs) {
+        let registry = self.cluster.registry.as_deref_mut();
+        let Some(parted) = registry.and_then(|registry| registry.parted.get_mut(&client)) else {
+            return;
+        };
+        let rejoined = Parted {
+            subscriptions: Vec::new(),
+            since: now,
+            late: core::mem::take(&mut parted.late),
+        };
+        self.rejoin_groups(client, now, out);
+        if let Some(registry) = self.cluster.registry.as_deref_mut() {
+            registry.parted.insert(client, rejoined);
+        }
+    }
+
+    /// Notes what a session gets as a member of a group, if it may go without that.
+    pub(crate) fn note_member(&mut self, key: SessionKey, parcel: &mut Parcel<'_>, group: u64) {
+        self.clients.twins.note_shared(key, parcel, group);
+        let registry = self.cluster.registry.as_deref_mut();
+        if let Some(registry) = registry.filter(|registry| !registry.parted.is_empty())
+            && let Some(session) = self.clients.sessions.get(key)
+            && let client = self.clients.hash_of(session.client.as_str())
+            && let Some(parted) = registry.parted.get_mut(&client)
+            && parted.late.len() < ASIDE_MAX
+            && parcel.message().qos != Qos::AtMostOnce
+        {
+            parted.late.push((Arc::clone(parcel.owned()), group));
+        }
+    }
+
+    /// A session lives on another node: what it has got for groups and has not taken along goes to members again.
+    pub(super) fn take_unshared(
+        &mut self,
+        key: SessionKey,
+        client: u64,
+    ) -> Vec<(Arc<Message>, u64)> {
+        let mut shared = self.clients.twins.take_shared(key);
+        let registry = self.cluster.registry.as_deref_mut();
+        let parted = registry.and_then(|registry| registry.parted.remove(&client));
+        shared.extend(parted.into_iter().flat_map(|parted| parted.late));
+        shared
     }
 
     pub(super) fn look_at_parted(&mut self, now: Instant, out: &mut Outputs) {

@@ -143,6 +143,18 @@ fn a_node_that_can_answer_only_later_is_asked_again() {
 }
 
 #[test]
+fn a_node_with_a_link_is_told_what_is_new_before_the_gossip_knows_it_to_be_back() {
+    let mut nodes = Nodes::new(&[2, 1]);
+    let publisher = nodes.publisher(0);
+    nodes.cut(0, 1, true);
+    nodes.unheard.insert((0, 1));
+    nodes.cut(0, 1, false);
+    nodes.pass(Duration::from_secs(1));
+    nodes.retain(0, publisher, "t", "x");
+    assert_eq!(nodes.count_retained(1), 1);
+}
+
+#[test]
 fn a_node_that_was_never_there_gets_everything_in_pieces() {
     const MESSAGES: u64 = 3_000;
     let mut nodes = Nodes::new(&[1, 2, 3]);

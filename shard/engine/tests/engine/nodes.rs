@@ -28,6 +28,8 @@ pub(crate) struct Nodes {
     cut: BTreeSet<(usize, usize)>,
     /// Links from a node to another that are not made again.
     pub(crate) mute: BTreeSet<(usize, usize)>,
+    /// A node, and another one that its gossip takes for dead whatever links there are.
+    pub(crate) unheard: BTreeSet<(usize, usize)>,
     /// Links from a shard of a node to a node on which a frame comes only every 20 ms.
     pub(crate) slow: BTreeSet<(usize, usize, usize)>,
 }
@@ -67,6 +69,7 @@ impl Nodes {
             links: BTreeMap::new(),
             cut: BTreeSet::new(),
             mute: BTreeSet::new(),
+            unheard: BTreeSet::new(),
             slow: BTreeSet::new(),
         };
         nodes.meet();
@@ -82,9 +85,8 @@ impl Nodes {
                 weight: self.weights[node],
             };
             let others = (0..self.brokers.len()).filter(|there| *there != here);
-            let others: Vec<_> = others
-                .map(|there| (voter(there), !self.is_cut(here, there)))
-                .collect();
+            let is_up = |there| !self.is_cut(here, there) && !self.unheard.contains(&(here, there));
+            let others: Vec<_> = others.map(|there| (voter(there), is_up(there))).collect();
             let roster = Arc::new(Roster::new(voter(here), &others, PATIENCE));
             for shard in 0..self.brokers[here].engines.len() {
                 let roster = Arc::clone(&roster);

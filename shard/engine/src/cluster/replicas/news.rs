@@ -2,8 +2,9 @@
 
 use core::time::Duration;
 
+use cluster_link::Peer;
 use cluster_link::link::{self, Letter};
-use wire_message::Instant;
+use wire_message::{Instant, ShardId};
 
 use super::{Replica, Share, slice_of};
 use crate::cluster::Address;
@@ -70,7 +71,7 @@ impl Engine {
             if page.replicas.is_empty() {
                 return;
             }
-            for (to, share) in self.counterparts() {
+            for (to, share) in self.listeners() {
                 let has_room = to
                     .node
                     .is_some_and(|peer| self.links.has_room(self.node_shard(peer)));
@@ -104,6 +105,29 @@ impl Engine {
             replicas.news.remove(&place);
         }
         page
+    }
+
+    /// Those who are told what is new. A node compares as soon as there is a link, which may be before the gossip knows it to be
+    /// up: what is written in between, it would miss.
+    fn listeners(&self) -> Vec<(Address, Share)> {
+        let nodes = self.cluster.nodes.keys().copied();
+        self.shards_sharing(nodes.filter(|peer| !self.cluster.heirs.away.contains(*peer)))
+    }
+
+    /// The shards of these nodes that own topics which this one owns.
+    pub(super) fn shards_sharing(
+        &self,
+        nodes: impl Iterator<Item = Peer>,
+    ) -> Vec<(Address, Share)> {
+        let shards = nodes.flat_map(|peer| {
+            let node = self.cluster.nodes.get(&peer);
+            let count = node.map_or(0, |node| node.partner.shards.into());
+            let node = Some(peer);
+            let shards = (0..=u8::MAX).map(ShardId).take(count);
+            shards.map(move |shard| Address { node, shard })
+        });
+        let shared = shards.filter_map(|other| Some((other, self.share_of(other)?)));
+        shared.collect()
     }
 
     /// Shards of other nodes that are up, as far as they own topics that this one owns.

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_link::Peer;
 use cluster_link::link::{self, Differing, Letter, Missing, Sums};
 use store_model::Stamp;
-use wire_message::{Instant, ShardId};
+use wire_message::Instant;
 
 use super::news::Page;
 use super::{Replicas, slice_of};
@@ -159,16 +159,10 @@ impl Engine {
 
     /// Has what is retained here compared with what another node has, or all of them.
     pub(in crate::cluster) fn compare_replicas(&mut self, with: Option<Peer>) {
-        let nodes = self.cluster.nodes.iter();
-        let nodes = nodes.filter(|(peer, _)| with.is_none_or(|with| with == **peer));
-        let shards = nodes.flat_map(|(peer, node)| {
-            let shards = (0..=u8::MAX).map(ShardId).take(node.partner.shards.into());
-            let node = Some(*peer);
-            shards.map(move |shard| Address { node, shard })
-        });
-        let shards: Vec<Address> = shards
-            .filter(|other| self.share_of(*other).is_some())
-            .collect();
+        let nodes = self.cluster.nodes.keys().copied();
+        let nodes = nodes.filter(|peer| with.is_none_or(|with| with == *peer));
+        let shards = self.shards_sharing(nodes).into_iter();
+        let shards = shards.map(|(address, _)| address);
         if let Some(replicas) = self.cluster.replicas.as_deref_mut() {
             replicas.repairs.next.extend(shards);
             self.tick_soon(self.clients.now);
