@@ -38,8 +38,8 @@ pub use self::greeting::Greeting;
 pub use self::introduction::Introduction;
 pub use self::letter::{
     Claim, Count, Counted, Delay, Delayed, Delays, Differing, Fence, Fenced, Fetch, Found, Letter,
-    Lookup, Matches, Missing, Offer, Older, Part, Piece, Release, Replica, Replicas, Report, Sums,
-    Verdict,
+    Lookup, Matches, Missing, Offer, Older, Part, Piece, Release, Replica, Replicas, Report,
+    Search, Sought, Sums, Verdict, Witness, Witnesses,
 };
 pub use self::limits::RECORD_BYTES;
 pub use self::receiver::Receiver;

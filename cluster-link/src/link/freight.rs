@@ -9,8 +9,9 @@ use std::borrow::Cow;
 use rkyv::{Archive, Serialize};
 use wire_message::{ShardId, append};
 
+use super::content::owned;
 use super::frame::{self, Archived, FRAME_ROOM};
-use super::{Content, Letter, LinkError, Ticket};
+use super::{Content, Letter, LinkError, Ticket, Witness};
 
 /// The content of a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +52,8 @@ pub struct MessageFreight<'a> {
     pub received_at: Option<u64>,
     /// What it is known by if it comes again: for QoS 2. Stands behind the time, and needs one.
     pub ticket: Option<Ticket>,
+    /// Who has it from earlier attempts. They stand behind the ticket as an archive, if there are any, and need one.
+    pub witnesses: Vec<Witness>,
 }
 
 /// Publishes of one client, in order, as they came.
@@ -163,6 +166,9 @@ impl<'a> Freight<'a> {
                 let parts = [message.topic, message.properties, message.payload];
                 put(MESSAGE, &particulars, &parts, out);
                 put_end(message.received_at, message.ticket, out);
+                if !message.witnesses.is_empty() {
+                    frame::put(&message.witnesses, out);
+                }
             }
             Self::Packets(packets) => {
                 let start = out.len();
@@ -228,6 +234,10 @@ fn read_message(body: &[u8]) -> Result<MessageFreight<'_>, LinkError> {
             .collect(),
         received_at: rest.first_chunk().map(|at| u64::from_le_bytes(*at)),
         ticket: rest.get(8..).and_then(Ticket::read),
+        witnesses: rest
+            .get(8 + Ticket::BYTES..)
+            .and_then(|end| owned(end).ok())
+            .unwrap_or_default(),
     })
 }
 

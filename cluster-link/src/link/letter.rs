@@ -13,6 +13,7 @@
 
 mod evacuation;
 mod replicas;
+mod search;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -22,6 +23,7 @@ use super::frame;
 
 pub use self::evacuation::{Count, Counted, Delay, Delayed, Delays, Offer};
 pub use self::replicas::{Differing, Lookup, Matches, Missing, Replica, Replicas, Sums};
+pub use self::search::{Search, Sought, Witness, Witnesses};
 
 macro_rules! letters {
     ($($(#[doc = $what:literal])+ $name:ident = $kind:literal,)+) => {
@@ -100,6 +102,10 @@ letters! {
     Lookup = 18,
     /// The answer.
     Matches = 19,
+    /// To every shard: clients repeat QoS 2 messages.
+    Search = 20,
+    /// The answer.
+    Witnesses = 21,
 }
 
 /// A client connects to the sender.
@@ -223,7 +229,7 @@ pub enum Found {
     Nothing,
     /// Records as they are stored.
     Records {
-        /// Keys and values.
+        /// Keys and values. Those that the receiver does not know it passes over.
         records: Vec<(Vec<u8>, Vec<u8>)>,
         /// Where to go on, if there is more. With the head: 0, and the first number that is given from now on.
         after: Option<(u8, u64)>,

@@ -43,6 +43,8 @@ pub struct Sender {
     first: u64,
     /// How many of them have been written to this connection or were there before.
     sent: usize,
+    /// The last frame that has been written to any connection.
+    written: u64,
     bytes: usize,
     bytes_sent: usize,
     bytes_max: usize,
@@ -65,6 +67,7 @@ impl Sender {
             frames: VecDeque::new(),
             first: 1,
             sent: 0,
+            written: 0,
             bytes: 0,
             bytes_sent: 0,
             bytes_max,
@@ -182,6 +185,7 @@ impl Sender {
             self.bytes_sent += length;
             self.sent += 1;
         }
+        self.written = self.written.max(self.settled() + self.sent as u64);
         if let Some(buffer) = &mut self.packing
             && let Connection::Open { version } = self.connection
             && version >= VERSION_PACKED
@@ -213,6 +217,12 @@ impl Sender {
     #[must_use]
     pub const fn settled(&self) -> u64 {
         self.first - 1
+    }
+
+    /// The receiver may have the frames up to this number, and has none of the others.
+    #[must_use]
+    pub const fn written(&self) -> u64 {
+        self.written
     }
 
     /// What the frames hold that are kept, in their order.

@@ -8,7 +8,8 @@ use cluster_link::link::{
     Change, Changes, Claim, Clearance, Content, Count, Counted, Delay, Delayed, Delays, Differing,
     Feeds, Fence, Fenced, Fetch, Found, Freight, Greeting, Introduction, Letter, Lookup, Matches,
     MessageFreight, Missing, Offer, Older, PacketsFreight, Part, Piece, Places, RegisterWord,
-    Release, Removed, Replica, Replicas, Report, Sums, Ticket, Verdict,
+    Release, Removed, Replica, Replicas, Report, Search, Sought, Sums, Ticket, Verdict, Witness,
+    Witnesses,
 };
 use wire_message::ShardId;
 
@@ -97,6 +98,7 @@ fn messages() -> Vec<(&'static str, Freight<'static>)> {
         groups: vec![0x1122, 0x3344],
         received_at: Some(1_700_000_000_000),
         ticket: None,
+        witnesses: Vec::new(),
     };
     let undated = MessageFreight {
         expiry_s: None,
@@ -120,7 +122,30 @@ fn messages() -> Vec<(&'static str, Freight<'static>)> {
         ticket,
         ..message.clone()
     };
+    let witness = Witness {
+        node: 0x3132_3334_3536_3738,
+        at: 1_700_000_000_001,
+        groups: 0x1122,
+        shard: 2,
+        shards: 3,
+    };
+    let repeated = MessageFreight {
+        witnesses: vec![witness],
+        ..ticketed.clone()
+    };
+    let (number, found) = (1, vec![(0, witness)]);
+    let sought = vec![Sought {
+        digest: 0x1112_1314_1516_1718,
+        since: 0x2021,
+    }];
+    let letter = |letter| Freight::Letter(ShardId(3), Cow::Owned(letter));
     vec![
+        ("search", letter(Letter::Search(Search { number, sought }))),
+        (
+            "witnesses",
+            letter(Letter::Witnesses(Witnesses { number, found })),
+        ),
+        ("message-witnesses", Freight::Message(repeated)),
         ("message-ticket", Freight::Message(ticketed)),
         (
             "packets-ticket",

@@ -33,6 +33,7 @@ use crate::persist::{Asks, Awaiting, Journal, Packet as Waiting, Quota, Waits, W
 use crate::session::Session;
 use crate::settings::Settings;
 use crate::slowest::Slowest;
+use crate::stays::StayBook;
 use crate::token::Token;
 use crate::troubles::Troubles;
 use crate::twins::Twins;
@@ -89,6 +90,8 @@ pub(crate) struct Clients {
     pub(crate) closed: BTreeMap<SessionKey, Number>,
     /// In a cluster: stored sessions whose lane is not the one that their number says.
     pub(crate) lanes: BTreeMap<SessionKey, Lane>,
+    /// In a cluster: where sessions came from.
+    pub(crate) stays: StayBook,
     /// Questions to the store.
     pub(crate) asks: Asks,
     /// What did not go well lately.
@@ -145,6 +148,7 @@ impl Clients {
             epochs: BTreeMap::new(),
             closed: BTreeMap::new(),
             lanes: BTreeMap::new(),
+            stays: StayBook::default(),
             asks: Asks::new(),
             troubles: Troubles::new(seed),
             slow: None,

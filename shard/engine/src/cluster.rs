@@ -7,7 +7,8 @@
 //! there is. What clients rely on waits on the disk while a node is away (`kept.rs`).
 //!
 //! What comes from a node goes to sessions of this one only: the node has sent it to all others itself. A message of QoS 2 that
-//! comes again because either node has begun anew is known by its ticket: `tickets.rs`.
+//! comes again because either node has begun anew is known by its ticket: `tickets.rs`. If its client repeats it, all are asked who
+//! has it: `searches.rs`.
 //!
 //! A client has one session in the whole cluster. `registry.rs` says who decides which node has it, `moves.rs` how it
 //! gets to where its client connects, and `giving.rs` how it leaves. A node that is to be taken out of the cluster gives all of
@@ -28,12 +29,14 @@ mod kept;
 mod letters;
 mod merges;
 mod moves;
+mod notes;
 mod offers;
 mod outlet;
 mod registry;
 mod replicas;
 mod reports;
 mod roster;
+mod searches;
 mod surveys;
 mod tickets;
 mod wishes;
@@ -51,7 +54,9 @@ use self::inlet::Inlet;
 use self::kept::Kept;
 use self::registry::Registry;
 use self::replicas::Replicas;
+use self::searches::Searches;
 use self::surveys::Surveys;
+use self::tickets::Tickets;
 use crate::engine::{Engine, Place};
 use crate::key::ConnectionKey;
 
@@ -103,6 +108,10 @@ pub(crate) struct Cluster {
     inlets: BTreeMap<InletKey, Inlet>,
     /// Tickets given to frames whose messages have none of their own.
     tickets_given: u64,
+    /// Tickets of messages that only some sessions have, and whose publishers have left this shard.
+    tickets_left: Option<Tickets>,
+    /// Who is asked for earlier attempts to publish a message, and who asks.
+    searches: Searches,
     /// Who connects before this node knows anything of others; `None`: nobody has to wait for that.
     early: Option<Vec<ConnectionKey>>,
     /// What concerns the sessions of all nodes; `None`: this process is no node, or has not begun.
@@ -125,6 +134,8 @@ impl Cluster {
             surveys: Surveys::default(),
             inlets: BTreeMap::new(),
             tickets_given: 0,
+            tickets_left: None,
+            searches: Searches::default(),
             early: None,
             registry: None,
             kept: Kept::default(),

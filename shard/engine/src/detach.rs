@@ -247,6 +247,7 @@ impl Engine {
         };
         self.clients.closed.remove(&key);
         self.clients.lanes.remove(&key);
+        self.clients.stays.end(key);
         if let Some(epoch) = self.clients.epochs.remove(&key.index()) {
             self.release_claim(&session.client, epoch, now, out);
         }

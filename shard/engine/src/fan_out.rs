@@ -157,6 +157,8 @@ impl Engine {
     ///
     /// If this shard was picked for connected members and has none by now, the message goes on to
     /// another pick.
+    ///
+    /// Returns the groups that were served, [joined](crate::stays::joined).
     pub(crate) fn deliver_to_groups(
         &mut self,
         parcel: &mut Parcel<'_>,
@@ -164,9 +166,10 @@ impl Engine {
         picks: &[GroupPick],
         now: Instant,
         out: &mut Outputs,
-    ) {
+    ) -> u64 {
+        let mut served = 0;
         if picks.is_empty() || self.is_expired(parcel.message(), now) {
-            return;
+            return served;
         }
         for pick in picks {
             let groups = matches
@@ -208,10 +211,12 @@ impl Engine {
                 ..wish
             };
             self.note_member(session, parcel, pick.hash);
+            served ^= pick.hash;
             if self.clients.deliver(session, &wish, parcel, now, out) == Delivered::Refused {
                 self.refused.push(session);
             }
         }
+        served
     }
 
     fn is_expired(&mut self, message: &MessageRef<'_>, now: Instant) -> bool {
@@ -265,13 +270,10 @@ impl Clients {
         {
             feeds.supersede(message.topic);
         }
-        if session.is_stored()
-            && !self.writing.skip.is_empty()
-            && self.writing.has(session.client.as_str(), self.seed)
-        {
+        let own = session.publisher == message.publisher;
+        if !self.writing.witnesses.is_empty() && self.is_witnessed(key) {
             return None;
         }
-        let own = session.publisher == message.publisher;
         // [v5 3.8.3-3].
         if own && (no_local || self.settings.mqtt.ignore_loop_deliver && self.is_v3(key)) {
             self.counters.delivery_dropped += 1;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cluster_link::link::Witness;
 use shard_topics::Pending;
 use wire_message::{ClientId, Instant};
 use wire_mqtt::ReasonCode;
@@ -35,6 +36,8 @@ pub(crate) struct Hold {
     pub(crate) refused: bool,
     /// The route of its topic, good for this packet even if it is outdated by now.
     pub(crate) route: Option<Box<Pending>>,
+    /// Who has its message from earlier attempts, if all were asked.
+    pub(crate) witnesses: Option<Vec<Witness>>,
     /// Who the client is by its transport.
     pub(crate) introduction: Option<Arc<Introduction>>,
     /// The client's process, if it came through a Unix socket.
@@ -97,6 +100,8 @@ pub(crate) enum Wait {
     Stored,
     /// The owners of filters, for a SUBSCRIBE that is consumed already.
     Subscribed,
+    /// The word of all shards on who has a message that is repeated.
+    Witnesses,
 }
 
 impl Hold {

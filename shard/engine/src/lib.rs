@@ -71,6 +71,7 @@ mod session;
 mod settings;
 mod sift;
 mod slowest;
+mod stays;
 mod stop;
 mod subscribe;
 mod tenant;

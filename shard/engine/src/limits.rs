@@ -114,6 +114,9 @@ pub const SUPERSEDED_MAX: usize = 4096;
 /// further ones may come twice.
 pub const TWINS_MAX: usize = 1 << 20;
 
+/// Those of them that a session takes along to another node, 8 bytes each. Full: further ones may come twice.
+pub const TWINS_GIVEN_MAX: usize = 1 << 14;
+
 /// Sessions, and messages that they remember, that are forgotten at once when no older session can be found any more. Full: the
 /// next tick, 20 ms later, goes on. A million take some five seconds.
 pub const TWINS_FORGOTTEN_MAX: usize = 4096;
@@ -254,3 +257,26 @@ const _: () = assert!(
     RING_RESERVE * 4 <= RING_ENTRIES,
     "most of a ring is for publishes"
 );
+
+/// Sessions of a shard of which it is remembered where they came from, about 200 bytes each. Full: the one that came first is
+/// forgotten, and a QoS 2 message from before that time can come twice.
+pub const STAYS_MAX: usize = 1 << 17;
+
+/// Those of them that are forgotten at once for their age. Full: more are half a minute later.
+pub const STAYS_FORGOTTEN_MAX: usize = 4096;
+
+/// Nodes that a session remembers to have left. Full: the first is forgotten, and what it has got there can come twice.
+pub const FORMER_STAYS_MAX: usize = 4;
+
+/// Packet ids that a client can release on its new node before it repeats a QoS 2 message there. Full: that can come twice.
+pub const RELEASED_MAX: usize = 256;
+
+/// Tickets that a shard has sought at once. Full: further publishes wait for the next round, 20 ms later.
+pub const SOUGHT_MAX: usize = 1024;
+
+/// Places of which it is known that they have a QoS 2 message that comes again. Full: sessions of others get it twice.
+pub const WITNESSES_MAX: usize = 1024;
+
+/// Shared subscriptions of a topic among which several are told apart that one place has served. Full: further ones can get a
+/// QoS 2 message twice that comes again.
+pub const GROUPS_SEARCHED_MAX: usize = 10;

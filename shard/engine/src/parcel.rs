@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cluster_link::link::Witness;
 use shard_session::Delivery;
 use wire_message::{Instant, Message, MessageRef, Qos, TopicRef};
 use wire_mqtt::forward::{self, Form};
@@ -102,6 +103,11 @@ impl<'a> Parcel<'a> {
     /// The message.
     pub(crate) const fn message(&self) -> &MessageRef<'a> {
         &self.message
+    }
+
+    /// Who has it from earlier attempts.
+    pub(crate) fn witnesses(&self) -> &[Witness] {
+        self.taking.as_ref().map_or(&[], |taking| &taking.witnesses)
     }
 
     /// The message for somebody who keeps it; copied on the first call only.

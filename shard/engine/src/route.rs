@@ -20,6 +20,7 @@ use crate::key::ConnectionKey;
 use crate::output::{Output, Outputs};
 use crate::parcel::Parcel;
 use crate::persist::Waits;
+use crate::stays::served;
 
 /// Who waits for a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +85,8 @@ impl Engine {
                     matches.extend_from_slice(local);
                     self.clients.counters.route_hits += 1;
                     let here = self.place.shard;
-                    let is_plain = scope == Scope::All && route.groups.is_empty();
+                    let wants_ticket = parcel.taking.as_ref().is_some_and(|it| it.wants_ticket);
+                    let is_plain = scope == Scope::All && route.groups.is_empty() && !wants_ticket;
                     if is_plain && route.shards.is_only(here) && route.persistent.is_empty() {
                         // The usual case on one core: nothing of the route is needed any more.
                         let before = self.clients.journal.operations();
@@ -112,20 +114,17 @@ impl Engine {
         out: &mut Outputs,
     ) -> Routed {
         let here = self.place.shard;
-        let picks = self.pick_shards(parcel.message(), &route.groups, scope);
+        let picks = self.pick_shards(parcel, &route.groups, scope);
         let plain = scope == Scope::All;
-        let mut targets = if plain { route.shards } else { ShardSet::EMPTY };
+        let (mut targets, mut storing) = if plain {
+            (route.shards, route.persistent)
+        } else {
+            (ShardSet::EMPTY, ShardSet::EMPTY)
+        };
         for (shard, _) in &picks {
             targets.insert(*shard);
-        }
-        let mut storing = if plain {
-            route.persistent
-        } else {
-            ShardSet::EMPTY
-        };
-        if self.clients.journal.is_on() {
             // Whether members of groups are stored is known to their shards only.
-            for (shard, _) in &picks {
+            if self.clients.journal.is_on() {
                 storing.insert(*shard);
             }
         }
@@ -145,6 +144,7 @@ impl Engine {
             self.clients.counters.ring_full += 1;
             return Routed::NoRoom(full);
         }
+        let any = !targets.is_empty() || !parcel.witnesses().is_empty();
         if parcel.taking.is_some() && self.count_parts(parcel, &mut storing) {
             targets.insert(here);
         }
@@ -169,7 +169,10 @@ impl Engine {
             let entry = Entry::Publish(Publish {
                 message,
                 groups,
-                taking: parcel.taking.clone().filter(|_| stored),
+                taking: parcel
+                    .taking
+                    .clone()
+                    .filter(|it| stored || !it.witnesses.is_empty()),
                 plain,
                 stored,
                 urgent: parcel.is_urgent,
@@ -179,7 +182,7 @@ impl Engine {
                 waits.add(shard, number);
             }
         }
-        Routed::Sent(!targets.is_empty(), waits)
+        Routed::Sent(any, waits)
     }
 
     /// Delivers to sessions of this shard, some of which may be stored; leaves a receipt if the
@@ -194,36 +197,37 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let taking = parcel.taking.take();
-        if let Some(taking) = taking.as_ref().filter(|_| stored) {
-            self.clients.begin_taking(&taking.skip);
+        if let Some(taking) = &taking {
+            self.clients.begin_taking(&taking.witnesses);
         }
         if plain {
             self.deliver_plain(parcel, matches, stored, now, out);
         }
-        // Which member got it before a crash is not known; twice is better than never.
+        // Groups that have it were not picked.
         self.clients.end_skipping();
-        self.deliver_to_groups(parcel, matches, picked, now, out);
+        let groups = self.deliver_to_groups(parcel, matches, picked, now, out);
         if let Some(taking) = taking.as_ref().filter(|_| stored) {
-            self.write_receipt(taking);
+            self.write_receipt(taking, groups);
         }
         parcel.taking = taking;
     }
 
-    /// Picks a shard for each shared subscription.
+    /// Picks a shard for each shared subscription that has not got the message before.
     fn pick_shards(
         &mut self,
-        message: &MessageRef<'_>,
+        parcel: &Parcel<'_>,
         groups: &[GroupRoute],
         scope: Scope,
     ) -> Vec<(ShardId, GroupPick)> {
         let mut picks = Vec::new();
-        for group in groups {
+        let served = served(parcel.witnesses(), groups);
+        for group in groups.iter().filter(|group| !served.contains(&group.hash)) {
             if let Scope::Group(only) = scope
                 && only != group.hash
             {
                 continue;
             }
-            let pick = self.pick(message, &group.group);
+            let pick = self.pick(parcel.message(), &group.group);
             if let Some((shard, online)) = self.pick_shard(group, &pick) {
                 let hash = group.hash;
                 picks.push((shard, GroupPick { hash, online }));

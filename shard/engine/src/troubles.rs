@@ -136,7 +136,8 @@ impl Cause {
             | Wait::Loaded
             | Wait::Route
             | Wait::Stored
-            | Wait::Subscribed => None,
+            | Wait::Subscribed
+            | Wait::Witnesses => None,
         }
     }
 }

@@ -4,6 +4,8 @@
 //! copy may be the first. So the present session remembers what has come by one way only, and leaves out the second copy.
 //!
 //! While the older one is on its way, what comes for the session itself is put aside: it belongs behind that.
+//!
+//! A session that goes on to another node before an older one is found takes along what it remembers.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -15,13 +17,15 @@ use wire_message::{Instant, Message, MessageRef, Qos, Seed};
 
 use crate::clients::Clients;
 use crate::connection::SessionKey;
-use crate::limits::{ASIDE_MAX, TWINS_MAX};
+use crate::limits::{ASIDE_MAX, TWINS_GIVEN_MAX, TWINS_MAX};
 use crate::output::Outputs;
 use crate::parcel::{Parcel, Wish};
 
 /// By which way a message comes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
+    /// With the session, from the node where it was.
+    Along,
     /// From an older session.
     Older,
     /// By a subscription of the session itself.
@@ -44,6 +48,8 @@ struct Memory {
     /// By the hashes of messages: how many copies have come for the session itself, less those from older ones. What two
     /// publishes in the same millisecond make alike counts twice, and comes twice.
     surplus: BTreeMap<u64, i32>,
+    /// The same of the nodes where it was before, as far as more have come for itself.
+    inherited: BTreeMap<u64, i32>,
     /// An older session may be found that nobody has heard of.
     is_lasting: bool,
     /// `Some`: the older one is on its way.
@@ -55,6 +61,10 @@ struct Memory {
 impl Memory {
     const fn is_here(&self) -> bool {
         self.aside.is_none()
+    }
+
+    fn len(&self) -> usize {
+        self.surplus.len() + self.inherited.len()
     }
 }
 
@@ -94,7 +104,7 @@ impl Twins {
     /// A session is gone.
     pub(crate) fn end(&mut self, key: SessionKey) {
         if let Some(memory) = self.sessions.remove(&key) {
-            self.count -= memory.surplus.len();
+            self.count -= memory.len();
         }
     }
 
@@ -107,7 +117,7 @@ impl Twins {
     /// Sessions that remember and are not on their way, and how many messages each.
     pub(crate) fn sessions(&self) -> impl Iterator<Item = (SessionKey, usize)> {
         let here = self.sessions.iter().filter(|(_, memory)| memory.is_here());
-        here.map(|(key, memory)| (*key, memory.surplus.len()))
+        here.map(|(key, memory)| (*key, memory.len()))
     }
 
     /// Whether a session remembers because an older one may be found that nobody has heard of; `None`: it does not.
@@ -115,11 +125,40 @@ impl Twins {
         self.sessions.get(&key).map(|memory| memory.is_lasting)
     }
 
+    /// The hashes of messages that a session has got and an older one has not brought, each as often as that is so.
+    pub(crate) fn had(&self, key: SessionKey) -> Vec<u64> {
+        let memory = self.sessions.get(&key).into_iter();
+        let all = memory.flat_map(|memory| memory.surplus.iter().chain(&memory.inherited));
+        let all = all.flat_map(|(hash, count)| (0..*count).map(|_| *hash));
+        all.take(TWINS_GIVEN_MAX).collect()
+    }
+
+    /// A session [had](Self::had) these on the node that it comes from, and an older one may be found.
+    pub(crate) fn inherit(&mut self, key: SessionKey, had: &[u64]) {
+        let memory = self.sessions.entry(key).or_default();
+        memory.is_lasting = true;
+        let before = memory.len();
+        for hash in had.iter().take(TWINS_MAX.saturating_sub(self.count)) {
+            *memory.inherited.entry(*hash).or_default() += 1;
+        }
+        self.count += memory.len() - before;
+    }
+
     /// Notes a message; whether it has come by the other way before.
     fn note(&mut self, key: SessionKey, message: u64, way: Way) -> bool {
         let Some(memory) = self.sessions.get_mut(&key) else {
             return false;
         };
+        if way == Way::Older
+            && let Entry::Occupied(mut inherited) = memory.inherited.entry(message)
+        {
+            *inherited.get_mut() -= 1;
+            if *inherited.get() == 0 {
+                inherited.remove();
+                self.count -= 1;
+            }
+            return true;
+        }
         let step = if way == Way::Own { 1 } else { -1 };
         match memory.surplus.entry(message) {
             Entry::Occupied(mut surplus) => {
@@ -208,15 +247,19 @@ impl Clients {
 fn hash_of(message: &MessageRef<'_>, clock: WallClock, seed: Seed) -> u64 {
     let came_at = clock.at(message.received_at).0;
     let parts = [
+        &came_at.to_le_bytes(),
         &message.publisher.0.to_le_bytes(),
         message.topic.as_str().as_bytes(),
         message.properties,
         message.payload,
     ];
-    let parts = parts.into_iter();
-    parts.fold(seed.hash(&came_at.to_le_bytes()), |hash, part| {
-        Seed(hash).hash(part)
-    })
+    hash_of_parts(seed, &parts)
+}
+
+/// One hash of several things, which depends on where each ends.
+pub(crate) fn hash_of_parts(seed: Seed, parts: &[&[u8]]) -> u64 {
+    let parts = parts.iter();
+    parts.fold(seed.0, |hash, part| Seed(hash).hash(part))
 }
 
 #[cfg(test)]

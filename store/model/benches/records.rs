@@ -117,6 +117,7 @@ fn sizes() {
         is_arriving: false,
         zone: Box::default(),
         lane: None,
+        stays: None,
     }));
     let subscribe = Operation::PutSubscription(Box::new(PutSubscription {
         session,

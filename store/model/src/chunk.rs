@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use wire_message::{ClientId, Message};
 
-use crate::record::{Flight, Receipt, Subscription};
+use crate::record::{Flight, Receipt, Stays, Subscription};
 use crate::{
     DelayedKey, EntryKey, EntryPlace, FlightKey, Number, PutSession, Queued, ReceiptKey, Stamp,
     UnixMillis,
@@ -99,6 +99,8 @@ pub struct StoredSession {
     pub zone: Box<str>,
     /// The lane of its packet ids, if that is not the one which its number says.
     pub lane: Option<u8>,
+    /// Where it has been lately, if not only here.
+    pub stays: Option<Stays>,
     /// Its will, unless that was published or withdrawn.
     pub will: Option<StoredWill>,
     /// In the order of the filters' bytes.
@@ -120,6 +122,7 @@ impl StoredSession {
             is_arriving: self.is_arriving,
             zone: self.zone.clone(),
             lane: self.lane,
+            stays: self.stays.clone(),
         }
     }
 }

@@ -58,8 +58,8 @@ pub use operation::{
 };
 pub use reader::Reader;
 pub use record::{
-    Body, Entry, Flight, FlightStage, Holders, Receipt, RecordError, Session, Subscription, Ticket,
-    Will,
+    Body, Entry, Flight, FlightStage, Holders, Receipt, RecordError, Session, Stay, Stays,
+    Subscription, Ticket, Will,
 };
 pub use repetition::{has_message, is_taken_over};
 pub use source::{Source, Visit, prefix_end};

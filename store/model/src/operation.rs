@@ -6,7 +6,7 @@ use std::sync::Arc;
 use wire_message::{ClientId, Message, Qos, TopicName};
 use wire_mqtt::PacketId;
 
-use crate::record::{Flight, Receipt, Subscription};
+use crate::record::{Flight, Receipt, Stays, Subscription};
 use crate::{EntryKey, Home, Number, Stamp, UnixMillis};
 
 /// The number of a shard's batch, from 1, one more each time; of one run of the process.
@@ -215,6 +215,8 @@ pub struct PutSession {
     pub zone: Box<str>,
     /// The lane of its packet ids, if that is not the one which its number says.
     pub lane: Option<u8>,
+    /// Where it has been lately, if not only here.
+    pub stays: Option<Stays>,
 }
 
 /// A subscription.

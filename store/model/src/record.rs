@@ -5,6 +5,7 @@ mod body;
 mod entry;
 mod exchange;
 mod session;
+mod stays;
 
 use thiserror::Error;
 
@@ -12,6 +13,7 @@ pub use self::body::Body;
 pub use self::entry::Entry;
 pub use self::exchange::{Flight, FlightStage, Receipt, Ticket};
 pub use self::session::{Session, Subscription, Will};
+pub use self::stays::{Stay, Stays};
 
 /// Why a value can't be read. It stays as it is; the caller sets the record aside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]

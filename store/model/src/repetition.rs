@@ -46,6 +46,7 @@ mod tests {
                 parts,
                 taken_at: UnixMillis(0),
                 ticket: None,
+                groups: 0,
             },
         }
     }

@@ -14,7 +14,7 @@ use crate::key::{
 };
 use crate::limits::SWEEP_RELEASES;
 use crate::operation::{Operation, Origin, PutSession, PutWill};
-use crate::record::{Body, Flight, Holders, Receipt, Session, Will, write_number};
+use crate::record::{Body, Flight, Holders, Receipt, Session, Stays, Will, write_number};
 use crate::young::Young;
 use crate::{Family, Home, Number, UnixMillis, WallClock};
 
@@ -189,6 +189,7 @@ impl Writer {
     fn put_session(&mut self, put: &PutSession, sink: &mut impl Sink) {
         self.raise(put.session);
         self.begin_part(put.session, SessionPart::Head);
+        let stays = put.stays.as_ref().map(Stays::to_bytes);
         let session = Session {
             client: put.client.as_str(),
             username: put.username.as_deref(),
@@ -199,6 +200,7 @@ impl Writer {
             is_arriving: put.is_arriving,
             zone: &put.zone,
             lane: put.lane,
+            stays: stays.as_deref().unwrap_or_default(),
         };
         session.write(&self.key, &mut self.value);
         sink.put(Family::Sessions, &self.key, &self.value);

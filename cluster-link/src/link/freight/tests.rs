@@ -21,6 +21,7 @@ fn freight_comes_back_and_what_is_cut_is_refused() {
             groups: vec![1, 2],
             received_at: None,
             ticket: None,
+            witnesses: Vec::new(),
         }),
         Freight::Packets(PacketsFreight {
             publisher: 8,
@@ -101,6 +102,7 @@ fn a_message_says_when_it_came_to_those_who_read_so_far() {
         groups: Vec::new(),
         received_at: Some(1_700_000_000_000),
         ticket: None,
+        witnesses: Vec::new(),
     };
     let mut bytes = Vec::new();
     Freight::Message(message.clone()).write(&mut bytes);

@@ -6,6 +6,7 @@
 
 mod known;
 mod parts;
+mod past;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use store_model::{Flight, FlightStage, Number, Numbers, Operation, Queued, Recor
 use wire_message::{Instant, Message};
 use wire_mqtt::PacketId;
 
+use self::past::Past;
 use super::moves::{BUSY, Move, Stage};
 use crate::engine::Engine;
 use crate::lanes::lane_of;
@@ -48,6 +50,8 @@ pub(super) struct Arrival {
     in_flight: Vec<(u64, PacketId, FlightStage)>,
     /// QoS 2 messages of the client whose PUBREL is awaited.
     awaited: Vec<PacketId>,
+    /// Where it has been.
+    past: Past,
     /// What waits, for a session in memory.
     kept: Vec<(Queued, Number, Arc<Message>)>,
     /// The session is among the others, and gets messages.
@@ -105,6 +109,7 @@ impl Engine {
             flights: BTreeMap::new(),
             in_flight: Vec::new(),
             awaited: Vec::new(),
+            past: Past::default(),
             kept: Vec::new(),
             is_entered: false,
             is_cut_off: false,
@@ -154,6 +159,7 @@ impl Engine {
         let Wants::Piece(part) = arrival.wants else {
             return;
         };
+        self.take_notes(arrival, records);
         let next = match part {
             Part::Flights => {
                 arrival.take_flights(records);
@@ -198,6 +204,13 @@ impl Engine {
             return;
         };
         arrival.wants = Wants::Durable;
+        let cut = arrival.is_cut_off.then_some(Number(arrival.next));
+        // A node that is away does not know where the session is now.
+        let is_whole = !arrival.is_cut_off && !self.misses_nodes();
+        let stays = arrival
+            .past
+            .in_the_end(self.place.clock.at(now), cut, is_whole);
+        self.clients.stays.put(key, stays);
         let mut waits = Waits::NONE;
         if arrival.is_stored() {
             arrival.release_lost();

@@ -1,6 +1,6 @@
 //! What comes from other nodes, on its way to the sessions of this one.
 
-use cluster_link::link::{Freight, LinkError, Ticket};
+use cluster_link::link::{Freight, LinkError, Ticket, Witness};
 use shard_topics::Pending;
 use wire_message::{Instant, Qos};
 
@@ -24,6 +24,8 @@ struct Passage<'a> {
     /// The number of the frame.
     frame: u64,
     ticket: Option<Ticket>,
+    /// Who has it from earlier attempts, as far as the sending node has found.
+    witnesses: &'a [Witness],
     /// The route that was asked for it.
     route: &'a mut Option<Box<Pending>>,
     /// What the frame waits for.
@@ -183,6 +185,7 @@ impl Engine {
             key,
             frame: arrival.number,
             ticket: arrival.ticket,
+            witnesses: &[],
             route,
             waits: &mut arrival.waits,
         };
@@ -201,7 +204,9 @@ impl Engine {
                 message,
                 plain,
                 groups,
+                witnesses,
             } => {
+                passage.witnesses = witnesses;
                 let near = Near {
                     plain: *plain,
                     groups,
@@ -255,7 +260,7 @@ impl Engine {
         &mut self,
         passage: &mut Passage<'_>,
         parcel: &mut Parcel<'_>,
-        mut near: Near<'_>,
+        near: Near<'_>,
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
@@ -264,24 +269,23 @@ impl Engine {
         let route = passage.route.take();
         let seen = passage
             .ticket
-            .map(|it| self.check_ticket(key, it, parcel, now));
+            .map(|ticket| self.check_ticket(key, ticket, parcel, now));
+        if let Some(Seen::Again | Seen::Repeated) = seen {
+            passage.waits.join(&self.waits_of_inlet(key));
+        }
         match seen {
-            None | Some(Seen::New) => {}
+            None | Some(Seen::New | Seen::Repeated) => {}
+            Some(Seen::Again) => return true,
             Some(Seen::Unknown) => return false,
-            Some(seen @ (Seen::Again | Seen::Repeated)) => {
-                passage.waits.join(&self.waits_of_inlet(key));
-                // The attempt before may have chosen members on other nodes, and not have reached them.
-                if seen == Seen::Again || near.groups.is_empty() {
-                    return true;
-                }
-                near.plain = false;
-            }
+        }
+        if let Some(taking) = &mut parcel.taking {
+            taking.witnesses.extend(passage.witnesses);
         }
         match self.route_near(parcel, route.as_deref(), &near, now, out) {
             Routed::Sent(any, more) => {
                 self.clients.count_from_node(any, 1);
                 if let Some(ticket) = passage.ticket {
-                    self.keep_ticket((key, passage.frame), ticket, parcel, &more, now);
+                    self.keep_ticket((key, passage.frame), ticket, (parcel, near), &more, now);
                 }
                 passage.waits.join(&more);
                 true

@@ -3,6 +3,7 @@
 use cluster_link::Peer;
 use cluster_link::arbiter::{Epoch, Holding, OWN};
 use cluster_link::link::{Claim, Letter, Release, Report, Verdict};
+use store_model::Stays;
 use wire_message::{ClientId, Instant};
 
 use super::Address;
@@ -135,7 +136,7 @@ impl Engine {
     }
 
     /// Whether a node is away that may come back, and may have sessions.
-    fn misses_nodes(&self) -> bool {
+    pub(super) fn misses_nodes(&self) -> bool {
         let registry = self.cluster.registry.as_deref();
         registry.is_some_and(|registry| {
             let mut known = self.cluster.nodes.keys();
@@ -180,6 +181,9 @@ impl Engine {
         {
             registry.tentative.insert(client);
             self.clients.twins.begin(key, true);
+            // What has come here before, it has not got in the place of the older one.
+            let (since, former) = (self.place.clock.at(now), Vec::new());
+            self.clients.stays.put(key, Stays { since, former });
         }
         self.rejoin_groups(client, now, out);
         self.settle_in(client, claimed, now, out);

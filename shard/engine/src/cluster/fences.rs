@@ -79,7 +79,7 @@ impl Engine {
 
     /// All others that are up, and nodes that send something before the gossip has told of them: it may be what has waited
     /// for this one.
-    fn asked_by_fences(&self, now: Instant) -> BTreeSet<Address> {
+    pub(super) fn asked_by_fences(&self, now: Instant) -> BTreeSet<Address> {
         let mut others: BTreeSet<Address> = self.others().into_iter().collect();
         let nodes = self.cluster.nodes.iter();
         for (peer, node) in nodes.filter(|(peer, _)| is_speaking(&self.place.epochs, **peer, now)) {

@@ -3,7 +3,9 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use cluster_link::link::{Freight, Letter, LinkError, MessageFreight, PacketsFreight, Ticket};
+use cluster_link::link::{
+    Freight, Letter, LinkError, MessageFreight, PacketsFreight, Ticket, Witness,
+};
 use store_model::{UnixMillis, WallClock};
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicRef};
 use wire_mqtt::{PlainPublish, Version};
@@ -52,6 +54,11 @@ impl Entry {
                     groups: groups.map(|group| group.hash).collect(),
                     received_at: Some(clock.at(message.received_at()).0),
                     ticket,
+                    witnesses: publish
+                        .taking
+                        .as_ref()
+                        .map(|it| it.witnesses.clone())
+                        .unwrap_or_default(),
                 })
             }
             Self::Adopt(_)
@@ -86,11 +93,14 @@ impl Entry {
     }
 
     /// Whether somebody relies on the entry, so that it is kept for a node that is out of reach: a message of
-    /// QoS 1 or 2, and the word that all that was sent before has come.
+    /// QoS 1 or 2, and letters that speak of all that was sent before.
     #[must_use]
     pub fn is_relied_on(&self) -> bool {
         if let Self::Letter(post) = self {
-            return matches!(post.letter, Letter::Fenced(_));
+            return matches!(
+                post.letter,
+                Letter::Fenced(_) | Letter::Search(_) | Letter::Witnesses(_)
+            );
         }
         self.qos() != Qos::AtMostOnce
     }
@@ -183,6 +193,8 @@ pub(super) enum Cargo {
         plain: bool,
         /// Shared subscriptions of which a member gets it.
         groups: Vec<u64>,
+        /// Who has it from earlier attempts.
+        witnesses: Vec<Witness>,
     },
     /// None, or none that this version knows.
     Nothing,
@@ -215,6 +227,7 @@ impl Cargo {
             plain: freight.plain,
             // Zero: somebody else has it.
             groups: freight.groups.into_iter().filter(|it| *it != 0).collect(),
+            witnesses: freight.witnesses,
         })
     }
 

@@ -3,17 +3,19 @@
 //! Nothing is remembered between the parts: they are read from the disk as they are asked for. The session goes on to
 //! get messages until the other node says that it has all.
 
+mod exchanges;
 mod records;
 
 use cluster_link::link::{Fetch, Found, Letter, Part, Piece};
 use shard_table::Key;
-use store_model::{Answer, EntryKey, Number, Read, Record, StoredReceipt, is_taken_over};
+use store_model::{Answer, EntryKey, Number, Read, Record};
 use wire_message::Instant;
-use wire_mqtt::{PacketId, ReasonCode};
+use wire_mqtt::ReasonCode;
 
 use self::records::record_of;
 use super::Address;
 use super::moves::Stage;
+use super::notes::Note;
 use crate::connection::SessionKey;
 use crate::engine::Engine;
 use crate::output::{Output, Outputs};
@@ -30,6 +32,7 @@ pub(crate) struct Giving {
     to: Address,
     client: u64,
     fetch: Fetch,
+    asked_at: Instant,
 }
 
 impl Giving {
@@ -54,10 +57,14 @@ impl Engine {
             to: from,
             client,
             fetch,
+            asked_at: now,
         };
         let refused = self.refuses(&giving);
         if refused == Some(Found::Busy) {
             self.hurry_merge(client, now);
+        } else if refused.is_some() {
+            // Who asks gives its copy up, which may be the only member of a group.
+            self.rejoin_for_now(client, now, out);
         }
         let found = match (refused, key) {
             (Some(refused), _) => Some(refused),
@@ -127,15 +134,11 @@ impl Engine {
             // From here on the other node may keep what it has, whether this one hears of it or not.
             self.leave_lane(key);
         }
-        let session = self.clients.sessions.get(key)?;
-        let (is_stored, is_unread) = (session.is_stored(), session.unread);
+        let is_stored = self.clients.sessions.get(key)?.is_stored();
         match giving.fetch.part {
             Part::Head { is_clean } => Some(self.give_head(key, giving.client, is_clean, now, out)),
             Part::Flights if !is_stored => Some(found(self.released_in_memory(key), None)),
-            Part::Receipts if !is_unread => {
-                let ids: Vec<PacketId> = session.inbound.ids().collect();
-                Some(found(self.receipts(ids, now), None))
-            }
+            Part::Receipts if !is_stored => Some(self.give_exchanges(key, &[], now)),
             Part::Queue { .. } if !is_stored => Some(found(Vec::new(), None)),
             Part::Done
             | Part::Flights
@@ -279,8 +282,10 @@ impl Engine {
                 found(records, after)
             }
             Answer::Receipts(receipts) => {
-                let ids = taken_over(&receipts);
-                found(self.receipts(ids, now), None)
+                let key = self.clients.find(&giving.fetch.client);
+                key.map_or(Found::Nothing, |key| {
+                    self.give_exchanges(key, &receipts, now)
+                })
             }
             // The disk could not be read now.
             Answer::Delayed(_)
@@ -293,7 +298,19 @@ impl Engine {
         self.send_piece(&giving, found, now, out);
     }
 
-    fn send_piece(&mut self, giving: &Giving, found: Found, now: Instant, out: &mut Outputs) {
+    fn send_piece(&mut self, giving: &Giving, mut found: Found, now: Instant, out: &mut Outputs) {
+        if let Part::Tail { after: from, .. } = giving.fetch.part
+            && let Found::Records { records, after } = &mut found
+        {
+            if from.is_none() {
+                records.push(Note::Until(self.place.clock.at(giving.asked_at)).to_record());
+            }
+            if after.is_none()
+                && let Some(had) = self.twins_to_give(giving.client)
+            {
+                records.push(Note::Twins(had).to_record());
+            }
+        }
         let piece = Piece {
             client: giving.client,
             epoch: giving.fetch.epoch,
@@ -340,16 +357,4 @@ impl Engine {
 
 const fn found(records: Vec<Record>, after: Option<(u8, u64)>) -> Found {
     Found::Records { records, after }
-}
-
-/// The packet ids of QoS 2 messages that were taken over whole before a crash.
-fn taken_over(receipts: &[StoredReceipt]) -> Vec<PacketId> {
-    let ids = receipts.iter().filter_map(|one| one.key.packet_id);
-    let ids: std::collections::BTreeSet<PacketId> = ids.collect();
-    let is_whole = |id: &PacketId| {
-        let own = receipts.iter().copied();
-        let own = own.filter(|one| one.key.packet_id == Some(*id));
-        is_taken_over(&own.collect::<Vec<_>>())
-    };
-    ids.into_iter().filter(is_whole).collect()
 }

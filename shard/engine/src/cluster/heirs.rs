@@ -1,7 +1,8 @@
 //! What a node was to give to a member of a shared subscription, and does not: another member gets it.
 //!
 //! While the node is away, what was under way to it is offered to members elsewhere. If there are none it stays where it is,
-//! and goes on when the node is back. Once the node is gone for good, all goes to the groups' other members that is in memory
+//! and goes on when the node is back; so does a message of QoS 2 that the node may have.
+//! Once the node is gone for good, all goes to the groups' other members that is in memory
 //! or waits on the disk. A frame tells of a group by its hash; where somebody else has taken the message that is zero.
 
 use core::time::Duration;
@@ -80,10 +81,14 @@ impl Engine {
                 return;
             }
             let peer = outlet.peer();
-            let Some((frame, content, expiry)) = outlet.next_offer() else {
+            let Some(offered) = outlet.next_offer() else {
                 return;
             };
-            for (message, group) in self.for_groups(content, expiry, now) {
+            let frame = offered.frame;
+            let mut all = self.for_groups(offered.content, offered.expiry, now);
+            // [v5 4.8.2-4]: a member there may have begun to receive it.
+            all.retain(|(message, _)| !offered.may_have_come || message.qos() != Qos::ExactlyOnce);
+            for (message, group) in all {
                 let stranded = Stranded { peer, frame, group };
                 self.backlog.push_stranded(message, stranded);
             }

@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use cluster_link::Peer;
 use cluster_link::link::{Hello, Ticket};
 use shard_topics::Pending;
-use store_model::Number;
 use wire_message::{Instant, ShardId};
 
 use super::Partner;
@@ -53,6 +52,13 @@ pub(super) struct Arrival {
     pub(super) waits: Waits,
 }
 
+impl Inlet {
+    /// Whether frames of an earlier run of the node have not been looked at yet.
+    pub(super) fn has_earlier_arrivals(&self) -> bool {
+        self.arrivals.front().is_some_and(|first| first.number == 0)
+    }
+}
+
 impl Engine {
     /// A link begins, or begins anew in another run of its node, with `hello`. Messages that have come
     /// before go on their way.
@@ -61,8 +67,7 @@ impl Engine {
             peer: partner.peer,
             shard: ShardId(hello.shard),
         };
-        let name = [&hello.node.0[..], &[hello.shard]].concat();
-        let origin = Number::of_link(self.place.seed.hash(&name));
+        let origin = self.origin_of_link(hello.node, key.shard);
         let inlet = self.cluster.inlets.entry(key).or_insert_with(|| Inlet {
             partner,
             arrivals: VecDeque::new(),

@@ -167,6 +167,7 @@ impl Engine {
             is_arriving: false,
             zone: Box::default(),
             lane: None,
+            stays: None,
         };
         let head = Operation::PutSession(Box::new(head));
         self.clients.journal.push(head);

@@ -109,8 +109,10 @@ impl Engine {
             Letter::Release(release) => self.released(from, &release),
             Letter::Replicas(replicas) => self.take_replicas(from, &replicas, now, out),
             Letter::Report(report) => self.reported(from, &report, now, out),
+            Letter::Search(search) => self.searched(from, search, now, out),
             Letter::Sums(sums) => self.compare_sums(from, sums, now, out),
             Letter::Verdict(verdict) => self.judged(&verdict, now, out),
+            Letter::Witnesses(answer) => self.take_witnesses(from, answer, now, out),
         }
     }
 }

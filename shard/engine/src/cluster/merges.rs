@@ -12,6 +12,7 @@ use cluster_link::link::{Fetch, Found, Letter, Older, Part, Piece, Release};
 use store_model::{Family, Record, Stored};
 use wire_message::Instant;
 
+use self::rest::Taken;
 use super::Address;
 use super::moves::{AGAIN, BUSY};
 use crate::connection::SessionKey;
@@ -32,6 +33,7 @@ pub(crate) struct Merge {
     wants: Part,
     /// What waits there under lower numbers was there when it was found.
     next: u64,
+    taken: Taken,
     /// What must be on the disk before the other node may forget its session.
     waits: Waits,
     begun_at: Instant,
@@ -49,6 +51,7 @@ impl Merge {
             epoch: 0,
             wants: Part::Head { is_clean: false },
             next: 0,
+            taken: Taken::NOTHING,
             waits: Waits::NONE,
             begun_at: Instant::ZERO,
             heard_at: Instant::ZERO,
@@ -201,6 +204,7 @@ impl Engine {
                 one.next = after.map_or(0, |(_, next)| next);
                 one.wants = Part::Queue { after: None };
                 if !self.give_way_to_older(client, now, out) {
+                    self.recognise(client, &records, now, out);
                     self.ask_late(client, now, out);
                 }
                 return;
@@ -224,9 +228,9 @@ impl Engine {
             }
             Part::Done | Part::Flights | Part::Receipts => return,
         };
-        let is_all = one.wants == Part::Done;
+        let (is_all, taken) = (one.wants == Part::Done, one.taken);
         if let Some(key) = self.clients.find_hashed(client) {
-            self.deliver_late(key, &records, first, now, out);
+            self.deliver_late(key, &records, (first, taken), now, out);
         }
         if !is_all {
             self.ask_late(client, now, out);
@@ -269,12 +273,12 @@ impl Engine {
         true
     }
 
-    /// Delivers what waited under numbers below `limit`.
+    /// Delivers what waited under numbers below `limit`, and is not `taken` already.
     fn deliver_late(
         &mut self,
         key: SessionKey,
         records: &[Record],
-        limit: u64,
+        (limit, taken): (u64, Taken),
         now: Instant,
         out: &mut Outputs,
     ) {
@@ -283,7 +287,9 @@ impl Engine {
             let Ok(Stored::Entry(place, entry)) = entry else {
                 continue;
             };
-            let Some(body) = entry.body.filter(|_| place.number.0 < limit) else {
+            let is_plain = entry.group.is_none();
+            let is_new = !taken.has(place.number, is_plain);
+            let Some(body) = entry.body.filter(|_| is_new && place.number.0 < limit) else {
                 continue;
             };
             let message = Arc::new(body.message(self.place.clock).to_message());
@@ -298,7 +304,6 @@ impl Engine {
                 group_hash: 0,
             };
             let mut parcel = Parcel::shared(&message, now);
-            let is_plain = entry.group.is_none();
             if is_plain && self.clients.has_had(key, &mut parcel, Way::Older) {
                 continue;
             }

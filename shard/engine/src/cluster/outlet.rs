@@ -14,7 +14,7 @@ use cluster_link::link::{Freight, LinkError, Sender};
 use cluster_link::{NodeId, Peer};
 use wire_message::{Expiry, Instant, ShardId};
 
-use self::frame::{Frame, is_relied_on};
+use self::frame::{Frame, Offered, is_relied_on};
 use crate::engine::Engine;
 use crate::entry::Entry;
 use crate::input::Input;
@@ -135,13 +135,18 @@ impl Outlet {
         self.sender.contents().zip(expiries)
     }
 
-    /// The next frame whose message others may take: its place among all, what it holds, and when that expires.
-    pub(super) fn next_offer(&mut self) -> Option<(u64, &[u8], Expiry)> {
+    /// The next frame whose message others may take.
+    pub(super) fn next_offer(&mut self) -> Option<Offered<'_>> {
         self.offers.start = self.offers.start.max(self.released);
         let frame = self.offers.next().filter(|_| self.is_away())?;
         let place = usize::try_from(frame - self.released).ok()?;
-        let expiry = self.frames.get(place)?.expiry;
-        Some((frame, self.sender.content(place)?, expiry))
+        let kept = self.frames.get(place)?;
+        Some(Offered {
+            frame,
+            content: self.sender.content(place)?,
+            expiry: kept.expiry,
+            may_have_come: kept.is_from_disk || frame < self.sender.written(),
+        })
     }
 
     /// Somebody else has taken what a frame holds for a member of a group.
@@ -298,6 +303,7 @@ impl Engine {
         outlet.frames.push_back(Frame {
             entry: number,
             copy,
+            is_from_disk: copy.is_some(),
             expiry,
         });
         Placed::Sent

@@ -124,6 +124,15 @@ impl Engine {
 
     /// Nodes came or went. From the first call on this shard belongs to a cluster.
     pub fn set_roster(&mut self, roster: Arc<Roster>, now: Instant, out: &mut Outputs) {
+        self.clients.stays.own = self.hash_of_node(roster.own);
+        let before = self.cluster.registry.as_deref().map(|it| it.roster.up);
+        if before.is_some_and(|before| !before.without(roster.up).is_empty()) {
+            // Of what was retained last on a node that is down, only some may have heard.
+            roster
+                .up
+                .iter()
+                .for_each(|peer| self.compare_replicas(Some(peer)));
+        }
         match self.cluster.registry.as_deref_mut() {
             Some(registry) => {
                 if registry.roster.voters != roster.voters {
@@ -140,6 +149,11 @@ impl Engine {
         }
         self.report_anew(now);
         self.fence_without_absent(now, out);
+    }
+
+    /// What stays and witnesses call a node.
+    pub(super) fn hash_of_node(&self, node: NodeId) -> u64 {
+        self.place.seed.hash(&node.0)
     }
 
     /// Has [`Self::tick_cluster`] called, again and again while something is under way.
@@ -165,6 +179,7 @@ impl Engine {
         self.look_at_lookups(now, out);
         self.report_more(now, out);
         self.look_at_fences(now, out);
+        self.look_at_searches(now, out);
         self.look_at_moves(now, out);
         self.look_at_merges(now, out);
         self.forget_old_twins(now);
@@ -182,7 +197,7 @@ impl Engine {
         }
         let registry = self.cluster.registry.as_deref();
         let replicas = self.cluster.replicas.as_deref();
-        let is_busy = registry.is_some_and(Registry::is_busy);
+        let is_busy = registry.is_some_and(Registry::is_busy) || self.cluster.searches.is_busy();
         if is_busy || is_settling_in || replicas.is_some_and(Replicas::is_busy) {
             self.tick_soon(now);
         }

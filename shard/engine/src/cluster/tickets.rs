@@ -3,19 +3,28 @@
 //! A link sends again what the receiver had not said to be done with, a start what it finds on the disk for other nodes, and a
 //! client what it has no PUBREC for. So each such message has a ticket, which the receiving shard keeps for a while. Shards that
 //! store the message leave receipts with the ticket, in the batch that its entries are in; after a start these say who has it.
+//!
+//! Receipts of a client's message that only some sessions have stay on this node when its session leaves, as if the message had come over a
+//! link from this very shard.
 
 mod book;
 
-use cluster_link::link::Ticket;
-use store_model::{Answer, Number, Origin, Receipt};
-use wire_message::{Instant, Qos, Seed};
+use cluster_link::NodeId;
+use cluster_link::arbiter::OWN;
+use cluster_link::link::{Sought, Ticket, Witness};
+use store_model::{Answer, Number, Origin, Receipt, StoredReceipt};
+use wire_message::{Instant, Qos, Seed, ShardId};
 
 use self::book::{Reading, Stub};
 use super::InletKey;
+use super::inlet::Inlet;
 use crate::engine::Engine;
 use crate::entry::Entry;
+use crate::output::Outputs;
 use crate::parcel::Parcel;
 use crate::persist::{Taking, Waits};
+use crate::route::Near;
+use crate::stays::joined;
 
 pub(super) use self::book::Tickets;
 
@@ -26,7 +35,7 @@ pub(super) enum Seen {
     Again,
     /// It has not come, or only to some stored sessions before the start.
     New,
-    /// It has come in another frame.
+    /// It has come in another frame, to the sessions that were here then.
     Repeated,
     /// The disk is asked; the link goes on when that has answered.
     Unknown,
@@ -39,11 +48,8 @@ pub(super) fn ticket_within(frame: Ticket, at: usize) -> Ticket {
 }
 
 /// A ticket as it is kept.
-const fn kept(ticket: Ticket) -> store_model::Ticket {
-    store_model::Ticket {
-        digest: ticket.digest,
-        number: Number(ticket.number),
-    }
+fn kept(ticket: Ticket) -> store_model::Ticket {
+    store_model::Ticket::new(ticket.digest, Number(ticket.number))
 }
 
 impl Engine {
@@ -57,7 +63,7 @@ impl Engine {
             && let Some(own) = taking.receipt.ticket
         {
             return Some(Ticket {
-                digest: own.digest,
+                digest: own.digest.get(),
                 number: own.number.0,
                 since: taking.since.unwrap_or(own.number).0,
             });
@@ -83,10 +89,11 @@ impl Engine {
         let Some(inlet) = self.cluster.inlets.get_mut(&key) else {
             return false;
         };
-        let has_come = inlet.tickets.seen(ticket).0 == Seen::Again;
+        let has_come = inlet.tickets.seen(ticket) == Seen::Again;
         let stub = Stub::new(kept(ticket), frame, now);
+        let came = (self.place.clock.at(now), 0);
         let journal = &mut self.clients.journal;
-        inlet.tickets.keep(stub, &[], inlet.settled, journal);
+        inlet.tickets.keep(stub, came, &[], inlet.settled, journal);
         has_come
     }
 
@@ -99,19 +106,12 @@ impl Engine {
         parcel: &mut Parcel<'_>,
         now: Instant,
     ) -> Seen {
-        let Some(inlet) = self.cluster.inlets.get_mut(&key) else {
+        let is_known = self.knows_tickets(key);
+        let Some(Inlet { tickets, .. }) = self.cluster.inlets.get_mut(&key) else {
             return Seen::New;
         };
-        let tickets = &mut inlet.tickets;
-        let (seen, skip) = tickets.seen(ticket);
-        if !self.clients.journal.is_on() {
-            return seen;
-        }
-        if tickets.reading == Reading::NotBegun {
-            tickets.reading = Reading::Asked;
-            self.clients.ask_tickets(key, tickets.origin());
-        }
-        if tickets.reading == Reading::Asked {
+        if !is_known {
+            tickets.reading = Reading::Awaited;
             return Seen::Unknown;
         }
         parcel.taking = Some(Box::new(Taking {
@@ -123,10 +123,11 @@ impl Engine {
                 ticket: Some(kept(ticket)),
                 ..Receipt::only(self.clients.journal.clock().at(now))
             },
-            skip,
+            witnesses: tickets.witnesses(ticket, self.clients.stays.own).collect(),
             since: None,
+            wants_ticket: false,
         }));
-        seen
+        tickets.seen(ticket)
     }
 
     /// The message of a ticket, which came in a frame of a link, is on its way. Those store it whom `waits` names.
@@ -134,7 +135,7 @@ impl Engine {
         &mut self,
         (key, frame): (InletKey, u64),
         ticket: Ticket,
-        parcel: &Parcel<'_>,
+        (parcel, near): (&Parcel<'_>, Near<'_>),
         waits: &Waits,
         now: Instant,
     ) {
@@ -143,27 +144,138 @@ impl Engine {
         let receipts: Vec<_> = homes.filter_map(|home| Some((place?, home))).collect();
         if let Some(inlet) = self.cluster.inlets.get_mut(&key) {
             let stub = Stub::new(kept(ticket), frame, now);
+            let came = (
+                self.place.clock.at(now),
+                joined(near.groups.iter().copied()),
+            );
             let journal = &mut self.clients.journal;
-            inlet.tickets.keep(stub, &receipts, inlet.settled, journal);
+            inlet
+                .tickets
+                .keep(stub, came, &receipts, inlet.settled, journal);
         }
     }
 
+    /// What receipts stand under that have come from a shard of a node.
+    pub(super) fn origin_of_link(&self, node: NodeId, shard: ShardId) -> Number {
+        let name = [&node.0[..], &[shard.0]].concat();
+        Number::of_link(self.place.seed.hash(&name))
+    }
+
+    /// Names the tickets that publishers have left on this shard.
+    const fn own_link(&self) -> InletKey {
+        InletKey {
+            peer: OWN,
+            shard: self.place.shard,
+        }
+    }
+
+    fn tickets(&mut self, key: InletKey) -> Option<&mut Tickets> {
+        if key != self.own_link() {
+            let inlet = self.cluster.inlets.get_mut(&key);
+            return inlet.map(|inlet| &mut inlet.tickets);
+        }
+        let own = self.cluster.registry.as_deref()?.roster.own;
+        let origin = self.origin_of_link(own, key.shard);
+        let left = &mut self.cluster.tickets_left;
+        Some(left.get_or_insert_with(|| Tickets::new(origin)))
+    }
+
+    /// Whether it is known what has come over a link before the start. If not, the disk is asked.
+    fn knows_tickets(&mut self, key: InletKey) -> bool {
+        let is_on = self.clients.journal.is_on();
+        let Some(tickets) = self.tickets(key).filter(|_| is_on) else {
+            return true;
+        };
+        let (reading, origin) = (tickets.reading, tickets.origin());
+        if reading == Reading::NotBegun {
+            tickets.reading = Reading::Asked;
+            self.clients.ask_tickets(key, origin);
+        }
+        reading == Reading::Done
+    }
+
     /// The store has told what has come over a link before the start. If it can't, twice is better than never.
-    pub(crate) fn tickets_read(&mut self, key: InletKey, answer: Answer, now: Instant) {
-        let Some(inlet) = self.cluster.inlets.get_mut(&key) else {
+    pub(crate) fn tickets_read(
+        &mut self,
+        key: InletKey,
+        answer: Answer,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let Some(tickets) = self.tickets(key) else {
             return;
         };
-        inlet.tickets.reading = Reading::Done;
+        let reading = core::mem::replace(&mut tickets.reading, Reading::Done);
         if let Answer::Receipts(receipts) = answer {
-            inlet.tickets.restore(&receipts, now);
+            tickets.restore(&receipts, now);
         }
-        self.backlog.wake(key);
+        if reading == Reading::Awaited {
+            self.backlog.wake(key);
+        }
+        self.answer_searches(now, out);
+    }
+
+    /// Keeps the receipts of messages that only some sessions have, for their publisher leaves; false: not yet, ask again.
+    pub(super) fn leave_receipts(&mut self, receipts: &[StoredReceipt], now: Instant) -> bool {
+        if receipts.is_empty() {
+            return true;
+        }
+        let is_known = self.knows_tickets(self.own_link());
+        if let Some(left) = self.cluster.tickets_left.as_mut().filter(|_| is_known) {
+            left.adopt(receipts, now, &mut self.clients.journal);
+        }
+        is_known
+    }
+
+    /// Who has the messages that are sought, each with its place among them, and what must be durable for that to hold;
+    /// `None`: it can't be said yet.
+    pub(super) fn find_witnesses(
+        &mut self,
+        sought: &[Sought],
+    ) -> Option<(Vec<(u32, Witness)>, Waits)> {
+        let inlets = self.cluster.inlets.iter();
+        let mut is_known = !inlets
+            .clone()
+            .any(|(_, inlet)| inlet.has_earlier_arrivals());
+        let keys: Vec<InletKey> = inlets
+            .map(|(key, _)| *key)
+            .chain([self.own_link()])
+            .collect();
+        for key in &keys {
+            is_known &= self.knows_tickets(*key);
+        }
+        if !is_known {
+            return None;
+        }
+        let (own, mut found, mut waits) = (self.clients.stays.own, Vec::new(), Waits::NONE);
+        for key in keys {
+            let before = found.len();
+            let tickets = self.tickets(key)?;
+            for (place, &Sought { digest, since }) in (0..).zip(sought) {
+                let number = u64::MAX;
+                let all = tickets.witnesses(
+                    Ticket {
+                        digest,
+                        number,
+                        since,
+                    },
+                    own,
+                );
+                found.extend(all.map(|witness| (place, witness)));
+            }
+            if found.len() > before {
+                waits.join(&self.waits_of_inlet(key));
+            }
+        }
+        Some((found, waits))
     }
 
     /// Forgets tickets whose messages are too old to come again.
     pub(super) fn forget_old_tickets(&mut self, now: Instant) {
-        for inlet in self.cluster.inlets.values_mut() {
-            inlet.tickets.forget_old(now, &mut self.clients.journal);
+        let inlets = self.cluster.inlets.values_mut();
+        let all = inlets.map(|inlet| &mut inlet.tickets);
+        for tickets in all.chain(&mut self.cluster.tickets_left) {
+            tickets.forget_old(now, &mut self.clients.journal);
         }
     }
 }

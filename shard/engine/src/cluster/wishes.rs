@@ -97,6 +97,7 @@ impl Engine {
         self.compare_replicas(None);
         self.forget_unheard(self.clients.now);
         self.forget_old_tickets(self.clients.now);
+        self.clients.forget_old_stays(self.clients.now);
         self.report_again(self.clients.now);
         self.begin_to_forget_twins(self.clients.now);
         self.fence(Behind::Measured, self.clients.now, out);

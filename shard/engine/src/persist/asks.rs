@@ -190,7 +190,7 @@ impl Engine {
         let (key, asked) = match self.clients.answered(id) {
             Some(Asker::Session(key, asked)) => (key, asked),
             Some(Asker::Giving(key)) => return self.give_read(key, answer, now, out),
-            Some(Asker::Inlet(key)) => return self.tickets_read(key, answer, now),
+            Some(Asker::Inlet(key)) => return self.tickets_read(key, answer, now, out),
             Some(Asker::Item(key)) => return self.receipts_told(key, answer, now),
             Some(Asker::Node(node)) => return self.kept_read(node, answer, now, out),
             None => return,

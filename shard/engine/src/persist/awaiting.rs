@@ -88,6 +88,8 @@ pub(crate) enum Waiter {
     Inlet(InletKey),
     /// A publish of the engine itself.
     Item(ItemKey),
+    /// Shards that have asked who has a message.
+    Searches,
 }
 
 /// How far each shard's writes are durable, and who waits for more.

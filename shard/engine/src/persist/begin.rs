@@ -144,7 +144,7 @@ impl Engine {
                 waits: Waits::NONE,
                 parts: vec![part],
                 ticket: None,
-                is_partial: false,
+                partial: Vec::new(),
             };
             session.disk_mut().exchanges.insert(id, exchange);
             self.clients.journal.push(Operation::PutReceipt {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use shard_session::Delivery;
-use store_model::{EntryKey, EntryPlace, Home, Ticket};
+use store_model::{EntryKey, EntryPlace, Home, StoredReceipt, Ticket};
 use wire_mqtt::PacketId;
 
 use super::loading::Loading;
@@ -75,8 +75,8 @@ pub(super) struct Exchange {
     pub(super) parts: Vec<Home>,
     /// What other nodes have got with it last.
     pub(super) ticket: Option<Ticket>,
-    /// A crash came between: the message is at `parts`, and is to come again for all others.
-    pub(super) is_partial: bool,
+    /// Not empty: a crash came between. The message is where these say, and is to come again for all others.
+    pub(super) partial: Vec<StoredReceipt>,
 }
 
 impl Disk {

@@ -4,9 +4,10 @@ use core::num::NonZeroU64;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cluster_link::link::Witness;
 use shard_session::{Acknowledged, Delivery, Record};
-use store_model::{Enqueue, EntryPlace, Flight, FlightStage, Home, Number, Operation, Queued};
-use wire_message::{Message, Seed, TopicRef};
+use store_model::{Enqueue, EntryPlace, Flight, FlightStage, Number, Operation, Queued};
+use wire_message::{Message, TopicRef};
 use wire_mqtt::PacketId;
 
 use super::quota::{ENTRY_BYTES, part_bytes};
@@ -24,18 +25,13 @@ pub(crate) struct Writing {
     entries: Vec<Queued>,
     /// Absent clients' sessions among those that share it.
     pub(super) waiting: Vec<SessionKey>,
-    /// Sessions that lived there have the message.
-    pub(crate) skip: Vec<Home>,
+    /// Who has the message from earlier attempts.
+    pub(crate) witnesses: Vec<Witness>,
     /// Entries that are being given to other sessions, and not to be read for their own.
     pub(super) moving: BTreeMap<(Number, u64), SessionKey>,
 }
 
 impl Writing {
-    /// Whether a client's session has the message that is being delivered from before a crash.
-    pub(crate) fn has(&self, client: &str, seed: Seed) -> bool {
-        self.skip.iter().any(|home| home.is_of(client, seed))
-    }
-
     /// Whether entries are collected.
     pub(super) const fn is_open(&self) -> bool {
         self.is_open
@@ -76,16 +72,16 @@ impl Clients {
         }
     }
 
-    /// The message that is delivered next must not be stored for sessions that lived there. All of
+    /// The message that is delivered next is not for sessions of which there are witnesses. All of
     /// it is in one batch with its receipt.
-    pub(crate) fn begin_taking(&mut self, skip: &[Home]) {
+    pub(crate) fn begin_taking(&mut self, witnesses: &[Witness]) {
         self.journal.begin();
-        self.writing.skip.extend_from_slice(skip);
+        self.writing.witnesses.extend_from_slice(witnesses);
     }
 
     /// From here on all receivers may be delivered to.
     pub(crate) fn end_skipping(&mut self) {
-        self.writing.skip.clear();
+        self.writing.witnesses.clear();
     }
 
     /// A place for an entry that is to be written next.

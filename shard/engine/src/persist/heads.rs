@@ -43,6 +43,7 @@ impl Clients {
             is_arriving,
             zone: self.listeners.name_to_keep(session.zone).into(),
             lane: self.lanes.get(&key).map(|lane| lane.number()),
+            stays: self.stays.of(key).cloned(),
         };
         self.journal.push(Operation::PutSession(Box::new(head)));
     }

@@ -25,7 +25,7 @@ use crate::token::Token;
 pub(crate) struct Once {
     number: Number,
     /// Where it was stored before a crash.
-    parts: Vec<Home>,
+    receipts: Vec<StoredReceipt>,
 }
 
 impl Engine {
@@ -37,10 +37,10 @@ impl Engine {
             self.backlog.push(message, gone);
             return;
         }
-        let parts = Vec::new();
+        let receipts = Vec::new();
         let key = self
             .backlog
-            .push_once(message, Once { number, parts }, gone);
+            .push_once(message, Once { number, receipts }, gone);
         if self.place.store.is_some_and(|first| number < first) {
             self.ask_receipts(key);
         } else if !self.place.epochs.is_alone() {
@@ -92,8 +92,8 @@ impl Engine {
         let Some(once) = self.backlog.once(key) else {
             return;
         };
-        once.parts = own.iter().map(|one| one.key.part).collect();
         let has_all = is_taken_over(&own);
+        once.receipts = own;
         match has_all.then(|| self.backlog.give_up(key)).flatten() {
             Some((once, gone)) => {
                 let gone = once.with_receipts(gone, &Waits::NONE, self);
@@ -110,8 +110,13 @@ impl Once {
         Taking {
             origin: self.origin(),
             receipt: Receipt::only(engine.clients.journal.clock().at(now)),
-            skip: self.parts.clone(),
+            witnesses: self
+                .receipts
+                .iter()
+                .map(|it| engine.clients.stays.witness(it))
+                .collect(),
             since: Some(self.number),
+            wants_ticket: false,
         }
     }
 
@@ -123,7 +128,7 @@ impl Once {
         engine: &Engine,
     ) -> Vec<Operation> {
         let origin = self.origin();
-        let mut parts = self.parts;
+        let mut parts: Vec<Home> = self.receipts.iter().map(|one| one.key.part).collect();
         parts.extend(engine.homes_of(waits));
         parts.sort_unstable();
         parts.dedup();

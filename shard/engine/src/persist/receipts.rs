@@ -3,18 +3,23 @@
 //!
 //! Other nodes leave no receipt here. They get a ticket with the message, and a repetition says from which number on an earlier
 //! ticket was for the same one: above that of the client's last exchange that is over. Exchanges end in the order in which they begin.
+//! A session that has come from another node knows the same of its tickets there, until its client publishes something new.
 
 use std::collections::BTreeMap;
 
+use cluster_link::link::{Sought, Witness};
 use store_model::{Home, Number, Operation, Origin, Receipt, StoredReceipt, Ticket, is_taken_over};
-use wire_message::{Instant, Qos, Seed, ShardId, ShardSet};
+use wire_message::{Instant, MessageRef, Qos, ShardId, ShardSet};
 use wire_mqtt::{PacketId, Publish};
 
 use super::Waits;
 use super::disk::Exchange;
 use crate::connection::SessionKey;
 use crate::engine::Engine;
+use crate::key::ConnectionKey;
+use crate::output::Outputs;
 use crate::parcel::Parcel;
+use crate::twins::hash_of_parts;
 
 /// What goes with a QoS 2 message of a stored session to every shard that stores it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,10 +28,12 @@ pub struct Taking {
     pub origin: Origin,
     /// How many shards store it, and when it came.
     pub receipt: Receipt,
-    /// Sessions that lived there have it from before a crash.
-    pub skip: Vec<Home>,
+    /// Who has it from before a crash.
+    pub witnesses: Vec<Witness>,
     /// Other nodes may have it from before a crash, with a ticket above this number.
     pub since: Option<Number>,
+    /// Whether it gets a ticket wherever it goes: the end of its exchange ends the doubt about earlier ones.
+    pub wants_ticket: bool,
 }
 
 impl Engine {
@@ -47,49 +54,118 @@ impl Engine {
             .as_ref()
             .and_then(|disk| disk.exchanges.get(&id));
         let taken_at = self.clients.journal.clock().at(now);
-        let closed = || self.clients.closed.get(&key).copied().unwrap_or(number);
+        let closed = self.clients.closed.get(&key).copied();
+        let stays = &self.clients.stays;
+        let partial = exchange.iter().flat_map(|exchange| &exchange.partial);
+        let has_moved = closed.is_none() && !stays.former(key).is_empty();
         Some(Box::new(Taking {
             origin: Origin {
                 number,
                 packet_id: Some(id),
             },
             receipt: Receipt::only(taken_at),
-            skip: exchange.map_or_else(Vec::new, |exchange| exchange.parts.clone()),
-            since: publish.dup.then(closed),
+            witnesses: partial.map(|one| stays.witness(one)).collect(),
+            since: publish.dup.then(|| closed.unwrap_or(number)),
+            wants_ticket: has_moved || publish.dup && self.cluster.is_joined(),
         }))
     }
 
-    /// Has a message that must not be stored twice say how many store it. If other nodes are among them, it gets a ticket,
-    /// and this shard is one more: its receipt keeps the ticket. Whether that is so.
+    /// Whether a publish waits for the word of all shards on who has its message. If not, `taking` has what they have said.
+    pub(crate) fn awaits_witnesses(
+        &mut self,
+        (connection, session): (ConnectionKey, SessionKey),
+        taking: &mut Taking,
+        message: &MessageRef<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> bool {
+        if !self.cluster.is_joined() {
+            return false;
+        }
+        let Some(since) = taking.since else {
+            // Clients repeat first, [v5 4.4.0-1], [v311 4.4.0-1].
+            self.clients.stays.end_doubt(session);
+            return false;
+        };
+        let hold = self.clients.connections.get(connection);
+        if let Some(found) = hold.and_then(|it| it.hold.as_ref()?.witnesses.as_ref()) {
+            taking.witnesses.extend(found);
+            return false;
+        }
+        let origin = taking.origin;
+        // What this run has begun, it has finished.
+        if self.place.store.is_some_and(|first| since < first) {
+            self.clients
+                .stays
+                .begin_doubt(session, origin.number, since);
+        }
+        let former = self.clients.stays.former(session).iter();
+        let former = former.filter(|stay| {
+            origin
+                .packet_id
+                .is_some_and(|id| !stay.released.contains(&id))
+        });
+        let all = former.filter_map(|stay| {
+            let number = stay.session;
+            Some(Sought {
+                since: stay.closed?.0,
+                digest: self.digest(stay.node, Origin { number, ..origin }, message),
+            })
+        });
+        let all: Vec<Sought> = all.collect();
+        let is_in_doubt = !all.is_empty();
+        if is_in_doubt {
+            self.search(connection, all, now, out);
+        }
+        is_in_doubt
+    }
+
+    /// What all attempts have in common to publish a message on `node`.
+    fn digest(&self, node: u64, origin: Origin, message: &MessageRef<'_>) -> u64 {
+        let id = origin.packet_id.map_or(0, PacketId::value);
+        let parts = [
+            &node.to_le_bytes()[..],
+            &origin.number.0.to_le_bytes(),
+            &id.to_le_bytes(),
+            message.topic.as_str().as_bytes(),
+            message.payload,
+        ];
+        hash_of_parts(self.place.seed, &parts)
+    }
+
+    /// Has a message that must not be stored twice say how many store it. If other nodes are among them, or its client may
+    /// repeat it on one, it gets a ticket, and this shard is one more: its receipt keeps the ticket. Whether that is so.
     pub(crate) fn count_parts(&mut self, parcel: &mut Parcel<'_>, storing: &mut ShardSet) -> bool {
         let message = *parcel.message();
         let Some(taking) = parcel.taking.as_mut() else {
             return false;
         };
-        let has_nodes = storing.iter().any(|shard| self.is_node(shard));
-        if has_nodes {
+        let is_of_client = taking.origin.packet_id.is_some() && taking.receipt.ticket.is_none();
+        let may_be_partial = is_of_client && storing.iter().nth(1).is_some();
+        let gets_ticket = taking.wants_ticket
+            || may_be_partial && self.cluster.is_joined()
+            || storing.iter().any(|shard| self.is_node(shard));
+        if gets_ticket {
             storing.insert(self.place.shard);
-            let Origin { number, packet_id } = taking.origin;
-            let id = packet_id.map_or(0, PacketId::value).to_le_bytes();
-            let parts = [&id, message.topic.as_str().as_bytes(), message.payload];
-            let first = self.place.seed.hash(&number.0.to_le_bytes());
-            let parts = parts.into_iter();
-            let digest = parts.fold(first, |hash, part| Seed(hash).hash(part));
+            let digest = self.digest(self.clients.stays.own, taking.origin, &message);
             let number = self.clients.journal.take_number();
-            taking.receipt.ticket = Some(Ticket { digest, number });
+            taking.receipt.ticket = Some(Ticket::new(digest, number));
         }
         // Nodes count, so the message is not whole until a receipt says that they have it.
         taking.receipt.parts = u16::try_from(storing.iter().count()).unwrap_or(u16::MAX);
-        has_nodes
+        gets_ticket
     }
 
-    /// Leaves this shard's receipt.
-    pub(crate) fn write_receipt(&mut self, taking: &Taking) {
+    /// Leaves this shard's receipt: members of `groups` have got the message here.
+    pub(crate) fn write_receipt(&mut self, taking: &Taking, groups: u64) {
         let here = self.home_of(self.place.shard);
         self.clients.journal.push(Operation::PutReceipt {
             origin: taking.origin,
             part: here,
-            receipt: taking.receipt,
+            receipt: Receipt {
+                groups,
+                ..taking.receipt
+            },
         });
     }
 
@@ -110,7 +186,7 @@ impl Engine {
         };
         let mut parts = self.homes_of(waits);
         let ticket = taking.receipt.ticket;
-        if ticket.is_some() {
+        if waits.shards().any(|shard| self.is_node(shard)) {
             // Other nodes forget tickets soon, and the client may repeat the message much later.
             let whole = Operation::PutReceipt {
                 origin: taking.origin,
@@ -135,7 +211,7 @@ impl Engine {
                 exchange.parts.push(part);
             }
         }
-        exchange.is_partial = false;
+        exchange.partial = Vec::new();
     }
 
     /// What the PUBREC of a repeated message waits for.
@@ -162,18 +238,24 @@ impl Engine {
         })
     }
 
-    /// The exchange under a packet id is over: its receipts go. Whether there were any.
+    /// The exchange under a packet id is over: its receipts go. Whether anything is written down for that.
     pub(crate) fn close_exchange(&mut self, key: SessionKey, id: PacketId) -> bool {
         let Some(number) = self.clients.stored(key) else {
             return false;
         };
+        // A start that finds an exchange to be over takes nothing for a repetition from elsewhere.
+        let is_news =
+            self.clients.stays.release(key, id) && !self.clients.closed.contains_key(&key);
+        if is_news {
+            self.clients.write_head(key);
+        }
         let disk = self
             .clients
             .sessions
             .get_mut(key)
             .and_then(|session| session.disk.as_mut());
         let Some(exchange) = disk.and_then(|disk| disk.exchanges.remove(&id)) else {
-            return false;
+            return is_news;
         };
         let origin = Origin {
             number,
@@ -226,7 +308,7 @@ impl Engine {
         let over = disk
             .exchanges
             .iter()
-            .filter(|(id, exchange)| !exchange.is_partial && !session.inbound.awaits(**id));
+            .filter(|(id, exchange)| exchange.partial.is_empty() && !session.inbound.awaits(**id));
         let over: Vec<PacketId> = over.map(|(id, _)| *id).collect();
         for id in over {
             self.close_exchange(key, id);
@@ -242,6 +324,8 @@ impl Engine {
             } else if let Some(ticket) = one.receipt.ticket {
                 let closed = self.clients.closed.entry(key).or_default();
                 *closed = ticket.number.max(*closed);
+                // Which packet ids were released since has not been written down.
+                self.clients.stays.end_doubt(key);
             }
         }
         let now = self.clients.now;
@@ -258,7 +342,7 @@ impl Engine {
                 ticket: tickets.max_by_key(|ticket| ticket.number),
                 waits: Waits::NONE,
                 parts: receipts.iter().map(|one| one.key.part).collect(),
-                is_partial: !is_whole,
+                partial: if is_whole { Vec::new() } else { receipts },
             };
             session.disk_mut().exchanges.insert(id, exchange);
         }

@@ -108,6 +108,9 @@ impl Engine {
         if let Some(lane) = stored.lane {
             self.clients.lanes.insert(key, Lane::new(lane.into()));
         }
+        if let Some(stays) = &stored.stays {
+            self.clients.stays.put(key, stays.clone());
+        }
         let mut others = Vec::new();
         for subscription in &stored.subscriptions {
             self.restore_subscription(key, subscription, &mut others);

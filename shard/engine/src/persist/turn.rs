@@ -87,6 +87,7 @@ impl Engine {
                 Waiter::Deferred(key) => self.write_deferred(key),
                 Waiter::Inlet(key) => self.settle_frames(key),
                 Waiter::Item(key) => self.backlog.make_ready(key),
+                Waiter::Searches => self.answer_searches(now, out),
             }
         }
     }

@@ -7,6 +7,7 @@ use super::{Routed, Scope};
 use crate::engine::Engine;
 use crate::output::Outputs;
 use crate::parcel::Parcel;
+use crate::stays::served;
 
 /// For whom of this node's sessions a message is.
 #[derive(Clone, Copy, Debug)]
@@ -33,23 +34,28 @@ impl Engine {
         let mut matches = core::mem::take(&mut self.matches);
         matches.clear();
         let shards = self.place.shards;
+        let part = |route: &Route| {
+            let served = served(parcel.witnesses(), &route.groups);
+            (near.part(route, &served, shards), served)
+        };
         let route = if let Some(held) = held {
             matches.extend_from_slice(self.routes.local_matches(key, &self.index));
-            Some(near.part(held.route(), shards))
+            Some(part(held.route()))
         } else {
             let (epochs, interest) = (&self.place.epochs, &self.interest);
             match self.routes.lookup(key, epochs, interest, &self.index) {
                 Lookup::Ask(_) => None,
                 Lookup::Known { route, local } => {
                     matches.extend_from_slice(local);
-                    Some(near.part(route, shards))
+                    Some(part(route))
                 }
             }
         };
-        let routed = route.map_or(Routed::Unknown, |route| {
+        let routed = route.map_or(Routed::Unknown, |(route, served)| {
             let routed = self.send_along(parcel, &route, &matches, Scope::All, now, out);
             if let Routed::Sent(..) = routed {
-                self.pass_on(parcel, near.groups, &route.groups);
+                let wanted = near.groups.iter().filter(|group| !served.contains(group));
+                self.pass_on(parcel, wanted.copied(), &route.groups);
             }
             routed
         });
@@ -58,25 +64,31 @@ impl Engine {
     }
 
     /// Has other nodes take the message for shared subscriptions that have no member here any more.
-    fn pass_on(&mut self, parcel: &mut Parcel<'_>, wanted: &[u64], found: &[GroupRoute]) {
+    fn pass_on(
+        &mut self,
+        parcel: &mut Parcel<'_>,
+        wanted: impl Iterator<Item = u64>,
+        found: &[GroupRoute],
+    ) {
         for group in wanted {
-            if !found.iter().any(|found| found.hash == *group) {
+            if !found.iter().any(|found| found.hash == group) {
                 let message = parcel.owned().clone();
-                self.redispatch(message, *group, Vec::new());
+                self.redispatch(message, group, Vec::new());
             }
         }
     }
 }
 
 impl Near<'_> {
-    /// The part of a route that leads to shards of this process, of which there are so many.
-    fn part(&self, route: &Route, shards: usize) -> Route {
+    /// The part of a route that leads to shards of this process, of which there are so many, without groups that were `served` before.
+    fn part(&self, route: &Route, served: &[u64], shards: usize) -> Route {
         let near = |set: &ShardSet| {
             let set = set.iter().filter(|shard| shard.index() < shards);
             set.collect::<ShardSet>()
         };
         let groups = route.groups.iter();
-        let groups = groups.filter(|group| self.groups.contains(&group.hash));
+        let groups = groups
+            .filter(|group| self.groups.contains(&group.hash) && !served.contains(&group.hash));
         let groups = groups.filter_map(|group| {
             let members = group.shards.iter().copied();
             let members = members.filter(|members| members.shard.index() < shards);

@@ -155,6 +155,20 @@ fn a_node_with_a_link_is_told_what_is_new_before_the_gossip_knows_it_to_be_back(
 }
 
 #[test]
+fn what_only_some_have_heard_of_a_node_that_is_down_all_have_soon() {
+    let mut nodes = Nodes::new(&[1, 2, 1]);
+    let publisher = nodes.publisher(0);
+    nodes.mute.insert((0, 2));
+    nodes.lose_connection(0, 2);
+    nodes.retain(0, publisher, "t", "x");
+    assert_eq!([1, 2].map(|node| nodes.count_retained(node)), [1, 0]);
+    nodes.cut(0, 1, true);
+    nodes.cut(0, 2, true);
+    nodes.pass(Duration::from_millis(200));
+    assert_eq!(nodes.count_retained(2), 1);
+}
+
+#[test]
 fn a_node_that_was_never_there_gets_everything_in_pieces() {
     const MESSAGES: u64 = 3_000;
     let mut nodes = Nodes::new(&[1, 2, 3]);

@@ -137,6 +137,15 @@ impl Nodes {
         }
     }
 
+    /// The links from one node to another lose their connections, and the gossip knows nothing of it.
+    pub(crate) fn lose_connection(&mut self, from: usize, to: usize) {
+        let now = self.now();
+        let links = self.links.iter_mut();
+        for (_, link) in links.filter(|((one, _, other), _)| (*one, *other) == (from, to)) {
+            link.close(now);
+        }
+    }
+
     /// Links to a node that is cut off get a connection on which nothing is ever answered; or lose it.
     pub(crate) fn connect_in_vain(&mut self, there: usize, stands: bool) {
         let now = self.now();

@@ -119,3 +119,29 @@ fn what_waits_for_a_node_goes_to_another_member_once_the_node_is_gone_for_good()
     received.sort();
     assert_eq!(received, numbers(10));
 }
+
+#[test]
+fn qos_2_that_may_have_reached_a_node_before_a_cut_goes_to_no_other_member() {
+    for is_sent in [true, false] {
+        let mut nodes = Nodes::new(&[1, 1, 1]);
+        let [there, other] = [1, 2].map(|node| nodes.member(node, &format!("m{node}")).1);
+        let publishers = ["p", "q"].map(|name| nodes.resume(0, name).0);
+        nodes.slow.insert((0, 0, 1));
+        if !is_sent {
+            nodes.mute.insert((0, 1));
+            nodes.lose_connection(0, 1);
+        }
+        for publisher in publishers {
+            nodes.brokers[0].publish(publisher, "t/0", "once", Qos::ExactlyOnce);
+            nodes.settle();
+        }
+        assert_eq!(nodes.receive(2, other).len(), 1);
+        nodes.cut(0, 1, true);
+        nodes.pass(Duration::from_secs(1));
+        assert_eq!(nodes.receive(2, other).len(), usize::from(!is_sent));
+        (nodes.slow, nodes.mute) = Default::default();
+        nodes.cut(0, 1, false);
+        nodes.pass(Duration::from_secs(1));
+        assert_eq!(nodes.receive(1, there).len(), usize::from(is_sent));
+    }
+}

@@ -47,6 +47,7 @@ fn enqueue(number: u64, sessions: &[u64]) -> Operation {
         parts: 2,
         taken_at: UnixMillis(5),
         ticket: None,
+        groups: 0,
     };
     let origin = Origin {
         number: session,
@@ -72,6 +73,7 @@ fn session(session: u64) -> Operation {
         is_arriving: false,
         zone: "".into(),
         lane: None,
+        stays: None,
     }))
 }
 

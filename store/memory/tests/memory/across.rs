@@ -73,6 +73,7 @@ impl Receiver {
             parts: entry.parts,
             taken_at: UnixMillis(0),
             ticket: None,
+            groups: 0,
         };
         let queued = Queued {
             session: Number(u64::from(self.shard.0)),

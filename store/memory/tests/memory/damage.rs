@@ -24,6 +24,7 @@ fn disk() -> Disk {
             is_arriving: false,
             zone: "".into(),
             lane: None,
+            stays: None,
         }))
     };
     let operations = vec![

@@ -50,5 +50,6 @@ pub(crate) fn put_session(session: u64) -> Operation {
         is_arriving: false,
         zone: "".into(),
         lane: None,
+        stays: None,
     }))
 }

@@ -74,6 +74,7 @@ fn parts(
             parts: count,
             taken_at: UnixMillis(0),
             ticket: None,
+            groups: 0,
         };
         let home = Home::new(shard, shards).expect("one of the shards");
         Operation::Enqueue(Box::new(Enqueue {

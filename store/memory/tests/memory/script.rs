@@ -219,6 +219,7 @@ const fn receipt() -> Receipt {
         parts: 1,
         taken_at: UnixMillis(7),
         ticket: None,
+        groups: 0,
     }
 }
 

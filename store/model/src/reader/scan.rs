@@ -8,8 +8,9 @@ use wire_message::ClientId;
 use super::{Reader, key_bytes};
 use crate::limits::{CHUNK_BYTES_MAX, CHUNK_ENTRIES_MAX};
 use crate::{
-    DelayedChunk, DelayedKey, Family, Number, RetainedChunk, SessionsChunk, Source, Stamp, Stored,
-    StoredDelayed, StoredRetained, StoredSession, StoredSubscription, StoredWill, WallClock,
+    DelayedChunk, DelayedKey, Family, Number, RetainedChunk, SessionsChunk, Source, Stamp, Stays,
+    Stored, StoredDelayed, StoredRetained, StoredSession, StoredSubscription, StoredWill,
+    WallClock,
 };
 
 impl<S: Source> Reader<'_, S> {
@@ -183,6 +184,7 @@ impl Parts {
                     is_arriving: session.is_arriving,
                     zone: session.zone.into(),
                     lane: session.lane,
+                    stays: Stays::from_bytes(session.stays).ok(),
                     will: None,
                     subscriptions: Vec::new(),
                 });

@@ -1,5 +1,7 @@
 //! Exchanges under way: packet ids towards clients and from them.
 
+use core::num::NonZeroU64;
+
 use rkyv::{Archive, Serialize};
 use wire_message::SHARDS_MAX;
 
@@ -90,17 +92,28 @@ pub struct Receipt {
     pub parts: u16,
     /// When the message came.
     pub taken_at: UnixMillis,
-    /// What it is known by between nodes, if it has gone from one to another.
+    /// What it is known by between nodes, if it may go from one to another.
     pub ticket: Option<Ticket>,
+    /// The hashes of shared subscriptions of which a member on this shard has got it, joined by exclusive or.
+    pub groups: u64,
 }
 
 /// Names one attempt to bring a QoS 2 message to other nodes of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket {
     /// The same for all attempts, and for later messages that look the same.
-    pub digest: u64,
+    pub digest: NonZeroU64,
     /// A later attempt has a larger one. It is a number of the node that the message was published on.
     pub number: Number,
+}
+
+impl Ticket {
+    /// A digest of zero counts as 1.
+    #[must_use]
+    pub fn new(digest: u64, number: Number) -> Self {
+        let digest = NonZeroU64::new(digest).unwrap_or(NonZeroU64::MIN);
+        Self { digest, number }
+    }
 }
 
 /// The archive, version 1.
@@ -118,6 +131,21 @@ struct ReceiptV2 {
     number: u64,
 }
 
+/// The archive, version 3: with groups. A digest of zero is no ticket.
+#[derive(Archive, Serialize)]
+struct ReceiptV3 {
+    receipt: ReceiptV2,
+    groups: u64,
+}
+
+impl ArchivedReceiptV2 {
+    fn ticket(&self) -> Option<Ticket> {
+        let digest = NonZeroU64::new(self.digest.to_native())?;
+        let number = Number(self.number.to_native());
+        Some(Ticket { digest, number })
+    }
+}
+
 impl Receipt {
     /// That of a message which one shard stores, and which has no ticket.
     #[must_use]
@@ -126,6 +154,7 @@ impl Receipt {
             parts: 1,
             taken_at,
             ticket: None,
+            groups: 0,
         }
     }
 
@@ -135,15 +164,19 @@ impl Receipt {
             taken_at: self.taken_at.0,
             parts: self.parts,
         };
-        let Some(ticket) = self.ticket else {
+        let (ticket, groups) = (self.ticket, self.groups);
+        if ticket.is_none() && groups == 0 {
             return archive::write(1, key, &receipt, out);
-        };
+        }
         let receipt = ReceiptV2 {
             receipt,
-            digest: ticket.digest,
-            number: ticket.number.0,
+            digest: ticket.map_or(0, |ticket| ticket.digest.get()),
+            number: ticket.map_or(0, |ticket| ticket.number.0),
         };
-        archive::write(2, key, &receipt, out);
+        match groups {
+            0 => archive::write(2, key, &receipt, out),
+            groups => archive::write(3, key, &ReceiptV3 { receipt, groups }, out),
+        }
     }
 
     /// Reads the record at `key`.
@@ -152,15 +185,15 @@ impl Receipt {
     ///
     /// [`RecordError`].
     pub fn read(key: &[u8], value: &[u8]) -> Result<Self, RecordError> {
-        let (archive, ticket) = match open(key, value)? {
-            (1, bytes) => (archive::access::<ArchivedReceiptV1>(bytes)?, None),
+        let (archive, ticket, groups) = match open(key, value)? {
+            (1, bytes) => (archive::access::<ArchivedReceiptV1>(bytes)?, None, 0),
             (2, bytes) => {
                 let whole: &ArchivedReceiptV2 = archive::access(bytes)?;
-                let ticket = Ticket {
-                    digest: whole.digest.to_native(),
-                    number: Number(whole.number.to_native()),
-                };
-                (&whole.receipt, Some(ticket))
+                (&whole.receipt, whole.ticket(), 0)
+            }
+            (3, bytes) => {
+                let ArchivedReceiptV3 { receipt, groups } = archive::access(bytes)?;
+                (&receipt.receipt, receipt.ticket(), groups.to_native())
             }
             (version, _) => return Err(RecordError::Version { version }),
         };
@@ -172,6 +205,7 @@ impl Receipt {
             parts,
             taken_at: UnixMillis(archive.taken_at.to_native()),
             ticket,
+            groups,
         })
     }
 }

@@ -32,6 +32,8 @@ pub struct Session<'a> {
     pub zone: &'a str,
     /// The lane of its packet ids, if that is not the one which its number says.
     pub lane: Option<u8>,
+    /// Where it has been lately, for [`super::Stays::from_bytes`]; empty: only here.
+    pub stays: &'a [u8],
 }
 
 /// The archive, version 1.
@@ -70,6 +72,15 @@ struct SessionV4<'a> {
     lane: u8,
 }
 
+/// The archive, version 5: with stays.
+#[derive(Archive, Serialize)]
+struct SessionV5<'a> {
+    session: SessionV3<'a>,
+    lane: Option<u8>,
+    #[rkyv(with = InlineAsBox)]
+    stays: &'a [u8],
+}
+
 impl<'a> Session<'a> {
     /// Writes the record for `key` into `out`, whose former content is gone.
     pub fn write(&self, key: &[u8], out: &mut Vec<u8>) {
@@ -81,7 +92,7 @@ impl<'a> Session<'a> {
             expiry_s: self.expiry_s,
         };
         let (epoch, is_arriving) = (self.epoch, self.is_arriving);
-        let is_plain = self.zone.is_empty() && self.lane.is_none();
+        let is_plain = self.zone.is_empty() && self.lane.is_none() && self.stays.is_empty();
         if epoch == 0 && !is_arriving && is_plain {
             archive::write(1, key, &session, out);
             return;
@@ -97,7 +108,20 @@ impl<'a> Session<'a> {
         }
         let zone = self.zone;
         let session = SessionV3 { session, zone };
-        match self.lane {
+        let (lane, stays) = (self.lane, self.stays);
+        match lane {
+            _ if !stays.is_empty() => {
+                archive::write(
+                    5,
+                    key,
+                    &SessionV5 {
+                        session,
+                        lane,
+                        stays,
+                    },
+                    out,
+                );
+            }
             None => archive::write(3, key, &session, out),
             Some(lane) => archive::write(4, key, &SessionV4 { session, lane }, out),
         }
@@ -117,6 +141,14 @@ impl<'a> Session<'a> {
                 let whole: &'a ArchivedSessionV4<'a> = archive::access(bytes)?;
                 Ok(Self {
                     lane: Some(whole.lane),
+                    ..Self::from_zoned(&whole.session)
+                })
+            }
+            (5, bytes) => {
+                let whole: &'a ArchivedSessionV5<'a> = archive::access(bytes)?;
+                Ok(Self {
+                    lane: whole.lane.as_ref().copied(),
+                    stays: whole.stays.as_ref(),
                     ..Self::from_zoned(&whole.session)
                 })
             }
@@ -150,6 +182,7 @@ impl<'a> Session<'a> {
             is_arriving: false,
             zone: "",
             lane: None,
+            stays: &[],
         }
     }
 }

@@ -8,8 +8,8 @@ use std::num::{NonZeroU32, NonZeroU64};
 
 use store_model::{
     Body, DelayedKey, Entry, EntryKey, Family, Flight, FlightKey, FlightStage, Home, Number,
-    Receipt, ReceiptKey, Session, SessionKey, SessionPart, Stamp, Stored, Subscription, UnixMillis,
-    Will,
+    Receipt, ReceiptKey, Session, SessionKey, SessionPart, Stamp, Stay, Stays, Stored,
+    Subscription, UnixMillis, Will,
 };
 use wire_message::{PublisherId, Qos, ShardId, TopicRef};
 use wire_mqtt::PacketId;
@@ -82,6 +82,7 @@ fn session_parts() -> Vec<Stored<'static>> {
         is_arriving: false,
         zone: "",
         lane: None,
+        stays: &[],
     };
     let connected = Session {
         username: None,
@@ -138,6 +139,7 @@ fn all() -> Vec<Stored<'static>> {
                 parts: 2,
                 taken_at: UnixMillis(1_700_000_000_000),
                 ticket: None,
+                groups: 0,
             },
         ),
         Stored::Retained(body()),
@@ -164,15 +166,37 @@ fn all() -> Vec<Stored<'static>> {
         is_arriving: false,
         zone: "field",
         lane: None,
+        stays: &[],
     };
     all.push(Stored::Session(Number(259), in_zone));
     let lane = Some(5);
     all.push(Stored::Session(Number(260), Session { lane, ..in_zone }));
-    all.push(receipt_of_link());
+    all.push(receipt_of_link(0));
+    all.push(receipt_of_link(0x1122_3344_5566_7788));
+    let stays = Vec::leak(stays().to_bytes());
+    all.push(Stored::Session(Number(261), Session { stays, ..in_zone }));
     all
 }
 
-fn receipt_of_link() -> Stored<'static> {
+fn stays() -> Stays {
+    let stay = Stay {
+        node: 0x0102_0304_0506_0708,
+        session: Number(258),
+        since: UnixMillis(1_700_000_000_000),
+        until: UnixMillis(1_700_000_060_000),
+        epoch: 3,
+        below: Number(771),
+        is_whole: true,
+        closed: Some(Number(515)),
+        released: Vec::from_iter(PacketId::new(9)),
+    };
+    Stays {
+        since: UnixMillis(1_700_000_060_001),
+        former: vec![stay],
+    }
+}
+
+fn receipt_of_link(groups: u64) -> Stored<'static> {
     let key = ReceiptKey {
         origin: Number::of_link(258),
         packet_id: PacketId::new(9),
@@ -180,7 +204,8 @@ fn receipt_of_link() -> Stored<'static> {
     };
     let (digest, number) = (0x0102_0304_0506_0708, Number(515));
     let receipt = Receipt {
-        ticket: Some(store_model::Ticket { digest, number }),
+        ticket: Some(store_model::Ticket::new(digest, number)),
+        groups,
         ..Receipt::only(UnixMillis(1_700_000_000_000))
     };
     Stored::Receipt(key, receipt)

@@ -128,12 +128,14 @@ pub(crate) fn flight() -> impl Strategy<Value = Flight> {
 
 pub(crate) fn receipt() -> impl Strategy<Value = Receipt> {
     let ticket = (any::<u64>(), number());
-    let ticket = ticket.prop_map(|(digest, number)| store_model::Ticket { digest, number });
-    let parts = (1..=256_u16, any::<u64>(), prop::option::of(ticket));
-    parts.prop_map(|(parts, taken_at, ticket)| Receipt {
+    let ticket = ticket.prop_map(|(digest, number)| store_model::Ticket::new(digest, number));
+    let groups = prop_oneof![Just(0), any::<u64>()];
+    let parts = (1..=256_u16, any::<u64>(), prop::option::of(ticket), groups);
+    parts.prop_map(|(parts, taken_at, ticket, groups)| Receipt {
         parts,
         taken_at: UnixMillis(taken_at),
         ticket,
+        groups,
     })
 }
 
@@ -260,6 +262,7 @@ fn session_record() -> impl Strategy<Value = Record> {
                 is_arriving: false,
                 zone: &zone,
                 lane: None,
+                stays: &[],
             };
             record(Family::Sessions, key, |key, out| session.write(key, out))
         },

@@ -167,6 +167,7 @@ fn an_ended_session_leaves_its_entries_to_be_purged_and_nothing_else() {
         is_arriving: false,
         zone: "".into(),
         lane: None,
+        stays: None,
     };
     writer.apply(&Operation::PutSession(Box::new(put)), &mut records);
     writer.apply(&enqueue(5, [1, 2]), &mut records);
@@ -200,7 +201,7 @@ fn numbers_of_own_tickets_are_not_given_again_and_those_of_other_nodes_count_for
             },
             part: store_model::Home::ALL,
             receipt: store_model::Receipt {
-                ticket: Some(store_model::Ticket { digest, number }),
+                ticket: Some(store_model::Ticket::new(digest, number)),
                 ..store_model::Receipt::only(store_model::UnixMillis(0))
             },
         };

@@ -245,6 +245,7 @@ fn a_message_that_was_not_taken_over_whole_is_not_known_in_a_store_with_another_
             parts: 2,
             taken_at: UnixMillis(5),
             ticket: None,
+            groups: 0,
         },
     };
     let more = vec![

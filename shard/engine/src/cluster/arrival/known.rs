@@ -1,6 +1,7 @@
 //! The session that comes subscribes here, and all nodes hear of it.
 
 use cluster_link::link::Part;
+use store_model::StoredSession;
 use wire_message::{Instant, ShardId};
 
 use super::{Arrival, Wants};
@@ -25,7 +26,10 @@ impl Engine {
         };
         arrival.is_entered = true;
         arrival.reserved = Some((reserved, TAIL_NUMBERS));
-        let stored = arrival.session.clone();
+        let stored = StoredSession {
+            stays: Some(arrival.past.so_far()),
+            ..arrival.session.clone()
+        };
         let (key, told) = self.take_in_session(&stored, now);
         self.clients.twins.begin_aside(key);
         let shards = if stored.subscriptions.is_empty() {
@@ -79,6 +83,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
+        let wall = self.place.clock.at(now);
         let Some(arrival) = self.arrival_in(client, epoch) else {
             // Its client was not kept waiting for that.
             self.rest_known(client, epoch, now, out);
@@ -93,6 +98,11 @@ impl Engine {
         }
         let (from, after) = (arrival.next, None);
         arrival.wants = Wants::Piece(Part::Tail { from, after });
+        arrival.past.know(wall);
+        let stays = arrival.past.so_far();
+        if let Some(key) = self.clients.find_hashed(client) {
+            self.clients.stays.put(key, stays);
+        }
         self.ask(client, now, out);
     }
 

@@ -11,12 +11,28 @@ use store_model::{
 use wire_message::{Instant, Message};
 
 use super::{Arrival, Wants};
+use crate::cluster::notes::Note;
 use crate::connection::SessionKey;
 use crate::engine::Engine;
 use crate::parcel::Parcel;
 use crate::twins::Way;
 
 impl Engine {
+    /// Takes what the other node says beside the records.
+    pub(super) fn take_notes(&mut self, arrival: &mut Arrival, records: &[Record]) {
+        for note in records.iter().filter_map(Note::from_record) {
+            match note {
+                Note::Stays(stays) => arrival.past.hear(stays),
+                Note::Twins(had) => {
+                    if let Some(key) = self.clients.find(arrival.session.client.as_str()) {
+                        self.clients.twins.inherit(key, &had);
+                    }
+                }
+                Note::Until(until) => arrival.past.prolong(until),
+            }
+        }
+    }
+
     /// Notes which QoS 2 messages of the client were taken over.
     pub(super) fn take_receipts(
         &mut self,
@@ -68,10 +84,11 @@ impl Engine {
             let Some(body) = entry.body.filter(|_| !is_first || there < arrival.next) else {
                 continue;
             };
+            arrival.past.take(place.number);
             let is_under_way = entry.packet_id.is_some() || arrival.flights.contains_key(&there);
             let mut parcel = Parcel::borrowed(body.message(clock), self.clients.now);
             if let Some(session) = session.filter(|_| !is_under_way && entry.group.is_none())
-                && self.clients.has_had(session, &mut parcel, Way::Older)
+                && self.clients.has_had(session, &mut parcel, Way::Along)
             {
                 continue;
             }

@@ -2,11 +2,10 @@
 
 use shard_topics::{SessionIndex, SubscriptionId};
 use store_model::{
-    Flight, FlightKey, FlightStage, Home, Number, Queued, Receipt, ReceiptKey, Record, StoredEntry,
-    StoredSession, StoredSubscription, StoredWill, Subscription,
+    Flight, FlightKey, FlightStage, Number, Queued, Record, StoredEntry, StoredSession,
+    StoredSubscription, StoredWill, Subscription,
 };
-use wire_message::{Instant, ShardId};
-use wire_mqtt::PacketId;
+use wire_message::Instant;
 
 use crate::connection::SessionKey;
 use crate::engine::Engine;
@@ -38,6 +37,7 @@ impl Engine {
             is_arriving: false,
             zone: self.clients.listeners.name_to_keep(session.zone).into(),
             lane: None,
+            stays: None,
             will,
             subscriptions: subscriptions.collect(),
         })
@@ -58,24 +58,6 @@ impl Engine {
                 ..to_record(&subscription)
             },
         })
-    }
-
-    /// Records that say that these QoS 2 messages of the client were taken over.
-    pub(super) fn receipts(&self, ids: Vec<PacketId>, now: Instant) -> Vec<Record> {
-        let taken_at = self.place.clock.at(now);
-        let part = Home::new(ShardId(0), 1);
-        let records = ids.into_iter().filter_map(|id| {
-            let (mut key, mut value) = Record::default();
-            let receipt = ReceiptKey {
-                origin: Number(0),
-                packet_id: Some(id),
-                part: part?,
-            };
-            receipt.write_to(&mut key);
-            Receipt::only(taken_at).write(&key, &mut value);
-            Some((key, value))
-        });
-        records.collect()
     }
 
     /// Packet ids for which a session in memory has sent PUBREL.

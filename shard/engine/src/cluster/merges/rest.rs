@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use cluster_link::NodeId;
 use cluster_link::link::{Letter, Part, Report};
+use store_model::{Number, Record, StoredSession};
 use wire_message::Instant;
 
 use super::Merge;
@@ -19,6 +20,27 @@ use crate::output::Outputs;
 
 /// How long a client that has gone on to another node may wait there until all nodes know its subscriptions here.
 const UNKNOWN_MAX: Duration = Duration::from_secs(30);
+
+/// What a session has of an older one already, because it has come from there: a cut or the end of a node has left that behind.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Taken {
+    /// All under lower numbers.
+    below: Number,
+    /// And all else, but for what has come there for groups.
+    is_whole: bool,
+}
+
+impl Taken {
+    pub(super) const NOTHING: Self = Self {
+        below: Number(0),
+        is_whole: false,
+    };
+
+    /// Whether it has what waits there under a number.
+    pub(super) fn has(self, number: Number, is_plain: bool) -> bool {
+        number < self.below || self.is_whole && is_plain
+    }
+}
 
 impl Registry {
     /// Takes up a merge where it was halted.
@@ -118,6 +140,18 @@ impl Engine {
         // Should the other one do the same at this moment, they are not equal again.
         let later = epoch + 1 + u64::from(registry.roster.own > one.from);
         one.epoch = later;
+        self.raise_epoch((client, key), later, now, out);
+        self.ask_late(client, now, out);
+        true
+    }
+
+    fn raise_epoch(
+        &mut self,
+        (client, key): (u64, SessionKey),
+        later: u64,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
         self.clients.epochs.insert(key.index(), later);
         self.clients.write_head(key);
         if let Some(to) = self.arbiter_of(client) {
@@ -125,8 +159,40 @@ impl Engine {
             let voters = None;
             self.send_letter(to, Letter::Report(Report { held, voters }), now, out);
         }
-        self.ask_late(client, now, out);
-        true
+    }
+
+    /// Notes whether the older session with this head is what the one here has left behind.
+    ///
+    /// The one here may have been left behind itself. With what it gets now it is more than that, and its claim says so.
+    pub(super) fn recognise(
+        &mut self,
+        client: u64,
+        head: &[Record],
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let head = head.iter().map(|(key, value)| (&key[..], &value[..]));
+        let older = StoredSession::from_records(head, self.place.clock);
+        let registry = self.cluster.registry.as_deref();
+        let from = registry.and_then(|registry| registry.merges.get(&client));
+        let (Some(older), Some(one), Some(key)) = (older, from, self.clients.find_hashed(client))
+        else {
+            return;
+        };
+        let node = self.hash_of_node(one.from);
+        let left = self.clients.stays.left_behind(key, node, older.epoch);
+        let taken = left.map_or(Taken::NOTHING, |stay| Taken {
+            below: stay.below,
+            is_whole: stay.is_whole,
+        });
+        let registry = self.cluster.registry.as_deref_mut();
+        if let Some(one) = registry.and_then(|registry| registry.merges.get_mut(&client)) {
+            one.taken = taken;
+        }
+        if !taken.is_whole && self.clients.lanes.contains_key(&key) {
+            let later = self.clients.epoch_of(key) + 1;
+            self.raise_epoch((client, key), later, now, out);
+        }
     }
 
     /// Remembers how far a merge has come, so that nothing comes twice when it goes on.
@@ -158,6 +224,13 @@ impl Engine {
         let key = self.clients.find_hashed(client)?;
         let is_over = self.clients.twins.is_lasting(key) == Some(false);
         (is_over && !self.awaits_older(client)).then_some(key)
+    }
+
+    /// What a session that leaves has got, if an older one may bring that again.
+    pub(in crate::cluster) fn twins_to_give(&self, client: u64) -> Option<Vec<u64>> {
+        let key = self.clients.find_hashed(client)?;
+        let is_needed = self.clients.twins.is_lasting(key)? || self.awaits_older(client);
+        is_needed.then(|| self.clients.twins.had(key))
     }
 
     /// Whether more may come of an older session, from a node that is not gone for good.

@@ -13,8 +13,21 @@ pub(super) struct Frame {
     pub(super) entry: u64,
     /// Where it is on the disk, too.
     pub(super) copy: Option<DiskCopy>,
+    /// Whether it was read from there: an earlier run may have sent it.
+    pub(super) is_from_disk: bool,
     /// When what it holds expires.
     pub(super) expiry: Expiry,
+}
+
+/// A frame for a node that is away.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::cluster) struct Offered<'a> {
+    /// Its place among all frames of the link.
+    pub(in crate::cluster) frame: u64,
+    pub(in crate::cluster) content: &'a [u8],
+    pub(in crate::cluster) expiry: Expiry,
+    /// Whether the node may have it, and only has not said so.
+    pub(in crate::cluster) may_have_come: bool,
 }
 
 impl Frame {

@@ -132,9 +132,8 @@ impl Engine {
 
     /// Shards of other nodes that are up, as far as they own topics that this one owns.
     pub(super) fn counterparts(&self) -> Vec<(Address, Share)> {
-        let others = self.others().into_iter();
-        let shared = others.filter_map(|other| Some((other, self.share_of(other)?)));
-        shared.collect()
+        let registry = self.cluster.registry.as_deref();
+        self.shards_sharing(registry.into_iter().flat_map(|it| it.roster.up.iter()))
     }
 
     /// The topics of a shard of another node; `None` if this shard has none of them.

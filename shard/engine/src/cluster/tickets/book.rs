@@ -6,13 +6,17 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use store_model::{Home, Number, Operation, Origin, StoredReceipt, Ticket, is_taken_over};
+use cluster_link::link::Witness;
+use store_model::{
+    Home, Number, Operation, Origin, ReceiptKey, StoredReceipt, Ticket, UnixMillis, is_taken_over,
+};
 use wire_message::Instant;
 use wire_mqtt::PacketId;
 
 use super::{Seen, kept};
 use crate::limits::TICKETS_MAX;
 use crate::persist::Journal;
+use crate::stays::{joined, witness};
 
 /// A ticket is forgotten when another one comes so much later on the same connection.
 const FOLLOWED_AFTER: Duration = Duration::from_secs(10);
@@ -40,6 +44,8 @@ pub(in crate::cluster) struct Tickets {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reading {
     Asked,
+    /// They are asked for, and the link waits for that.
+    Awaited,
     Done,
     NotBegun,
 }
@@ -59,6 +65,10 @@ struct Known {
     /// All sessions: it has come since the start, or no receipt is missing. Otherwise the stored ones at the homes of the receipts.
     is_whole: bool,
     receipts: Vec<(PacketId, Home)>,
+    /// When it came.
+    at: UnixMillis,
+    /// Shared subscriptions that have it, [`joined`].
+    groups: u64,
 }
 
 impl Stub {
@@ -97,19 +107,39 @@ impl Tickets {
         self.former.append(&mut self.recent);
     }
 
-    /// What is known of the message of a ticket, and where stored sessions have it from before the start.
-    pub(super) fn seen(&self, ticket: cluster_link::link::Ticket) -> (Seen, Vec<Home>) {
+    /// The attempts that are known to have been for the message of a ticket.
+    fn attempts(
+        &self,
+        ticket: cluster_link::link::Ticket,
+    ) -> impl Iterator<Item = (&Ticket, &Known)> {
         let last = kept(ticket);
         let number = Number(ticket.since.saturating_add(1).min(ticket.number));
-        let (mut seen, mut homes) = (Seen::New, Vec::new());
-        for (other, known) in self.known.range(Ticket { number, ..last }..=last) {
-            match known.is_whole {
-                true if *other == last => seen = Seen::Again,
-                true => seen = Seen::Repeated,
-                false => homes.extend(known.receipts.iter().map(|(_, home)| *home)),
-            }
+        self.known.range(Ticket { number, ..last }..=last)
+    }
+
+    /// Whether the message of a ticket has come before.
+    pub(super) fn seen(&self, ticket: cluster_link::link::Ticket) -> Seen {
+        let whole = self.attempts(ticket).filter(|(_, known)| known.is_whole);
+        match whole.last() {
+            Some((other, _)) if *other == kept(ticket) => Seen::Again,
+            Some(_) => Seen::Repeated,
+            None => Seen::New,
         }
-        (seen, homes)
+    }
+
+    /// Who has it on this `node`.
+    pub(super) fn witnesses(
+        &self,
+        ticket: cluster_link::link::Ticket,
+        node: u64,
+    ) -> impl Iterator<Item = Witness> {
+        self.attempts(ticket).flat_map(move |(_, known)| {
+            let parts = known.receipts.iter().filter(|_| !known.is_whole);
+            let homes = parts
+                .map(|(_, home)| *home)
+                .chain(known.is_whole.then_some(Home::ALL));
+            homes.map(move |home| witness(node, home, known.at, known.groups))
+        })
     }
 
     /// Where the receipts of the next message can stand: as far as can be from those that were removed last, for
@@ -121,10 +151,12 @@ impl Tickets {
         free.unwrap_or(PacketId::MIN)
     }
 
-    /// All sessions have the message of a ticket, and those who store it leave `receipts`. Frames up to `settled` are done with.
+    /// All sessions have the message of a ticket that are here `at` this time, and these `groups`; those who store it leave
+    /// `receipts`. Frames up to `settled` are done with.
     pub(super) fn keep(
         &mut self,
         stub: Stub,
+        (at, groups): (UnixMillis, u64),
         receipts: &[(PacketId, Home)],
         settled: u64,
         journal: &mut Journal,
@@ -132,12 +164,17 @@ impl Tickets {
         if !self.known.contains_key(&stub.ticket) {
             self.recent.push_back(stub);
         }
-        self.enter(stub.ticket, receipts).is_whole = true;
+        let known = self.enter(stub.ticket, receipts);
+        (known.is_whole, known.at, known.groups) = (true, at, groups);
         let is_over =
             |old: &mut Stub| old.frame <= settled && stub.at.since(old.at) >= FOLLOWED_AFTER;
         while let Some(old) = self.recent.pop_front_if(is_over) {
             self.forget(old, journal);
         }
+        self.make_room(journal);
+    }
+
+    fn make_room(&mut self, journal: &mut Journal) {
         while self.known.len() > TICKETS_MAX {
             let has_more = self.recent.len() > self.former.len();
             let longer = if has_more {
@@ -152,20 +189,59 @@ impl Tickets {
 
     /// Takes the receipts from before the start.
     pub(super) fn restore(&mut self, receipts: &[StoredReceipt], now: Instant) {
-        let mut by_ticket: BTreeMap<Ticket, Vec<StoredReceipt>> = BTreeMap::new();
-        for one in receipts.iter().filter(|one| one.key.origin == self.origin) {
-            if let Some(ticket) = one.receipt.ticket {
-                by_ticket.entry(ticket).or_default().push(*one);
-            }
+        let own = receipts.iter().filter(|one| one.key.origin == self.origin);
+        for (ticket, receipts) in by_ticket(own) {
+            self.take(ticket, &receipts, now);
         }
-        for (ticket, receipts) in by_ticket {
-            if !self.known.contains_key(&ticket) {
-                self.former.push_back(Stub::new(ticket, 0, now));
+    }
+
+    /// Writes receipts down anew as those of this link, unless they are already.
+    pub(super) fn adopt(
+        &mut self,
+        receipts: &[StoredReceipt],
+        now: Instant,
+        journal: &mut Journal,
+    ) {
+        for (ticket, mut receipts) in by_ticket(receipts.iter()) {
+            if self.known.contains_key(&ticket) {
+                continue;
             }
-            let keys = receipts.iter().map(|one| one.key);
-            let places = keys.filter_map(|key| Some((key.packet_id?, key.part)));
-            let places: Vec<_> = places.collect();
-            self.enter(ticket, &places).is_whole |= is_taken_over(&receipts);
+            let (number, packet_id) = (self.origin, Some(self.free_place()));
+            for StoredReceipt { key, receipt } in &mut receipts {
+                *key = ReceiptKey {
+                    origin: number,
+                    packet_id,
+                    part: key.part,
+                };
+                journal.push(Operation::PutReceipt {
+                    origin: Origin { number, packet_id },
+                    part: key.part,
+                    receipt: *receipt,
+                });
+            }
+            self.take(ticket, &receipts, now);
+            self.make_room(journal);
+        }
+    }
+
+    /// Takes what the receipts of one ticket say.
+    fn take(&mut self, ticket: Ticket, receipts: &[StoredReceipt], now: Instant) {
+        let is_new = !self.known.contains_key(&ticket);
+        let keys = receipts.iter().map(|one| one.key);
+        let places: Vec<_> = keys
+            .filter_map(|key| Some((key.packet_id?, key.part)))
+            .collect();
+        let known = self.enter(ticket, &places);
+        known.is_whole |= is_taken_over(receipts);
+        if is_new {
+            let receipts = receipts.iter().map(|one| one.receipt);
+            known.at = receipts
+                .clone()
+                .map(|it| it.taken_at)
+                .min()
+                .unwrap_or_default();
+            known.groups = joined(receipts.map(|it| it.groups));
+            self.former.push_back(Stub::new(ticket, 0, now));
         }
     }
 
@@ -202,6 +278,18 @@ impl Tickets {
             journal.push(Operation::DropReceipt { origin, part });
         }
     }
+}
+
+fn by_ticket<'a>(
+    receipts: impl Iterator<Item = &'a StoredReceipt>,
+) -> BTreeMap<Ticket, Vec<StoredReceipt>> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for one in receipts {
+        if let Some(ticket) = one.receipt.ticket {
+            all.entry(ticket).or_default().push(*one);
+        }
+    }
+    all
 }
 
 #[cfg(test)]

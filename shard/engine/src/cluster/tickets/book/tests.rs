@@ -1,6 +1,6 @@
 //! Tickets are known, and forgotten in time.
 
-use store_model::{Receipt, ReceiptKey, UnixMillis, WallClock};
+use store_model::{Receipt, WallClock};
 use wire_message::ShardId;
 
 use super::*;
@@ -34,12 +34,17 @@ impl Link {
         let at = Instant::from_secs(seconds);
         let stub = Stub::new(kept(ticket(number, number)), number, at);
         let receipts = [(self.tickets.free_place(), Home::ALL)];
-        self.tickets
-            .keep(stub, &receipts, settled, &mut self.journal);
+        self.tickets.keep(
+            stub,
+            (UnixMillis(0), 0),
+            &receipts,
+            settled,
+            &mut self.journal,
+        );
     }
 
     fn has(&self, number: u64) -> bool {
-        self.tickets.seen(ticket(number, number)).0 == Seen::Again
+        self.tickets.seen(ticket(number, number)) == Seen::Again
     }
 }
 
@@ -47,7 +52,7 @@ impl Link {
 fn a_message_is_repeated_only_if_its_ticket_reaches_back_to_an_earlier_one() {
     let mut link = Link::new();
     link.keep(10, 0, 0);
-    let seen = |number, since| link.tickets.seen(ticket(number, since)).0;
+    let seen = |number, since| link.tickets.seen(ticket(number, since));
     assert_eq!([seen(10, 10), seen(10, 3)], [Seen::Again; 2]);
     assert_eq!(seen(20, 9), Seen::Repeated);
     assert_eq!([seen(20, 10), seen(20, 20), seen(9, 0)], [Seen::New; 3]);
@@ -65,12 +70,15 @@ fn receipts_from_before_the_start_say_who_has_it_and_keep_their_places() {
         receipt: Receipt {
             parts: 2,
             ticket: Some(kept(ticket(10, 10))),
-            ..Receipt::only(UnixMillis(0))
+            groups: 3,
+            ..Receipt::only(UnixMillis(4))
         },
     };
     let mut link = Link::new();
     link.tickets.restore(&[stored], Instant::ZERO);
-    assert_eq!(link.tickets.seen(ticket(10, 10)), (Seen::New, vec![part]));
+    assert_eq!(link.tickets.seen(ticket(10, 10)), Seen::New);
+    let witnesses: Vec<_> = link.tickets.witnesses(ticket(10, 10), 1).collect();
+    assert_eq!(witnesses, [witness(1, part, UnixMillis(4), 3)]);
     link.tickets.last_place = u16::MAX;
     assert_eq!(link.tickets.free_place().value(), 2);
     let mut other = stored;

@@ -1,0 +1,227 @@
+//! Where sessions have been lately, and so which of them have a QoS 2 message that comes again.
+//!
+//! A [`Witness`] says that a message came to a place at a time. A session has the message if it was there then: on this node,
+//! or on one that it has left since. Where that is not known any more, twice is better than never.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_link::link::Witness;
+use shard_topics::GroupRoute;
+use store_model::{Home, Number, Stay, Stays, StoredReceipt, UnixMillis};
+use wire_message::{Instant, ShardId};
+use wire_mqtt::PacketId;
+
+use crate::clients::Clients;
+use crate::connection::SessionKey;
+use crate::limits::{GROUPS_SEARCHED_MAX, RELEASED_MAX, STAYS_FORGOTTEN_MAX, STAYS_MAX};
+
+/// For how long it is remembered where a session came from: as long as tickets are.
+const AGE_MAX: Duration = Duration::from_hours(1);
+
+/// Since when a session is here that is on its way.
+pub(crate) const NOT_YET: UnixMillis = UnixMillis(u64::MAX);
+
+/// The stays of sessions that came here lately.
+#[derive(Debug, Default)]
+pub(crate) struct StayBook {
+    /// The hash of this node's id; 0: it is none.
+    pub(crate) own: u64,
+    sessions: BTreeMap<SessionKey, Stays>,
+    by_age: BTreeSet<(UnixMillis, SessionKey)>,
+    /// Other sessions were here by then.
+    forgotten: UnixMillis,
+}
+
+impl StayBook {
+    pub(crate) fn of(&self, key: SessionKey) -> Option<&Stays> {
+        self.sessions.get(&key)
+    }
+
+    /// Since when a session is here for certain.
+    pub(crate) fn since(&self, key: SessionKey) -> UnixMillis {
+        self.of(key).map_or(self.forgotten, |stays| stays.since)
+    }
+
+    /// Where a session was before, as far as that is known.
+    pub(crate) fn former(&self, key: SessionKey) -> &[Stay] {
+        self.of(key).map_or(&[], |stays| &stays.former)
+    }
+
+    /// Remembers where a session has been, in place of what was known.
+    pub(crate) fn put(&mut self, key: SessionKey, stays: Stays) {
+        self.end(key);
+        self.by_age.insert((stays.since, key));
+        self.sessions.insert(key, stays);
+        if self.sessions.len() > STAYS_MAX {
+            self.forget_oldest(NOT_YET);
+        }
+    }
+
+    /// A session is gone.
+    pub(crate) fn end(&mut self, key: SessionKey) {
+        if let Some(stays) = self.sessions.remove(&key) {
+            self.by_age.remove(&(stays.since, key));
+        }
+    }
+
+    /// Forgets the session that came first, if that was `before` a time.
+    fn forget_oldest(&mut self, before: UnixMillis) -> bool {
+        let oldest = self.by_age.first().copied();
+        let Some((since, key)) = oldest.filter(|(since, _)| *since < before) else {
+            return false;
+        };
+        self.end(key);
+        self.forgotten = self.forgotten.max(since);
+        true
+    }
+
+    /// Whether a session was on the node of a witness when its message came there.
+    fn was_with(&self, key: SessionKey, witness: &Witness) -> bool {
+        let at = UnixMillis(witness.at);
+        let was_there =
+            |stay: &Stay| stay.node == witness.node && stay.since < at && at < stay.until;
+        witness.node == self.own && self.since(key) < at || self.former(key).iter().any(was_there)
+    }
+
+    /// The stay of which the session is left that `node` has by the claim `epoch`, if it is.
+    pub(crate) fn left_behind(&self, key: SessionKey, node: u64, epoch: u64) -> Option<&Stay> {
+        let mut stays = self.former(key).iter().rev();
+        stays.find(|stay| stay.node == node && stay.epoch != 0 && epoch <= stay.epoch)
+    }
+
+    /// The client of a session repeats what it may have published in an earlier run, with tickets above `closed`. That counts as
+    /// a stay, for the end of one exchange says nothing about the next ones.
+    pub(crate) fn begin_doubt(&mut self, key: SessionKey, session: Number, closed: Number) {
+        let stay = Stay {
+            node: self.own,
+            session,
+            closed: Some(closed),
+            ..Stay::default()
+        };
+        let since = self.since(key);
+        let mut former = self.former(key).to_vec();
+        if !former
+            .iter()
+            .any(|it| is_doubt(it) && it.session == session)
+        {
+            former.insert(0, stay);
+            self.put(key, Stays { since, former });
+        }
+    }
+
+    /// The client of a session repeats nothing any more from before it came here, or from an earlier run.
+    pub(crate) fn end_doubt(&mut self, key: SessionKey) {
+        if let Some(stays) = self.sessions.get_mut(&key) {
+            end_doubt(&mut stays.former);
+        }
+    }
+
+    /// The client of a session has released a packet id: what it repeats under that was not published on another node. Whether
+    /// that is news.
+    pub(crate) fn release(&mut self, key: SessionKey, id: PacketId) -> bool {
+        let stays = self.sessions.get_mut(&key).into_iter();
+        let stays = stays.flat_map(|stays| &mut stays.former);
+        let mut is_news = false;
+        for stay in stays.filter(|stay| stay.closed.is_some() && !stay.released.contains(&id)) {
+            is_news = true;
+            stay.released.push(id);
+            if stay.released.len() > RELEASED_MAX {
+                (stay.closed, stay.released) = (None, Vec::new());
+            }
+        }
+        is_news
+    }
+
+    /// What a receipt of this node says.
+    pub(crate) fn witness(&self, stored: &StoredReceipt) -> Witness {
+        let StoredReceipt { key, receipt } = stored;
+        witness(self.own, key.part, receipt.taken_at, receipt.groups)
+    }
+}
+
+impl Clients {
+    /// Whether a session has the message already that is being delivered.
+    pub(crate) fn is_witnessed(&self, key: SessionKey) -> bool {
+        let Some(session) = self.sessions.get(key) else {
+            return false;
+        };
+        self.writing.witnesses.iter().any(|witness| {
+            let home = Home::new(ShardId(witness.shard), witness.shards.into());
+            // A part of a node is known by its disk alone.
+            let home = home.filter(|home| session.is_stored() || *home == Home::ALL);
+            home.is_some_and(|home| home.is_of(session.client.as_str(), self.seed))
+                && self.stays.was_with(key, witness)
+        })
+    }
+
+    /// Forgets where the next sessions came from that have been here for long.
+    pub(crate) fn forget_old_stays(&mut self, now: Instant) {
+        let age_ms = AGE_MAX.as_secs() * 1000;
+        let before = UnixMillis(self.journal.clock().at(now).0.saturating_sub(age_ms));
+        for _ in 0..STAYS_FORGOTTEN_MAX {
+            if !self.stays.forget_oldest(before) {
+                return;
+            }
+        }
+    }
+}
+
+/// Whether a stay is only there for its tickets: see [`StayBook::begin_doubt`].
+fn is_doubt(stay: &Stay) -> bool {
+    stay.until == UnixMillis(0)
+}
+
+/// Nothing that was published during these stays is repeated any more.
+pub(crate) fn end_doubt(former: &mut Vec<Stay>) {
+    former.retain(|stay| !is_doubt(stay));
+    for stay in former {
+        (stay.closed, stay.released) = (None, Vec::new());
+    }
+}
+
+/// Says that the sessions at `home` of `node` have a message that came there `at` a time, and members of `groups`.
+pub(crate) fn witness(node: u64, home: Home, at: UnixMillis, groups: u64) -> Witness {
+    Witness {
+        node,
+        at: at.0,
+        groups,
+        shard: home.shard().0,
+        shards: u16::try_from(home.shards()).expect("there are at most 256"),
+    }
+}
+
+/// Hashes of shared subscriptions as one number, as receipts and witnesses have them.
+pub(crate) fn joined(groups: impl IntoIterator<Item = u64>) -> u64 {
+    groups.into_iter().fold(0, |all, group| all ^ group)
+}
+
+/// Those of the `groups` that want a message which have got it before, by their hashes. A witness tells nothing if one of its
+/// groups is gone.
+pub(crate) fn served(witnesses: &[Witness], groups: &[GroupRoute]) -> Vec<u64> {
+    let mut served = Vec::new();
+    for witness in witnesses.iter().filter(|witness| witness.groups != 0) {
+        let hashes: Vec<u64> = groups.iter().map(|group| group.hash).collect();
+        served.extend(parts_of(witness.groups, &hashes));
+    }
+    served
+}
+
+/// The `hashes` that `all` is joined of.
+fn parts_of(all: u64, hashes: &[u64]) -> Vec<u64> {
+    if hashes.contains(&all) {
+        return vec![all];
+    }
+    let hashes = hashes.iter().take(GROUPS_SEARCHED_MAX);
+    let some = |choice: u32| {
+        let chosen = (0..).zip(hashes.clone());
+        chosen.filter_map(move |(bit, hash): (u32, _)| (choice >> bit & 1 == 1).then_some(*hash))
+    };
+    let choice = (1..1 << hashes.len()).find(|choice| joined(some(*choice)) == all);
+    choice
+        .map(|choice| some(choice).collect())
+        .unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests;
