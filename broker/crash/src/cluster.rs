@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use act::Act;
 use network::Network;
 use node::{Node, Plan};
-use trouble::KINDS;
+use trouble::{KINDS, Kind};
 
 use crate::chance::Chance;
 
@@ -42,6 +42,8 @@ struct Cluster {
     waits: bool,
     /// What the next node that is stopped in peace is started as.
     other: PathBuf,
+    /// Whether that is another version. Earlier ones do not know who has a message that is repeated on another node, or for a group.
+    is_mixed: bool,
 }
 
 /// Plays a round: a cluster is formed, loses a connection of which one end does not hear, and each thing that can go wrong does once, in any order. `say` is told how
@@ -82,7 +84,8 @@ fn play(
         return Err(error + "\n" + &nodes.collect::<String>());
     }
     let (mut kinds, mut wrong) = (KINDS.to_vec(), String::new());
-    for number in 0..KINDS.len() {
+    kinds.retain(|kind| !cluster.is_mixed || *kind != Kind::Scatter);
+    for number in 0..kinds.len() {
         let at = chance.draw() % kinds.len() as u64;
         let kind = kinds.remove(usize::try_from(at).unwrap_or(0));
         let mut act = Act::new(&mut cluster, number, kind, chance.draw());
@@ -144,6 +147,7 @@ impl Cluster {
             network,
             waits: plan.waits,
             other: settings.other.clone(),
+            is_mixed: settings.other != settings.binary,
         };
         for node in &mut cluster.nodes {
             node.start()?;

@@ -122,6 +122,8 @@ pub(crate) struct History {
     pub(crate) events: Vec<(Duration, Event)>,
     /// How long after its SUBACK a subscription may be unknown to other nodes.
     pub(crate) known_after: Duration,
+    /// Whether a message of QoS 2 comes to one member of a group only, unless that has handed it on.
+    pub(crate) are_groups_exact: bool,
     /// Whether nodes may have stopped waiting for one, and given others what was on its way to its members of groups.
     pub(crate) has_given_up: bool,
 }

@@ -8,6 +8,7 @@
 //!
 //! What goes on inside a node is simulated more thoroughly by [`crate::run`]; here its rings deliver at once.
 
+mod calls;
 mod groups;
 mod inlet;
 mod link;

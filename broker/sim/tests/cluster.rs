@@ -19,10 +19,6 @@ use seeds::{end_of, wanted};
 /// Seeds of a normal run, all parts together.
 const SEEDS: Range<u64> = 0..1_000;
 
-/// Further ones, in which something rare happens. 1,239: a link is there before the gossip knows. 2,413: three nodes want the session
-/// of a group's only member.
-const RARE: [u64; 2] = [1_239, 2_413];
-
 /// Parts in which the seeds run side by side.
 const PARTS: u64 = 4;
 
@@ -32,9 +28,11 @@ const LINES_SHOWN: usize = 150;
 /// Runs a part of the seeds, and sees that they met what the properties are about.
 fn part(part: u64) {
     let mut sum = ClusterStats::default();
-    let seeds: Vec<u64> = wanted().map_or_else(|| SEEDS.chain(RARE).collect(), Vec::from_iter);
     let mut failed = Vec::new();
-    for seed in seeds.into_iter().filter(|seed| seed % PARTS == part) {
+    for seed in wanted()
+        .unwrap_or(SEEDS)
+        .filter(|seed| seed % PARTS == part)
+    {
         match run_cluster(seed, None) {
             Ok(stats) => {
                 sum.taken += stats.taken;

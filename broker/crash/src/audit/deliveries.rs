@@ -110,6 +110,9 @@ pub(super) fn check(books: &Books<'_>, found: &mut Vec<Violation>) {
             });
         }
     }
+    if books.history.are_groups_exact {
+        check_groups(books, found);
+    }
     for (client, account) in books.clients() {
         let mut counts = Counts {
             is_shared: account.subscriptions.iter().any(Subscription::is_shared),
@@ -144,6 +147,46 @@ pub(super) fn check(books: &Books<'_>, found: &mut Vec<Violation>) {
                     });
                 }
             }
+        }
+    }
+}
+
+/// Messages of QoS 2 that came to a group twice. What a member leaves unsent goes to another one, and a node that ends at that
+/// moment has it still: so groups are not judged of which one had left before a node ended.
+fn check_groups(books: &Books<'_>, found: &mut Vec<Violation>) {
+    let events = books.history.events.iter().map(|(_, event)| event);
+    let end = events
+        .clone()
+        .position(|event| matches!(event, Event::NodeEnded(_)));
+    let before = events.take(end.unwrap_or(0));
+    let has_left = |client| {
+        before
+            .clone()
+            .any(|it| matches!(it, Event::Closed(who) if *who == client))
+    };
+    let mut groups = BTreeMap::<&str, Vec<_>>::new();
+    for (client, account) in books.clients() {
+        if let Some(shared) = account.subscriptions.iter().find(|one| one.is_shared()) {
+            groups
+                .entry(&shared.filter)
+                .or_default()
+                .push((client, account));
+        }
+    }
+    groups.retain(|_, members| !members.iter().any(|(client, _)| has_left(*client)));
+    for members in groups.values() {
+        let mut came = BTreeSet::new();
+        for (client, account) in members {
+            let deliveries = account.arrivals.iter().map(|arrival| arrival.delivery);
+            let once = deliveries.filter(|delivery| delivery.qos == Qos::ExactlyOnce);
+            let again = once
+                .filter_map(|it| it.message)
+                .filter(|id| !came.insert(*id));
+            found.extend(again.map(|id| Violation {
+                wrong: Wrong::Twice,
+                client: *client,
+                message: Some(id),
+            }));
         }
     }
 }

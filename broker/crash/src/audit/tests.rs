@@ -266,6 +266,34 @@ fn a_group_is_served_again_only_if_the_publisher_sent_again() {
 }
 
 #[test]
+fn where_groups_are_exact_two_members_must_not_get_the_same_unless_one_had_left() {
+    for has_left in [false, true] {
+        let mut tale = Tale::new();
+        tale.history.are_groups_exact = true;
+        tale.ask("$share/g/t", TWO, 0);
+        tale.tell(Event::Subscribing {
+            client: PUBLISHER,
+            filter: Rc::from("$share/g/t"),
+            qos: TWO,
+            identifier: 0,
+        });
+        if has_left {
+            tale.reconnect(SUBSCRIBER);
+        }
+        let id = tale.publish(TWO);
+        tale.tell(Event::NodeEnded(0));
+        tale.deliver(id, TWO);
+        tale.deliver(id, TWO);
+        let Some((_, Event::Delivered(client, _))) = tale.history.events.last_mut() else {
+            unreachable!("it was the last to happen")
+        };
+        *client = PUBLISHER;
+        let twice = (!has_left).then_some(Wrong::Twice);
+        assert_eq!(tale.wrongs(), Vec::from_iter(twice));
+    }
+}
+
+#[test]
 fn a_message_of_qos_2_must_not_come_twice_to_a_session() {
     let mut tale = Tale::subscribed(TWO);
     let id = tale.publish(TWO);

@@ -45,6 +45,9 @@ pub(super) const HELD_MAX: Duration = Duration::from_secs(9);
 /// How long messages may take that have nothing in their way.
 const DELIVERED_WITHIN: Duration = Duration::from_secs(2);
 
+/// A port on which no node listens.
+const NOBODY: u16 = 1;
+
 pub(super) struct Act<'a> {
     cluster: &'a mut Cluster,
     /// Begins names and topics.
@@ -67,6 +70,7 @@ impl<'a> Act<'a> {
         let (name, nodes) = (format!("act{number}"), cluster.nodes.len());
         let trouble = Trouble::choose(kind, nodes, &mut chance);
         log.history.has_given_up = trouble.is_noticed();
+        log.history.are_groups_exact = kind != Kind::Restart && !cluster.is_mixed;
         let clients = cast(&name, nodes, kind != Kind::Wipe, &mut chance, &mut log);
         let stage = Stage {
             log,
@@ -100,13 +104,21 @@ impl<'a> Act<'a> {
             self.drain()?;
             self.stage.mode = Mode::Load;
         }
+        if matches!(self.trouble.kind, Kind::Kill | Kind::Scatter) {
+            self.burst()?;
+        }
         self.begin()?;
         self.load(self.trouble.lasts)?;
         self.end()?;
+        if self.trouble.kind == Kind::Scatter {
+            self.recover()?;
+            self.send_clients_to(self.trouble.other);
+        }
         self.load(Duration::from_secs(1))?;
         self.finish()?;
         self.recover()?;
         self.drain()?;
+        self.send_clients_to(self.trouble.node);
         self.look()?;
         self.judge()
     }
@@ -159,10 +171,25 @@ impl<'a> Act<'a> {
         fed.map(|_| ())
     }
 
+    /// Publishers publish all that they may, so that an end finds messages half way.
+    fn burst(&mut self) -> Result<(), String> {
+        for (_, part) in &mut self.stage.clients {
+            if let Part::Publisher(publisher) = part {
+                publisher.left = BEHIND_MAX;
+            }
+        }
+        let time = Duration::from_micros(self.stage.chance.within(500, 3_000));
+        self.go_on(time, |_| false).map(|_| ())
+    }
+
     fn begin(&mut self) -> Result<(), String> {
         let node = self.trouble.node;
         match self.trouble.kind {
             Kind::Kill | Kind::Restart => self.stage.log.note(Event::NodeEnded(node)),
+            Kind::Scatter => {
+                self.stage.log.note(Event::NodeEnded(node));
+                self.stage.addresses[node].set_port(NOBODY);
+            }
             Kind::Wipe => {
                 self.stage.log.note(Event::NodeEnded(node));
                 self.stage.log.note(Event::NodeWiped(node));
@@ -194,6 +221,11 @@ impl<'a> Act<'a> {
             self.stage.log.note(Event::NodeEnded(node));
         }
         Ok(())
+    }
+
+    /// Clients of the node in trouble connect to this one from here on.
+    fn send_clients_to(&mut self, node: usize) {
+        self.stage.addresses[self.trouble.node] = self.cluster.nodes[node].address();
     }
 
     /// Publishers finish what they began.

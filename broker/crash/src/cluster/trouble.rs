@@ -26,18 +26,21 @@ pub(super) enum Kind {
     Kill,
     /// A process is stopped in peace, and started again: as another version, if there is one.
     Restart,
+    /// A process is killed, and started again. Its clients wait for that, and go to another node.
+    Scatter,
     /// A process is killed, and started again with an empty disk.
     Wipe,
 }
 
 /// All of them.
-pub(super) const KINDS: [Kind; 7] = [
+pub(super) const KINDS: [Kind; 8] = [
     Kind::Cut,
     Kind::CutOneWay,
     Kind::Freeze,
     Kind::Isolate,
     Kind::Kill,
     Kind::Restart,
+    Kind::Scatter,
     Kind::Wipe,
 ];
 
@@ -49,8 +52,8 @@ const UNNOTICED_MAX: Duration = Duration::from_secs(3);
 pub(super) struct Trouble {
     pub(super) kind: Kind,
     pub(super) node: usize,
-    /// The other end, where a wire is concerned.
-    other: usize,
+    /// The other end, where a wire is concerned; or where clients go.
+    pub(super) other: usize,
     pub(super) lasts: Duration,
 }
 
@@ -77,7 +80,7 @@ impl Trouble {
                 cut.try_for_each(|(from, to)| network.cut(from, to))
             }
             Kind::Freeze => node.signal(Signal::SIGSTOP),
-            Kind::Kill | Kind::Wipe => node.kill(),
+            Kind::Kill | Kind::Scatter | Kind::Wipe => node.kill(),
             Kind::Restart => node.ask_to_stop(),
         }
     }
@@ -96,7 +99,7 @@ impl Trouble {
                 cut.try_for_each(|(from, to)| Network::heal(from, to))
             }
             Kind::Freeze => node.signal(Signal::SIGCONT),
-            Kind::Kill => node.start(),
+            Kind::Kill | Kind::Scatter => node.start(),
             Kind::Wipe => node.wipe().and_then(|()| node.start()),
             Kind::Restart => {
                 swap(binary, &mut node.binary);
@@ -111,20 +114,25 @@ impl Trouble {
             Kind::Cut => (from, to) == (node, other) || (to, from) == (node, other),
             Kind::CutOneWay => (from, to) == (node, other),
             Kind::Isolate => from == node || to == node,
-            Kind::Freeze | Kind::Kill | Kind::Restart | Kind::Wipe => false,
+            Kind::Freeze | Kind::Kill | Kind::Restart | Kind::Scatter | Kind::Wipe => false,
         }
     }
 
     /// Whether nodes may stop waiting for another one because of it.
     pub(super) fn is_noticed(&self) -> bool {
-        matches!(self.kind, Kind::Kill | Kind::Restart | Kind::Wipe) || self.lasts > UNNOTICED_MAX
+        matches!(
+            self.kind,
+            Kind::Kill | Kind::Restart | Kind::Scatter | Kind::Wipe
+        ) || self.lasts > UNNOTICED_MAX
     }
 
     /// Whether the process of a node went on all the time.
     pub(super) fn spares(&self, node: usize) -> bool {
         match self.kind {
             Kind::Cut | Kind::CutOneWay | Kind::Isolate => true,
-            Kind::Freeze | Kind::Kill | Kind::Restart | Kind::Wipe => node != self.node,
+            Kind::Freeze | Kind::Kill | Kind::Restart | Kind::Scatter | Kind::Wipe => {
+                node != self.node
+            }
         }
     }
 
@@ -145,6 +153,7 @@ impl fmt::Display for Trouble {
             Kind::Isolate => write!(f, "node {node} cut off from all others")?,
             Kind::Kill => write!(f, "node {node} killed")?,
             Kind::Restart => write!(f, "node {node} stopped")?,
+            Kind::Scatter => write!(f, "node {node} killed, its clients sent to node {other},")?,
             Kind::Wipe => write!(f, "node {node} killed, its disk emptied")?,
         }
         write!(f, " for {:.1} s", self.lasts.as_secs_f64())

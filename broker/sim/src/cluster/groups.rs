@@ -51,7 +51,7 @@ impl World {
     }
 
     /// The members of each shared subscription.
-    fn groups(&self) -> BTreeMap<&str, Vec<&Person>> {
+    pub(super) fn groups(&self) -> BTreeMap<&str, Vec<&Person>> {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         let members = self.persons.iter();
         for member in members.filter(|member| shared(&member.filter).is_some()) {

@@ -3,7 +3,7 @@
 //! | property | in short |
 //! | --- | --- |
 //! | `acknowledged` | what a publisher was told to be taken reaches every client that wanted it, whatever was cut or lost its power |
-//! | `doubled` | a QoS 2 message comes once, whatever loses its power, unless a client changed its node just then or while not all nodes saw each other; to a group unless a node has lost its power |
+//! | `doubled` | a QoS 2 message comes once, whatever loses its power or is cut, unless its publisher or receiver changed its node while not all nodes saw each other; to a group, too, unless a node was lost or two were without power |
 //! | `fair` | in the end no member of a shared subscription gets much more than others, on whatever nodes they are |
 //! | `liveness` | when nothing is wrong any more, all nodes see each other and all clients are served, in time |
 //! | `once` | in the end each message comes once, in the order of its publisher, whatever the nodes have been through |
@@ -11,8 +11,8 @@
 //! | `shared` | a message for a shared subscription reaches one of its members at least, and in the end one only |
 //! | `single` | each client has one session and one connection in the whole cluster |
 //!
-//! A client that goes to another node while not all nodes see each other may miss what is published until they do, and
-//! may get twice what had waited. What was acknowledged before, and what is published after, it gets.
+//! A client that goes to another node while the network is cut or several nodes are without power, or that has to begin anew,
+//! may miss what is published until all see each other. What was acknowledged before, and what is published after, it gets.
 //! The same holds for groups that it is a member of.
 
 use core::time::Duration;
@@ -23,7 +23,6 @@ use wire_message::Qos;
 
 use super::node::Node;
 use super::person::Person;
-use super::plan::Fault;
 use super::world::World;
 use crate::violation::{Checked, ensure};
 
@@ -140,29 +139,37 @@ impl World {
             ensure(missed.is_empty(), "acknowledged", || {
                 format!("{} has not got {missed:?}", person.id)
             })?;
-            let doubled = self.doubled(person);
+        }
+        let alone = self
+            .persons
+            .iter()
+            .filter(|it| !it.filter.starts_with("$share/"));
+        let alone = alone.map(|person| (&*person.id, vec![person]));
+        // A node that is away can't tell which groups it has served, and one that is lost never will.
+        let is_known = !self.have_two_ended && self.lost.is_none();
+        let groups = self.groups().into_iter().filter(|_| is_known);
+        for (name, receivers) in alone.chain(groups) {
+            let doubled = self.doubled(&receivers);
             ensure(doubled.is_empty(), "doubled", || {
-                format!("{} has got {doubled:?} twice", person.id)
+                let messages = doubled.iter().map(|number| &self.messages[*number]);
+                let messages: Vec<_> = messages.collect();
+                format!("{name} has got {doubled:?} twice: {messages:?}")
             })?;
         }
         Ok(())
     }
 
-    /// What a client has got twice though it must not.
-    fn doubled(&self, person: &Person) -> Vec<usize> {
-        let mut faults = self.plan.faults.iter();
-        // What was on its way to a node that ends goes to members elsewhere, too.
-        let is_served_again =
-            person.filter.starts_with("$share/") && faults.any(|(fault, _)| *fault == Fault::Power);
-        if person.has_gaps() || person.has_leftover || is_served_again {
+    /// What a client, or the members of a group, have got twice though they must not.
+    fn doubled(&self, receivers: &[&Person]) -> Vec<usize> {
+        if receivers.iter().any(|person| person.is_unsteady()) {
             return Vec::new();
         }
         let mut seen = BTreeSet::new();
-        let got = person.got.iter().filter(|got| !got.retain);
-        let again = got.filter(|got| !seen.insert(got.message));
+        let got = receivers.iter().flat_map(|person| &person.got);
+        let again = got.filter(|got| !got.retain && !seen.insert(got.message));
         let is_once = |number: &usize| {
             let message = &self.messages[*number];
-            message.qos == Qos::ExactlyOnce && !self.persons[message.publisher].has_gaps()
+            message.qos == Qos::ExactlyOnce && !self.persons[message.publisher].is_unsteady()
         };
         again.map(|got| got.message).filter(is_once).collect()
     }

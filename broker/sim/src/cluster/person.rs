@@ -1,5 +1,6 @@
 //! A client that wants its session wherever it connects.
 
+use core::time::Duration;
 use std::collections::BTreeMap;
 
 use wire_client::{Client, Event, Settings, State};
@@ -38,17 +39,17 @@ pub(super) struct Person {
     pub(super) call: Option<Call>,
     /// The node that it has gone to last.
     pub(super) home: Option<usize>,
-    /// When it was let in last.
-    pub(super) connected_at: Instant,
-    /// Whether a node has lost its power before the one that its session came from had forgotten that.
-    pub(super) has_leftover: bool,
+    /// Whether it has changed its node while not all nodes saw each other.
+    pub(super) has_roamed: bool,
     /// Connections to other nodes of a client that is in two places at once.
     pub(super) ghosts: Vec<Call>,
+    /// When it has made the last one.
+    haunted_at: Instant,
     subscribing: Option<PacketId>,
     pub(super) is_subscribed: bool,
     under_way: BTreeMap<PacketId, usize>,
     pub(super) got: Vec<Got>,
-    /// When not all nodes saw each other, and the client went to another one: since when, and until when, if that is over.
+    /// When nodes were parted and the client went to another one, or it had to begin anew: since when, and until when, if that is over.
     gaps: Vec<(Instant, Option<Instant>)>,
 }
 
@@ -63,9 +64,9 @@ impl Person {
             }),
             call: None,
             home: None,
-            connected_at: Instant::ZERO,
-            has_leftover: false,
+            has_roamed: false,
             ghosts: Vec::new(),
+            haunted_at: Instant::ZERO,
             subscribing: None,
             is_subscribed: false,
             under_way: BTreeMap::new(),
@@ -89,9 +90,9 @@ impl Person {
         }
     }
 
-    /// Whether the client has ever changed its node while not all saw each other.
-    pub(super) const fn has_gaps(&self) -> bool {
-        !self.gaps.is_empty()
+    /// Whether the client has ever changed its node, or begun anew, while not all saw each other.
+    pub(super) const fn is_unsteady(&self) -> bool {
+        self.has_roamed || !self.gaps.is_empty()
     }
 
     /// Whether a message may have passed the client by that was on its way for so long.
@@ -111,12 +112,18 @@ impl Person {
     }
 
     /// Is somewhere else at the same time; what to send there.
-    pub(super) fn haunt(&mut self, call: Call) -> Vec<u8> {
+    pub(super) fn haunt(&mut self, call: Call, now: Instant) -> Vec<u8> {
         let mut out = Vec::new();
         let packet = Packet::Connect(lasting(&self.id));
         packet.encode(Version::V5, &mut out).expect("it is short");
         self.ghosts.push(call);
+        self.haunted_at = now;
         out
+    }
+
+    /// Whether another node may still be about to fetch the session for a ghost.
+    pub(super) fn is_awaited_elsewhere(&self, now: Instant) -> bool {
+        !self.ghosts.is_empty() && now.since(self.haunted_at) < Duration::from_secs(1)
     }
 
     /// Whether a ghost was told that there was no session.

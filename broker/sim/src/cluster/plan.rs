@@ -26,6 +26,17 @@ pub(super) enum Fault {
     Power,
 }
 
+/// Where clients go while not all nodes see each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Habit {
+    /// To their own node, when that is there.
+    Loyal,
+    /// The same; but if that has ended they wait until all is well, and go to any.
+    Patient,
+    /// To any.
+    Roaming,
+}
+
 /// What a run looks like.
 #[derive(Clone, Debug)]
 pub(super) struct ClusterPlan {
@@ -44,8 +55,7 @@ pub(super) struct ClusterPlan {
     pub(super) delay: Duration,
     /// Whether a node gives its clients away in the end.
     pub(super) is_left: bool,
-    /// Whether clients wait for their node while not all nodes see each other.
-    pub(super) are_loyal: bool,
+    pub(super) habit: Habit,
     pub(super) defect: Option<ClusterDefect>,
 }
 
@@ -77,7 +87,11 @@ impl ClusterPlan {
             delay: Duration::from_millis(rng.pick(&[1, 1, 5, 30])),
             is_left: rng.chance(400),
             members: rng.pick(&[1, 2, 3, 5]),
-            are_loyal: rng.chance(300),
+            habit: if rng.chance(300) {
+                Habit::Loyal
+            } else {
+                rng.pick(&[Habit::Patient, Habit::Roaming, Habit::Roaming])
+            },
             defect,
         }
     }

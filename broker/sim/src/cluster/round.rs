@@ -9,7 +9,7 @@ use wire_mqtt::ReasonCode;
 
 use super::node::Node;
 use super::person::Person;
-use super::plan::Fault;
+use super::plan::{Fault, Habit};
 use super::world::World;
 use crate::violation::{Checked, Violation, ensure};
 
@@ -18,9 +18,6 @@ const TOPICS: usize = 4;
 
 /// How long it may take until all is as it should be when nothing is wrong any more.
 const CALM_MAX: Duration = Duration::from_secs(100);
-
-/// How long after its client is let in elsewhere a session may still be on the disk of the node that it comes from.
-const FORGOTTEN_WITHIN: Duration = Duration::from_millis(100);
 
 impl World {
     pub(super) fn run(&mut self) -> Checked {
@@ -41,12 +38,17 @@ impl World {
         self.go_on(Duration::from_secs(1), false);
         for (fault, lasts) in self.plan.faults.clone() {
             self.go_on(Duration::from_secs(4), true);
-            self.strike(fault);
+            self.burst();
+            let one_more_ends = fault == Fault::Power && self.rng.chance(400);
+            self.strike(fault, one_more_ends);
             self.go_on(lasts / 2, true);
-            self.restart_another(fault);
+            if one_more_ends {
+                self.restart_another();
+            }
             self.go_on(lasts / 2, true);
             self.mend();
             self.wait("all nodes see each other again", Self::is_whole)?;
+            self.is_mended = true;
             for (_, end) in &mut self.blind {
                 end.get_or_insert(self.now);
             }
@@ -55,6 +57,7 @@ impl World {
             // Older sessions are joined to the present ones.
             self.wait("each client has one session", Self::is_single)?;
             self.broken_at = None;
+            self.ended.clear();
             for person in &mut self.persons {
                 person.end_gap(self.now);
             }
@@ -97,6 +100,18 @@ impl World {
         }
     }
 
+    /// All publish at once, so that a fault finds messages half way.
+    fn burst(&mut self) {
+        for _ in 0..self.rng.below(4) {
+            self.tick();
+            for number in 0..self.persons.len() {
+                let topic = format!("t/{}", self.rng.below(TOPICS));
+                self.publish(number, topic, Qos::ExactlyOnce, false);
+                self.publish_shared(number, Qos::ExactlyOnce);
+            }
+        }
+    }
+
     fn act(&mut self) {
         let number = self.rng.below(self.persons.len());
         let is_connected = self.persons[number].is_connected();
@@ -129,8 +144,9 @@ impl World {
             node.machine.lose(line, self.now);
         }
         let alive = self.alive();
-        let is_loyal = self.plan.are_loyal && self.broken_at.is_some();
+        let is_loyal = self.plan.habit != Habit::Roaming && !self.is_mended;
         match self.persons[number].home.filter(|_| is_loyal) {
+            Some(home) if self.plan.habit == Habit::Patient && self.ended.contains(&home) => return,
             Some(home) if alive.contains(&home) => {
                 let call = (home, self.next_line());
                 let line = format_args!("client {number} returns to {call:?}");
@@ -147,9 +163,11 @@ impl World {
             self.now,
             format_args!("client {number} goes to {call:?} and {ghost:?}"),
         );
-        self.is_elsewhere(number);
+        if !self.is_mended {
+            self.is_elsewhere(number);
+        }
         if let Some(ghost) = ghost {
-            let first = self.persons[number].haunt(ghost);
+            let first = self.persons[number].haunt(ghost, self.now);
             self.dial_in(ghost, &first);
         }
         let first = self.persons[number].connect(call, self.now);
@@ -170,8 +188,16 @@ impl World {
         }
     }
 
-    /// A client that changes its node while not all nodes see each other may miss what the others have.
+    /// A client changes its node while not all nodes see each other.
     fn is_elsewhere(&mut self, number: usize) {
+        self.persons[number].has_roamed = true;
+        if self.is_parted {
+            self.begin_gap(number);
+        }
+    }
+
+    /// A client may miss what nodes have that are out of reach.
+    fn begin_gap(&mut self, number: usize) {
         if let Some(broken_at) = self.broken_at {
             self.persons[number].begin_gap(broken_at);
         }
@@ -183,28 +209,33 @@ impl World {
             self.now,
             format_args!("client {number} is connected, session present: {is_present}"),
         );
-        self.persons[number].connected_at = self.now;
         if !is_present {
             self.persons[number].is_subscribed = false;
-            self.is_elsewhere(number);
+            self.begin_gap(number);
         }
     }
 
-    fn strike(&mut self, fault: Fault) {
+    fn strike(&mut self, fault: Fault, one_more_ends: bool) {
         self.trace.line(self.now, format_args!("{fault:?}"));
-        self.broken_at = Some(self.now);
+        (self.broken_at, self.is_mended) = (Some(self.now), false);
+        let alive = self.alive();
+        let some = 1 + self.rng.below(alive.len() - 1) * usize::from(self.rng.chance(600));
+        self.is_parted = match fault {
+            Fault::Cut { .. } | Fault::Loss => true,
+            Fault::Join => false,
+            Fault::Power => some > 1 || one_more_ends,
+        };
         for number in 0..self.persons.len() {
             // It is on its way to another node.
-            if !self.persons[number].is_connected() {
+            let person = &self.persons[number];
+            if !person.is_connected() || person.is_awaited_elsewhere(self.now) {
                 self.is_elsewhere(number);
             }
         }
-        let alive = self.alive();
         if fault == Fault::Loss && alive.len() > 2 {
             let place = self.rng.pick(&alive);
             return self.lose_node(place);
         }
-        let some = 1 + self.rng.below(alive.len() - 1);
         let first = self.rng.below(alive.len());
         let chosen: Vec<usize> = alive
             .iter()
@@ -227,9 +258,6 @@ impl World {
             }
             Fault::Join => self.start(self.nodes.len()),
             Fault::Loss | Fault::Power => {
-                for person in &mut self.persons {
-                    person.has_leftover |= self.now.since(person.connected_at) < FORGOTTEN_WITHIN;
-                }
                 for place in alive.iter().filter(|place| is_there(**place)) {
                     self.cut_power(*place);
                 }
@@ -239,9 +267,9 @@ impl World {
 
     /// While some nodes are without power, another one loses it as well, and has it again at once: what those want that are
     /// away it does not know.
-    fn restart_another(&mut self, fault: Fault) {
+    fn restart_another(&mut self) {
         let alive = self.alive();
-        if fault == Fault::Power && !alive.is_empty() && self.rng.chance(500) {
+        if !alive.is_empty() {
             let place = self.rng.pick(&alive);
             self.cut_power(place);
             self.start(place);

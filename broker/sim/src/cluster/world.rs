@@ -12,10 +12,10 @@ use wire_message::{Instant, Qos, ShardId};
 use super::groups::Loss;
 use super::inlet::Inlet;
 use super::link::{Link, LinkKey};
-use super::machine::{LineId, Machine, Start};
+use super::machine::{Machine, Start};
 use super::network::Network;
 use super::node::{Known, News, Node, id};
-use super::person::{Call, Person, Told};
+use super::person::Person;
 use super::plan::{ClusterDefect, ClusterPlan};
 use crate::trace::Trace;
 
@@ -65,13 +65,21 @@ pub(super) struct World {
     pub(super) messages: Vec<Message>,
     /// When the last fault began, if not all nodes have seen each other since.
     pub(super) broken_at: Option<Instant>,
+    /// Whether they have, and older sessions are all that is left of it.
+    pub(super) is_mended: bool,
+    /// Whether that fault is more than one node that comes, or ends and comes back.
+    pub(super) is_parted: bool,
+    /// Nodes that have lost their power since it began.
+    pub(super) ended: Vec<usize>,
+    /// Whether two have ever before all was well again.
+    pub(super) have_two_ended: bool,
     /// From when until when a node did not know who is a member of which group elsewhere.
     pub(super) blind: Vec<(Instant, Option<Instant>)>,
     /// The last node that was lost for good.
     pub(super) lost: Option<Loss>,
     /// The first of the messages by which all is tried in the end.
     pub(super) probed_from: Option<usize>,
-    lines: usize,
+    pub(super) lines: usize,
     compared_at: Instant,
     pub(super) trace: Trace,
     pub(super) stats: ClusterStats,
@@ -91,6 +99,10 @@ impl World {
             persons: Vec::new(),
             messages: Vec::new(),
             broken_at: None,
+            is_mended: true,
+            is_parted: false,
+            ended: Vec::new(),
+            have_two_ended: false,
             blind: Vec::new(),
             lost: None,
             probed_from: None,
@@ -153,6 +165,8 @@ impl World {
         };
         self.trace.line(self.now, format_args!("node {place} ends"));
         self.count(&node);
+        self.have_two_ended |= !self.ended.is_empty();
+        self.ended.push(place);
         self.remembered.insert(place, node.known);
         self.disks.insert(place, node.machine.crash());
         let now = self.now;
@@ -306,88 +320,5 @@ impl World {
             engine.push_to_node(&mut link.outlet, entry, now, &mut Vec::new())
         });
         self.stats.kept += u64::from(placed == Placed::Kept);
-    }
-
-    pub(super) fn next_line(&mut self) -> LineId {
-        self.lines += 1;
-        LineId(self.lines)
-    }
-
-    /// Opens a connection to a node and sends what comes first.
-    pub(super) fn dial_in(&mut self, (place, line): Call, first: &[u8]) {
-        let now = self.now;
-        if let Some(node) = &mut self.nodes[place] {
-            node.machine.open(line, now);
-            node.machine.send(line, first, now);
-        }
-    }
-
-    /// Has clients take what they get.
-    fn serve_persons(&mut self) {
-        for number in 0..self.persons.len() {
-            self.serve_ghosts(number);
-            let (now, mut told) = (self.now, Vec::new());
-            let person = &mut self.persons[number];
-            let Some((place, line)) = person.call else {
-                continue;
-            };
-            let Some(node) = &mut self.nodes[place] else {
-                continue;
-            };
-            let (bytes, is_closed) = node.machine.take(line);
-            let mut answer = person.take(&bytes, now, &mut told);
-            answer.extend(person.subscribe(now));
-            if is_closed {
-                person.lose();
-            } else if !answer.is_empty() {
-                node.machine.send(line, &answer, now);
-            }
-            for one in told {
-                match one {
-                    Told::Connected(is_present) => self.connected(number, is_present),
-                    Told::Taken(message) => {
-                        self.messages[message].taken_at.get_or_insert(now);
-                    }
-                }
-            }
-        }
-    }
-
-    fn serve_ghosts(&mut self, number: usize) {
-        let ghosts = core::mem::take(&mut self.persons[number].ghosts);
-        for (place, line) in ghosts {
-            let Some(node) = &mut self.nodes[place] else {
-                continue;
-            };
-            let (bytes, is_closed) = node.machine.take(line);
-            if Person::is_new_to(&bytes) {
-                self.connected(number, false);
-            }
-            if !is_closed {
-                self.persons[number].ghosts.push((place, line));
-            }
-        }
-    }
-
-    /// Publishes a message of a client, if it can.
-    pub(super) fn publish(&mut self, number: usize, topic: String, qos: Qos, retain: bool) {
-        let (message, now) = (self.messages.len(), self.now);
-        let person = &mut self.persons[number];
-        let Some((place, line)) = person.call.filter(|_| person.is_connected()) else {
-            return;
-        };
-        let bytes = person.publish(message, (&topic, qos, retain), now);
-        let (Some(bytes), Some(node)) = (bytes, &mut self.nodes[place]) else {
-            return;
-        };
-        node.machine.send(line, &bytes, now);
-        self.messages.push(Message {
-            publisher: number,
-            topic,
-            qos,
-            retain,
-            sent_at: now,
-            taken_at: None,
-        });
     }
 }
