@@ -42,8 +42,13 @@ def test_a_node_that_starts_again_waits_for_one_that_is_away(start, tmp_path, id
     publisher, far = other.client("p"), away.client("far", **kept())
     far.subscribe(("away/#", 1))
     reach(publisher, far, "away/x")
+
+    def is_down():
+        """For both: who starts believes what the other one tells it."""
+        return all(states(broker)["n2"] == "down" for broker in (one, other))
+
     away.kill()
-    until(lambda: states(other)["n2"] == "down", "the death is noticed", 30)
+    until(is_down, "the death is noticed", 30)
     publisher.publish("away/x", "kept", 1)
     until(lambda: status(other)["disk_bytes"] > 0, "the message waits")
     assert other.terminate() == 0
@@ -51,8 +56,8 @@ def test_a_node_that_starts_again_waits_for_one_that_is_away(start, tmp_path, id
     assert states(other)["n2"] == "down"
     until(lambda: connected(other) == NODES - 2 and connected(one) == NODES - 2, "the others meet", 30)
     assert status(other)["disk_bytes"] > 0
-    # It does not know any more what is wanted there.
-    other.client("q").publish("away/x", "new", 1)
+    # It does not know any more what is wanted there. The same publisher, since only its messages have an order.
+    other.client("p").publish("away/x", "new", 1)
     away.start()
     back = away.client("far", **kept())
     assert back.connack.session_present
@@ -61,7 +66,7 @@ def test_a_node_that_starts_again_waits_for_one_that_is_away(start, tmp_path, id
     assert back.message(30).payload == b"new"
     until(lambda: status(other)["disk_bytes"] == 0, "nothing waits any more", 30)
     away.kill()
-    until(lambda: states(other)["n2"] == "down", "the next death is noticed", 30)
+    until(is_down, "the next death is noticed", 30)
     assert other.terminate() == 0
     other.start()
     run(other, "cluster", "remove", "n2")
