@@ -17,6 +17,7 @@ mod frame;
 mod freight;
 mod greeting;
 mod introduction;
+mod leavers;
 mod letter;
 pub mod limits;
 mod packed;
@@ -36,10 +37,11 @@ pub use self::frame::FRAME_ROOM;
 pub use self::freight::{Freight, MessageFreight, PacketsFreight};
 pub use self::greeting::Greeting;
 pub use self::introduction::Introduction;
+pub use self::leavers::Leavers;
 pub use self::letter::{
     Claim, Count, Counted, Delay, Delayed, Delays, Differing, Fence, Fenced, Fetch, Found, Letter,
     Lookup, Matches, Missing, Offer, Older, Part, Piece, Release, Replica, Replicas, Report,
-    Search, Sought, Sums, Verdict, Witness, Witnesses,
+    Search, Sought, Sums, Unaware, Verdict, Witness, Witnesses,
 };
 pub use self::limits::RECORD_BYTES;
 pub use self::receiver::Receiver;

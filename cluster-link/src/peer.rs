@@ -66,3 +66,11 @@ impl PeerSet {
         })
     }
 }
+
+impl FromIterator<Peer> for PeerSet {
+    fn from_iter<I: IntoIterator<Item = Peer>>(peers: I) -> Self {
+        let mut set = Self::EMPTY;
+        peers.into_iter().for_each(|peer| set.insert(peer));
+        set
+    }
+}

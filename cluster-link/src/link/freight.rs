@@ -10,8 +10,8 @@ use rkyv::{Archive, Serialize};
 use wire_message::{ShardId, append};
 
 use super::content::owned;
-use super::frame::{self, Archived, FRAME_ROOM};
-use super::{Content, Letter, LinkError, Ticket, Witness};
+use super::frame::{self, FRAME_ROOM};
+use super::{Content, Leavers, Letter, LinkError, Ticket, Witness};
 
 /// The content of a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +54,8 @@ pub struct MessageFreight<'a> {
     pub ticket: Option<Ticket>,
     /// Who has it from earlier attempts. They stand behind the ticket as an archive, if there are any, and need one.
     pub witnesses: Vec<Witness>,
+    /// It is for these sessions only. They stand before all else, behind a kind of their own: earlier versions skip the message.
+    pub leavers: Option<Leavers>,
 }
 
 /// Publishes of one client, in order, as they came.
@@ -134,6 +136,7 @@ const INTEREST: u8 = 0;
 const MESSAGE: u8 = 1;
 const PACKETS: u8 = 2;
 const LETTER: u8 = 3;
+const MESSAGE_FOR_LEAVERS: u8 = 4;
 
 impl<'a> Freight<'a> {
     /// Appends the freight, for [`super::Sender::push`].
@@ -163,8 +166,17 @@ impl<'a> Freight<'a> {
                     plain: message.plain,
                     groups: message.groups.clone(),
                 };
-                let parts = [message.topic, message.properties, message.payload];
-                put(MESSAGE, &particulars, &parts, out);
+                match message.leavers {
+                    Some(leavers) => {
+                        out.push(MESSAGE_FOR_LEAVERS);
+                        leavers.write(out);
+                    }
+                    None => out.push(MESSAGE),
+                }
+                frame::put(&particulars, out);
+                for part in [message.topic, message.properties, message.payload] {
+                    append(out, part);
+                }
                 put_end(message.received_at, message.ticket, out);
                 if !message.witnesses.is_empty() {
                     frame::put(&message.witnesses, out);
@@ -197,7 +209,12 @@ impl<'a> Freight<'a> {
                 let letter = Letter::read(body)?.map(Cow::Owned);
                 Ok(letter.map(|letter| Self::Letter(ShardId(*shard), letter)))
             }
-            MESSAGE => read_message(body).map(|message| Some(Self::Message(message))),
+            MESSAGE => read_message(body, None).map(|message| Some(Self::Message(message))),
+            MESSAGE_FOR_LEAVERS => {
+                let body_behind = body.get(Leavers::BYTES..).ok_or(LinkError::Malformed)?;
+                let message = read_message(body_behind, Leavers::read(body))?;
+                Ok(Some(Self::Message(message)))
+            }
             PACKETS => {
                 let particulars = frame::read::<ArchivedPacketsV1>(body)?;
                 let mut rest = behind_archive(body)?;
@@ -214,7 +231,7 @@ impl<'a> Freight<'a> {
     }
 }
 
-fn read_message(body: &[u8]) -> Result<MessageFreight<'_>, LinkError> {
+fn read_message(body: &[u8], leavers: Option<Leavers>) -> Result<MessageFreight<'_>, LinkError> {
     let particulars = frame::read::<ArchivedMessageV1>(body)?;
     let mut rest = behind_archive(body)?;
     let expiry_s = particulars.expiry_s.to_native();
@@ -238,15 +255,8 @@ fn read_message(body: &[u8]) -> Result<MessageFreight<'_>, LinkError> {
             .get(8 + Ticket::BYTES..)
             .and_then(|end| owned(end).ok())
             .unwrap_or_default(),
+        leavers,
     })
-}
-
-fn put<T: Archived>(kind: u8, particulars: &T, parts: &[&[u8]], out: &mut Vec<u8>) {
-    out.push(kind);
-    frame::put(particulars, out);
-    for part in parts {
-        append(out, part);
-    }
 }
 
 /// Appends what the first version did not have.

@@ -106,6 +106,8 @@ letters! {
     Search = 20,
     /// The answer.
     Witnesses = 21,
+    /// To who has a session, before its rest is asked for.
+    Unaware = 22,
 }
 
 /// A client connects to the sender.
@@ -194,7 +196,7 @@ pub enum Part {
     },
     /// QoS 2 messages of the client whose PUBREL is awaited.
     Receipts,
-    /// What has come since the head was asked for. All other nodes know by now that the client is elsewhere.
+    /// What has come since the head was asked for. All other nodes know by now that the client is elsewhere, but for the [`Unaware`].
     Tail {
         /// The first number given since.
         from: u64,
@@ -236,6 +238,13 @@ pub enum Found {
     },
     /// The client is connecting there, later than to who asks.
     Superseded,
+}
+
+/// Nodes that may not know what the sender's sessions want. They go on sending that to where these were before.
+#[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct Unaware {
+    /// Their ids.
+    pub nodes: Vec<[u8; 16]>,
 }
 
 /// To be answered at once: what the receiver sent before has come then, and what the sender sent before is known.

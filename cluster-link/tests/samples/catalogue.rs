@@ -6,10 +6,10 @@ use cluster_link::NodeId;
 use cluster_link::interest::{Delta, Inquiry, Pattern, Repair, Wish};
 use cluster_link::link::{
     Change, Changes, Claim, Clearance, Content, Count, Counted, Delay, Delayed, Delays, Differing,
-    Feeds, Fence, Fenced, Fetch, Found, Freight, Greeting, Introduction, Letter, Lookup, Matches,
-    MessageFreight, Missing, Offer, Older, PacketsFreight, Part, Piece, Places, RegisterWord,
-    Release, Removed, Replica, Replicas, Report, Search, Sought, Sums, Ticket, Verdict, Witness,
-    Witnesses,
+    Feeds, Fence, Fenced, Fetch, Found, Freight, Greeting, Introduction, Leavers, Letter, Lookup,
+    Matches, MessageFreight, Missing, Offer, Older, PacketsFreight, Part, Piece, Places,
+    RegisterWord, Release, Removed, Replica, Replicas, Report, Search, Sought, Sums, Ticket,
+    Unaware, Verdict, Witness, Witnesses,
 };
 use wire_message::ShardId;
 
@@ -73,7 +73,7 @@ pub(crate) fn all() -> Vec<(&'static str, Sample)> {
             }),
         ),
     ];
-    let freights = messages().into_iter().chain(interest());
+    let freights = messages().into_iter().chain(passing_on()).chain(interest());
     all.extend(freights.map(|(name, freight)| (name, Sample::Freight(freight))));
     let letters = claims().into_iter().chain(sessions());
     let letters = letters.chain(retained()).chain(evacuation());
@@ -85,8 +85,8 @@ pub(crate) fn all() -> Vec<(&'static str, Sample)> {
     all
 }
 
-fn messages() -> Vec<(&'static str, Freight<'static>)> {
-    let message = MessageFreight {
+fn message() -> MessageFreight<'static> {
+    MessageFreight {
         topic: b"site/7",
         properties: &[1, 1],
         payload: b"on",
@@ -99,7 +99,33 @@ fn messages() -> Vec<(&'static str, Freight<'static>)> {
         received_at: Some(1_700_000_000_000),
         ticket: None,
         witnesses: Vec::new(),
-    };
+        leavers: None,
+    }
+}
+
+fn passing_on() -> [(&'static str, Freight<'static>); 2] {
+    let unaware = Letter::Unaware(Unaware {
+        nodes: vec![[7; 16]],
+    });
+    let leavers = Some(Leavers {
+        node: 0x4142_4344_4546_4748,
+        from: 1_700_000_000_002,
+        until: 1_700_000_000_003,
+    });
+    [
+        ("unaware", Freight::Letter(ShardId(3), Cow::Owned(unaware))),
+        (
+            "message-leavers",
+            Freight::Message(MessageFreight {
+                leavers,
+                ..message()
+            }),
+        ),
+    ]
+}
+
+fn messages() -> Vec<(&'static str, Freight<'static>)> {
+    let message = message();
     let undated = MessageFreight {
         expiry_s: None,
         groups: Vec::new(),

@@ -11,13 +11,14 @@
 //! has it: `searches.rs`.
 //!
 //! A client has one session in the whole cluster. `registry.rs` says who decides which node has it, `moves.rs` how it
-//! gets to where its client connects, and `giving.rs` how it leaves. A node that is to be taken out of the cluster gives all of
-//! them away: `evacuation.rs`. Retained messages are on all nodes: `replicas.rs`.
+//! gets to where its client connects, and `giving.rs` how it leaves. What comes for it afterwards is passed on: `debts.rs`. A node that is to be
+//! taken out of the cluster gives all of them away: `evacuation.rs`. Retained messages are on all nodes: `replicas.rs`.
 //!
 
 mod arrival;
 mod arrivals;
 mod claims;
+mod debts;
 mod evacuation;
 mod fences;
 mod frames;
@@ -32,6 +33,7 @@ mod moves;
 mod notes;
 mod offers;
 mod outlet;
+mod queues;
 mod registry;
 mod replicas;
 mod reports;
@@ -47,8 +49,10 @@ use cluster_link::interest::Announcer;
 use cluster_link::link::Content;
 use cluster_link::{Peer, PeerSet};
 use shard_topics::{Place as FilterPlace, node_shard};
+use store_model::Number;
 use wire_message::{ShardId, ShardSet};
 
+use self::debts::EarlierDebt;
 use self::heirs::Heirs;
 use self::inlet::Inlet;
 use self::kept::Kept;
@@ -118,8 +122,12 @@ pub(crate) struct Cluster {
     registry: Option<Box<Registry>>,
     /// What waits on the disk for nodes that are away.
     kept: Kept,
+    /// What an earlier run owed to nodes that are not known yet.
+    earlier_debts: Vec<EarlierDebt>,
     /// What nodes that are away were to give to members of groups.
     heirs: Heirs,
+    /// Where messages wait on the disk that look for a member of a group; `None`: none has in this run.
+    queue_for_groups: Option<Number>,
     /// What is retained, here and on all nodes; `None`: as above.
     replicas: Option<Box<Replicas>>,
 }
@@ -139,7 +147,9 @@ impl Cluster {
             early: None,
             registry: None,
             kept: Kept::default(),
+            earlier_debts: Vec::new(),
             heirs: Heirs::default(),
+            queue_for_groups: None,
             replicas: Replicas::new(place),
         }
     }
@@ -178,6 +188,20 @@ impl Engine {
     /// Whether a number is that of another node.
     pub(crate) const fn is_node(&self, shard: ShardId) -> bool {
         shard.index() >= self.place.shards
+    }
+
+    /// Nodes that there are, or that may come back.
+    fn known_nodes(&self) -> PeerSet {
+        let met: PeerSet = self.cluster.nodes.keys().copied().collect();
+        met.union(self.cluster.recalled)
+    }
+
+    /// Those of them that are down, or that this shard does not reach.
+    fn absent_nodes(&self) -> PeerSet {
+        let registry = self.cluster.registry.as_deref();
+        let up = registry.map_or(PeerSet::EMPTY, |registry| registry.roster.up);
+        self.known_nodes()
+            .without(up.without(self.cluster.heirs.away))
     }
 
     /// Leaves out nodes that have no room, for a message that may be lost. Those who publish it don't wait for

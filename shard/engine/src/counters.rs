@@ -131,7 +131,9 @@ counters! {
     messages_nodes_received = "messages.nodes.received",
     /// Messages from other nodes that no session here wanted.
     messages_nodes_unwanted = "messages.nodes.unwanted",
-    /// QoS 0 messages that were not sent to a node that did not keep up.
+    /// Messages from other nodes that were passed on, one for each node, because sessions had left without those knowing.
+    messages_nodes_passed_on = "messages.nodes.passed_on",
+    /// Messages that were not sent to a node that did not keep up: of QoS 0, or passed on beyond the bound of that.
     messages_nodes_dropped = "messages.nodes.dropped",
     /// Messages that nobody got.
     messages_dropped = "messages.dropped",

@@ -269,13 +269,7 @@ impl Clients {
             return true;
         };
         let ids: Vec<u32> = delivery.subscription_ids().collect();
-        let wish = Wish {
-            qos: delivery.qos(),
-            retain: delivery.retain(),
-            ids: &ids,
-            group: None,
-            group_hash: 0,
-        };
+        let wish = Wish::of(delivery, &ids);
         let mount = self.mount_bytes(connection);
         let mut parcel = Parcel::shared(delivery.message(), now);
         if self.is_too_large(connection, &wish, &parcel) {

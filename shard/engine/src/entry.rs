@@ -12,6 +12,7 @@ use core::net::SocketAddr;
 use std::sync::Arc;
 
 use cluster_link::Peer;
+use cluster_link::link::Leavers;
 use shard_topics::{Mark, Presence, RetainedCursor, Route, SessionIndex};
 use wire_message::{
     Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicFilter, TopicName, TopicRef,
@@ -125,8 +126,8 @@ pub enum InterestWish {
 pub struct Publish {
     /// The message.
     pub message: Arc<Message>,
-    /// Shared subscriptions for which the receiver picks one member each.
-    pub groups: Option<Box<GroupPicks>>,
+    /// For whom it is in particular.
+    pub picks: Option<Box<Picks>>,
     /// Goes with a QoS 2 message that must not be stored twice.
     pub taking: Option<Box<Taking>>,
     /// Whether plain subscriptions get it too.
@@ -194,9 +195,22 @@ pub(crate) const fn usual_message<'a>(
     }
 }
 
-/// The shared subscriptions that a shard was picked for.
+/// For which of the receiver's sessions a message is, if not just for all that want it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GroupPicks(pub Vec<GroupPick>);
+pub struct Picks {
+    /// Shared subscriptions for which the receiver picks one member each.
+    pub groups: Vec<GroupPick>,
+    /// Of plain subscriptions only those of these sessions get it.
+    pub leavers: Option<Leavers>,
+}
+
+impl Picks {
+    /// `None` if there is nothing particular.
+    #[inline]
+    pub(crate) fn boxed(groups: Vec<GroupPick>, leavers: Option<Leavers>) -> Option<Box<Self>> {
+        (!groups.is_empty() || leavers.is_some()).then(|| Box::new(Self { groups, leavers }))
+    }
+}
 
 /// A shared subscription that a shard was picked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! From matching filters to sessions: plain subscriptions and shared ones.
 
-use shard_topics::{FilterId, Subscriber, Subscription};
+use shard_topics::{FilterId, SessionIndex, Subscriber, Subscription};
 use wire_message::{Instant, MessageRef, Qos};
 use wire_mqtt::{ReasonCode, Version};
 
@@ -15,11 +15,23 @@ use crate::settings::Overlap;
 
 /// One copy for one session, although several of its subscriptions may match.
 #[derive(Debug)]
-struct Copy {
-    session: SessionKey,
+pub(crate) struct Copy {
+    pub(crate) session: SessionKey,
     qos: Qos,
     retain: bool,
     ids: Vec<u32>,
+}
+
+impl Copy {
+    pub(crate) fn wish(&self) -> Wish<'_> {
+        Wish {
+            qos: self.qos,
+            retain: self.retain,
+            ids: &self.ids,
+            group: None,
+            group_hash: 0,
+        }
+    }
 }
 
 impl Engine {
@@ -76,21 +88,18 @@ impl Engine {
         any
     }
 
-    /// One copy for each session, at the highest granted quality of service and with the
-    /// identifiers of all matching subscriptions.
+    /// Whether anybody subscribes; and one copy for each session that `is_meant`, at the highest granted quality of service and with
+    /// the identifiers of all matching subscriptions.
     ///
     /// # Specification
     ///
     /// \[v5 3.3.4-2\], \[v5 3.3.4-3\], \[v5 3.3.4-4\], \[v5 3.3.4-5\], \[v311 3.3.5-1\].
-    fn deliver_merged(
+    pub(crate) fn copies(
         &mut self,
-        parcel: &mut Parcel<'_>,
+        message: &MessageRef<'_>,
         matches: &[FilterId],
-        stored: bool,
-        now: Instant,
-        out: &mut Outputs,
-        refused: &mut Vec<SessionKey>,
-    ) -> bool {
+        is_meant: impl Fn(&Clients, SessionIndex) -> bool,
+    ) -> (bool, Vec<Copy>) {
         let (clients, index) = (&mut self.clients, &self.index);
         let mut any = false;
         let mut copies: Vec<Copy> = Vec::new();
@@ -99,7 +108,9 @@ impl Engine {
             .flat_map(|id| index.filter(*id).subscribers())
         {
             any = true;
-            if let Some((session, wish)) = clients.wish(&subscriber, parcel.message()) {
+            if is_meant(clients, subscriber.session)
+                && let Some((session, wish)) = clients.wish(&subscriber, message)
+            {
                 let ids = subscriber.subscription.identifier.map(Into::into);
                 let ids = ids.into_iter().collect();
                 copies.push(Copy {
@@ -120,26 +131,29 @@ impl Engine {
             }
             same
         });
+        (any, copies)
+    }
+
+    /// Delivers one copy to each session, however many of its subscriptions match.
+    fn deliver_merged(
+        &mut self,
+        parcel: &mut Parcel<'_>,
+        matches: &[FilterId],
+        stored: bool,
+        now: Instant,
+        out: &mut Outputs,
+        refused: &mut Vec<SessionKey>,
+    ) -> bool {
+        let (any, copies) = self.copies(parcel.message(), matches, |_, _| true);
+        let clients = &mut self.clients;
         if stored {
             let stored = copies
                 .iter()
                 .filter(|copy| clients.stored(copy.session).is_some());
             clients.begin_message(stored.take(2).count());
         }
-        for Copy {
-            session,
-            qos,
-            retain,
-            ids,
-        } in copies
-        {
-            let wish = Wish {
-                qos,
-                retain,
-                ids: &ids,
-                group: None,
-                group_hash: 0,
-            };
+        for copy in copies {
+            let (session, wish) = (copy.session, copy.wish());
             if clients.puts_off(session, &wish, parcel) {
                 continue;
             }
@@ -182,7 +196,9 @@ impl Engine {
             let Some(id) = group.filter(|_| connected || !pick.online) else {
                 // Its members have left; the owner of the filter knows who is there now.
                 let message = parcel.owned().clone();
-                self.redispatch(message, pick.hash, Vec::new());
+                if self.redispatch_stored(message, pick.hash) {
+                    served ^= pick.hash;
+                }
                 continue;
             };
             let name: Box<str> = self.index.group(id).name().into();
@@ -219,7 +235,7 @@ impl Engine {
         served
     }
 
-    fn is_expired(&mut self, message: &MessageRef<'_>, now: Instant) -> bool {
+    pub(crate) fn is_expired(&mut self, message: &MessageRef<'_>, now: Instant) -> bool {
         let expired = message.expiry.is_past(now);
         if expired {
             self.clients.counters.messages_dropped += 1;

@@ -47,6 +47,7 @@ mod interest;
 mod introduction;
 mod key;
 mod lanes;
+mod leavers;
 pub mod limits;
 mod links;
 mod listeners;
@@ -99,7 +100,7 @@ pub use division::Division;
 pub use door::Door;
 pub use engine::{Engine, Place, Refused};
 pub use entry::{
-    Adoption, Answer, Entry, GroupPick, GroupPicks, InterestWish, Interested, KeptFrame, Packets,
+    Adoption, Answer, Entry, GroupPick, InterestWish, Interested, KeptFrame, Packets, Picks,
     Publish, RequestId, RetainedChunk, RetainedQuery,
 };
 pub use exchange::{AuthenticationStep, Memory};

@@ -122,7 +122,7 @@ pub const TWINS_GIVEN_MAX: usize = 1 << 14;
 pub const TWINS_FORGOTTEN_MAX: usize = 4096;
 
 /// Messages of QoS 1 and 2 for a session that is on its way from another node, kept in memory until it is here. Full: further
-/// ones come before them.
+/// ones come before them. As many again that are passed on to it: further ones come only if it is known by then that they are meant.
 pub const ASIDE_MAX: usize = 4096;
 
 /// Numbers kept for what comes last of a session from another node, so that it stands before what the session got by
@@ -258,8 +258,11 @@ const _: () = assert!(
     "most of a ring is for publishes"
 );
 
+/// For how long tickets of QoS 2 messages are remembered, and where sessions came from. Full: what is repeated later can come twice.
+pub const TICKET_AGE_MAX: Duration = Duration::from_hours(1);
+
 /// Sessions of a shard of which it is remembered where they came from, about 200 bytes each. Full: the one that came first is
-/// forgotten, and a QoS 2 message from before that time can come twice.
+/// forgotten: a QoS 2 message from before that time can come twice, and what is passed on does not come.
 pub const STAYS_MAX: usize = 1 << 17;
 
 /// Those of them that are forgotten at once for their age. Full: more are half a minute later.
@@ -267,6 +270,16 @@ pub const STAYS_FORGOTTEN_MAX: usize = 4096;
 
 /// Nodes that a session remembers to have left. Full: the first is forgotten, and what it has got there can come twice.
 pub const FORMER_STAYS_MAX: usize = 4;
+
+/// Further ones that it remembers because messages may be passed on from there. Full: the first is forgotten, and those do not come.
+pub const OWED_STAYS_MAX: usize = 28;
+
+/// Filters that a shard goes on wanting for sessions that have left while a node was out of reach, about 80 bytes each. Full: what
+/// that node publishes in the moment when it comes back may not reach further ones.
+pub const FILTERS_LEFT_MAX: usize = 1 << 20;
+
+/// Those of them that are withdrawn at once. Full: the next tick, 20 ms later, goes on.
+pub const FILTERS_WITHDRAWN_MAX: usize = 1024;
 
 /// Packet ids that a client can release on its new node before it repeats a QoS 2 message there. Full: that can come twice.
 pub const RELEASED_MAX: usize = 256;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_link::link::Witness;
+use cluster_link::link::{Leavers, Witness};
 use shard_session::Delivery;
 use wire_message::{Instant, Message, MessageRef, Qos, TopicRef};
 use wire_mqtt::forward::{self, Form};
@@ -24,6 +24,8 @@ pub(crate) struct Parcel<'a> {
     expiry_remaining_s: Option<u32>,
     /// What goes with it to shards that store it, if it must not be stored twice.
     pub(crate) taking: Option<Box<Taking>>,
+    /// Only these sessions get it.
+    pub(crate) leavers: Option<&'a Leavers>,
     /// Whether a client waits for what is written of it.
     pub(crate) is_urgent: bool,
     /// The hash by which sessions know its copies, once one of them had to.
@@ -56,7 +58,18 @@ pub(crate) struct Wish<'a> {
     pub(crate) group_hash: u64,
 }
 
-impl Wish<'_> {
+impl<'a> Wish<'a> {
+    /// That of a plain subscription for which a delivery was made; `ids` are its identifiers.
+    pub(crate) fn of(delivery: &Delivery, ids: &'a [u32]) -> Self {
+        Self {
+            qos: delivery.qos(),
+            retain: delivery.retain(),
+            ids,
+            group: None,
+            group_hash: 0,
+        }
+    }
+
     /// The delivery for a window or queue.
     pub(crate) fn delivery(&self, parcel: &mut Parcel<'_>) -> Delivery {
         let message = parcel.owned().clone();
@@ -80,6 +93,7 @@ impl<'a> Parcel<'a> {
             forms: [Encoded::EMPTY; FORMS],
             expiry_remaining_s,
             taking: None,
+            leavers: None,
             is_urgent: false,
             twin: None,
             arrived_at: message.received_at,

@@ -43,4 +43,5 @@ pub(crate) use line::{Line, Packet};
 pub(crate) use once::Once;
 pub(crate) use quota::Quota;
 pub use receipts::Taking;
+pub(crate) use receipts::by_exchange;
 pub use restore::Restored;

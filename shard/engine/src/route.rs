@@ -15,7 +15,7 @@ use wire_message::{Instant, Message, MessageRef, Qos, ShardId, ShardSet};
 use crate::backlog::ItemKey;
 use crate::cluster::InletKey;
 use crate::engine::Engine;
-use crate::entry::{Answer, Entry, GroupPick, GroupPicks, Publish};
+use crate::entry::{Answer, Entry, GroupPick, Picks, Publish};
 use crate::key::ConnectionKey;
 use crate::output::{Output, Outputs};
 use crate::parcel::Parcel;
@@ -163,12 +163,11 @@ impl Engine {
                 waits.join(&self.clients.waits_since(before));
                 continue;
             }
-            let groups = (!picked.is_empty()).then(|| Box::new(GroupPicks(picked)));
             let message = Arc::clone(parcel.owned());
             self.clients.counters.messages_forward += 1;
             let entry = Entry::Publish(Publish {
                 message,
-                groups,
+                picks: Picks::boxed(picked, parcel.leavers.copied()),
                 taking: parcel
                     .taking
                     .clone()
@@ -200,7 +199,9 @@ impl Engine {
         if let Some(taking) = &taking {
             self.clients.begin_taking(&taking.witnesses);
         }
-        if plain {
+        if let Some(leavers) = parcel.leavers {
+            self.deliver_to_leavers(parcel, matches, *leavers, now, out);
+        } else if plain {
             self.deliver_plain(parcel, matches, stored, now, out);
         }
         // Groups that have it were not picked.
@@ -257,7 +258,7 @@ impl Engine {
     ) {
         let Publish {
             message,
-            groups,
+            picks,
             taking,
             plain,
             stored,
@@ -265,7 +266,8 @@ impl Engine {
         } = publish;
         let mut parcel = Parcel::shared(&message, now);
         parcel.taking = taking;
-        let picks = groups.as_ref().map_or(&[][..], |groups| &groups.0);
+        parcel.leavers = picks.as_ref().and_then(|picks| picks.leavers.as_ref());
+        let picks = picks.as_ref().map_or(&[][..], |picks| &picks.groups);
         self.deliver_forwarded(&mut parcel, (plain, stored), picks, now, out);
         if stored {
             self.note_written(from, urgent);

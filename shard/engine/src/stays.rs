@@ -3,10 +3,9 @@
 //! A [`Witness`] says that a message came to a place at a time. A session has the message if it was there then: on this node,
 //! or on one that it has left since. Where that is not known any more, twice is better than never.
 
-use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_link::link::Witness;
+use cluster_link::link::{Leavers, Witness};
 use shard_topics::GroupRoute;
 use store_model::{Home, Number, Stay, Stays, StoredReceipt, UnixMillis};
 use wire_message::{Instant, ShardId};
@@ -14,10 +13,10 @@ use wire_mqtt::PacketId;
 
 use crate::clients::Clients;
 use crate::connection::SessionKey;
-use crate::limits::{GROUPS_SEARCHED_MAX, RELEASED_MAX, STAYS_FORGOTTEN_MAX, STAYS_MAX};
-
-/// For how long it is remembered where a session came from: as long as tickets are.
-const AGE_MAX: Duration = Duration::from_hours(1);
+use crate::limits::{
+    FORMER_STAYS_MAX, GROUPS_SEARCHED_MAX, OWED_STAYS_MAX, RELEASED_MAX, STAYS_FORGOTTEN_MAX,
+    STAYS_MAX, TICKET_AGE_MAX,
+};
 
 /// Since when a session is here that is on its way.
 pub(crate) const NOT_YET: UnixMillis = UnixMillis(u64::MAX);
@@ -82,6 +81,35 @@ impl StayBook {
         let was_there =
             |stay: &Stay| stay.node == witness.node && stay.since < at && at < stay.until;
         witness.node == self.own && self.since(key) < at || self.former(key).iter().any(was_there)
+    }
+
+    /// Where a session was before, as far as the next node is told at `wall`.
+    pub(crate) fn former_to_give(&self, key: SessionKey, wall: UnixMillis) -> Vec<Stay> {
+        shortened(self.former(key), FORMER_STAYS_MAX - 1, wall)
+    }
+
+    /// Whether a session is one of these.
+    pub(crate) fn is_among(&self, key: SessionKey, leavers: Leavers) -> bool {
+        let span = leavers.from..=leavers.until;
+        let mut stays = self.former(key).iter().filter(|stay| !stay.is_whole);
+        stays.any(|stay| stay.node == leavers.node && span.contains(&stay.until.0))
+    }
+
+    /// An older session is joined to one at `wall`, which is to get what is passed on for that one's `stays`.
+    pub(crate) fn inherit(&mut self, key: SessionKey, stays: &[Stay], wall: UnixMillis) {
+        // It has nothing of what came there.
+        let owed = stays.iter().filter(|stay| !stay.is_whole).map(|stay| Stay {
+            node: stay.node,
+            since: stay.until,
+            until: stay.until,
+            ..Stay::default()
+        });
+        let owed = owed.filter(|stay| stay.until > too_old(wall));
+        let former: Vec<Stay> = owed.chain(self.former(key).iter().cloned()).collect();
+        // Sessions are forgotten by that time, and this one is to be remembered for half as long at least.
+        let since = UnixMillis(too_old(wall).0.midpoint(wall.0)).max(self.since(key));
+        let former = shortened(&former, FORMER_STAYS_MAX, wall);
+        self.put(key, Stays { since, former });
     }
 
     /// The stay of which the session is left that `node` has by the claim `epoch`, if it is.
@@ -157,14 +185,29 @@ impl Clients {
 
     /// Forgets where the next sessions came from that have been here for long.
     pub(crate) fn forget_old_stays(&mut self, now: Instant) {
-        let age_ms = AGE_MAX.as_secs() * 1000;
-        let before = UnixMillis(self.journal.clock().at(now).0.saturating_sub(age_ms));
+        let before = too_old(self.journal.clock().at(now));
         for _ in 0..STAYS_FORGOTTEN_MAX {
             if !self.stays.forget_oldest(before) {
                 return;
             }
         }
     }
+}
+
+/// What was before this time is forgotten at `wall`.
+const fn too_old(wall: UnixMillis) -> UnixMillis {
+    UnixMillis(wall.0.saturating_sub(TICKET_AGE_MAX.as_secs() * 1000))
+}
+
+/// The last `count` of some stays, and earlier ones for which messages may still be passed on at `wall`.
+fn shortened(stays: &[Stay], count: usize, wall: UnixMillis) -> Vec<Stay> {
+    let (earlier, last) = stays.split_at(stays.len().saturating_sub(count));
+    let owed = earlier.iter().rev();
+    let owed = owed.filter(|stay| !stay.is_whole && stay.until > too_old(wall));
+    let mut kept: Vec<Stay> = owed.take(OWED_STAYS_MAX).cloned().collect();
+    kept.reverse();
+    kept.extend_from_slice(last);
+    kept
 }
 
 /// Whether a stay is only there for its tickets: see [`StayBook::begin_doubt`].
@@ -199,12 +242,14 @@ pub(crate) fn joined(groups: impl IntoIterator<Item = u64>) -> u64 {
 /// Those of the `groups` that want a message which have got it before, by their hashes. A witness tells nothing if one of its
 /// groups is gone.
 pub(crate) fn served(witnesses: &[Witness], groups: &[GroupRoute]) -> Vec<u64> {
-    let mut served = Vec::new();
-    for witness in witnesses.iter().filter(|witness| witness.groups != 0) {
-        let hashes: Vec<u64> = groups.iter().map(|group| group.hash).collect();
-        served.extend(parts_of(witness.groups, &hashes));
+    if witnesses.is_empty() {
+        return Vec::new();
     }
-    served
+    let hashes: Vec<u64> = groups.iter().map(|group| group.hash).collect();
+    let serving = witnesses.iter().filter(|witness| witness.groups != 0);
+    serving
+        .flat_map(|it| parts_of(it.groups, &hashes))
+        .collect()
 }
 
 /// The `hashes` that `all` is joined of.

@@ -6,11 +6,17 @@
 //! While the older one is on its way, what comes for the session itself is put aside: it belongs behind that.
 //!
 //! A session that goes on to another node before an older one is found takes along what it remembers.
+//!
+//! A third way is that a node which the session has left passes a message on (`leavers.rs`). That copy is set against whichever of
+//! the other two was delivered, under the complement of the hash.
+
+mod passed_on;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
+use cluster_link::link::Leavers;
 use shard_session::Delivery;
 use store_model::WallClock;
 use wire_message::{Instant, Message, MessageRef, Qos, Seed};
@@ -52,6 +58,10 @@ struct Memory {
     inherited: BTreeMap<u64, i32>,
     /// An older session may be found that nobody has heard of.
     is_lasting: bool,
+    /// Messages may be passed on from where it was.
+    is_leaver: bool,
+    /// `Some`: the rest of an older one is awaited, which tells whether these are for it.
+    passed_on: Option<Vec<(Delivery, Leavers)>>,
     /// `Some`: the older one is on its way.
     aside: Option<Vec<Delivery>>,
     /// What it has got meanwhile as a member of shared subscriptions, with their hashes: nobody else has that.
@@ -77,6 +87,7 @@ impl Twins {
     /// The same for a session that is on its way here.
     pub(crate) fn begin_aside(&mut self, key: SessionKey) {
         self.sessions.entry(key).or_default().aside = Some(Vec::new());
+        self.begin_rest(key);
     }
 
     /// Notes what comes for a shared subscription to a session that is on its way.
@@ -218,13 +229,7 @@ impl Clients {
                 continue;
             }
             let ids: Vec<u32> = delivery.subscription_ids().collect();
-            let wish = Wish {
-                qos: delivery.qos(),
-                retain: delivery.retain(),
-                ids: &ids,
-                group: None,
-                group_hash: 0,
-            };
+            let wish = Wish::of(&delivery, &ids);
             self.deliver(key, &wish, &mut parcel, now, out);
         }
     }
@@ -234,12 +239,21 @@ impl Clients {
         let message = *parcel.message();
         let is_looked_at = message.qos != Qos::AtMostOnce && self.twins.sessions.contains_key(&key);
         is_looked_at && {
-            let (clock, seed) = (self.journal.clock(), self.seed);
-            let twin = parcel.twin;
-            let hash = twin.unwrap_or_else(|| hash_of(&message, clock, seed));
-            parcel.twin = Some(hash);
-            self.twins.note(key, hash, way)
+            let hash = self.twin_of(parcel);
+            self.twins.note(key, hash, way) || self.twins.note_delivered(key, hash)
         }
+    }
+
+    /// Notes a message that is passed on to a session; whether it has come by another way before.
+    pub(crate) fn has_had_passed_on(&mut self, key: SessionKey, parcel: &mut Parcel<'_>) -> bool {
+        let hash = self.twin_of(parcel);
+        self.twins.note_passed_on(key, hash)
+    }
+
+    fn twin_of(&self, parcel: &mut Parcel<'_>) -> u64 {
+        let message = *parcel.message();
+        let hash = || hash_of(&message, self.journal.clock(), self.seed);
+        *parcel.twin.get_or_insert_with(hash)
     }
 }
 

@@ -109,6 +109,19 @@ impl Engine {
         mark: Mark,
         out: &mut Outputs,
     ) {
+        if let Some(interested) = self.take_subscription(key, id, mark, out) {
+            self.withdraw(&interested, out);
+        }
+    }
+
+    /// Takes one subscription out of the index; what its owners are still to be told of.
+    pub(crate) fn take_subscription(
+        &mut self,
+        key: SessionKey,
+        id: SubscriptionId,
+        mark: Mark,
+        out: &mut Outputs,
+    ) -> Option<Interested> {
         let index = SessionIndex(key.index());
         let member = id.group().and_then(|group| {
             self.index
@@ -124,9 +137,7 @@ impl Engine {
             Presence::Offline
         };
         let interested = Interested::new(self.index.target(id), mark, presence);
-        let Some(gone) = self.index.unsubscribe(id, index) else {
-            return;
-        };
+        let gone = self.index.unsubscribe(id, index)?;
         if gone.subscription.exclusive {
             self.give_back(interested.filter.clone(), index, out);
         }
@@ -136,7 +147,7 @@ impl Engine {
             self.subscriptions_system -= 1;
             self.tell_system();
         }
-        self.withdraw(&interested, out);
+        Some(interested)
     }
 
     /// Tells the owners of a session's shared subscriptions that its client came or went.

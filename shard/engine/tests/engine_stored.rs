@@ -29,6 +29,8 @@ mod exchanges;
 mod extensions;
 #[path = "engine/flapping.rs"]
 mod flapping;
+#[path = "engine/following.rs"]
+mod following;
 #[path = "engine/forwarding.rs"]
 mod forwarding;
 #[path = "engine/grants.rs"]

@@ -56,8 +56,9 @@ impl DepthSet {
 /// whether anybody listens to what the broker tells about itself.
 ///
 /// The only memory that shards share for writing. Every word has one writer: the owner of the
-/// bucket, or the shard whose depths it holds (the depth counter alone has several, and is only
-/// ever added to). In a cluster, shards also tell each other here when they have heard other nodes.
+/// bucket, or the shard whose depths it holds (two counters have several, and are only
+/// ever added to and subtracted from). In a cluster, shards also tell each other here when they have heard other nodes, and when
+/// sessions have left without these knowing.
 ///
 /// # Memory order
 ///
@@ -78,6 +79,10 @@ pub struct Epochs {
     shards: usize,
     /// When each other node was heard last, by the shard that has heard it.
     heard: Box<[AtomicU64]>,
+    /// When sessions have left first and last without each other node knowing, by their shard; 0: none has.
+    left: Box<[[AtomicU64; 2]]>,
+    /// How many of those are set.
+    left_count: AtomicU32,
     /// Whether other nodes may want topics too.
     in_cluster: bool,
 }
@@ -103,6 +108,8 @@ impl Epochs {
             system: (0..shards).map(|_| AtomicU32::new(0)).collect(),
             shards,
             heard: Box::default(),
+            left: Box::default(),
+            left_count: AtomicU32::new(0),
             in_cluster: false,
         }
     }
@@ -114,9 +121,10 @@ impl Epochs {
     /// As [`Self::new`].
     #[must_use]
     pub fn in_cluster(shards: usize) -> Self {
-        let heard = 0..shards * PEERS_MAX;
+        let pairs = 0..shards * PEERS_MAX;
         Self {
-            heard: heard.map(|_| AtomicU64::new(0)).collect(),
+            heard: pairs.clone().map(|_| AtomicU64::new(0)).collect(),
+            left: pairs.map(|_| Default::default()).collect(),
             in_cluster: true,
             ..Self::new(shards)
         }
@@ -221,6 +229,39 @@ impl Epochs {
         last.map_or(Instant::ZERO, Instant::from_nanos)
     }
 
+    /// Tells when sessions have left `shard` first and last without another node knowing, in milliseconds since 1970; `None`: the
+    /// node knows by now. The span only grows until then, so who reads half of a change reads a span that there was.
+    pub fn set_left(&self, shard: ShardId, node: Peer, span: Option<(u64, u64)>) {
+        let place = shard.index() * PEERS_MAX + usize::from(node.0);
+        let Some([first, last]) = self.left.get(place) else {
+            return;
+        };
+        if let Some((from, until)) = span {
+            first.store(from, Ordering::Release);
+            if last.swap(until, Ordering::AcqRel) == 0 {
+                self.left_count.fetch_add(1, Ordering::AcqRel);
+            }
+        } else if last.swap(0, Ordering::AcqRel) != 0 {
+            self.left_count.fetch_sub(1, Ordering::AcqRel);
+        }
+    }
+
+    /// When sessions have left any shard first and last without another node knowing, see [`Self::set_left`].
+    #[must_use]
+    #[inline]
+    pub fn left(&self, node: Peer) -> Option<(u64, u64)> {
+        if self.left_count.load(Ordering::Acquire) == 0 {
+            return None;
+        }
+        let shards = self.left.chunks_exact(PEERS_MAX);
+        let spans = shards.filter_map(|nodes| {
+            let [first, last] = nodes.get(usize::from(node.0))?;
+            let until = last.load(Ordering::Acquire);
+            (until != 0).then(|| (first.load(Ordering::Acquire), until))
+        });
+        spans.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)))
+    }
+
     /// Publishes the depths in use among the filters that `owner` owns.
     pub fn set_depths(&self, owner: ShardId, depths: DepthSet) {
         let [low, high] = &self.depths[owner.index()];
@@ -268,6 +309,24 @@ mod tests {
             (epochs.heard_at(node), epochs.heard_at(other)),
             (at(7), at(9))
         );
+    }
+
+    #[test]
+    fn sessions_have_left_from_the_first_to_the_last_of_any_shard() {
+        let epochs = Epochs::in_cluster(2);
+        let (node, other) = (Peer(3), Peer(4));
+        epochs.set_left(ShardId(0), node, Some((5, 5)));
+        epochs.set_left(ShardId(0), node, Some((5, 7)));
+        epochs.set_left(ShardId(1), node, Some((6, 9)));
+        assert_eq!(
+            (epochs.left(node), epochs.left(other)),
+            (Some((5, 9)), None)
+        );
+        epochs.set_left(ShardId(0), node, None);
+        epochs.set_left(ShardId(0), other, None);
+        assert_eq!(epochs.left(node), Some((6, 9)));
+        epochs.set_left(ShardId(1), node, None);
+        assert_eq!(epochs.left(node), None);
     }
 
     #[test]

@@ -88,3 +88,30 @@ def test_a_node_that_leaves_goes_on_alone_until_it_is_started_again(nodes):
     until(lambda: connected(one) == NODES - 1 and connected(leaving) == NODES - 1, "it is back", 30)
     until(lambda: "alone" in run(other, "bans", "list"), "so does what happened there")
     reach(leaving.client("q"), near, "leave/back")
+
+
+def test_messages_follow_a_session_that_has_moved_while_their_node_was_apart(nodes):
+    """They wait for the node where it was, which passes them on though it is killed in between."""
+    apart, old, new = nodes
+    publisher, client = apart.client("p"), old.client("s", **kept())
+    client.subscribe(("follow/x", 2))
+    reach(publisher, client, "follow/x")
+    run(apart, "cluster", "leave")
+    for broker in (old, new):
+        until(lambda: connected(broker) == NODES - 2, "the others know", 30)
+    sent = [str(number) for number in range(500)]
+    publisher.publish_many([("follow/x", payload) for payload in sent], 2)
+    assert new.client("s", **kept()).connack.session_present
+    until(lambda: old.counter("sessions.count") == 0, "the session has left")
+    # What is acknowledged after that is on the disk after it.
+    old.client("q").publish("follow/y", "x", 1, retain=True)
+    old.kill()
+    old.start()
+    until(lambda: connected(old) == NODES - 2 and connected(new) == NODES - 2, "it is back", 30)
+    client = new.client("s", **kept())
+    assert apart.terminate() == 0
+    apart.start()
+    got = [client.message(30).payload.decode() for _ in sent]
+    assert got + drain(client) == sent
+    assert old.counter("messages.nodes.passed_on") >= len(sent)
+    until(lambda: status(old)["disk_bytes"] == 0, "nothing waits any more", 30)

@@ -143,7 +143,7 @@ impl Driver {
             Entry::Publish(publish) => {
                 outside.stats.entries += 1;
                 // Messages to groups go again when a member leaves.
-                if publish.groups.is_none() {
+                if publish.picks.is_none() {
                     outside
                         .watches
                         .entry(self.shard, to, publish.message.payload());

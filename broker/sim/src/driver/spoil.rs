@@ -70,7 +70,7 @@ impl Driver {
         }
         let copy = Publish {
             message: publish.message.clone(),
-            groups: publish.groups.clone(),
+            picks: publish.picks.clone(),
             taking: publish.taking.clone(),
             plain: publish.plain,
             stored: publish.stored,
@@ -85,7 +85,7 @@ impl Driver {
             outside.stats.harmed += 1;
             // For nobody, so that only the number of entries is wrong.
             let copy = Publish {
-                groups: None,
+                picks: None,
                 plain: false,
                 ..copy
             };
@@ -118,7 +118,7 @@ impl Driver {
             outside.stats.harmed += 1;
             let copy = Publish {
                 message: Arc::new(message.to_message()),
-                groups: None,
+                picks: None,
                 taking: None,
                 plain: false,
                 stored: false,

@@ -22,6 +22,7 @@ fn freight_comes_back_and_what_is_cut_is_refused() {
             received_at: None,
             ticket: None,
             witnesses: Vec::new(),
+            leavers: None,
         }),
         Freight::Packets(PacketsFreight {
             publisher: 8,
@@ -103,6 +104,7 @@ fn a_message_says_when_it_came_to_those_who_read_so_far() {
         received_at: Some(1_700_000_000_000),
         ticket: None,
         witnesses: Vec::new(),
+        leavers: None,
     };
     let mut bytes = Vec::new();
     Freight::Message(message.clone()).write(&mut bytes);

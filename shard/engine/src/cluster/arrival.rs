@@ -225,12 +225,14 @@ impl Engine {
                 });
             }
             self.clients.forget_dropped(key);
+            self.take_passed_on(key, now, out);
             self.clients.take_aside(key, now, out);
             self.clients.write_head(key);
             self.clients.journal.hurry();
             waits = self.clients.waits_written();
         } else {
             self.fill(key, arrival, now);
+            self.take_passed_on(key, now, out);
             self.clients.take_aside(key, now, out);
         }
         let unmet = self.clients.awaiting.unmet(&waits);

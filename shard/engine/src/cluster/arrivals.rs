@@ -125,7 +125,9 @@ impl Engine {
     ) -> Option<usize> {
         let mut done = 0;
         let inlet = self.cluster.inlets.get(&key);
-        if inlet.is_some_and(|inlet| !inlet.arrivals.is_empty()) {
+        if inlet.is_some_and(|inlet| !inlet.arrivals.is_empty())
+            || self.leavers_of(key.peer).is_some()
+        {
             return Some(done);
         }
         self.clients.now = now;
@@ -205,13 +207,19 @@ impl Engine {
                 plain,
                 groups,
                 witnesses,
+                leavers,
             } => {
                 passage.witnesses = witnesses;
                 let near = Near {
                     plain: *plain,
                     groups,
+                    // What is passed on is not passed on again: two nodes can be in debt to each other.
+                    leavers: self
+                        .leavers_of(key.peer)
+                        .filter(|_| *plain && leavers.is_none()),
                 };
                 let mut parcel = Parcel::shared(message, now);
+                parcel.leavers = leavers.as_deref();
                 self.send_near(&mut passage, &mut parcel, near, now, out)
             }
             Cargo::Nothing => true,
@@ -234,10 +242,11 @@ impl Engine {
         let near = Near {
             plain: true,
             groups: &[],
+            leavers: self.leavers_of(passage.key.peer),
         };
         let of_frame = passage.ticket;
         loop {
-            if passage.route.is_none() {
+            if passage.route.is_none() && near.leavers.is_none() {
                 self.packets_from_node(packets, done, out);
             }
             let Some((plain, packet)) = packets.parse(*done) else {

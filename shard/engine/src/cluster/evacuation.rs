@@ -101,13 +101,15 @@ impl Engine {
         }
     }
 
-    /// Sessions and delayed messages that are still to leave this shard, as far as that is known; 0: it is done. `None`:
-    /// nobody has to leave.
+    /// Sessions and delayed messages that are still to leave this shard, as far as that is known, and nodes that may still send
+    /// something for those that have; 0: it is done. `None`: nobody has to leave.
     #[must_use]
     pub fn departing(&self) -> Option<u64> {
-        let departure = self.cluster.registry.as_deref()?.departure.as_deref()?;
+        let registry = self.cluster.registry.as_deref()?;
+        let departure = registry.departure.as_deref()?;
         if departure.terms.is_whole {
-            return Some((self.clients.sessions.len() + self.delayed.len()) as u64);
+            let left = self.clients.sessions.len() + self.delayed.len();
+            return Some((left + registry.debts.count()) as u64);
         }
         Some(match departure.stage {
             Stage::Counting(_) | Stage::Resting(_) => 1,

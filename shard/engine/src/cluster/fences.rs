@@ -7,8 +7,8 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use cluster_link::Peer;
 use cluster_link::link::{Fence, Letter};
+use cluster_link::{Peer, PeerSet};
 use shard_topics::Epochs;
 use wire_message::{Instant, ShardId};
 
@@ -44,6 +44,10 @@ pub(crate) struct Fences {
     begun_at: Option<Instant>,
     /// Who has not answered.
     missing: BTreeSet<Address>,
+    /// Nodes that were asked, and are not given up.
+    awaited: PeerSet,
+    /// Nodes that have not answered the last one, or have been down since: they may not know what this shard has said.
+    pub(super) missed: PeerSet,
     current: Vec<Behind>,
     next: Vec<Behind>,
     /// Since when there is a next one.
@@ -59,13 +63,21 @@ impl Fences {
     pub(super) const fn is_busy(&self) -> bool {
         !self.current.is_empty() || !self.next.is_empty()
     }
+
+    /// Waits only for those who will answer.
+    fn give_up(&mut self, will_answer: impl Fn(&Address) -> bool) {
+        let silent = self.missing.extract_if(.., |from| !will_answer(from));
+        self.awaited = self
+            .awaited
+            .without(silent.filter_map(|it| it.node).collect());
+    }
 }
 
 impl Engine {
     /// Does what is `behind` a fence that begins now, or with the next one.
     pub(crate) fn fence(&mut self, behind: Behind, now: Instant, out: &mut Outputs) {
         let Some(registry) = self.cluster.registry.as_deref_mut() else {
-            self.let_through(behind, now, out);
+            self.let_through(behind, PeerSet::EMPTY, now, out);
             return;
         };
         if registry.fences.next.is_empty() {
@@ -111,6 +123,7 @@ impl Engine {
         fences.begun_at = others.iter().any(|it| it.node.is_some()).then_some(now);
         fences.current = core::mem::take(&mut fences.next);
         fences.missing.clone_from(&others);
+        fences.awaited = others.iter().filter_map(|it| it.node).collect();
         let number = fences.number;
         for to in others {
             self.send_letter(to, Letter::Fence(Fence { number }), now, out);
@@ -131,6 +144,7 @@ impl Engine {
 
     /// Lets through what waits, if all others have answered.
     fn end_fence(&mut self, now: Instant, out: &mut Outputs) {
+        let known = self.known_nodes();
         let Some(registry) = self.cluster.registry.as_deref_mut() else {
             return;
         };
@@ -138,21 +152,25 @@ impl Engine {
             return;
         }
         let behind = core::mem::take(&mut registry.fences.current);
+        let answered = registry.fences.awaited;
+        let missed = known.without(answered);
+        registry.fences.missed = missed;
+        let has_next = !registry.fences.next.is_empty();
         if let Some(begun_at) = registry.fences.begun_at.take() {
             self.clients.delays.known.count(now.since(begun_at), 1);
+            self.settle_debts(answered);
         }
-        let has_next = !registry.fences.next.is_empty();
         if has_next {
             self.begin_fence(now, out);
         }
         for one in behind {
-            self.let_through(one, now, out);
+            self.let_through(one, missed, now, out);
         }
     }
 
-    fn let_through(&mut self, behind: Behind, now: Instant, out: &mut Outputs) {
+    fn let_through(&mut self, behind: Behind, missed: PeerSet, now: Instant, out: &mut Outputs) {
         match behind {
-            Behind::Giving(key) => self.give_tail(key, now, out),
+            Behind::Giving(key) => self.give_tail(key, missed, now, out),
             Behind::Known(shard, id) if shard == self.place.shard => {
                 let request = self.requests.take(id);
                 self.known(request, now, out);
@@ -165,11 +183,14 @@ impl Engine {
 
     /// Waits no longer for nodes that are down.
     pub(super) fn fence_without_absent(&mut self, now: Instant, out: &mut Outputs) {
-        let others = self.asked_by_fences(now);
-        if let Some(registry) = self.cluster.registry.as_deref_mut()
-            && !registry.fences.is_idle()
-        {
-            registry.fences.missing.retain(|one| others.contains(one));
+        let (others, known) = (self.asked_by_fences(now), self.known_nodes());
+        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+            return;
+        };
+        let fences = &mut registry.fences;
+        fences.missed = fences.missed.union(known.without(registry.roster.up));
+        if !fences.is_idle() {
+            fences.give_up(|one| others.contains(one));
             self.end_fence(now, out);
         }
     }
@@ -196,7 +217,7 @@ impl Engine {
                 let node = from.node;
                 others.contains(from) && node.is_none_or(|peer| is_speaking(epochs, peer, now))
             };
-            fences.missing.retain(will_answer);
+            fences.give_up(will_answer);
             fences.since = now;
             let (number, missing) = (fences.number, fences.missing.clone());
             // The question is lost if there was no connection to the node then.
@@ -209,6 +230,6 @@ impl Engine {
 }
 
 /// Whether a node has sent something lately, or a shard is not done with what it has sent.
-fn is_speaking(epochs: &Epochs, peer: Peer, now: Instant) -> bool {
+pub(super) fn is_speaking(epochs: &Epochs, peer: Peer, now: Instant) -> bool {
     now.since(epochs.heard_at(peer)) < PATIENCE
 }

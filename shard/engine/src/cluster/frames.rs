@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use cluster_link::link::{
-    Freight, Letter, LinkError, MessageFreight, PacketsFreight, Ticket, Witness,
+    Freight, Leavers, Letter, LinkError, MessageFreight, PacketsFreight, Ticket, Witness,
 };
 use store_model::{UnixMillis, WallClock};
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicRef};
@@ -41,7 +41,7 @@ impl Entry {
             Self::Packets(packets) => Freight::Packets(packets.freight(ticket, clock)),
             Self::Publish(publish) => {
                 let message = &publish.message;
-                let groups = publish.groups.iter().flat_map(|groups| &groups.0);
+                let groups = publish.picks.iter().flat_map(|picks| &picks.groups);
                 Freight::Message(MessageFreight {
                     topic: message.topic().as_str().as_bytes(),
                     properties: message.properties(),
@@ -59,6 +59,7 @@ impl Entry {
                         .as_ref()
                         .map(|it| it.witnesses.clone())
                         .unwrap_or_default(),
+                    leavers: publish.picks.as_ref().and_then(|picks| picks.leavers),
                 })
             }
             Self::Adopt(_)
@@ -195,6 +196,8 @@ pub(super) enum Cargo {
         groups: Vec<u64>,
         /// Who has it from earlier attempts.
         witnesses: Vec<Witness>,
+        /// Only these sessions get it.
+        leavers: Option<Box<Leavers>>,
     },
     /// None, or none that this version knows.
     Nothing,
@@ -228,6 +231,7 @@ impl Cargo {
             // Zero: somebody else has it.
             groups: freight.groups.into_iter().filter(|it| *it != 0).collect(),
             witnesses: freight.witnesses,
+            leavers: freight.leavers.map(Box::new),
         })
     }
 

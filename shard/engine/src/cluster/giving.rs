@@ -3,14 +3,15 @@
 //! Nothing is remembered between the parts: they are read from the disk as they are asked for. The session goes on to
 //! get messages until the other node says that it has all.
 
+mod end;
 mod exchanges;
 mod records;
 
+use cluster_link::PeerSet;
 use cluster_link::link::{Fetch, Found, Letter, Part, Piece};
 use shard_table::Key;
 use store_model::{Answer, EntryKey, Number, Read, Record};
 use wire_message::Instant;
-use wire_mqtt::ReasonCode;
 
 use self::records::record_of;
 use super::Address;
@@ -18,7 +19,7 @@ use super::moves::Stage;
 use super::notes::Note;
 use crate::connection::SessionKey;
 use crate::engine::Engine;
-use crate::output::{Output, Outputs};
+use crate::output::Outputs;
 
 /// Marks keys of what other nodes have asked for.
 #[derive(Debug)]
@@ -33,6 +34,8 @@ pub(crate) struct Giving {
     client: u64,
     fetch: Fetch,
     asked_at: Instant,
+    /// Whether a node does not know that the session leaves.
+    is_owed: bool,
 }
 
 impl Giving {
@@ -48,8 +51,7 @@ impl Engine {
         let key = self.clients.find(&fetch.client);
         if fetch.part == Part::Done {
             if let Some(key) = key.filter(|key| self.clients.epoch_of(*key) < fetch.epoch) {
-                self.clients.counters.session_moved_out += 1;
-                self.forget_session(key, now, out);
+                self.let_go(from, key, client, now, out);
             }
             return;
         }
@@ -58,6 +60,7 @@ impl Engine {
             client,
             fetch,
             asked_at: now,
+            is_owed: false,
         };
         let refused = self.refuses(&giving);
         if refused == Some(Found::Busy) {
@@ -210,8 +213,10 @@ impl Engine {
                 after: after.map(place),
             },
             Part::Tail { after: None, .. } => {
-                // All nodes know that the client is elsewhere. What they sent before is still to come, and is taken.
+                // Other nodes know that the client is elsewhere. What they sent before is still to come, and is taken.
                 self.leave_groups(key, client, now, out);
+                let is_owed = self.owe_absent(now);
+                self.mark_owed(giving, is_owed);
                 self.fence(super::Behind::Giving(giving), now, out);
                 return;
             }
@@ -220,17 +225,28 @@ impl Engine {
         self.clients.ask_to_give(giving, read);
     }
 
-    /// All that other nodes had for a session is here: the rest of it can be read.
-    pub(super) fn give_tail(&mut self, giving: GivingKey, now: Instant, out: &mut Outputs) {
+    /// All that other nodes had for a session is here, but for those that have `missed` the fence: the rest of it can be read.
+    pub(super) fn give_tail(
+        &mut self,
+        giving: GivingKey,
+        missed: PeerSet,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
         let registry = self.cluster.registry.as_deref_mut();
         let Some(registry) = registry else { return };
-        let Some(Giving { fetch, .. }) = registry.givings.get(giving) else {
+        let Some(Giving {
+            fetch, asked_at, ..
+        }) = registry.givings.get(giving)
+        else {
             return;
         };
         let Part::Tail { from, .. } = fetch.part else {
             return;
         };
-        let key = self.clients.find(&fetch.client);
+        let (key, asked_at) = (self.clients.find(&fetch.client), *asked_at);
+        let is_owed = self.owe(missed, asked_at);
+        self.mark_owed(giving, is_owed);
         if let Some(session) = key.and_then(|key| self.clients.stored(key)) {
             let priorities = &self.clients.settings.mqtt.queue.priorities;
             // Whatever has another priority may stand before what was there.
@@ -243,12 +259,20 @@ impl Engine {
             self.clients.ask_to_give(giving, read);
             return;
         }
-        let Some(giving) = registry.givings.remove(giving) else {
+        let registry = self.cluster.registry.as_deref_mut();
+        let Some(giving) = registry.and_then(|registry| registry.givings.remove(giving)) else {
             return;
         };
         let records = key.map(|key| self.queue_in_memory(key));
         let found = records.map_or(Found::Nothing, |records| found(records, None));
         self.send_piece(&giving, found, now, out);
+    }
+
+    fn mark_owed(&mut self, giving: GivingKey, is_owed: bool) {
+        let registry = self.cluster.registry.as_deref_mut();
+        if let Some(giving) = registry.and_then(|registry| registry.givings.get_mut(giving)) {
+            giving.is_owed |= is_owed;
+        }
     }
 
     /// A part has been read.
@@ -304,6 +328,10 @@ impl Engine {
         {
             if from.is_none() {
                 records.push(Note::Until(self.place.clock.at(giving.asked_at)).to_record());
+                let key = self.clients.find(&giving.fetch.client);
+                let owed =
+                    key.and_then(|key| self.note_of_debts(key, giving.asked_at, giving.is_owed));
+                records.extend(owed.as_ref().map(Note::to_record));
             }
             if after.is_none()
                 && let Some(had) = self.twins_to_give(giving.client)
@@ -319,39 +347,6 @@ impl Engine {
             found,
         };
         self.send_letter(giving.to, Letter::Piece(piece), now, out);
-    }
-
-    /// Forgets a session that lives on another node, without a word to anybody: it has not ended.
-    pub(super) fn forget_session(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
-        let Some(session) = self.clients.sessions.get_mut(key) else {
-            return;
-        };
-        let client = self.clients.seed.hash(session.client.as_str().as_bytes());
-        session.take_will();
-        if let Some(connection) = session.connection {
-            let reason = ReasonCode::SessionTakenOver;
-            self.clients.send_disconnect(connection, reason, None, out);
-            out.actions.push(Output::Close {
-                connection,
-                goodbye: false,
-            });
-            let how = crate::detach::Detach::TakenOver;
-            self.forget_connection(connection, how, "takenover", now, out);
-        }
-        self.change_members(key, false, out);
-        self.clients.epochs.remove(&key.index());
-        let shared = self.take_unshared(key, client);
-        self.take_session_out(key, now, out);
-        for (message, group) in shared {
-            self.redispatch(message, group, Vec::new());
-        }
-        if let Some(registry) = self.cluster.registry.as_deref_mut() {
-            registry.tentative.remove(&client);
-            registry.halted.remove(&client);
-            if let Some(departure) = &mut registry.departure {
-                departure.left(client);
-            }
-        }
     }
 }
 

@@ -130,6 +130,14 @@ impl Engine {
         live.iter().map(|peer| self.node_shard(peer)).collect()
     }
 
+    /// The shared subscriptions of a session.
+    pub(crate) fn groups_of(&self, key: SessionKey) -> Vec<SubscriptionId> {
+        let session = self.clients.sessions.get(key).into_iter();
+        let ids = session.flat_map(|session| session.subscriptions.as_slice());
+        let ids = ids.map(|bits| SubscriptionId::from_bits(*bits));
+        ids.filter(|id| id.group().is_some()).collect()
+    }
+
     /// A session leaves its groups; on the disk it is a member until it is gone.
     pub(super) fn leave_groups(
         &mut self,
@@ -142,11 +150,8 @@ impl Engine {
             return;
         };
         let mark = session.mark;
-        let ids = session.subscriptions.as_slice().iter();
-        let ids = ids.map(|bits| SubscriptionId::from_bits(*bits));
-        let groups: Vec<SubscriptionId> = ids.filter(|id| id.group().is_some()).collect();
         let mut subscriptions = Vec::new();
-        for id in groups {
+        for id in self.groups_of(key) {
             subscriptions.extend(self.subscription_as_stored(key, id));
             self.end_subscription(key, id, mark, out);
             self.forget_subscription(key, id);

@@ -51,7 +51,7 @@ struct Inherited {
     /// How far it was read.
     after: Option<EntryKey>,
     /// Whether it was for a node that is gone for good. If not, it is what had come of a session that was on its way when the
-    /// last run of this process ended.
+    /// last run of this process ended, or what looked for a member then.
     has_frames: bool,
 }
 

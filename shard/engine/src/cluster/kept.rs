@@ -17,14 +17,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_link::{NodeId, Peer};
-use store_model::{
-    Answer, Enqueue, EntryPlace, Number, Operation, PutSession, Queued, Read, StoredSession,
-};
-use wire_message::{ClientId, Instant, Qos};
+use store_model::{Answer, EntryPlace, Number, Operation, Read, StoredSession};
+use wire_message::{ClientId, Instant};
 
 use self::frame::message_of;
 use self::queue::{Queue, Unwritten, Waiting};
-use crate::engine::Engine;
+use crate::engine::{Engine, Place};
 use crate::entry::{Entry, KeptFrame};
 use crate::limits::CATCH_UP_MAX;
 use crate::output::Outputs;
@@ -32,14 +30,11 @@ use crate::output::Outputs;
 /// No client has such an id, \[v5 1.5.4-2\].
 const NAME: &str = "\0node/";
 
-/// All entries have it: nothing overtakes anything.
-const PRIORITY: u8 = 0;
-
 /// When the disk is asked again that could not be read.
 const AGAIN: Duration = Duration::from_secs(1);
 
 /// For how long a queue is kept after a start for a node that nobody has heard of since.
-const UNHEARD_MAX: Duration = Duration::from_mins(10);
+pub(super) const UNHEARD_MAX: Duration = Duration::from_mins(10);
 
 /// Where a frame is on the disk, and how much it takes there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,11 +89,35 @@ impl Engine {
         Some(has_room && !is_last && !self.clients.journal.is_congested())
     }
 
-    /// Writes a frame down for a node; `None`: nothing is stored here.
+    /// Writes an entry down for a node, and sends it if it is its turn; false if nothing is stored here.
+    pub(super) fn send_kept(
+        &mut self,
+        peer: Peer,
+        entry: &Entry,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> bool {
+        let to = self.node_shard(peer);
+        let is_away = self.cluster.heirs.away.contains(peer);
+        let is_next = !is_away && !self.is_keeping(peer) && self.links.has_room(to);
+        let (clock, mut content) = (self.place.clock, Vec::new());
+        let ticket = self.ticket_of(entry, self.place.chance);
+        entry.write_frame(ticket, clock, now, &mut content);
+        let copy = self.keep(peer, None, &content, now);
+        if let Some(copy) = copy.filter(|_| is_next) {
+            self.pass_over(peer, Some(copy));
+            let message = Arc::new(message_of(&content, now));
+            let frame = Box::new(KeptFrame { message, copy });
+            self.links.push_now(to, Entry::Kept(frame), out);
+        }
+        copy.is_some()
+    }
+
+    /// Writes a frame down for a node, which is of an `entry` of its ring; `None`: nothing is stored here.
     pub(super) fn keep(
         &mut self,
         peer: Peer,
-        entry: u64,
+        entry: Option<u64>,
         content: &[u8],
         now: Instant,
     ) -> Option<DiskCopy> {
@@ -109,40 +128,17 @@ impl Engine {
         let session = self.growing(node, now);
         let message = message_of(content, now);
         let bytes = message.cost_bytes() as u64;
-        let number = self.clients.journal.take_number();
-        let queued = Queued {
-            session,
-            priority: PRIORITY,
-            qos: Qos::AtLeastOnce,
-            retain: false,
-            packet_id: None,
-            group: None,
-            subscription_ids: Vec::new(),
-        };
-        let enqueue = Enqueue {
-            number,
-            message: Arc::new(message),
-            entries: vec![queued],
-            receipt: None,
-        };
-        let enqueue = Operation::Enqueue(Box::new(enqueue));
-        let batch = self.clients.journal.push(enqueue);
+        let (place, batch) = self.clients.put_in_queue(session, Arc::new(message), None);
         self.clients.journal.hurry();
         let waiting = self.cluster.kept.nodes.get_mut(&node)?;
-        waiting.unwritten.push_back(Unwritten {
+        waiting.unwritten.extend(entry.map(|entry| Unwritten {
             entry,
-            batch: batch.0,
+            batch,
             since: now,
-        });
+        }));
         let queue = waiting.queues.back_mut()?;
         queue.behind = queue.behind.map(|behind| behind + 1);
         (queue.bytes, queue.has_grown) = (queue.bytes + bytes, true);
-        let place = EntryPlace {
-            session,
-            priority: PRIORITY,
-            number,
-            is_shared: false,
-        };
         Some(DiskCopy { place, bytes })
     }
 
@@ -154,36 +150,11 @@ impl Engine {
         if let Some(queue) = last.filter(|queue| queue.behind.is_some()) {
             return queue.session;
         }
-        let session = self.clients.journal.take_number();
+        let session = self
+            .clients
+            .begin_queue(name_of_queue(node, &self.place), false);
         waiting.queues.push_back(Queue::new(session, Some(0)));
-        let head = PutSession {
-            session,
-            client: self.name_queue(node),
-            username: None,
-            mount: Box::default(),
-            expiry_s: u32::MAX,
-            detached_at: Some(self.place.clock.at(now)),
-            epoch: 0,
-            is_arriving: false,
-            zone: Box::default(),
-            lane: None,
-            stays: None,
-        };
-        let head = Operation::PutSession(Box::new(head));
-        self.clients.journal.push(head);
         session
-    }
-
-    /// A name by which a start gives the queue back to this shard, if there are as many as now.
-    fn name_queue(&self, node: NodeId) -> ClientId {
-        let (place, mut salt) = (&self.place, 0_u32);
-        loop {
-            let name = format!("{NAME}{node}/{salt}");
-            if ClientId::home(&name, place.shards, place.seed) == place.shard {
-                return ClientId::new(&name);
-            }
-            salt += 1;
-        }
     }
 
     /// A copy is of a frame that is in memory: it is not read again.
@@ -368,5 +339,17 @@ impl Engine {
     #[must_use]
     pub fn kept_for_nodes(&self) -> u64 {
         self.cluster.kept.bytes()
+    }
+}
+
+/// A name by which a start gives the queue for a node back to this shard, if there are as many as now.
+fn name_of_queue(node: NodeId, place: &Place) -> ClientId {
+    let mut salt = 0_u32;
+    loop {
+        let name = format!("{NAME}{node}/{salt}");
+        if ClientId::home(&name, place.shards, place.seed) == place.shard {
+            return ClientId::new(&name);
+        }
+        salt += 1;
     }
 }

@@ -95,6 +95,7 @@ impl Engine {
             Letter::Fence(fence) => {
                 // What was retained before is known to whoever asks, too.
                 self.tell_replicas(now, out);
+                self.name_unaware(from, now, out);
                 let number = fence.number;
                 self.send_letter(from, Letter::Fenced(Fenced { number }), now, out);
             }
@@ -111,6 +112,7 @@ impl Engine {
             Letter::Report(report) => self.reported(from, &report, now, out),
             Letter::Search(search) => self.searched(from, search, now, out),
             Letter::Sums(sums) => self.compare_sums(from, sums, now, out),
+            Letter::Unaware(unaware) => self.hear_of_unaware(&unaware, now),
             Letter::Verdict(verdict) => self.judged(&verdict, now, out),
             Letter::Witnesses(answer) => self.take_witnesses(from, answer, now, out),
         }

@@ -117,7 +117,7 @@ impl Engine {
             }
             return;
         }
-        self.clients.twins.begin(key, false);
+        self.clients.twins.begin_rest(key);
         let halted = registry.take_halted(client, node);
         let one = Merge {
             epoch,
@@ -167,6 +167,7 @@ impl Engine {
             part,
         };
         if let Some(to) = self.home_on(from, client) {
+            self.begin_part(to, part, now, out);
             self.send_letter(to, Letter::Fetch(fetch), now, out);
         }
     }
@@ -230,6 +231,7 @@ impl Engine {
         };
         let (is_all, taken) = (one.wants == Part::Done, one.taken);
         if let Some(key) = self.clients.find_hashed(client) {
+            self.inherit_stays(key, &records, now);
             self.deliver_late(key, &records, (first, taken), now, out);
         }
         if !is_all {
@@ -345,6 +347,9 @@ impl Engine {
 
     /// A merge is over; the next one begins.
     fn end_merge(&mut self, client: u64, now: Instant, out: &mut Outputs) {
+        if let Some(key) = self.clients.find_hashed(client) {
+            self.take_passed_on(key, now, out);
+        }
         let Some(registry) = self.cluster.registry.as_deref_mut() else {
             return;
         };

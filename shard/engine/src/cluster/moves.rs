@@ -255,6 +255,9 @@ impl Engine {
         };
         for node in nodes {
             if let Some(to) = self.home_on(node, client) {
+                if let Letter::Fetch(fetch) = &letter {
+                    self.begin_part(to, fetch.part, now, out);
+                }
                 self.send_letter(to, letter.clone(), now, out);
             }
         }

@@ -2,6 +2,9 @@
 
 use store_model::{Record, Stays, UnixMillis};
 
+/// Stays for which messages may be passed on, if they are not whole, and the one that ends now last; with the first piece of its rest.
+const OWED: &[u8] = b"owed";
+
 /// Where the session has been; with its receipts.
 const STAYS: &[u8] = b"stays";
 
@@ -14,6 +17,7 @@ const UNTIL: &[u8] = b"until";
 /// A word about a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Note {
+    Owed(Stays),
     Stays(Stays),
     Twins(Vec<u64>),
     Until(UnixMillis),
@@ -22,6 +26,7 @@ pub(super) enum Note {
 impl Note {
     pub(super) fn to_record(&self) -> Record {
         let (key, value) = match self {
+            Self::Owed(stays) => (OWED, stays.to_bytes()),
             Self::Stays(stays) => (STAYS, stays.to_bytes()),
             Self::Twins(all) => (TWINS, all.iter().flat_map(|it| it.to_le_bytes()).collect()),
             Self::Until(until) => (UNTIL, until.0.to_le_bytes().to_vec()),
@@ -34,6 +39,7 @@ impl Note {
         let (words, _) = value.as_chunks();
         let mut words = words.iter().map(|word| u64::from_le_bytes(*word));
         match &key[..] {
+            OWED => Stays::from_bytes(value).ok().map(Self::Owed),
             STAYS => Stays::from_bytes(value).ok().map(Self::Stays),
             TWINS => Some(Self::Twins(words.collect())),
             UNTIL => words.next().map(UnixMillis).map(Self::Until),
@@ -51,6 +57,7 @@ mod tests {
     #[test]
     fn notes_come_back_and_are_no_records() {
         let notes = [
+            Note::Owed(Stays::default()),
             Note::Stays(Stays::default()),
             Note::Twins(Vec::new()),
             Note::Twins(vec![1, u64::MAX]),

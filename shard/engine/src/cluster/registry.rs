@@ -11,6 +11,7 @@ use cluster_link::arbiter::Claims;
 use shard_table::Slab;
 use wire_message::{Instant, ShardId};
 
+use super::debts::Debts;
 use super::evacuation::{Departure, Received, Sending};
 use super::fences::Fences;
 use super::giving::{Giving, OfGiving};
@@ -67,6 +68,8 @@ pub(crate) struct Registry {
     pub(super) tentative: BTreeSet<u64>,
     /// Shared subscriptions of sessions that are about to leave.
     pub(super) parted: BTreeMap<u64, Parted>,
+    /// What is owed for those that have left.
+    pub(super) debts: Debts,
     /// `Some`: this node gives its clients away.
     pub(super) departure: Option<Box<Departure>>,
     /// Delayed messages that leave.
@@ -96,6 +99,7 @@ impl Registry {
             givings: Slab::new(),
             tentative: BTreeSet::new(),
             parted: BTreeMap::new(),
+            debts: Debts::default(),
             departure: None,
             sending: Sending::default(),
             received: Received::default(),
@@ -109,6 +113,7 @@ impl Registry {
             || !self.moves.is_empty()
             || !self.merges.is_empty()
             || !self.parted.is_empty()
+            || self.debts.is_busy(self.roster.up, self.fences.missed)
             || self.departure.is_some()
             || self.sending.is_busy()
             || self.received.is_busy()
@@ -147,6 +152,7 @@ impl Engine {
         for key in self.cluster.early.take().into_iter().flatten() {
             self.resume(key, Wait::Claimed, out);
         }
+        self.take_up_debts(now);
         self.report_anew(now);
         self.fence_without_absent(now, out);
     }
@@ -184,6 +190,7 @@ impl Engine {
         self.look_at_merges(now, out);
         self.forget_old_twins(now);
         self.look_at_parted(now, out);
+        self.look_at_debts(now, out);
         self.look_for_members(now);
         self.give_away(now, out);
         self.send_delays(now, out);

@@ -84,6 +84,7 @@ impl Engine {
         }
         self.cluster.forgotten.insert(peer);
         self.forget_kept(peer);
+        self.end_debt(peer);
     }
 
     /// Compares what is known of the other nodes' interest with what they want, and what is retained here and there,
@@ -96,6 +97,7 @@ impl Engine {
         self.cluster.surveys.tidy(self.clients.now);
         self.compare_replicas(None);
         self.forget_unheard(self.clients.now);
+        self.take_up_debts(self.clients.now);
         self.forget_old_tickets(self.clients.now);
         self.clients.forget_old_stays(self.clients.now);
         self.report_again(self.clients.now);

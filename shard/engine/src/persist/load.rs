@@ -306,7 +306,7 @@ impl Engine {
         }
         self.clients.take_flying(key, shown.len() as u64);
         self.take_page(key, &waiting, &mut shown, after, last_shown);
-        self.restore_receipts(key, receipts.unwrap_or_default());
+        self.restore_receipts(key, &receipts.unwrap_or_default());
         self.resume(connection, Wait::Loaded, out);
     }
 }

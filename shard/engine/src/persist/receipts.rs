@@ -316,17 +316,13 @@ impl Engine {
     }
 
     /// What a client's receipts say about its messages: taken over, or to come again for some.
-    pub(super) fn restore_receipts(&mut self, key: SessionKey, receipts: Vec<StoredReceipt>) {
-        let mut by_id: BTreeMap<PacketId, Vec<StoredReceipt>> = BTreeMap::new();
-        for one in receipts {
-            if let Some(id) = one.key.packet_id {
-                by_id.entry(id).or_default().push(one);
-            } else if let Some(ticket) = one.receipt.ticket {
-                let closed = self.clients.closed.entry(key).or_default();
-                *closed = ticket.number.max(*closed);
-                // Which packet ids were released since has not been written down.
-                self.clients.stays.end_doubt(key);
-            }
+    pub(super) fn restore_receipts(&mut self, key: SessionKey, receipts: &[StoredReceipt]) {
+        let (by_id, closed) = by_exchange(receipts);
+        if let Some(closed) = closed {
+            let known = self.clients.closed.entry(key).or_default();
+            *known = closed.max(*known);
+            // Which packet ids were released since has not been written down.
+            self.clients.stays.end_doubt(key);
         }
         let now = self.clients.now;
         let Some(session) = self.clients.sessions.get_mut(key) else {
@@ -347,4 +343,18 @@ impl Engine {
             session.disk_mut().exchanges.insert(id, exchange);
         }
     }
+}
+
+/// The receipts of a session by their packet ids; and the highest ticket of its exchanges that are over.
+pub(crate) fn by_exchange(
+    receipts: &[StoredReceipt],
+) -> (BTreeMap<PacketId, Vec<StoredReceipt>>, Option<Number>) {
+    let (mut by_id, mut closed) = (BTreeMap::<_, Vec<_>>::new(), None);
+    for one in receipts {
+        match one.key.packet_id {
+            Some(id) => by_id.entry(id).or_default().push(*one),
+            None => closed = closed.max(one.receipt.ticket.map(|ticket| ticket.number)),
+        }
+    }
+    (by_id, closed)
 }

@@ -34,7 +34,7 @@ impl Engine {
         now: Instant,
     ) -> Vec<(ShardId, Restored)> {
         self.clients.now = now;
-        if self.restore_kept(stored, now) {
+        if self.restore_kept(stored, now) || self.restore_debt(stored, now) {
             return Vec::new();
         }
         if stored.is_arriving {

@@ -1,7 +1,8 @@
 //! The way of a message that another node has sent: to sessions of this node only.
 
+use cluster_link::link::Leavers;
 use shard_topics::{GroupRoute, Lookup, Pending, Route, TopicKey};
-use wire_message::{Instant, ShardSet};
+use wire_message::{Instant, Qos, ShardSet};
 
 use super::{Routed, Scope};
 use crate::engine::Engine;
@@ -16,6 +17,8 @@ pub(crate) struct Near<'a> {
     pub(crate) plain: bool,
     /// For one member of each of these shared subscriptions, by their hashes.
     pub(crate) groups: &'a [u64],
+    /// And for these, which have left without its sender knowing.
+    pub(crate) leavers: Option<Leavers>,
 }
 
 impl Engine {
@@ -30,13 +33,20 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Routed {
+        let leavers = near
+            .leavers
+            .filter(|_| parcel.message().qos != Qos::AtMostOnce);
+        if leavers.is_some() && self.clients.journal.is_congested() {
+            return Routed::Behind;
+        }
         let key = TopicKey::new(parcel.message().topic, self.place.seed);
         let mut matches = core::mem::take(&mut self.matches);
         matches.clear();
         let shards = self.place.shards;
         let part = |route: &Route| {
             let served = served(parcel.witnesses(), &route.groups);
-            (near.part(route, &served, shards), served)
+            let onward = leavers.map(|leavers| (leavers, route.shards));
+            (near.part(route, &served, shards), served, onward)
         };
         let route = if let Some(held) = held {
             matches.extend_from_slice(self.routes.local_matches(key, &self.index));
@@ -51,11 +61,16 @@ impl Engine {
                 }
             }
         };
-        let routed = route.map_or(Routed::Unknown, |(route, served)| {
-            let routed = self.send_along(parcel, &route, &matches, Scope::All, now, out);
-            if let Routed::Sent(..) = routed {
+        let routed = route.map_or(Routed::Unknown, |(route, served, onward)| {
+            let mut routed = self.send_along(parcel, &route, &matches, Scope::All, now, out);
+            if let Routed::Sent(_, waits) = &mut routed {
+                let before = self.clients.journal.operations();
                 let wanted = near.groups.iter().filter(|group| !served.contains(group));
-                self.pass_on(parcel, wanted.copied(), &route.groups);
+                self.give_to_other_members(parcel, wanted.copied(), &route.groups);
+                if let Some(onward) = onward {
+                    self.pass_to_leavers(parcel, onward, now, out);
+                }
+                waits.join(&self.clients.waits_since(before));
             }
             routed
         });
@@ -64,7 +79,7 @@ impl Engine {
     }
 
     /// Has other nodes take the message for shared subscriptions that have no member here any more.
-    fn pass_on(
+    fn give_to_other_members(
         &mut self,
         parcel: &mut Parcel<'_>,
         wanted: impl Iterator<Item = u64>,
@@ -73,7 +88,7 @@ impl Engine {
         for group in wanted {
             if !found.iter().any(|found| found.hash == group) {
                 let message = parcel.owned().clone();
-                self.redispatch(message, group, Vec::new());
+                self.redispatch_stored(message, group);
             }
         }
     }

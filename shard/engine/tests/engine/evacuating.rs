@@ -196,6 +196,25 @@ fn a_node_that_dies_with_a_session_under_way_loses_nothing() {
 }
 
 #[test]
+fn a_node_is_not_done_while_one_is_away_that_may_have_something_for_its_sessions() {
+    for comes_back in [true, false] {
+        let mut nodes = Nodes::new(&[1, 1, 1]);
+        nodes.leave_sessions(0, 1);
+        (0..2).for_each(|node| nodes.cut(node, 2, true));
+        nodes.evacuate(0, 1_000, true);
+        nodes.pass(Duration::from_secs(12));
+        assert_eq!((nodes.sessions(0), nodes.departing(0)), (0, Some(1)));
+        if comes_back {
+            (0..2).for_each(|node| nodes.cut(node, 2, false));
+        } else {
+            nodes.remove(2);
+        }
+        nodes.pass(Duration::from_secs(2));
+        assert_eq!(nodes.departing(0), Some(0));
+    }
+}
+
+#[test]
 fn a_node_gives_away_what_it_has_above_its_share() {
     let mut nodes = Nodes::new(&[2, 1, 1]);
     nodes.leave_sessions(0, 20);

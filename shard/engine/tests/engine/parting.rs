@@ -139,6 +139,19 @@ fn a_node_that_has_left_and_still_takes_a_connection_holds_nobody() {
 
 #[test]
 fn a_dead_arbiter_is_not_waited_for_again_because_the_next_one_has_not_heard_of_its_death() {
+    wait_for_a_dead_arbiter(|nodes| nodes.cut(0, 2, true));
+}
+
+#[test]
+fn a_dead_arbiter_is_not_waited_for_again_because_another_node_takes_its_part() {
+    wait_for_a_dead_arbiter(|nodes| {
+        nodes.weights[2] = 0;
+        nodes.meet();
+    });
+}
+
+/// Clients wait for the third node, and no longer because something `happens` meanwhile.
+fn wait_for_a_dead_arbiter(happens: fn(&mut Nodes)) {
     let mut nodes = Nodes::new(&[1, 1, 1]);
     // The first node hears nothing of the third one, and takes it for alive.
     nodes.cut(0, 2, true);
@@ -150,7 +163,7 @@ fn a_dead_arbiter_is_not_waited_for_again_because_the_next_one_has_not_heard_of_
     nodes.pass(PATIENCE * 3 / 4);
     waiting.retain(|client| is_present(&mut nodes.brokers[0], *client).is_none());
     assert!(!waiting.is_empty());
-    nodes.cut(0, 2, true);
+    happens(&mut nodes);
     nodes.pass(PATIENCE / 4 + Duration::from_millis(100));
     waiting.retain(|client| is_present(&mut nodes.brokers[0], *client).is_none());
     assert_eq!(waiting.len(), 0);

@@ -22,6 +22,12 @@ impl Engine {
     pub(super) fn take_notes(&mut self, arrival: &mut Arrival, records: &[Record]) {
         for note in records.iter().filter_map(Note::from_record) {
             match note {
+                Note::Owed(stays) => {
+                    arrival.past.is_owed = stays.former.last().is_some_and(|it| !it.is_whole);
+                    if let Some(key) = self.clients.find(arrival.session.client.as_str()) {
+                        self.clients.twins.begin_leaver(key);
+                    }
+                }
                 Note::Stays(stays) => arrival.past.hear(stays),
                 Note::Twins(had) => {
                     if let Some(key) = self.clients.find(arrival.session.client.as_str()) {

@@ -13,6 +13,8 @@ pub(super) struct Past {
     known_at: Option<UnixMillis>,
     /// All that has come waited under lower numbers.
     below: Number,
+    /// The other node passes on what still comes there.
+    pub(super) is_owed: bool,
 }
 
 impl Past {
@@ -58,7 +60,7 @@ impl Past {
         let mut former = self.former.clone();
         if let Some(last) = former.last_mut() {
             last.below = cut.unwrap_or(self.below);
-            last.is_whole = is_whole;
+            last.is_whole = is_whole && !self.is_owed;
         }
         let since = self.known_at.unwrap_or(wall);
         Stays { since, former }

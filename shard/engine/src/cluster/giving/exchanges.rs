@@ -1,6 +1,6 @@
 //! QoS 2 messages of a client whose session leaves, and what the next node needs to know those that it repeats there.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use cluster_link::link::Found;
 use store_model::{
@@ -13,7 +13,7 @@ use super::found;
 use crate::cluster::notes::Note;
 use crate::connection::SessionKey;
 use crate::engine::Engine;
-use crate::limits::FORMER_STAYS_MAX;
+use crate::persist::by_exchange;
 use crate::stays::end_doubt;
 
 impl Engine {
@@ -28,14 +28,8 @@ impl Engine {
             return Found::Nothing;
         };
         let mut awaited: BTreeSet<PacketId> = session.inbound.ids().collect();
-        let mut closed = self.clients.closed.get(&key).copied();
-        let mut by_id = BTreeMap::<PacketId, Vec<StoredReceipt>>::new();
-        for one in stored {
-            match one.key.packet_id {
-                Some(id) => by_id.entry(id).or_default().push(*one),
-                None => closed = closed.max(one.receipt.ticket.map(|ticket| ticket.number)),
-            }
-        }
+        let (by_id, closed) = by_exchange(stored);
+        let closed = closed.max(self.clients.closed.get(&key).copied());
         let mut partial = Vec::new();
         for (id, receipts) in by_id {
             if is_taken_over(&receipts) {
@@ -56,8 +50,7 @@ impl Engine {
     /// Where a session has been, with this node last. `closed`: the highest ticket of its exchanges that are over here.
     fn stays_to_give(&self, key: SessionKey, closed: Option<Number>, now: Instant) -> Stays {
         let book = &self.clients.stays;
-        let former = book.former(key);
-        let mut former = former[former.len().saturating_sub(FORMER_STAYS_MAX - 1)..].to_vec();
+        let mut former = book.former_to_give(key, self.place.clock.at(now));
         // As if it were read now.
         if closed.is_some() && self.clients.sessions.get(key).is_some_and(|it| it.unread) {
             end_doubt(&mut former);

@@ -11,6 +11,7 @@ use super::Merge;
 use crate::cluster::Behind;
 use crate::cluster::arrival::Arrival;
 use crate::cluster::moves::Stage;
+use crate::cluster::notes::Note;
 use crate::cluster::registry::Registry;
 use crate::cluster::reports::UNSETTLED;
 use crate::connection::SessionKey;
@@ -192,6 +193,18 @@ impl Engine {
         if !taken.is_whole && self.clients.lanes.contains_key(&key) {
             let later = self.clients.epoch_of(key) + 1;
             self.raise_epoch((client, key), later, now, out);
+        }
+    }
+
+    /// What is passed on for the older session, if its `records` tell of that, the one here gets.
+    pub(super) fn inherit_stays(&mut self, key: SessionKey, records: &[Record], now: Instant) {
+        for note in records.iter().filter_map(Note::from_record) {
+            if let Note::Owed(stays) = note {
+                let wall = self.place.clock.at(now);
+                self.clients.stays.inherit(key, &stays.former, wall);
+                self.clients.twins.begin_leaver(key);
+                self.clients.write_head(key);
+            }
         }
     }
 

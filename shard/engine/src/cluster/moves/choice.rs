@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_link::NodeId;
+use cluster_link::{NodeId, PeerSet};
 use wire_message::{ClientId, Instant};
 
 use super::{AGAIN, Move, Stage};
@@ -31,12 +31,12 @@ impl Move {
 
     /// Whether those who have not answered were waited for long enough.
     ///
-    /// Each answer gives the next ones their time. Not so for nodes that are down: the client may have waited for one of them as
+    /// Each answer gives the next ones their time. Not so for nodes that are not `reached`: the client may have waited for one of them as
     /// its arbiter, and be sent back to it by the next arbiter, who has not heard yet.
-    fn is_in_vain(&self, roster: &Roster, now: Instant) -> bool {
-        let is_down = |node: &NodeId| roster.peer(*node).is_some_and(|it| !roster.up.contains(it));
+    fn is_in_vain(&self, roster: &Roster, reached: PeerSet, now: Instant) -> bool {
+        let is_absent = |node: &NodeId| roster.peer(*node).is_some_and(|it| !reached.contains(it));
         let since = match &self.stage {
-            Stage::Asking(nodes) if nodes.iter().all(is_down) => self.begun_at,
+            Stage::Asking(nodes) if nodes.iter().all(is_absent) => self.begun_at,
             Stage::Admitted
             | Stage::Arriving(_)
             | Stage::Asking(_)
@@ -194,8 +194,10 @@ impl Engine {
             return;
         };
         let roster = Arc::clone(&registry.roster);
+        let reached = roster.up.without(self.cluster.heirs.away);
         let moves = registry.moves.iter();
-        let due = moves.filter(|(_, one)| now >= one.again_at || one.is_in_vain(&roster, now));
+        let due =
+            moves.filter(|(_, one)| now >= one.again_at || one.is_in_vain(&roster, reached, now));
         let due: Vec<u64> = due.map(|(client, _)| *client).collect();
         for client in due {
             let Some(one) = self.move_of(client) else {
@@ -208,7 +210,7 @@ impl Engine {
                 }
                 continue;
             }
-            if one.is_in_vain(&roster, now) {
+            if one.is_in_vain(&roster, reached, now) {
                 self.wait_no_longer(client, now, out);
                 continue;
             }

@@ -14,15 +14,12 @@ use wire_message::Instant;
 use wire_mqtt::PacketId;
 
 use super::{Seen, kept};
-use crate::limits::TICKETS_MAX;
+use crate::limits::{TICKET_AGE_MAX, TICKETS_MAX};
 use crate::persist::Journal;
 use crate::stays::{joined, witness};
 
-/// A ticket is forgotten when another one comes so much later on the same connection.
+/// A ticket is forgotten when another one comes so much later on the same connection, or when it is too old.
 const FOLLOWED_AFTER: Duration = Duration::from_secs(10);
-
-/// Or when it is so old.
-const AGE_MAX: Duration = Duration::from_hours(1);
 
 /// The tickets of one link.
 #[derive(Debug)]
@@ -247,7 +244,7 @@ impl Tickets {
 
     /// Forgets those that are too old at `now`.
     pub(super) fn forget_old(&mut self, now: Instant, journal: &mut Journal) {
-        let is_over = |old: &mut Stub| now.since(old.at) >= AGE_MAX;
+        let is_over = |old: &mut Stub| now.since(old.at) >= TICKET_AGE_MAX;
         while let Some(old) = self.former.pop_front_if(is_over) {
             self.forget(old, journal);
         }

@@ -111,7 +111,7 @@ fn tickets_of_a_lost_connection_stay_for_an_hour_however_many_follow() {
     assert!(link.has(1) && !link.has(2));
     assert_eq!(link.tickets.places.len(), TICKETS_MAX);
     link.tickets
-        .forget_old(Instant::ZERO + AGE_MAX, &mut link.journal);
+        .forget_old(Instant::ZERO + TICKET_AGE_MAX, &mut link.journal);
     assert_eq!(
         (link.has(1), link.tickets.known.len()),
         (false, TICKETS_MAX - 1)

@@ -1,0 +1,266 @@
+//! A session has left this node, and another node does not know: it goes on sending here what the session wants, or has that on
+//! its disk.
+//!
+//! This node is in *debt* to it then. It goes on wanting the session's filters, and passes on what comes from there to the
+//! *leavers*: the sessions that have left while the debt lasted. Each of them knows by its stays whether it is one (`leavers.rs`).
+//!
+//! Who answers a fence names the nodes that may not know what it wants. A debt is over when its node has answered a fence at which
+//! nobody has named it, so that it knows; and one more, so that all has come which it sent before.
+
+mod onward;
+mod records;
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use cluster_link::link::{Letter, Part, Unaware};
+use cluster_link::{NodeId, Peer, PeerSet};
+use shard_topics::SubscriptionId;
+use store_model::{Number, Stay, Stays};
+use wire_message::Instant;
+
+pub(super) use self::records::EarlierDebt;
+use super::fences::is_speaking;
+use super::notes::Note;
+use super::registry::Registry;
+use super::{Address, Behind};
+use crate::connection::SessionKey;
+use crate::engine::Engine;
+use crate::entry::Interested;
+use crate::limits::{FILTERS_LEFT_MAX, FILTERS_WITHDRAWN_MAX};
+use crate::output::Outputs;
+
+/// How often a node that is back is asked.
+const AGAIN: Duration = Duration::from_millis(200);
+
+/// For how long it counts that nodes were named as unaware: the question for the rest of a session follows at once.
+const NAMED: Duration = Duration::from_secs(1);
+
+/// What a shard owes for sessions that have left it.
+#[derive(Debug, Default)]
+pub(crate) struct Debts {
+    nodes: BTreeMap<Peer, Debt>,
+    /// What these sessions wanted.
+    filters: Vec<Interested>,
+    /// Nodes that do not know what those want who fetch sessions, and when that was said last.
+    named: (PeerSet, Instant),
+    asked_at: Instant,
+}
+
+#[derive(Debug)]
+struct Debt {
+    /// When the first session left and the last one, in milliseconds since 1970.
+    left: (u64, u64),
+    /// Where that is written down.
+    record: Number,
+    doubt: Doubt,
+}
+
+/// Whether a node may still send something for the sessions that have left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Doubt {
+    /// It did not know during the fence that is up.
+    Fresh,
+    /// It did not know before.
+    Old,
+    /// It knows, but something may be on its way.
+    Over,
+}
+
+impl Debts {
+    /// Whether there is something to do, while these nodes are `up` and those have `missed` the last fence.
+    pub(super) fn is_busy(&self, up: PeerSet, missed: PeerSet) -> bool {
+        self.nodes.is_empty() && !self.filters.is_empty()
+            || self.doubted(missed).iter().any(|peer| up.contains(peer))
+    }
+
+    /// To how many nodes there are any.
+    pub(super) fn count(&self) -> usize {
+        self.nodes.len()
+    }
+
+    /// Nodes that are asked when they are back.
+    fn doubted(&self, missed: PeerSet) -> PeerSet {
+        missed.union(self.nodes.keys().copied().collect())
+    }
+}
+
+impl Engine {
+    fn debts(&mut self) -> Option<&mut Debts> {
+        Some(&mut self.cluster.registry.as_deref_mut()?.debts)
+    }
+
+    /// Before the rest of a session is asked for, says who may still send its messages to where it was.
+    pub(super) fn begin_part(&mut self, to: Address, part: Part, now: Instant, out: &mut Outputs) {
+        if matches!(part, Part::Tail { after: None, .. }) {
+            self.name_unaware(to, now, out);
+        }
+    }
+
+    /// Says which nodes may not know what the sessions of this shard want, if there are any.
+    pub(super) fn name_unaware(&mut self, to: Address, now: Instant, out: &mut Outputs) {
+        let Some(registry) = self.cluster.registry.as_deref() else {
+            return;
+        };
+        let unaware = self.absent_nodes().union(registry.fences.missed);
+        let nodes = unaware.iter().filter_map(|peer| registry.roster.node(peer));
+        let nodes: Vec<[u8; 16]> = nodes.map(|node| node.0).collect();
+        if !nodes.is_empty() {
+            self.send_letter(to, Letter::Unaware(Unaware { nodes }), now, out);
+        }
+    }
+
+    /// The other end of [`Self::name_unaware`].
+    pub(super) fn hear_of_unaware(&mut self, unaware: &Unaware, now: Instant) {
+        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+            return;
+        };
+        let (named, at) = &mut registry.debts.named;
+        if now.since(core::mem::replace(at, now)) >= NAMED {
+            *named = PeerSet::EMPTY;
+        }
+        let nodes = unaware.nodes.iter().map(|node| NodeId(*node));
+        for peer in nodes.filter_map(|node| registry.roster.peer(node)) {
+            named.insert(peer);
+            if let Some(debt) = registry.debts.nodes.get_mut(&peer) {
+                debt.doubt = Doubt::Fresh;
+            }
+        }
+    }
+
+    /// The rest of a session is asked for. Debts begin before the fence: what other shards take after they have answered it, they
+    /// pass on. Whether anybody is owed.
+    pub(super) fn owe_absent(&mut self, now: Instant) -> bool {
+        let named = self.debts().map(|debts| debts.named);
+        let named = named.filter(|(_, at)| now.since(*at) < NAMED);
+        let named = named.map_or(PeerSet::EMPTY, |(named, _)| named);
+        self.owe(named.union(self.absent_nodes()), now)
+    }
+
+    /// A session has left `at` a time, and these nodes do not know. Whether there are any.
+    pub(super) fn owe(&mut self, unaware: PeerSet, at: Instant) -> bool {
+        let (wall, known) = (self.place.clock.at(at).0, self.known_nodes());
+        let mut is_owed = false;
+        for peer in unaware.iter().filter(|peer| known.contains(*peer)) {
+            self.add_debt(peer, (wall, wall));
+            is_owed = true;
+        }
+        is_owed
+    }
+
+    /// Sessions have left within some time, and a node does not know.
+    fn add_debt(&mut self, peer: Peer, (from, until): (u64, u64)) {
+        let registry = self.cluster.registry.as_deref_mut();
+        let Some((node, debts)) =
+            registry.and_then(|it| Some((it.roster.node(peer)?, &mut it.debts)))
+        else {
+            return;
+        };
+        let before = debts.nodes.get(&peer).map(|debt| debt.left);
+        let debt = debts.nodes.entry(peer).or_insert_with(|| Debt {
+            left: (from, until),
+            record: self.clients.journal.take_number(),
+            doubt: Doubt::Fresh,
+        });
+        debt.left = (debt.left.0.min(from), debt.left.1.max(until));
+        debt.doubt = Doubt::Fresh;
+        if before != Some(debt.left) {
+            let (shard, epochs) = (self.place.shard, &self.place.epochs);
+            epochs.set_left(shard, peer, Some(debt.left));
+            self.clients.write_debt(debt.record, node, debt.left);
+        }
+    }
+
+    /// What goes with the rest of a session that was asked for `at` a time, if messages may follow it: the stays for which they
+    /// may, and the one here last.
+    pub(super) fn note_of_debts(
+        &self,
+        key: SessionKey,
+        at: Instant,
+        is_owed: bool,
+    ) -> Option<Note> {
+        let here = Stay {
+            node: self.clients.stays.own,
+            until: self.place.clock.at(at),
+            is_whole: !is_owed,
+            ..Stay::default()
+        };
+        if here.is_whole && !self.clients.twins.is_leaver(key) {
+            return None;
+        }
+        let former = self.clients.stays.former(key).iter();
+        let former = former.filter(|stay| !stay.is_whole).cloned();
+        Some(Note::Owed(Stays {
+            former: former.chain([here]).collect(),
+            ..Stays::default()
+        }))
+    }
+
+    /// A session lives on another node. As long as there are debts, this one goes on wanting what that did.
+    pub(super) fn keep_filters(&mut self, key: SessionKey, out: &mut Outputs) {
+        let debts = self.debts().filter(|debts| !debts.nodes.is_empty());
+        let room = debts.map_or(0, |it| FILTERS_LEFT_MAX.saturating_sub(it.filters.len()));
+        let Some(session) = self.clients.sessions.get(key) else {
+            return;
+        };
+        let (mark, ids) = (session.mark, session.subscriptions.as_slice().iter());
+        let ids = ids.map(|bits| SubscriptionId::from_bits(*bits));
+        let plain: Vec<_> = ids.filter(|id| id.group().is_none()).take(room).collect();
+        for id in plain {
+            let filter = self.take_subscription(key, id, mark, out);
+            self.forget_subscription(key, id);
+            if let Some(debts) = self.debts() {
+                debts.filters.extend(filter);
+            }
+        }
+    }
+
+    /// A fence is over, which these nodes have `answered`.
+    pub(super) fn settle_debts(&mut self, answered: PeerSet) {
+        let mut settled = PeerSet::EMPTY;
+        for (peer, debt) in self.debts().into_iter().flat_map(|debts| &mut debts.nodes) {
+            match debt.doubt {
+                _ if !answered.contains(*peer) => debt.doubt = Doubt::Old,
+                Doubt::Fresh => debt.doubt = Doubt::Old,
+                Doubt::Old => debt.doubt = Doubt::Over,
+                Doubt::Over => settled.insert(*peer),
+            }
+        }
+        settled.iter().for_each(|peer| self.end_debt(peer));
+    }
+
+    /// Nothing is passed on any more that comes from a node.
+    pub(super) fn end_debt(&mut self, peer: Peer) {
+        if let Some(debt) = self.debts().and_then(|debts| debts.nodes.remove(&peer)) {
+            self.place.epochs.set_left(self.place.shard, peer, None);
+            self.clients.remove_debt(debt.record);
+            self.tick_soon(self.clients.now);
+        }
+    }
+
+    /// Asks nodes that are back; when there are no debts, withdraws the next filters.
+    pub(super) fn look_at_debts(&mut self, now: Instant, out: &mut Outputs) {
+        let absent = self.absent_nodes();
+        let Some(Registry { debts, fences, .. }) = self.cluster.registry.as_deref_mut() else {
+            return;
+        };
+        let mut over = Vec::new();
+        if debts.nodes.is_empty() {
+            let kept = debts.filters.len().saturating_sub(FILTERS_WITHDRAWN_MAX);
+            over = debts.filters.split_off(kept);
+            if kept == 0 {
+                debts.filters = Vec::new();
+            }
+        }
+        // A fence that waits for a silent node keeps those of clients waiting.
+        let mut back = debts.doubted(fences.missed).without(absent).iter();
+        let is_back = back.any(|peer| is_speaking(&self.place.epochs, peer, now));
+        if is_back && fences.is_idle() && now.since(debts.asked_at) >= AGAIN {
+            debts.asked_at = now;
+            self.fence(Behind::Measured, now, out);
+        }
+        for filter in over {
+            self.withdraw(&filter, out);
+        }
+    }
+}
