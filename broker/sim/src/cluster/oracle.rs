@@ -11,9 +11,9 @@
 //! | `shared` | a message for a shared subscription reaches one of its members at least, and in the end one only |
 //! | `single` | each client has one session and one connection in the whole cluster |
 //!
-//! A client that goes to another node while the network is cut or several nodes are without power, or that has to begin anew,
-//! may miss what is published until all see each other. What was acknowledged before, and what is published after, it gets.
-//! The same holds for groups that it is a member of.
+//! A client that has to begin anew may miss what was published between the fault and its new session. So may groups that it is a
+//! member of; and until all see each other, if it changes its node while just two nodes do not. After the loss of a node nothing
+//! is owed to anybody until then.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -146,7 +146,7 @@ impl World {
             .filter(|it| !it.filter.starts_with("$share/"));
         let alone = alone.map(|person| (&*person.id, vec![person]));
         // A node that is away can't tell which groups it has served, and one that is lost never will.
-        let is_known = !self.have_two_ended && self.lost.is_none();
+        let is_known = !self.were_two_away && self.lost.is_none();
         let groups = self.groups().into_iter().filter(|_| is_known);
         for (name, receivers) in alone.chain(groups) {
             let doubled = self.doubled(&receivers);

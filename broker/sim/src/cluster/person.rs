@@ -49,7 +49,7 @@ pub(super) struct Person {
     pub(super) is_subscribed: bool,
     under_way: BTreeMap<PacketId, usize>,
     pub(super) got: Vec<Got>,
-    /// When nodes were parted and the client went to another one, or it had to begin anew: since when, and until when, if that is over.
+    /// When the client may miss something: since when, and until when, if that is over.
     gaps: Vec<(Instant, Option<Instant>)>,
 }
 
@@ -75,12 +75,17 @@ impl Person {
         }
     }
 
-    /// The client changes its node though some have not seen each other since `broken_at`.
+    /// The client may miss what is taken from `broken_at` on, until all nodes see each other again.
     pub(super) fn begin_gap(&mut self, broken_at: Instant) {
         let last = self.gaps.last();
         if last.is_none_or(|(begin, end)| end.is_some() || broken_at < *begin) {
             self.gaps.push((broken_at, None));
         }
+    }
+
+    /// The client is told that it has a new session, which need not get what was published until `now`.
+    pub(super) fn begin_anew(&mut self, broken_at: Instant, now: Instant) {
+        self.gaps.push((broken_at, Some(now)));
     }
 
     /// All nodes see each other again.

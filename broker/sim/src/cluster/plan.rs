@@ -22,6 +22,8 @@ pub(super) enum Fault {
     Join,
     /// A node is gone for good, and its disk with it. The others are told when they have got over it.
     Loss,
+    /// Two nodes do not see each other, and all others see both.
+    Pair,
     /// Some nodes lose their power, and start again.
     Power,
 }
@@ -66,6 +68,7 @@ impl ClusterPlan {
             let fault = rng.pick(&[
                 Fault::Cut { is_one_way: false },
                 Fault::Cut { is_one_way: true },
+                Fault::Pair,
                 Fault::Power,
                 Fault::Power,
                 Fault::Join,

@@ -39,8 +39,9 @@ impl World {
         for (fault, lasts) in self.plan.faults.clone() {
             self.go_on(Duration::from_secs(4), true);
             self.burst();
-            let one_more_ends = fault == Fault::Power && self.rng.chance(400);
-            self.strike(fault, one_more_ends);
+            let one_more_ends =
+                matches!(fault, Fault::Cut { .. } | Fault::Power) && self.rng.chance(400);
+            self.strike(fault);
             self.go_on(lasts / 2, true);
             if one_more_ends {
                 self.restart_another();
@@ -190,16 +191,13 @@ impl World {
 
     /// A client changes its node while not all nodes see each other.
     fn is_elsewhere(&mut self, number: usize) {
-        self.persons[number].has_roamed = true;
-        if self.is_parted {
-            self.begin_gap(number);
-        }
-    }
-
-    /// A client may miss what nodes have that are out of reach.
-    fn begin_gap(&mut self, number: usize) {
-        if let Some(broken_at) = self.broken_at {
-            self.persons[number].begin_gap(broken_at);
+        let person = &mut self.persons[number];
+        person.has_roamed = true;
+        let is_member = person.filter.starts_with("$share/");
+        let may_miss =
+            self.fault == Some(Fault::Loss) || self.fault == Some(Fault::Pair) && is_member;
+        if let Some(broken_at) = self.broken_at.filter(|_| may_miss) {
+            person.begin_gap(broken_at);
         }
     }
 
@@ -211,20 +209,19 @@ impl World {
         );
         if !is_present {
             self.persons[number].is_subscribed = false;
-            self.begin_gap(number);
+            if let Some(broken_at) = self.broken_at {
+                self.is_elsewhere(number);
+                self.persons[number].begin_anew(broken_at, self.now);
+            }
         }
     }
 
-    fn strike(&mut self, fault: Fault, one_more_ends: bool) {
+    fn strike(&mut self, fault: Fault) {
         self.trace.line(self.now, format_args!("{fault:?}"));
         (self.broken_at, self.is_mended) = (Some(self.now), false);
         let alive = self.alive();
         let some = 1 + self.rng.below(alive.len() - 1) * usize::from(self.rng.chance(600));
-        self.is_parted = match fault {
-            Fault::Cut { .. } | Fault::Loss => true,
-            Fault::Join => false,
-            Fault::Power => some > 1 || one_more_ends,
-        };
+        self.fault = Some(fault);
         for number in 0..self.persons.len() {
             // It is on its way to another node.
             let person = &self.persons[number];
@@ -256,6 +253,11 @@ impl World {
                     }
                 }
             }
+            Fault::Pair => {
+                let (one, other) = (alive[first], alive[(first + 1) % alive.len()]);
+                self.network.cut(one, other);
+                self.network.cut(other, one);
+            }
             Fault::Join => self.start(self.nodes.len()),
             Fault::Loss | Fault::Power => {
                 for place in alive.iter().filter(|place| is_there(**place)) {
@@ -265,7 +267,7 @@ impl World {
         }
     }
 
-    /// While some nodes are without power, another one loses it as well, and has it again at once: what those want that are
+    /// While some nodes are without power or cut off, one more loses its power, and has it again at once: what those want that are
     /// away it does not know.
     fn restart_another(&mut self) {
         let alive = self.alive();
@@ -273,6 +275,7 @@ impl World {
             let place = self.rng.pick(&alive);
             self.cut_power(place);
             self.start(place);
+            self.were_two_away = true;
             self.blind.push((self.now, None));
         }
     }

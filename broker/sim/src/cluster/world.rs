@@ -16,7 +16,7 @@ use super::machine::{Machine, Start};
 use super::network::Network;
 use super::node::{Known, News, Node, id};
 use super::person::Person;
-use super::plan::{ClusterDefect, ClusterPlan};
+use super::plan::{ClusterDefect, ClusterPlan, Fault};
 use crate::trace::Trace;
 
 /// How often nodes compare what they know of each other.
@@ -67,12 +67,12 @@ pub(super) struct World {
     pub(super) broken_at: Option<Instant>,
     /// Whether they have, and older sessions are all that is left of it.
     pub(super) is_mended: bool,
-    /// Whether that fault is more than one node that comes, or ends and comes back.
-    pub(super) is_parted: bool,
+    /// What it was.
+    pub(super) fault: Option<Fault>,
     /// Nodes that have lost their power since it began.
     pub(super) ended: Vec<usize>,
-    /// Whether two have ever before all was well again.
-    pub(super) have_two_ended: bool,
+    /// Whether one has ever lost it while another one was without power, or cut off.
+    pub(super) were_two_away: bool,
     /// From when until when a node did not know who is a member of which group elsewhere.
     pub(super) blind: Vec<(Instant, Option<Instant>)>,
     /// The last node that was lost for good.
@@ -100,9 +100,9 @@ impl World {
             messages: Vec::new(),
             broken_at: None,
             is_mended: true,
-            is_parted: false,
+            fault: None,
             ended: Vec::new(),
-            have_two_ended: false,
+            were_two_away: false,
             blind: Vec::new(),
             lost: None,
             probed_from: None,
@@ -165,7 +165,7 @@ impl World {
         };
         self.trace.line(self.now, format_args!("node {place} ends"));
         self.count(&node);
-        self.have_two_ended |= !self.ended.is_empty();
+        self.were_two_away |= !self.ended.is_empty();
         self.ended.push(place);
         self.remembered.insert(place, node.known);
         self.disks.insert(place, node.machine.crash());
