@@ -45,6 +45,18 @@ impl Nodes {
         client
     }
 
+    /// The session goes to the new node, and a message for it gets as far as the old one; its client there.
+    fn leave_with_old_node(&mut self, publisher: Client) -> Client {
+        self.isolate_far(true);
+        assert!(self.publish(FAR, publisher, "t", "1"));
+        let client = self.go_to(NEW);
+        self.slow.insert((OLD, 0, NEW));
+        self.cut(FAR, OLD, false);
+        self.settle();
+        assert_eq!(self.brokers[FAR].engines[0].kept_for_nodes(), 0);
+        client
+    }
+
     fn passed_on(&self) -> u64 {
         let brokers = self.brokers.iter();
         brokers
@@ -109,13 +121,7 @@ fn what_is_passed_on_is_on_the_disk_until_it_has_come() {
         return;
     }
     let (mut nodes, publisher) = with_session(&[1, 1, 1]);
-    nodes.isolate_far(true);
-    assert!(nodes.publish(FAR, publisher, "t", "1"));
-    let client = nodes.go_to(NEW);
-    nodes.slow.insert((OLD, 0, NEW));
-    nodes.cut(FAR, OLD, false);
-    nodes.settle();
-    assert_eq!(nodes.brokers[FAR].engines[0].kept_for_nodes(), 0);
+    let client = nodes.leave_with_old_node(publisher);
     assert!(nodes.receive(NEW, client).is_empty());
     nodes.restart(OLD);
     nodes.slow.clear();
@@ -267,13 +273,7 @@ fn a_message_that_looks_for_a_member_is_on_the_disk() {
     let mut nodes = Nodes::new(&[1, 1, 1]);
     nodes.subscriber(OLD, "s", "$share/g/t");
     let publisher = nodes.publisher(FAR);
-    nodes.isolate_far(true);
-    assert!(nodes.publish(FAR, publisher, "t", "1"));
-    let client = nodes.go_to(NEW);
-    nodes.slow.insert((OLD, 0, NEW));
-    nodes.cut(FAR, OLD, false);
-    nodes.settle();
-    assert_eq!(nodes.brokers[FAR].engines[0].kept_for_nodes(), 0);
+    let client = nodes.leave_with_old_node(publisher);
     nodes.restart(OLD);
     nodes.slow.clear();
     nodes.pass(2 * SECOND);
