@@ -102,7 +102,7 @@ impl Engine {
         let Some(registry) = self.cluster.registry.as_deref() else {
             return;
         };
-        let unaware = self.absent_nodes().union(registry.fences.missed);
+        let unaware = self.unaware_nodes();
         let nodes = unaware.iter().filter_map(|peer| registry.roster.node(peer));
         let nodes: Vec<[u8; 16]> = nodes.map(|node| node.0).collect();
         if !nodes.is_empty() {

@@ -46,7 +46,7 @@ pub(crate) struct Fences {
     missing: BTreeSet<Address>,
     /// Nodes that were asked, and are not given up.
     awaited: PeerSet,
-    /// Nodes that have not answered the last one, or have been down since: they may not know what this shard has said.
+    /// Nodes that have not answered the last one, or have been absent since: they may not know what this shard has said.
     pub(super) missed: PeerSet,
     current: Vec<Behind>,
     next: Vec<Behind>,
@@ -179,6 +179,20 @@ impl Engine {
             Behind::Measured => {}
             Behind::Twins(client) => self.forget_twins(client),
         }
+    }
+
+    /// A node is away. Until it has answered a fence, neither need know what the other wants.
+    pub(super) fn doubt_node(&mut self, peer: Peer) {
+        if let Some(registry) = self.cluster.registry.as_deref_mut() {
+            registry.fences.missed.insert(peer);
+        }
+    }
+
+    /// Nodes that are absent, or have not answered a fence since they were.
+    pub(super) fn unaware_nodes(&self) -> PeerSet {
+        let registry = self.cluster.registry.as_deref();
+        let missed = registry.map_or(PeerSet::EMPTY, |registry| registry.fences.missed);
+        self.absent_nodes().union(missed)
     }
 
     /// Waits no longer for nodes that are down.

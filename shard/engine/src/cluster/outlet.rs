@@ -315,6 +315,7 @@ impl Engine {
             return;
         }
         self.cluster.heirs.away.insert(outlet.peer);
+        self.doubt_node(outlet.peer);
         self.release_frames(outlet);
         outlet.offers = outlet.released..outlet.released + outlet.frames.len() as u64;
         outlet.age(now);

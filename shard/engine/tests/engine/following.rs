@@ -168,6 +168,24 @@ fn what_is_passed_on_may_overtake_the_session() {
 }
 
 #[test]
+fn it_follows_to_a_node_that_has_not_said_yet_what_it_wants() {
+    let (mut nodes, publisher) = with_session(&[1, 2, 1]);
+    nodes.lose_connection(FAR, OLD);
+    nodes.mute.extend([(FAR, OLD), (OLD, FAR)]);
+    nodes.lose_connection(OLD, FAR);
+    nodes.pass(4 * SECOND);
+    assert!(nodes.publish(FAR, publisher, "t", "1"));
+    let [_, client] = [NEW, FAR].map(|node| {
+        nodes.brokers[node].connect(&lasting("s"));
+        nodes.pass(10 * SECOND);
+        nodes.go_to(node)
+    });
+    nodes.mute.clear();
+    nodes.pass(SECOND);
+    assert_eq!(nodes.receive(FAR, client), ["1"]);
+}
+
+#[test]
 fn nothing_follows_what_a_client_has_given_up() {
     let (mut nodes, publisher) = with_session(&[1, 1, 1]);
     nodes.isolate_far(true);
@@ -233,7 +251,9 @@ fn what_a_node_passes_on_has_a_bound() {
     nodes.cut(FAR, OLD, false);
     nodes.pass(SECOND);
     let dropped = nodes.brokers[OLD].count(|it| it.messages_nodes_dropped);
-    assert!(dropped > 0 && dropped + nodes.passed_on() == 100);
+    assert!(dropped > 0);
+    // For the new node; and for the far one, whose word on what it wants comes behind them.
+    assert_eq!(dropped + nodes.passed_on(), 2 * 100);
     assert!(nodes.brokers[OLD].engines[0].kept_for_nodes() < 5_000);
 }
 

@@ -19,7 +19,7 @@ impl Engine {
         Some(Leavers { node, from, until })
     }
 
-    /// Sends a message to `leavers`: on the nodes of its `route`, and on those that can't tell what they want.
+    /// Sends a message to `leavers`: on the nodes of its `route`, and on those that may want more than is known here.
     ///
     /// Nobody waits for these nodes, neither for room nor for their disks: they may be passing on what comes from here, and
     /// wait themselves. So it is on the disk here until they have it.
@@ -35,10 +35,10 @@ impl Engine {
         if let Some(taking) = &mut taking {
             taking.receipt.ticket = None;
         }
-        let absent = self.absent_nodes();
+        let unaware = self.unaware_nodes();
         for peer in self.known_nodes().iter() {
             let to = self.node_shard(peer);
-            if !route.contains(to) && !absent.contains(peer) {
+            if !route.contains(to) && !unaware.contains(peer) {
                 continue;
             }
             let entry = Entry::Publish(Publish {
