@@ -36,7 +36,7 @@ impl Engine {
             let passed_on = || (wish.delivery(parcel), leavers);
             let twins = &mut self.clients.twins;
             if !twins.puts_behind_rest(key, is_meant, passed_on) && is_meant {
-                self.deliver_passed_on(key, &wish, parcel, now, out);
+                self.deliver_passed_on((key, leavers.node), &wish, parcel, now, out);
             }
         }
     }
@@ -49,20 +49,20 @@ impl Engine {
                 let message = Arc::clone(delivery.message());
                 let ids: Vec<u32> = delivery.subscription_ids().collect();
                 let (wish, mut parcel) = (Wish::of(&delivery, &ids), Parcel::shared(&message, now));
-                self.deliver_passed_on(key, &wish, &mut parcel, now, out);
+                self.deliver_passed_on((key, leavers.node), &wish, &mut parcel, now, out);
             }
         }
     }
 
     fn deliver_passed_on(
         &mut self,
-        key: SessionKey,
+        (key, node): (SessionKey, u64),
         wish: &Wish<'_>,
         parcel: &mut Parcel<'_>,
         now: Instant,
         out: &mut Outputs,
     ) {
-        if !self.clients.has_had_passed_on(key, parcel)
+        if !self.clients.has_had_passed_on(key, parcel, node)
             && self.clients.deliver(key, wish, parcel, now, out) == Delivered::Refused
         {
             self.refused.push(key);

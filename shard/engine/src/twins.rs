@@ -7,8 +7,8 @@
 //!
 //! A session that goes on to another node before an older one is found takes along what it remembers.
 //!
-//! A third way is that a node which the session has left passes a message on (`leavers.rs`). That copy is set against whichever of
-//! the other two was delivered, under the complement of the hash.
+//! A third way is that a node which the session has left passes a message on (`leavers.rs`). Several nodes may do that, so
+//! their copies are counted apart: `twins/passed_on.rs`.
 
 mod passed_on;
 
@@ -244,10 +244,15 @@ impl Clients {
         }
     }
 
-    /// Notes a message that is passed on to a session; whether it has come by another way before.
-    pub(crate) fn has_had_passed_on(&mut self, key: SessionKey, parcel: &mut Parcel<'_>) -> bool {
+    /// Notes a message that a `node` passes on to a session; whether it has come by another way before.
+    pub(crate) fn has_had_passed_on(
+        &mut self,
+        key: SessionKey,
+        parcel: &mut Parcel<'_>,
+        node: u64,
+    ) -> bool {
         let hash = self.twin_of(parcel);
-        self.twins.note_passed_on(key, hash)
+        self.twins.note_passed_on(key, hash, node)
     }
 
     fn twin_of(&self, parcel: &mut Parcel<'_>) -> u64 {
@@ -320,6 +325,26 @@ mod tests {
         let hash = *hash;
         clients.has_had(other, &mut parcel, Way::Own);
         assert!(clients.twins.note(other, hash, Way::Older));
+    }
+
+    #[test]
+    fn what_several_nodes_pass_on_comes_as_often_as_by_any_one_way() {
+        let key = Slab::<(), crate::connection::OfSession>::new().insert(());
+        // Two that are alike, by each way; 0 is the session's own.
+        for ways in [
+            [0, 0, 8, 8, 9, 9],
+            [8, 9, 0, 9, 0, 8],
+            [8, 8, 9, 0, 0, 9],
+            [0, 8, 9, 8, 9, 0],
+        ] {
+            let mut twins = Twins::default();
+            twins.begin_leaver(key);
+            let new = ways.into_iter().filter(|way| match way {
+                0 => !twins.note_delivered(key, 1 << 32),
+                node => !twins.note_passed_on(key, 1 << 32, *node),
+            });
+            assert_eq!(new.count(), 2, "{ways:?}");
+        }
     }
 
     #[test]

@@ -7,6 +7,12 @@ use super::{Memory, Twins, Way};
 use crate::connection::SessionKey;
 use crate::limits::ASIDE_MAX;
 
+/// Joined to the hash of a message by exclusive or, as those of nodes are, this names the copies that have come by the other ways.
+const DELIVERED: u64 = u64::MAX;
+
+/// And this the most that any one node has passed on.
+const PASSED_ON: u64 = u64::MAX - 1;
+
 impl Memory {
     const fn may_be_leaver(&self) -> bool {
         self.is_leaver || self.passed_on.is_some()
@@ -64,12 +70,37 @@ impl Twins {
     /// Notes a message that is about to be delivered; whether it was passed on before.
     pub(super) fn note_delivered(&mut self, key: SessionKey, message: u64) -> bool {
         self.sessions.get(&key).is_some_and(Memory::may_be_leaver)
-            && self.note(key, !message, Way::Own)
+            && self.count_up(key, message ^ DELIVERED) <= self.copies(key, message ^ PASSED_ON)
     }
 
-    /// Notes a message that is passed on; whether it was delivered before.
-    pub(super) fn note_passed_on(&mut self, key: SessionKey, message: u64) -> bool {
+    /// Notes a message that a `node` passes on; whether it has come before. Of messages that are alike a session gets as many as
+    /// have come by any one way.
+    pub(super) fn note_passed_on(&mut self, key: SessionKey, message: u64, node: u64) -> bool {
         self.begin_leaver(key);
-        self.note(key, !message, Way::Older)
+        let copies = self.count_up(key, message ^ node);
+        if copies <= self.copies(key, message ^ PASSED_ON) {
+            return true;
+        }
+        self.count_up(key, message ^ PASSED_ON);
+        // Of where it was before only deliveries count: what was passed on there may still wait, and come along as one.
+        let name = message ^ DELIVERED;
+        let before = self
+            .sessions
+            .get(&key)
+            .and_then(|it| it.inherited.get(&name));
+        copies <= self.copies(key, name).max(before.copied().unwrap_or(0))
+    }
+
+    /// How many copies are counted under a name.
+    fn copies(&self, key: SessionKey, name: u64) -> i32 {
+        let copies = self.sessions.get(&key).and_then(|it| it.surplus.get(&name));
+        copies.copied().unwrap_or(0)
+    }
+
+    /// Counts one more; how many there are now.
+    fn count_up(&mut self, key: SessionKey, name: u64) -> i32 {
+        let before = self.copies(key, name);
+        self.note(key, name, Way::Own);
+        before + 1
     }
 }
