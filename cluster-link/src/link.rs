@@ -26,6 +26,7 @@ mod register;
 mod sealed_stream;
 mod sender;
 mod ticket;
+mod words;
 
 use thiserror::Error;
 

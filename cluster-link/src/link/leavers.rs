@@ -4,6 +4,8 @@
 //! node 8 | from 8 | until 8, each little-endian
 //! ```
 
+use super::words;
+
 /// The sessions that have left one node within some time, wherever they are now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leavers {
@@ -20,15 +22,12 @@ impl Leavers {
     pub(super) const BYTES: usize = 24;
 
     pub(super) fn write(self, out: &mut Vec<u8>) {
-        for word in [self.node, self.from, self.until] {
-            out.extend(word.to_le_bytes());
-        }
+        words::write([self.node, self.from, self.until], out);
     }
 
     /// Those that `bytes` begin with; `None` if they are too few.
     pub(super) fn read(bytes: &[u8]) -> Option<Self> {
-        let (words, _) = bytes.as_chunks();
-        let [node, from, until] = words.first_chunk()?.map(u64::from_le_bytes);
+        let [node, from, until] = words::read(bytes)?;
         Some(Self { node, from, until })
     }
 }

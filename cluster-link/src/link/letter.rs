@@ -106,7 +106,7 @@ letters! {
     Search = 20,
     /// The answer.
     Witnesses = 21,
-    /// To who has a session, before its rest is asked for.
+    /// To who has a session, before its rest is asked for; and before the answer to a fence.
     Unaware = 22,
 }
 

@@ -4,6 +4,8 @@
 //! digest 8 | number 8 | since 8, each little-endian
 //! ```
 
+use super::words;
+
 /// Names one attempt to bring a QoS 2 message to a node.
 ///
 /// The node has the message if it has had this digest with this number, or with one between `since` and this.
@@ -22,15 +24,12 @@ impl Ticket {
     pub const BYTES: usize = 24;
 
     pub(super) fn write(self, out: &mut Vec<u8>) {
-        for word in [self.digest, self.number, self.since] {
-            out.extend(word.to_le_bytes());
-        }
+        words::write([self.digest, self.number, self.since], out);
     }
 
     /// The one that `bytes` begin with; `None` if they are too few.
     pub(super) fn read(bytes: &[u8]) -> Option<Self> {
-        let (words, _) = bytes.as_chunks();
-        let [digest, number, since] = words.first_chunk()?.map(u64::from_le_bytes);
+        let [digest, number, since] = words::read(bytes)?;
         Some(Self {
             digest,
             number,

@@ -198,10 +198,14 @@ impl Engine {
 
     /// Those of them that are down, or that this shard does not reach.
     fn absent_nodes(&self) -> PeerSet {
+        self.known_nodes().without(self.reached_nodes())
+    }
+
+    /// Nodes that are up, and not away for this shard.
+    fn reached_nodes(&self) -> PeerSet {
         let registry = self.cluster.registry.as_deref();
         let up = registry.map_or(PeerSet::EMPTY, |registry| registry.roster.up);
-        self.known_nodes()
-            .without(up.without(self.cluster.heirs.away))
+        up.without(self.cluster.heirs.away)
     }
 
     /// Leaves out nodes that have no room, for a message that may be lost. Those who publish it don't wait for

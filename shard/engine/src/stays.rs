@@ -138,6 +138,18 @@ impl StayBook {
         }
     }
 
+    /// Above which number the tickets of an earlier run are, if what a client repeats may be from there.
+    pub(crate) fn doubt_of(
+        &self,
+        key: SessionKey,
+        session: Number,
+        id: PacketId,
+    ) -> Option<Number> {
+        let mut doubts = self.former(key).iter().filter(|it| is_doubt(it));
+        let doubt = doubts.find(|it| it.node == self.own && it.session == session)?;
+        doubt.closed.filter(|_| !doubt.released.contains(&id))
+    }
+
     /// The client of a session repeats nothing any more from before it came here, or from an earlier run.
     pub(crate) fn end_doubt(&mut self, key: SessionKey) {
         if let Some(stays) = self.sessions.get_mut(&key) {

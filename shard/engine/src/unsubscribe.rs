@@ -156,17 +156,12 @@ impl Engine {
             return;
         };
         let (mark, index) = (session.mark, SessionIndex(key.index()));
-        let ids = session.subscriptions.as_slice().iter();
-        let ids: Vec<_> = ids
-            .map(|bits| SubscriptionId::from_bits(*bits))
-            .filter(|id| id.group().is_some())
-            .collect();
         let presence = if online {
             Presence::Online
         } else {
             Presence::Offline
         };
-        for id in ids {
+        for id in self.groups_of(key) {
             let group = id.group().expect("only shared subscriptions were taken");
             if self.index.group_mut(group).set_online(index, online) {
                 let interested = Interested::new(self.index.target(id), mark, presence);

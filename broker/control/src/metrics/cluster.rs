@@ -39,7 +39,7 @@ pub fn of_cluster(view: &ClusterView, delays: &Delays) -> Vec<Family> {
         ),
         (
             "skein_cluster_departing",
-            "Sessions and delayed messages that are still to leave this node",
+            "Sessions and delayed messages that are still to leave this node, and nodes whose messages it still passes on",
             view.evacuation.and_then(|it| it.left).unwrap_or(0),
         ),
     ];

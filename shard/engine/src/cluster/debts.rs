@@ -42,8 +42,8 @@ pub(crate) struct Debts {
     nodes: BTreeMap<Peer, Debt>,
     /// What these sessions wanted.
     filters: Vec<Interested>,
-    /// Nodes that do not know what those want who fetch sessions, and when that was said last.
-    named: (PeerSet, Instant),
+    /// Nodes that do not know what those want who fetch sessions, and when that was said last of each.
+    named: BTreeMap<Peer, Instant>,
     asked_at: Instant,
 }
 
@@ -115,13 +115,9 @@ impl Engine {
         let Some(registry) = self.cluster.registry.as_deref_mut() else {
             return;
         };
-        let (named, at) = &mut registry.debts.named;
-        if now.since(core::mem::replace(at, now)) >= NAMED {
-            *named = PeerSet::EMPTY;
-        }
         let nodes = unaware.nodes.iter().map(|node| NodeId(*node));
         for peer in nodes.filter_map(|node| registry.roster.peer(node)) {
-            named.insert(peer);
+            registry.debts.named.insert(peer, now);
             if let Some(debt) = registry.debts.nodes.get_mut(&peer) {
                 debt.doubt = Doubt::Fresh;
             }
@@ -131,9 +127,9 @@ impl Engine {
     /// The rest of a session is asked for. Debts begin before the fence: what other shards take after they have answered it, they
     /// pass on. Whether anybody is owed.
     pub(super) fn owe_absent(&mut self, now: Instant) -> bool {
-        let named = self.debts().map(|debts| debts.named);
-        let named = named.filter(|(_, at)| now.since(*at) < NAMED);
-        let named = named.map_or(PeerSet::EMPTY, |(named, _)| named);
+        let named = self.debts().into_iter().flat_map(|debts| &debts.named);
+        let named = named.filter(|(_, at)| now.since(**at) < NAMED);
+        let named: PeerSet = named.map(|(peer, _)| *peer).collect();
         self.owe(named.union(self.absent_nodes()), now)
     }
 

@@ -333,10 +333,10 @@ impl Engine {
                     key.and_then(|key| self.note_of_debts(key, giving.asked_at, giving.is_owed));
                 records.extend(owed.as_ref().map(Note::to_record));
             }
-            if after.is_none()
-                && let Some(had) = self.twins_to_give(giving.client)
-            {
-                records.push(Note::Twins(had).to_record());
+            if after.is_none() {
+                self.note_given(giving.client);
+                let had = self.twins_to_give(giving.client);
+                records.extend(had.map(|had| Note::Twins(had).to_record()));
             }
         }
         let piece = Piece {

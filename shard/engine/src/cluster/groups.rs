@@ -6,9 +6,9 @@
 use core::time::Duration;
 use std::sync::Arc;
 
+use cluster_link::Peer;
 use cluster_link::arbiter::OWN;
 use cluster_link::interest::Members;
-use cluster_link::{Peer, PeerSet};
 use shard_topics::{GroupRoute, GroupShard, Pick, Strategy, SubscriptionId};
 use store_model::StoredSubscription;
 use wire_message::{Instant, Message, Qos, ShardId, ShardSet};
@@ -31,6 +31,8 @@ pub(crate) struct Parted {
     /// What it has got as a member since it is one again for another node's sake, and for which groups. The node that has asked
     /// first may have all that there was before, and have the session end here.
     late: Vec<(Arc<Message>, u64)>,
+    /// Whether a node has been sent all that the session had when it left them.
+    pub(super) is_given: bool,
 }
 
 impl Engine {
@@ -124,10 +126,8 @@ impl Engine {
 
     /// Nodes that are up and not away, as routes name them.
     pub(super) fn live_nodes(&self) -> ShardSet {
-        let registry = self.cluster.registry.as_deref();
-        let up = registry.map_or(PeerSet::EMPTY, |registry| registry.roster.up);
-        let live = up.without(self.cluster.heirs.away);
-        live.iter().map(|peer| self.node_shard(peer)).collect()
+        let reached = self.reached_nodes().iter();
+        reached.map(|peer| self.node_shard(peer)).collect()
     }
 
     /// The shared subscriptions of a session.
@@ -164,9 +164,25 @@ impl Engine {
                 subscriptions,
                 since,
                 late: Vec::new(),
+                is_given: false,
             };
             registry.parted.insert(client, parted);
         }
+    }
+
+    /// The last of what waits for the session of a client is on its way to another node.
+    pub(super) fn note_given(&mut self, client: u64) {
+        let registry = self.cluster.registry.as_deref_mut();
+        if let Some(parted) = registry.and_then(|registry| registry.parted.get_mut(&client)) {
+            parted.is_given = true;
+        }
+    }
+
+    /// Whether the session of a client may have got something for its groups that no other node was sent.
+    pub(super) fn has_more_for_groups(&self, key: SessionKey, client: u64) -> bool {
+        let registry = self.cluster.registry.as_deref();
+        let parted = registry.and_then(|registry| registry.parted.get(&client));
+        parted.map_or_else(|| !self.groups_of(key).is_empty(), |it| !it.is_given)
     }
 
     /// The session of a client stays, or its client is back: it is a member of its groups again.
@@ -196,6 +212,7 @@ impl Engine {
             subscriptions: Vec::new(),
             since: now,
             late: core::mem::take(&mut parted.late),
+            is_given: parted.is_given,
         };
         self.rejoin_groups(client, now, out);
         if let Some(registry) = self.cluster.registry.as_deref_mut() {

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use cluster_link::{NodeId, Peer};
 use store_model::{Answer, EntryPlace, Number, Operation, Read, StoredSession};
-use wire_message::{ClientId, Instant};
+use wire_message::{ClientId, Instant, Message};
 
 use self::frame::message_of;
 use self::queue::{Queue, Unwritten, Waiting};
@@ -103,10 +103,10 @@ impl Engine {
         let (clock, mut content) = (self.place.clock, Vec::new());
         let ticket = self.ticket_of(entry, self.place.chance);
         entry.write_frame(ticket, clock, now, &mut content);
-        let copy = self.keep(peer, None, &content, now);
+        let message = Arc::new(message_of(&content, now));
+        let copy = self.keep_message(peer, None, Arc::clone(&message), now);
         if let Some(copy) = copy.filter(|_| is_next) {
             self.pass_over(peer, Some(copy));
-            let message = Arc::new(message_of(&content, now));
             let frame = Box::new(KeptFrame { message, copy });
             self.links.push_now(to, Entry::Kept(frame), out);
         }
@@ -117,8 +117,18 @@ impl Engine {
     pub(super) fn keep(
         &mut self,
         peer: Peer,
-        entry: Option<u64>,
+        entry: u64,
         content: &[u8],
+        now: Instant,
+    ) -> Option<DiskCopy> {
+        self.keep_message(peer, Some(entry), Arc::new(message_of(content, now)), now)
+    }
+
+    fn keep_message(
+        &mut self,
+        peer: Peer,
+        entry: Option<u64>,
+        message: Arc<Message>,
         now: Instant,
     ) -> Option<DiskCopy> {
         let node = self.node_of(peer)?;
@@ -126,9 +136,8 @@ impl Engine {
             return None;
         }
         let session = self.growing(node, now);
-        let message = message_of(content, now);
         let bytes = message.cost_bytes() as u64;
-        let (place, batch) = self.clients.put_in_queue(session, Arc::new(message), None);
+        let (place, batch) = self.clients.put_in_queue(session, message, None);
         self.clients.journal.hurry();
         let waiting = self.cluster.kept.nodes.get_mut(&node)?;
         waiting.unwritten.extend(entry.map(|entry| Unwritten {

@@ -280,7 +280,7 @@ impl Engine {
         let ticket = self.ticket_of(&entry, outlet.origin.run);
         if copy.is_none() && is_relied_on && (outlet.is_away() || self.is_keeping(peer)) {
             entry.write_frame(ticket, self.place.clock, now, buffer);
-            let kept = self.keep(peer, Some(number), buffer, now);
+            let kept = self.keep(peer, number, buffer, now);
             buffer.clear();
             if kept.is_some() {
                 return Placed::Kept;
@@ -322,7 +322,7 @@ impl Engine {
         // They go on when the node is back, and are on the disk for the case that this process ends before.
         for (frame, content) in outlet.frames.iter_mut().zip(outlet.sender.contents()) {
             if frame.copy.is_none() && is_relied_on(content) {
-                frame.copy = self.keep(outlet.peer, Some(frame.entry), content, now);
+                frame.copy = self.keep(outlet.peer, frame.entry, content, now);
                 self.pass_over(outlet.peer, frame.copy);
             }
         }

@@ -58,6 +58,7 @@ impl Engine {
         let stays = &self.clients.stays;
         let partial = exchange.iter().flat_map(|exchange| &exchange.partial);
         let has_moved = closed.is_none() && !stays.former(key).is_empty();
+        let since = || stays.doubt_of(key, number, id).or(closed).unwrap_or(number);
         Some(Box::new(Taking {
             origin: Origin {
                 number,
@@ -65,7 +66,7 @@ impl Engine {
             },
             receipt: Receipt::only(taken_at),
             witnesses: partial.map(|one| stays.witness(one)).collect(),
-            since: publish.dup.then(|| closed.unwrap_or(number)),
+            since: publish.dup.then(since),
             wants_ticket: has_moved || publish.dup && self.cluster.is_joined(),
         }))
     }

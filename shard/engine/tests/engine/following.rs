@@ -286,6 +286,41 @@ fn a_late_word_that_a_member_has_arrived_loses_nothing_of_its_group() {
 }
 
 #[test]
+fn a_question_that_was_repeated_before_that_word_loses_nothing_either() {
+    if !crate::STORED {
+        return;
+    }
+    // The cut begins after each frame of the move.
+    for frames in 0.. {
+        let mut nodes = Nodes::new(&[1, 1]);
+        nodes.subscriber(0, "s", "$share/g/t");
+        let publisher = nodes.publisher(0);
+        nodes.brokers[1].connect(&lasting("s"));
+        let pass = |nodes: &mut Nodes, time| nodes.brokers.iter_mut().for_each(|it| it.pass(time));
+        for _ in 0..frames {
+            if !nodes.step(0) {
+                pass(&mut nodes, SECOND / 50);
+            }
+        }
+        if nodes.brokers[1].count(|it| it.session_moved_in) > 0 {
+            return;
+        }
+        // The new node asks again before it has the answer, and is not heard any more.
+        pass(&mut nodes, SECOND + SECOND / 10);
+        nodes.slow.insert((1, 0, 0));
+        nodes.settle();
+        nodes.cut(0, 1, true);
+        nodes.slow.clear();
+        nodes.pass(11 * SECOND);
+        assert!(nodes.publish(0, publisher, "t", "1"));
+        nodes.cut(0, 1, false);
+        nodes.pass(5 * SECOND);
+        let client = nodes.go_to(1);
+        assert_eq!(nodes.receive(1, client), ["1"], "{frames} frames");
+    }
+}
+
+#[test]
 fn a_message_that_looks_for_a_member_is_on_the_disk() {
     if !crate::STORED {
         return;

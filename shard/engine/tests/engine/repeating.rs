@@ -36,6 +36,16 @@ fn with_sessions_on(shards: &[usize]) -> Nodes {
     nodes
 }
 
+/// The same message under the next packet id.
+fn second(dup: bool) -> Packet<'static> {
+    Packet::Publish(Publish {
+        qos: Qos::ExactlyOnce,
+        packet_id: Some(id(10)),
+        dup,
+        ..Publish::new(topic("t"), b"once")
+    })
+}
+
 impl Nodes {
     /// Publishes the same message under the same packet id each time.
     fn publish_once(&mut self, publisher: Client, dup: bool) {
@@ -96,6 +106,17 @@ impl Nodes {
         if has_come {
             self.until_it_has_come();
         }
+        self.restart(0);
+        self.pass(SECOND);
+    }
+
+    /// The first node ends after two publishes, which only the second node has.
+    fn end_after_two(&mut self) {
+        let (publisher, _) = self.resume(0, "p");
+        self.brokers[0].store_rests = true;
+        self.publish_once(publisher, false);
+        self.brokers[0].send(publisher, &second(false));
+        self.settle();
         self.restart(0);
         self.pass(SECOND);
     }
@@ -454,23 +475,9 @@ fn a_session_that_has_begun_anew_and_gone_on_gets_once_what_the_older_one_has_go
 
 #[test]
 fn a_client_may_lose_its_connection_between_two_repetitions() {
-    let second = |dup| {
-        Packet::Publish(Publish {
-            qos: Qos::ExactlyOnce,
-            packet_id: Some(id(10)),
-            dup,
-            ..Publish::new(topic("t"), b"once")
-        })
-    };
     for (first, next) in [(0, 0), (0, 2), (2, 2), (2, 0)] {
         let mut nodes = with_sessions_on(&[2, 3, 1]);
-        let (publisher, _) = nodes.resume(0, "p");
-        nodes.brokers[0].store_rests = true;
-        nodes.publish_once(publisher, false);
-        nodes.brokers[0].send(publisher, &second(false));
-        nodes.settle();
-        nodes.restart(0);
-        nodes.pass(SECOND);
+        nodes.end_after_two();
         nodes.repeat_on(first);
         let (publisher, _) = nodes.resume(next, "p");
         nodes.brokers[next].send(publisher, &second(true));
@@ -479,4 +486,18 @@ fn a_client_may_lose_its_connection_between_two_repetitions() {
         nodes.repeat_on(next);
         nodes.assert_all_get(3);
     }
+}
+
+#[test]
+fn a_node_that_was_away_and_could_name_no_witness_knows_the_second_repetition_too() {
+    let mut nodes = with_sessions();
+    nodes.end_after_two();
+    nodes.cut(0, 1, true);
+    nodes.repeat();
+    let (publisher, _) = nodes.resume(0, "p");
+    nodes.brokers[0].send(publisher, &second(true));
+    nodes.pass(SECOND);
+    nodes.repeat();
+    nodes.cut(0, 1, false);
+    nodes.assert_all_get(3);
 }

@@ -10,8 +10,8 @@ use crate::engine::Engine;
 use crate::output::{Output, Outputs};
 
 impl Engine {
-    /// A node says that it has all of a session. If that was so long ago that the session is a member of its groups here again, it
-    /// has not: it is told to fetch the rest.
+    /// A node says that it has all of a session. If that was so long ago that the session has been a member of its groups here
+    /// again, it has not: it is told to fetch the rest.
     pub(super) fn let_go(
         &mut self,
         to: Address,
@@ -20,9 +20,9 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let registry = self.cluster.registry.as_deref();
-        let staying = registry.filter(|registry| !registry.parted.contains_key(&client));
-        if let Some(registry) = staying.filter(|_| !self.groups_of(key).is_empty()) {
+        if let Some(registry) = self.cluster.registry.as_deref()
+            && self.has_more_for_groups(key, client)
+        {
             let node = registry.roster.own.0;
             self.send_letter(to, Letter::Older(Older { client, node }), now, out);
             return;

@@ -194,7 +194,7 @@ impl Engine {
             return;
         };
         let roster = Arc::clone(&registry.roster);
-        let reached = roster.up.without(self.cluster.heirs.away);
+        let reached = self.reached_nodes();
         let moves = registry.moves.iter();
         let due =
             moves.filter(|(_, one)| now >= one.again_at || one.is_in_vain(&roster, reached, now));
