@@ -36,6 +36,8 @@ pub(crate) struct Giving {
     asked_at: Instant,
     /// Whether a node does not know that the session leaves.
     is_owed: bool,
+    /// What it had got when its rest began to be read. What it gets later need not be in that.
+    had: Option<Vec<u64>>,
 }
 
 impl Giving {
@@ -61,6 +63,7 @@ impl Engine {
             fetch,
             asked_at: now,
             is_owed: false,
+            had: None,
         };
         let refused = self.refuses(&giving);
         if refused == Some(Found::Busy) {
@@ -75,7 +78,7 @@ impl Engine {
             (None, Some(key)) => self.give(key, &giving, now, out),
         };
         match found {
-            Some(found) => self.send_piece(&giving, found, now, out),
+            Some(found) => self.send_piece(giving, found, now, out),
             None => self.read_for(giving, now, out),
         }
     }
@@ -193,9 +196,12 @@ impl Engine {
         let is_waiting = registry.givings.iter().any(|(_, it)| it.is_same(&giving));
         if giving.fetch.is_late && is_waiting {
             // It is still being waited for: what came for the session while this node was away is on its way.
-            return self.send_piece(&giving, Found::Busy, now, out);
+            return self.send_piece(giving, Found::Busy, now, out);
         }
         let giving = registry.givings.insert(giving);
+        if let Part::Tail { after: Some(_), .. } = part {
+            self.note_had(giving);
+        }
         let place = |(priority, number): (u8, u64)| EntryKey {
             session,
             priority,
@@ -247,6 +253,7 @@ impl Engine {
         let (key, asked_at) = (self.clients.find(&fetch.client), *asked_at);
         let is_owed = self.owe(missed, asked_at);
         self.mark_owed(giving, is_owed);
+        self.note_had(giving);
         if let Some(session) = key.and_then(|key| self.clients.stored(key)) {
             let priorities = &self.clients.settings.mqtt.queue.priorities;
             // Whatever has another priority may stand before what was there.
@@ -265,13 +272,24 @@ impl Engine {
         };
         let records = key.map(|key| self.queue_in_memory(key));
         let found = records.map_or(Found::Nothing, |records| found(records, None));
-        self.send_piece(&giving, found, now, out);
+        self.send_piece(giving, found, now, out);
+    }
+
+    fn giving(&mut self, key: GivingKey) -> Option<&mut Giving> {
+        self.cluster.registry.as_deref_mut()?.givings.get_mut(key)
     }
 
     fn mark_owed(&mut self, giving: GivingKey, is_owed: bool) {
-        let registry = self.cluster.registry.as_deref_mut();
-        if let Some(giving) = registry.and_then(|registry| registry.givings.get_mut(giving)) {
+        if let Some(giving) = self.giving(giving) {
             giving.is_owed |= is_owed;
+        }
+    }
+
+    fn note_had(&mut self, giving: GivingKey) {
+        let client = self.giving(giving).map(|giving| giving.client);
+        let had = client.and_then(|client| self.twins_to_give(client));
+        if let Some(giving) = self.giving(giving) {
+            giving.had = had;
         }
     }
 
@@ -319,10 +337,10 @@ impl Engine {
             | Answer::Sessions(_)
             | Answer::Unreadable => Found::Busy,
         };
-        self.send_piece(&giving, found, now, out);
+        self.send_piece(giving, found, now, out);
     }
 
-    fn send_piece(&mut self, giving: &Giving, mut found: Found, now: Instant, out: &mut Outputs) {
+    fn send_piece(&mut self, giving: Giving, mut found: Found, now: Instant, out: &mut Outputs) {
         if let Part::Tail { after: from, .. } = giving.fetch.part
             && let Found::Records { records, after } = &mut found
         {
@@ -335,8 +353,7 @@ impl Engine {
             }
             if after.is_none() {
                 self.note_given(giving.client);
-                let had = self.twins_to_give(giving.client);
-                records.extend(had.map(|had| Note::Twins(had).to_record()));
+                records.extend(giving.had.map(|had| Note::Twins(had).to_record()));
             }
         }
         let piece = Piece {

@@ -57,6 +57,24 @@ impl Nodes {
         client
     }
 
+    /// Time passes, and nothing comes over any link.
+    fn stall(&mut self, time: Duration) {
+        self.brokers.iter_mut().for_each(|it| it.pass(time));
+    }
+
+    /// The client comes to a node, and so many frames arrive; false if its session is there by then.
+    fn begin_move(&mut self, node: usize, frames: usize) -> bool {
+        let moved = |nodes: &Self| nodes.brokers[node].count(|it| it.session_moved_in);
+        let before = moved(self);
+        self.brokers[node].connect(&lasting("s"));
+        for _ in 0..frames {
+            if !self.step(0) {
+                self.stall(SECOND / 50);
+            }
+        }
+        moved(self) == before
+    }
+
     fn passed_on(&self) -> u64 {
         let brokers = self.brokers.iter();
         brokers
@@ -186,6 +204,36 @@ fn it_follows_to_a_node_that_has_not_said_yet_what_it_wants() {
 }
 
 #[test]
+fn what_comes_while_the_rest_of_a_session_is_read_follows_it() {
+    if !crate::STORED {
+        return;
+    }
+    for frames in 0.. {
+        let (mut nodes, publisher) = with_session(&[1, 1, 1]);
+        nodes.go_to(NEW);
+        nodes.cut(FAR, NEW, true);
+        // From here on it remembers what it gets.
+        let client = nodes.go_to(OLD);
+        nodes.brokers[OLD].lose(client);
+        if !nodes.begin_move(NEW, frames) {
+            return;
+        }
+        nodes.brokers[OLD].store_rests = true;
+        nodes.settle();
+        // It has read, and has not said so yet.
+        let store = nodes.brokers[OLD].store.as_mut().expect("there is one");
+        while store.step() {}
+        nodes.publish(FAR, publisher, "t", "1");
+        nodes.brokers[OLD].store_rests = false;
+        nodes.pass(SECOND);
+        nodes.cut(FAR, NEW, false);
+        nodes.pass(SECOND);
+        let client = nodes.go_to(NEW);
+        assert_eq!(nodes.receive(NEW, client), ["1"], "{frames} frames");
+    }
+}
+
+#[test]
 fn nothing_follows_what_a_client_has_given_up() {
     let (mut nodes, publisher) = with_session(&[1, 1, 1]);
     nodes.isolate_far(true);
@@ -268,8 +316,7 @@ fn a_late_word_that_a_member_has_arrived_loses_nothing_of_its_group() {
     let client = nodes.brokers[1].connect(&lasting("s"));
     while nodes.brokers[1].count(|it| it.session_moved_in) == 0 {
         if !nodes.step(0) {
-            let brokers = nodes.brokers.iter_mut();
-            brokers.for_each(|it| it.pass(Duration::from_millis(20)));
+            nodes.stall(SECOND / 50);
         }
     }
     // The word is on the link by then, and goes on when the cut is over.
@@ -295,18 +342,11 @@ fn a_question_that_was_repeated_before_that_word_loses_nothing_either() {
         let mut nodes = Nodes::new(&[1, 1]);
         nodes.subscriber(0, "s", "$share/g/t");
         let publisher = nodes.publisher(0);
-        nodes.brokers[1].connect(&lasting("s"));
-        let pass = |nodes: &mut Nodes, time| nodes.brokers.iter_mut().for_each(|it| it.pass(time));
-        for _ in 0..frames {
-            if !nodes.step(0) {
-                pass(&mut nodes, SECOND / 50);
-            }
-        }
-        if nodes.brokers[1].count(|it| it.session_moved_in) > 0 {
+        if !nodes.begin_move(1, frames) {
             return;
         }
         // The new node asks again before it has the answer, and is not heard any more.
-        pass(&mut nodes, SECOND + SECOND / 10);
+        nodes.stall(SECOND + SECOND / 10);
         nodes.slow.insert((1, 0, 0));
         nodes.settle();
         nodes.cut(0, 1, true);
