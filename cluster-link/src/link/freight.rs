@@ -56,6 +56,9 @@ pub struct MessageFreight<'a> {
     pub witnesses: Vec<Witness>,
     /// It is for these sessions only. They stand before all else, behind a kind of their own: earlier versions skip the message.
     pub leavers: Option<Leavers>,
+    /// Nobody waits to hear that the receiver is done with it, so that it may say so later, for many frames at once. Stands in the place of
+    /// the ticket: what has one is not patient.
+    pub is_patient: bool,
 }
 
 /// Publishes of one client, in order, as they came.
@@ -71,6 +74,8 @@ pub struct PacketsFreight<'a> {
     pub received_at: Option<u64>,
     /// As for a message, if one of them has QoS 2.
     pub ticket: Option<Ticket>,
+    /// As for a message.
+    pub is_patient: bool,
 }
 
 impl PacketsFreight<'_> {
@@ -102,7 +107,7 @@ impl PacketsFreight<'_> {
         begin[0] = PACKETS;
         begin[1..].copy_from_slice(&length(archive).to_le_bytes());
         frame::put_into(&particulars, archive);
-        put_end(self.received_at, self.ticket, out);
+        put_end(self.received_at, self.ticket, self.is_patient, out);
     }
 }
 
@@ -132,6 +137,9 @@ const PACKETS_HEAD: usize = 1 + 4 + size_of::<ArchivedPacketsV1>();
 
 const FOR_EVER: u32 = u32::MAX;
 
+/// All that stands behind the time of what is patient.
+const PATIENT: u8 = 1;
+
 const INTEREST: u8 = 0;
 const MESSAGE: u8 = 1;
 const PACKETS: u8 = 2;
@@ -139,6 +147,16 @@ const LETTER: u8 = 3;
 const MESSAGE_FOR_LEAVERS: u8 = 4;
 
 impl<'a> Freight<'a> {
+    /// Whether nobody waits to hear that the receiver is done with it.
+    #[must_use]
+    pub const fn is_patient(&self) -> bool {
+        match self {
+            Self::Interest(..) | Self::Letter(..) => false,
+            Self::Message(message) => message.is_patient,
+            Self::Packets(packets) => packets.is_patient,
+        }
+    }
+
     /// Appends the freight, for [`super::Sender::push`].
     ///
     /// # Panics
@@ -177,7 +195,7 @@ impl<'a> Freight<'a> {
                 for part in [message.topic, message.properties, message.payload] {
                     append(out, part);
                 }
-                put_end(message.received_at, message.ticket, out);
+                put_end(message.received_at, message.ticket, message.is_patient, out);
                 if !message.witnesses.is_empty() {
                     frame::put(&message.witnesses, out);
                 }
@@ -224,6 +242,7 @@ impl<'a> Freight<'a> {
                     bytes: part(&mut rest, particulars.bytes.to_native())?,
                     received_at: rest.first_chunk().map(|at| u64::from_le_bytes(*at)),
                     ticket: rest.get(8..).and_then(Ticket::read),
+                    is_patient: rest.get(8..) == Some(&[PATIENT]),
                 })))
             }
             _ => Ok(None),
@@ -256,15 +275,18 @@ fn read_message(body: &[u8], leavers: Option<Leavers>) -> Result<MessageFreight<
             .and_then(|end| owned(end).ok())
             .unwrap_or_default(),
         leavers,
+        is_patient: rest.get(8..) == Some(&[PATIENT]),
     })
 }
 
 /// Appends what the first version did not have.
-fn put_end(received_at: Option<u64>, ticket: Option<Ticket>, out: &mut Vec<u8>) {
+fn put_end(received_at: Option<u64>, ticket: Option<Ticket>, is_patient: bool, out: &mut Vec<u8>) {
     let Some(at) = received_at else { return };
     out.extend(at.to_le_bytes());
     if let Some(ticket) = ticket {
         ticket.write(out);
+    } else if is_patient {
+        out.push(PATIENT);
     }
 }
 

@@ -100,6 +100,7 @@ fn message() -> MessageFreight<'static> {
         ticket: None,
         witnesses: Vec::new(),
         leavers: None,
+        is_patient: false,
     }
 }
 
@@ -138,6 +139,7 @@ fn messages() -> Vec<(&'static str, Freight<'static>)> {
         bytes: b"packets",
         received_at: Some(1_700_000_000_000),
         ticket: None,
+        is_patient: false,
     };
     let ticket = Some(Ticket {
         digest: 0x1112_1314_1516_1718,
@@ -176,6 +178,20 @@ fn messages() -> Vec<(&'static str, Freight<'static>)> {
         (
             "packets-ticket",
             Freight::Packets(PacketsFreight { ticket, ..packets }),
+        ),
+        (
+            "message-patient",
+            Freight::Message(MessageFreight {
+                is_patient: true,
+                ..message.clone()
+            }),
+        ),
+        (
+            "packets-patient",
+            Freight::Packets(PacketsFreight {
+                is_patient: true,
+                ..packets
+            }),
         ),
         ("message", Freight::Message(message)),
         ("message-undated", Freight::Message(undated)),

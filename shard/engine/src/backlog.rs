@@ -20,7 +20,7 @@ use crate::output::Outputs;
 use crate::parcel::Parcel;
 use crate::persist::{Once, Waits};
 use crate::requests::Request;
-use crate::route::{Routed, Scope, Waiter};
+use crate::route::{HeldRoute, Routed, Scope, Waiter};
 
 /// Marks keys of the backlog's publishes.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ struct Item {
     waits: Waits,
     /// What is written down when everything it was for is durable.
     after: Vec<Operation>,
-    route: Option<Box<Pending>>,
+    route: Option<Box<HeldRoute>>,
     /// Present if no session may get it twice.
     once: Option<Once>,
     /// Present while it is still another client's.
@@ -250,10 +250,11 @@ impl Engine {
             self.ask_route(&message.topic().to_owned(), Waiter::Item(key), true, out);
             return;
         }
-        if !self.is_free(key, route.as_deref()) {
+        let pending = route.as_ref().map(|held| &held.pending);
+        if !self.is_free(key, pending) {
             return;
         }
-        if let (Scope::Group(group), Some(route)) = (scope, route.as_deref())
+        if let (Scope::Group(group), Some(route)) = (scope, pending)
             && self.waits_for_member(key, group, route, now)
         {
             return;
@@ -346,7 +347,7 @@ impl Engine {
     }
 
     /// The owners have told an item's route.
-    pub(crate) fn item_routed(&mut self, key: ItemKey, route: Box<Pending>) {
+    pub(crate) fn item_routed(&mut self, key: ItemKey, route: Box<HeldRoute>) {
         if let Some(item) = self.backlog.items.get_mut(key) {
             item.route = Some(route);
             self.backlog.make_ready(key);

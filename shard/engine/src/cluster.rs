@@ -110,6 +110,8 @@ pub(crate) struct Cluster {
     /// What shards of other nodes have asked, and are still to be told.
     surveys: Surveys,
     inlets: BTreeMap<InletKey, Inlet>,
+    /// Fences that this shard has begun or answered.
+    pub(crate) fences_passed: u64,
     /// Tickets given to frames whose messages have none of their own.
     tickets_given: u64,
     /// Tickets of messages that only some sessions have, and whose publishers have left this shard.
@@ -141,6 +143,7 @@ impl Cluster {
             asked: BTreeSet::new(),
             surveys: Surveys::default(),
             inlets: BTreeMap::new(),
+            fences_passed: 0,
             tickets_given: 0,
             tickets_left: None,
             searches: Searches::default(),

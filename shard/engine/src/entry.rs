@@ -139,6 +139,31 @@ pub struct Publish {
     pub urgent: bool,
 }
 
+impl Entry {
+    /// Whether it is answered.
+    pub(crate) const fn is_request(&self) -> bool {
+        match self {
+            Self::ExclusiveClaim(..)
+            | Self::Fence(_)
+            | Self::InterestAdd(..)
+            | Self::RetainedQuery(..)
+            | Self::RetainedStore(..)
+            | Self::RouteQuery(..) => true,
+            Self::Adopt(_)
+            | Self::ExclusiveRelease(..)
+            | Self::InterestRemove(_)
+            | Self::Kept(_)
+            | Self::Letter(_)
+            | Self::NodeBack(_)
+            | Self::NodeInterest(_)
+            | Self::Packets(_)
+            | Self::Presence(_)
+            | Self::Publish(_)
+            | Self::StoreBehind(_) => false,
+        }
+    }
+}
+
 /// Usual publishes of one client for the receiver's sessions, in order: without RETAIN and
 /// properties, and for no shared subscription.
 #[derive(Clone, Debug)]
@@ -153,6 +178,8 @@ pub struct Packets {
     pub version: Version,
     /// The highest quality of service among them.
     pub qos_max: Qos,
+    /// Whether somebody waits until the receiver has them.
+    pub is_awaited: bool,
     /// The packets.
     pub(crate) bundle: Bundle,
 }

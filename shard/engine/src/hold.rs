@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use cluster_link::link::Witness;
-use shard_topics::Pending;
 use wire_message::{ClientId, Instant};
 use wire_mqtt::ReasonCode;
 
@@ -18,6 +17,7 @@ use crate::key::ConnectionKey;
 use crate::output::{Output, Outputs};
 use crate::persist::Waits;
 use crate::rights::AskedBy;
+use crate::route::HeldRoute;
 
 /// The note on a connection whose front packet is not applied yet.
 ///
@@ -34,8 +34,8 @@ pub(crate) struct Hold {
     pub(crate) until: Option<Instant>,
     /// It waited for the store as long as it may.
     pub(crate) refused: bool,
-    /// The route of its topic, good for this packet even if it is outdated by now.
-    pub(crate) route: Option<Box<Pending>>,
+    /// The route of its topic.
+    pub(crate) route: Option<Box<HeldRoute>>,
     /// Who has its message from earlier attempts, if all were asked.
     pub(crate) witnesses: Option<Vec<Witness>>,
     /// Who the client is by its transport.

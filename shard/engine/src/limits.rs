@@ -195,6 +195,10 @@ pub const COUNTS_MAX: usize = 16;
 /// Sessions looked at in one turn for one whose queue is to be measured. Full: the next turn goes on.
 pub const COUNT_STEPS_MAX: usize = 1024;
 
+/// Bytes of frames that nobody waits for, of which their node has not been told that they have come. Full: it is told; otherwise that
+/// takes until the next tick.
+pub const UNTOLD_BYTES_MAX: usize = 64 * 1024;
+
 /// Bytes of usual publishes that go to another shard as one entry. Full: the next entry takes the
 /// rest.
 pub const PACKETS_BYTES_MAX: usize = 16 * 1024;

@@ -30,6 +30,8 @@ struct Link {
     packets: Bundle,
     /// The first bytes of them, all in one: that tells their qualities of service.
     firsts: u8,
+    /// Whether one of them is acknowledged only when the other end has it.
+    is_awaited: bool,
     /// Entries pushed so far, without adoptions: the number of the last one.
     pushed: u64,
     /// The shard has as much to write as it may.
@@ -226,9 +228,11 @@ impl Links {
         link.firsts |= self.run.first;
     }
 
-    /// The number of the entry in which the publishes go that were collected for a shard or node.
-    pub(crate) fn collected(&self, to: ShardId) -> u64 {
-        self.links[to.index()].pushed + 1
+    /// Somebody waits for the publishes that were collected for a shard or node; the number of the entry in which they go.
+    pub(crate) fn await_collected(&mut self, to: ShardId) -> u64 {
+        let link = &mut self.links[to.index()];
+        link.is_awaited = true;
+        link.pushed + 1
     }
 
     /// Pushes the usual publishes that were collected.
@@ -347,6 +351,7 @@ impl Link {
             is_far: sender.is_far,
             version: sender.version,
             qos_max: Qos::from_bits(bits).unwrap_or(Qos::ExactlyOnce),
+            is_awaited: core::mem::take(&mut self.is_awaited),
             bundle: self.packets.take(),
         });
         self.pushed += 1;
@@ -359,7 +364,7 @@ impl Link {
             let Some(entry) = self.outbox.front() else {
                 return;
             };
-            let asks = is_request(entry);
+            let asks = entry.is_request();
             if asks && self.outstanding == REQUESTS_PER_PEER_MAX {
                 return;
             }
@@ -369,28 +374,5 @@ impl Link {
             let entry = self.outbox.pop_front().expect("the front was looked at");
             out.actions.push(Output::Push { to, entry });
         }
-    }
-}
-
-/// Whether an entry is answered.
-const fn is_request(entry: &Entry) -> bool {
-    match entry {
-        Entry::ExclusiveClaim(..)
-        | Entry::Fence(_)
-        | Entry::InterestAdd(..)
-        | Entry::RetainedQuery(..)
-        | Entry::RetainedStore(..)
-        | Entry::RouteQuery(..) => true,
-        Entry::Adopt(_)
-        | Entry::ExclusiveRelease(..)
-        | Entry::InterestRemove(_)
-        | Entry::Kept(_)
-        | Entry::Letter(_)
-        | Entry::NodeBack(_)
-        | Entry::NodeInterest(_)
-        | Entry::Packets(_)
-        | Entry::Presence(_)
-        | Entry::Publish(_)
-        | Entry::StoreBehind(_) => false,
     }
 }

@@ -6,7 +6,6 @@ mod kept;
 use core::num::NonZeroU16;
 
 use shard_session::Arrival;
-use shard_topics::Pending;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
 use wire_mqtt::{PayloadFormat, Publish, ReasonCode};
 
@@ -19,7 +18,7 @@ use crate::output::Outputs;
 use crate::parcel::Parcel;
 use crate::persist::Waits;
 use crate::receive::Step;
-use crate::route::{Routed, Scope, Waiter};
+use crate::route::{HeldRoute, Routed, Scope, Waiter};
 use crate::settings::RewriteAction;
 
 /// Why a PUBLISH is not taken.
@@ -248,7 +247,7 @@ impl Engine {
         }
     }
 
-    fn held_route(&mut self, key: ConnectionKey) -> Option<Box<Pending>> {
+    fn held_route(&mut self, key: ConnectionKey) -> Option<Box<HeldRoute>> {
         self.clients
             .connections
             .get_mut(key)?

@@ -4,11 +4,11 @@ mod near;
 mod resolve;
 
 pub(crate) use self::near::Near;
-pub(crate) use self::resolve::Resolving;
+pub(crate) use self::resolve::{HeldRoute, Resolving};
 
 use std::sync::Arc;
 
-use shard_topics::{GroupRoute, Lookup, Pending, Pick, Route, TopicKey};
+use shard_topics::{GroupRoute, Lookup, Pick, Route, TopicKey};
 use store_model::Operation;
 use wire_message::{Instant, Message, MessageRef, Qos, ShardId, ShardSet};
 
@@ -63,7 +63,7 @@ impl Engine {
     pub(crate) fn route(
         &mut self,
         parcel: &mut Parcel<'_>,
-        held: Option<&Pending>,
+        held: Option<&HeldRoute>,
         scope: Scope,
         now: Instant,
         out: &mut Outputs,
@@ -71,10 +71,13 @@ impl Engine {
         let key = TopicKey::new(parcel.message().topic, self.place.seed);
         let mut matches = core::mem::take(&mut self.matches);
         matches.clear();
-        let routed = match held {
+        // What comes to a member of a group that has left goes on to another one.
+        let is_good =
+            |held: &&HeldRoute| held.fences == self.cluster.fences_passed || scope != Scope::All;
+        let routed = match held.filter(is_good) {
             Some(held) => {
                 matches.extend_from_slice(self.routes.local_matches(key, &self.index));
-                self.send_along(parcel, held.route(), &matches, scope, now, out)
+                self.send_along(parcel, held.pending.route(), &matches, scope, now, out)
             }
             None => match self
                 .routes

@@ -5,6 +5,8 @@ const STORED: bool = false;
 
 #[path = "engine/addresses.rs"]
 mod addresses;
+#[path = "engine/at_most_once.rs"]
+mod at_most_once;
 #[path = "engine/catching_up.rs"]
 mod catching_up;
 #[path = "engine/clients.rs"]

@@ -5,6 +5,8 @@ const STORED: bool = true;
 
 #[path = "engine/addresses.rs"]
 mod addresses;
+#[path = "engine/at_most_once.rs"]
+mod at_most_once;
 #[path = "engine/away.rs"]
 mod away;
 #[path = "engine/catching_up.rs"]

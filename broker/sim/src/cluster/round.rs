@@ -133,6 +133,11 @@ impl World {
                 let qos = self.rng.pick(&[Qos::AtLeastOnce, Qos::ExactlyOnce]);
                 self.publish_shared(number, qos);
             }
+            70..80 => {
+                let topic = format!("t/{}", self.rng.below(TOPICS));
+                self.publish(number, topic, Qos::AtMostOnce, false);
+            }
+            80..83 => self.publish_shared(number, Qos::AtMostOnce),
             _ => {}
         }
     }

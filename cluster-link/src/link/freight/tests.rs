@@ -23,6 +23,7 @@ fn freight_comes_back_and_what_is_cut_is_refused() {
             ticket: None,
             witnesses: Vec::new(),
             leavers: None,
+            is_patient: false,
         }),
         Freight::Packets(PacketsFreight {
             publisher: 8,
@@ -30,6 +31,7 @@ fn freight_comes_back_and_what_is_cut_is_refused() {
             bytes: b"packets",
             received_at: None,
             ticket: None,
+            is_patient: false,
         }),
     ];
     for freight in freights {
@@ -57,6 +59,7 @@ fn packets_become_a_frame_where_they_stand() {
         bytes: b"packets",
         received_at: Some(9),
         ticket: None,
+        is_patient: false,
     };
     let mut frame = vec![7; PacketsFreight::ROOM];
     frame.extend(packets.bytes);
@@ -79,6 +82,7 @@ fn packets_are_written_as_earlier_versions_read_them() {
         bytes: b"packets",
         received_at: Some(9),
         ticket: None,
+        is_patient: false,
     };
     Freight::Packets(packets).write(&mut bytes);
     let archive = [2, 1, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 1];
@@ -105,6 +109,7 @@ fn a_message_says_when_it_came_to_those_who_read_so_far() {
         ticket: None,
         witnesses: Vec::new(),
         leavers: None,
+        is_patient: false,
     };
     let mut bytes = Vec::new();
     Freight::Message(message.clone()).write(&mut bytes);
@@ -124,6 +129,7 @@ fn a_message_says_when_it_came_to_those_who_read_so_far() {
         bytes: b"packets",
         received_at: Some(9),
         ticket: None,
+        is_patient: false,
     };
     let mut bytes = Vec::new();
     Freight::Packets(packets).write(&mut bytes);

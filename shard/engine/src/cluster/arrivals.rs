@@ -50,13 +50,18 @@ impl Engine {
         let Some(inlet) = self.cluster.inlets.get_mut(&key) else {
             return Ok(());
         };
-        let partner = inlet.partner;
+        let (partner, freight) = (inlet.partner, Freight::read(content)?);
+        let has_ticks = self.cluster.registry.is_some();
+        let is_patient = has_ticks && freight.as_ref().is_some_and(Freight::is_patient);
+        if inlet.progress.puts_off(number, content.len(), is_patient) {
+            self.tick_soon(now);
+        }
         let mut ticket = None;
-        let cargo = match Freight::read(content)? {
+        let cargo = match freight {
+            Some(Freight::Interest(to, _) | Freight::Letter(to, _)) if self.is_node(to) => {
+                return Err(LinkError::Malformed);
+            }
             Some(Freight::Interest(to, content)) => {
-                if self.is_node(to) {
-                    return Err(LinkError::Malformed);
-                }
                 let tidings = Tidings {
                     partner,
                     shard: key.shard,
@@ -71,9 +76,6 @@ impl Engine {
                 Cargo::Nothing
             }
             Some(Freight::Letter(to, letter)) => {
-                if self.is_node(to) {
-                    return Err(LinkError::Malformed);
-                }
                 Cargo::Letter(to, Some(Box::new(letter.into_owned())))
             }
             Some(Freight::Message(freight)) => {

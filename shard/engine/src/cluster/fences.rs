@@ -119,6 +119,7 @@ impl Engine {
         }
         // Of wall time, so that no late answer to an earlier run fits.
         fences.number = (fences.number + 1).max(wall);
+        self.cluster.fences_passed += 1;
         fences.since = now;
         fences.begun_at = others.iter().any(|it| it.node.is_some()).then_some(now);
         fences.current = core::mem::take(&mut fences.next);

@@ -60,6 +60,8 @@ impl Entry {
                         .map(|it| it.witnesses.clone())
                         .unwrap_or_default(),
                     leavers: publish.picks.as_ref().and_then(|picks| picks.leavers),
+                    // Until the node has said to have it, another member of a group may get it.
+                    is_patient: !publish.stored && publish.picks.is_none(),
                 })
             }
             Self::Adopt(_)
@@ -146,6 +148,7 @@ impl Packets {
             bytes: self.bundle.packets(),
             received_at: Some(clock.at(self.received_at).0),
             ticket,
+            is_patient: !self.is_awaited,
         }
     }
 
@@ -166,6 +169,38 @@ pub(super) fn has_relied_on(packets: &PacketsFreight<'_>) -> bool {
         rest = &rest[size as usize..];
     }
     false
+}
+
+/// Makes the publishes of QoS 0 in a frame's `content` be for nobody, because they may have been delivered, \[v5 4.3.1\].
+///
+/// All stays in its place, which tickets depend on: a packet gets a topic that is none, and the receiver passes over that.
+pub(super) fn strike_out_unacknowledged(content: &mut [u8]) {
+    let mut struck = Vec::with_capacity(content.len());
+    match Freight::read(content) {
+        Ok(Some(Freight::Message(mut message))) if message.qos == 0 => {
+            message.plain = false;
+            message.groups.fill(0);
+            Freight::Message(message).write(&mut struck);
+        }
+        Ok(Some(Freight::Packets(packets))) => {
+            let (mut bytes, mut at) = (packets.bytes.to_vec(), 0);
+            while let Some((plain, size)) =
+                PlainPublish::parse(&packets.bytes[at..], version(&packets))
+            {
+                at += size as usize;
+                if plain.qos == Qos::AtMostOnce {
+                    let start = plain.topic.as_ptr().addr() - packets.bytes.as_ptr().addr();
+                    bytes[start..][..plain.topic.len()].fill(0);
+                }
+            }
+            let bytes = &bytes[..];
+            Freight::Packets(PacketsFreight { bytes, ..packets }).write(&mut struck);
+        }
+        _ => {}
+    }
+    if struck.len() == content.len() {
+        content.copy_from_slice(&struck);
+    }
 }
 
 /// When a message came to the node that sends it. By this its copies know each other.
@@ -249,6 +284,7 @@ impl Cargo {
             version,
             // Nobody asks: they go to no other node.
             qos_max: Qos::AtMostOnce,
+            is_awaited: false,
             bundle: Bundle::copied(packets.bytes),
         };
         Self::Packets { packets, done }

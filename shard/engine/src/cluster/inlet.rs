@@ -1,5 +1,7 @@
 //! The receiving end of a link, as the engine sees it: how it begins, and which frames it is done with.
 
+mod progress;
+
 use std::collections::VecDeque;
 
 use cluster_link::Peer;
@@ -7,6 +9,7 @@ use cluster_link::link::{Hello, Ticket};
 use shard_topics::Pending;
 use wire_message::{Instant, ShardId};
 
+use self::progress::Progress;
 use super::Partner;
 use super::frames::Cargo;
 use super::tickets::Tickets;
@@ -33,6 +36,7 @@ pub(crate) struct Inlet {
     unsettled: VecDeque<(u64, Waits)>,
     /// All frames up to this one are done with.
     pub(super) settled: u64,
+    pub(super) progress: Progress,
     /// The route of the first message, if it was asked for.
     pub(super) route: Option<Box<Pending>>,
     /// Somebody will call [`Engine::run_inlet`].
@@ -73,6 +77,7 @@ impl Engine {
             arrivals: VecDeque::new(),
             unsettled: VecDeque::new(),
             settled: 0,
+            progress: Progress::new(0),
             route: None,
             is_busy: false,
             tickets: Tickets::new(origin),
@@ -81,6 +86,7 @@ impl Engine {
         inlet.partner = partner;
         inlet.tickets.go_on_as(origin, &mut self.clients.journal);
         inlet.settled = hello.first.saturating_sub(1);
+        inlet.progress = Progress::new(inlet.settled);
         inlet.unsettled.clear();
         for arrival in &mut inlet.arrivals {
             arrival.number = 0;
@@ -103,12 +109,18 @@ impl Engine {
         }
     }
 
-    /// All frames up to this one are done with: their messages are delivered, and durable where that was
-    /// promised.
+    /// What the node of a link is to be told: all frames up to this one are done with. Their messages are delivered, and durable where
+    /// that was promised. Frames that nobody waits for count some milliseconds later.
     #[must_use]
     pub fn settled_frames(&self, key: InletKey) -> u64 {
         let inlet = self.cluster.inlets.get(&key);
-        inlet.map_or(0, |inlet| inlet.settled)
+        inlet.map_or(0, |inlet| inlet.settled.min(inlet.progress.due))
+    }
+
+    /// Has nodes be told of the frames that nobody waits for.
+    pub(super) fn release_progress(&mut self) {
+        let inlets = self.cluster.inlets.values_mut();
+        inlets.for_each(|inlet| inlet.progress.release());
     }
 
     /// Something that a link's frames waited for is durable.

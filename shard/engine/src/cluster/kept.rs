@@ -20,7 +20,7 @@ use cluster_link::{NodeId, Peer};
 use store_model::{Answer, EntryPlace, Number, Operation, Read, StoredSession};
 use wire_message::{ClientId, Instant, Message};
 
-use self::frame::message_of;
+use self::frame::{message_of, of_earlier_run};
 use self::queue::{Queue, Unwritten, Waiting};
 use crate::engine::{Engine, Place};
 use crate::entry::{Entry, KeptFrame};
@@ -271,13 +271,18 @@ impl Engine {
         let Some(queue) = queues.find(|queue| !queue.is_read()) else {
             return;
         };
-        let mut frames = Vec::new();
+        let (mut frames, is_earlier) = (Vec::new(), queue.behind.is_none());
         for entry in chunk.entries {
             let place = entry.place();
             queue.pass(place);
             let bytes = entry.message.cost_bytes() as u64;
             let copy = DiskCopy { place, bytes };
-            frames.push((entry.message, copy));
+            let message = if is_earlier {
+                of_earlier_run(&entry.message)
+            } else {
+                entry.message
+            };
+            frames.push((message, copy));
         }
         if chunk.after.is_none() && !queue.has_grown {
             queue.behind = Some(0);

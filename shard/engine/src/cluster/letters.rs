@@ -96,6 +96,7 @@ impl Engine {
                 // What was retained before is known to whoever asks, too.
                 self.tell_replicas(now, out);
                 self.name_unaware(from, now, out);
+                self.cluster.fences_passed += 1;
                 let number = fence.number;
                 self.send_letter(from, Letter::Fenced(Fenced { number }), now, out);
             }

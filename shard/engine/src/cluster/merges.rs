@@ -231,7 +231,9 @@ impl Engine {
         };
         let (is_all, taken) = (one.wants == Part::Done, one.taken);
         if let Some(key) = self.clients.find_hashed(client) {
-            self.inherit_stays(key, &records, now);
+            if !taken.is_whole {
+                self.inherit_stays(key, &records, now);
+            }
             self.deliver_late(key, &records, (first, taken), now, out);
         }
         if !is_all {

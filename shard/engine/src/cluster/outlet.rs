@@ -10,11 +10,11 @@ mod frame;
 use core::ops::Range;
 use std::collections::VecDeque;
 
-use cluster_link::link::{Freight, LinkError, Sender};
+use cluster_link::link::{LinkError, Sender};
 use cluster_link::{NodeId, Peer};
-use wire_message::{Expiry, Instant, ShardId};
+use wire_message::{Instant, ShardId};
 
-use self::frame::{Frame, Offered, is_relied_on};
+use self::frame::{Frame, is_relied_on};
 use crate::engine::Engine;
 use crate::entry::Entry;
 use crate::input::Input;
@@ -57,6 +57,8 @@ pub struct Outlet {
     standing: Standing,
     /// Whether frames have waited, so that what they hold is older than they say.
     is_stale: bool,
+    /// The run of the node to which there was a connection last.
+    run_there: Option<u64>,
     is_compressed: bool,
 }
 
@@ -100,6 +102,7 @@ impl Outlet {
             lost_at: Some(now),
             standing: Standing::Awaited,
             is_stale: false,
+            run_there: None,
             is_compressed: false,
         }
     }
@@ -127,45 +130,6 @@ impl Outlet {
 
     pub(super) const fn peer(&self) -> Peer {
         self.peer
-    }
-
-    /// What the frames hold that are kept, and when that expires.
-    pub(super) fn contents(&self) -> impl Iterator<Item = (&[u8], Expiry)> {
-        let expiries = self.frames.iter().map(|frame| frame.expiry);
-        self.sender.contents().zip(expiries)
-    }
-
-    /// The next frame whose message others may take.
-    pub(super) fn next_offer(&mut self) -> Option<Offered<'_>> {
-        self.offers.start = self.offers.start.max(self.released);
-        let frame = self.offers.next().filter(|_| self.is_away())?;
-        let place = usize::try_from(frame - self.released).ok()?;
-        let kept = self.frames.get(place)?;
-        Some(Offered {
-            frame,
-            content: self.sender.content(place)?,
-            expiry: kept.expiry,
-            may_have_come: kept.is_from_disk || frame < self.sender.written(),
-        })
-    }
-
-    /// Somebody else has taken what a frame holds for a member of a group.
-    pub(super) fn strike_out(&mut self, frame: u64, group: u64) {
-        let place = frame.checked_sub(self.released);
-        let place = place.and_then(|place| usize::try_from(place).ok());
-        let content = place.and_then(|place| self.sender.content_mut(place));
-        let Some(content) = content else { return };
-        let Ok(Some(Freight::Message(mut message))) = Freight::read(content) else {
-            return;
-        };
-        for hash in message.groups.iter_mut().filter(|hash| **hash == group) {
-            *hash = 0;
-        }
-        let mut without = Vec::with_capacity(content.len());
-        Freight::Message(message).write(&mut without);
-        if without.len() == content.len() {
-            content.copy_from_slice(&without);
-        }
     }
 
     /// Lets go of all that is in memory: the node is gone for good.
@@ -209,13 +173,6 @@ impl Outlet {
     #[must_use]
     pub fn due_bytes(&self) -> usize {
         self.sender.due_bytes()
-    }
-
-    /// Has frames say how long what they hold lives from now on.
-    fn age(&mut self, now: Instant) {
-        let frames = self.frames.iter().zip(self.sender.contents_mut());
-        frames.for_each(|(frame, content)| frame.age(content, now));
-        self.is_stale = false;
     }
 
     fn is_away(&self) -> bool {
@@ -346,6 +303,12 @@ impl Engine {
         if outlet.is_stale {
             // Nothing is written before the node has answered the greeting.
             outlet.age(now);
+            outlet.reach(
+                self.cluster
+                    .nodes
+                    .get(&outlet.peer)
+                    .map(|it| it.partner.run),
+            );
         }
         let peer = outlet.peer;
         let is_in_doubt = outlet.standing == Standing::InDoubt;

@@ -180,6 +180,7 @@ impl Engine {
             let is_mine = |client| roster.arbiter(client) == roster.own;
             registry.is_swept = registry.is_swept || claims.sweep(SWEEP_PAGES, is_mine);
         }
+        self.release_progress();
         self.tell_replicas(now, out);
         self.look_at_repairs(now, out);
         self.look_at_lookups(now, out);

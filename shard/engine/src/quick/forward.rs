@@ -79,8 +79,8 @@ impl Engine {
         let to = (&route.shards, here);
         clients.counters.messages_forward += links.collect_all(to, sender, packet, run, out);
         let mut waits = Waits::NONE;
-        let nodes = route.persistent.iter();
-        nodes.for_each(|node| waits.add(node, links.collected(node)));
+        let nodes = route.persistent.iter().filter(|_| connection.strict);
+        nodes.for_each(|node| waits.add(node, links.await_collected(node)));
         let filter = current.local.first();
         if let Some(filter) = filter.filter(|_| route.shards.contains(here)) {
             clients.deliver_to_filter(&mut quick, index.filter(*filter), refused, out);
@@ -154,7 +154,7 @@ impl Engine {
             if line.is_none() {
                 clients.answer_quick_publish(session_key, &plain, sender.version);
             } else {
-                let waits = Waits::on(to, links.collected(to));
+                let waits = Waits::on(to, links.await_collected(to));
                 if !clients.join_line(key, &waits, id) {
                     return None;
                 }

@@ -10,11 +10,20 @@ use crate::hold::Wait;
 use crate::output::Outputs;
 use crate::requests::Request;
 
+/// A route that was asked for one message. It is good for that even if it is outdated by now, unless a fence has passed: then a
+/// session may be about to leave a node, and rely on all that follows going to its new one, too.
+#[derive(Clone, Debug)]
+pub(crate) struct HeldRoute {
+    pub(crate) pending: Pending,
+    /// How many fences had passed this shard when it was asked for.
+    pub(super) fences: u64,
+}
+
 /// A route that is being asked for, and who waits for it.
 #[derive(Debug)]
 pub(crate) struct Resolving {
     topic: TopicName,
-    pending: Pending,
+    held: HeldRoute,
     /// Those for whom the owners were asked: any answer is fresh enough for them.
     first: Vec<Waiter>,
     /// Those who came later: an answer given before they came may be too old.
@@ -58,9 +67,10 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let owners = *pending.owners();
+        let fences = self.cluster.fences_passed;
         let resolving = Resolving {
             topic: topic.clone(),
-            pending,
+            held: HeldRoute { pending, fences },
             first,
             later: Vec::new(),
         };
@@ -102,7 +112,7 @@ impl Engine {
         let Some(resolving) = self.requests.resolving_by_key(key) else {
             unreachable!("a question lives until every owner has answered");
         };
-        if resolving.pending.merge(from, route) {
+        if resolving.held.pending.merge(from, route) {
             let resolving = self.requests.remove_resolving(key);
             self.resolved(resolving, out);
         }
@@ -112,22 +122,22 @@ impl Engine {
     fn resolved(&mut self, resolving: Resolving, out: &mut Outputs) {
         let Resolving {
             topic,
-            pending,
+            held,
             first,
             later,
         } = resolving;
         let key = TopicKey::new(topic.as_ref(), self.place.seed);
-        self.routes.store(key, pending.clone(), &self.index);
+        self.routes.store(key, held.pending.clone(), &self.index);
         let lookup = self
             .routes
             .lookup(key, &self.place.epochs, &self.interest, &self.index);
         let current = matches!(lookup, Lookup::Known { .. });
         for waiter in first {
-            self.tell_route(waiter, &pending, out);
+            self.tell_route(waiter, &held, out);
         }
         if current {
             for waiter in later {
-                self.tell_route(waiter, &pending, out);
+                self.tell_route(waiter, &held, out);
             }
         } else if !later.is_empty() {
             let pending = Pending::new(key, self.place.seed, &self.place.epochs, &self.interest);
@@ -135,16 +145,16 @@ impl Engine {
         }
     }
 
-    fn tell_route(&mut self, waiter: Waiter, pending: &Pending, out: &mut Outputs) {
+    fn tell_route(&mut self, waiter: Waiter, held: &HeldRoute, out: &mut Outputs) {
         match waiter {
             Waiter::Connection(key) => {
                 if let Some(connection) = self.clients.connections.get_mut(key) {
-                    connection.hold_mut().route = Some(Box::new(pending.clone()));
+                    connection.hold_mut().route = Some(Box::new(held.clone()));
                 }
                 self.resume(key, Wait::Route, out);
             }
-            Waiter::Inlet(key) => self.inlet_routed(key, Box::new(pending.clone())),
-            Waiter::Item(key) => self.item_routed(key, Box::new(pending.clone())),
+            Waiter::Inlet(key) => self.inlet_routed(key, Box::new(held.pending.clone())),
+            Waiter::Item(key) => self.item_routed(key, Box::new(held.clone())),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use shard_engine::limits::{RING_ENTRIES, RING_RESERVE};
 use wire_message::Qos;
 use wire_mqtt::Connect;
 
@@ -73,6 +74,19 @@ impl Nodes {
             }
         }
         moved(self) == before
+    }
+
+    /// The session goes to another node, whose word that it has all is on the link and stays there; its client.
+    fn arrive_untold(&mut self, from: usize, to: usize) -> Client {
+        let client = self.brokers[to].connect(&lasting("s"));
+        while self.brokers[to].count(|it| it.session_moved_in) == 0 {
+            if !self.step(0) {
+                self.stall(SECOND / 50);
+            }
+        }
+        self.slow.insert((to, 0, from));
+        self.settle();
+        client
     }
 
     fn passed_on(&self) -> u64 {
@@ -234,6 +248,28 @@ fn what_comes_while_the_rest_of_a_session_is_read_follows_it() {
 }
 
 #[test]
+fn a_message_that_waits_for_room_while_a_session_moves_finds_it() {
+    // On a third node, and on the one that the session leaves; on shards that have to ask for the route, and on those that do not.
+    let places = [(FAR, OLD), (OLD, FAR)].into_iter();
+    for ((node, full), name) in places.flat_map(|it| ["a", "b", "c", "d"].map(|name| (it, name))) {
+        let (mut nodes, _) = with_session(&[3, 3, 1]);
+        nodes.subscriber(FAR, "other", "t");
+        let (publisher, _) = nodes.resume(node, name);
+        nodes.set_room(node, full, RING_RESERVE);
+        assert!(!nodes.publish(node, publisher, "t", "1"));
+        let client = nodes.go_to(NEW);
+        nodes.pass(SECOND);
+        nodes.set_room(node, full, RING_ENTRIES);
+        nodes.pass(SECOND);
+        assert_eq!(
+            nodes.receive(NEW, client),
+            ["1"],
+            "from {name} on node {node}"
+        );
+    }
+}
+
+#[test]
 fn nothing_follows_what_a_client_has_given_up() {
     let (mut nodes, publisher) = with_session(&[1, 1, 1]);
     nodes.isolate_far(true);
@@ -279,6 +315,34 @@ fn it_follows_an_older_session_into_the_present_one() {
 }
 
 #[test]
+fn nothing_follows_a_session_that_all_knew_to_have_left() {
+    if !crate::STORED {
+        return;
+    }
+    let (mut nodes, publisher) = with_session(&[1, 1, 1]);
+    // It is not the arbiter, who finds the session that is left behind.
+    nodes.weights[FAR] = 0;
+    nodes.meet();
+    // The old node ends before it has written down that the session is gone.
+    let client = nodes.arrive_untold(OLD, NEW);
+    nodes.brokers[NEW].lose(client);
+    nodes.cut(OLD, NEW, true);
+    nodes.cut(FAR, OLD, true);
+    nodes.slow.clear();
+    nodes.restart(OLD);
+    assert!(nodes.publish(FAR, publisher, "t", "1"));
+    nodes.pass(2 * SECOND);
+    nodes.restart(NEW);
+    nodes.cut(OLD, NEW, false);
+    nodes.pass(5 * SECOND);
+    assert_eq!(nodes.sessions(OLD), 0);
+    nodes.cut(FAR, OLD, false);
+    nodes.pass(SECOND);
+    let client = nodes.go_to(NEW);
+    assert_eq!(nodes.receive(NEW, client), ["1"]);
+}
+
+#[test]
 fn what_a_node_passes_on_has_a_bound() {
     if !crate::STORED {
         return;
@@ -313,15 +377,8 @@ fn a_late_word_that_a_member_has_arrived_loses_nothing_of_its_group() {
     let mut nodes = Nodes::new(&[1, 1]);
     nodes.subscriber(0, "s", "$share/g/t");
     let publisher = nodes.publisher(0);
-    let client = nodes.brokers[1].connect(&lasting("s"));
-    while nodes.brokers[1].count(|it| it.session_moved_in) == 0 {
-        if !nodes.step(0) {
-            nodes.stall(SECOND / 50);
-        }
-    }
-    // The word is on the link by then, and goes on when the cut is over.
-    nodes.slow.insert((1, 0, 0));
-    nodes.settle();
+    // The word goes on when the cut is over.
+    let client = nodes.arrive_untold(0, 1);
     nodes.cut(0, 1, true);
     nodes.slow.clear();
     nodes.pass(11 * SECOND);

@@ -159,6 +159,22 @@ impl Nodes {
         self.settle();
     }
 
+    /// The shards of a node are told how much room there is for another node.
+    pub(crate) fn set_room(&mut self, here: usize, there: usize, slots: usize) {
+        let peer = self.partner(here, there).peer;
+        for shard in 0..self.brokers[here].engines.len() {
+            self.brokers[here].call(shard, |engine, now, out| {
+                let to = engine.node_shard(peer);
+                engine.handle_input(Input::Room { to, slots }, now, out);
+            });
+        }
+    }
+
+    /// Bytes that the first shard of a node keeps because another node has not said to be done with them.
+    pub(crate) fn unsettled_bytes(&self, here: usize, there: usize) -> usize {
+        self.links[&(here, 0, there)].outlet.bytes()
+    }
+
     /// The others are told that a node won't come back, from which they are cut off.
     pub(crate) fn remove(&mut self, gone: usize) {
         let now = self.now();

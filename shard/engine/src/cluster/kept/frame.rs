@@ -1,8 +1,11 @@
 //! Frames for other nodes as messages that the store can keep, and back.
 
+use std::sync::Arc;
+
 use cluster_link::link::Freight;
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
 
+use crate::cluster::frames::strike_out_unacknowledged;
 use crate::entry::KeptFrame;
 
 /// What such messages have for a topic.
@@ -25,6 +28,17 @@ pub(super) fn message_of(content: &[u8], now: Instant) -> Message {
         publisher: PublisherId::BROKER,
     };
     message.to_message()
+}
+
+/// Such a message as it goes on if an earlier run has kept it, and may have sent it.
+pub(super) fn of_earlier_run(kept: &Message) -> Arc<Message> {
+    let mut content = kept.payload().to_vec();
+    strike_out_unacknowledged(&mut content);
+    let message = MessageRef {
+        payload: &content,
+        ..kept.as_ref()
+    };
+    Arc::new(message.to_message())
 }
 
 impl KeptFrame {

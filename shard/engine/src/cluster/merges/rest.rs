@@ -27,8 +27,8 @@ const UNKNOWN_MAX: Duration = Duration::from_secs(30);
 pub(super) struct Taken {
     /// All under lower numbers.
     below: Number,
-    /// And all else, but for what has come there for groups.
-    is_whole: bool,
+    /// And all else, but for what has come there for groups: all nodes knew that it had left.
+    pub(super) is_whole: bool,
 }
 
 impl Taken {

@@ -1,9 +1,10 @@
-//! What an outlet knows of the frames that it keeps.
+//! What an outlet knows of the frames that it keeps, and what it changes in them.
 
 use cluster_link::link::Freight;
 use wire_message::{Expiry, Instant};
 
-use crate::cluster::frames::has_relied_on;
+use super::Outlet;
+use crate::cluster::frames::{has_relied_on, strike_out_unacknowledged};
 use crate::cluster::kept::DiskCopy;
 
 /// A frame that the node has not said to be done with.
@@ -30,9 +31,66 @@ pub(in crate::cluster) struct Offered<'a> {
     pub(in crate::cluster) may_have_come: bool,
 }
 
+impl Outlet {
+    /// What the frames hold that are kept, and when that expires.
+    pub(in crate::cluster) fn contents(&self) -> impl Iterator<Item = (&[u8], Expiry)> {
+        let expiries = self.frames.iter().map(|frame| frame.expiry);
+        self.sender.contents().zip(expiries)
+    }
+
+    /// The next frame whose message others may take.
+    pub(in crate::cluster) fn next_offer(&mut self) -> Option<Offered<'_>> {
+        self.offers.start = self.offers.start.max(self.released);
+        let frame = self.offers.next().filter(|_| self.is_away())?;
+        let place = usize::try_from(frame - self.released).ok()?;
+        let kept = self.frames.get(place)?;
+        Some(Offered {
+            frame,
+            content: self.sender.content(place)?,
+            expiry: kept.expiry,
+            may_have_come: kept.is_from_disk || frame < self.sender.written(),
+        })
+    }
+
+    /// Somebody else has taken what a frame holds for a member of a group.
+    pub(in crate::cluster) fn strike_out(&mut self, frame: u64, group: u64) {
+        let place = frame.checked_sub(self.released);
+        let place = place.and_then(|place| usize::try_from(place).ok());
+        let content = place.and_then(|place| self.sender.content_mut(place));
+        let Some(content) = content else { return };
+        let Ok(Some(Freight::Message(mut message))) = Freight::read(content) else {
+            return;
+        };
+        for hash in message.groups.iter_mut().filter(|hash| **hash == group) {
+            *hash = 0;
+        }
+        let mut without = Vec::with_capacity(content.len());
+        Freight::Message(message).write(&mut without);
+        if without.len() == content.len() {
+            content.copy_from_slice(&without);
+        }
+    }
+
+    /// Has frames say how long what they hold lives from now on.
+    pub(super) fn age(&mut self, now: Instant) {
+        let frames = self.frames.iter().zip(self.sender.contents_mut());
+        frames.for_each(|(frame, content)| frame.age(content, now));
+        self.is_stale = false;
+    }
+
+    /// There is a connection to this `run` of the node. What an earlier one was sent, it may have delivered.
+    pub(super) fn reach(&mut self, run: Option<u64>) {
+        if core::mem::replace(&mut self.run_there, run) != run {
+            let sent = self.sender.settled()..self.sender.written();
+            let contents = self.sender.contents_mut().zip(sent);
+            contents.for_each(|(content, _)| strike_out_unacknowledged(content));
+        }
+    }
+}
+
 impl Frame {
     /// Has `content` say how long it lives from now on.
-    pub(super) fn age(&self, content: &mut [u8], now: Instant) {
+    fn age(&self, content: &mut [u8], now: Instant) {
         if let Some(left_s) = self.expiry.remaining_s(now)
             && let Ok(Some(Freight::Message(mut message))) = Freight::read(content)
         {
