@@ -144,10 +144,8 @@ impl Clients {
             && !(SEVERAL && subscription.no_local)
             && are_alike(connection.version, quick.sender.version)
             && (subscription.identifier.is_none() || quick.sender.version != Version::V5)
-            && (qos == Qos::AtMostOnce
-                || !session.is_stored()
-                    && session.outbound.has_room()
-                    && !self.twins.are_looked_for(qos))
+            && (qos == Qos::AtMostOnce || !session.is_stored() && session.outbound.has_room())
+            && !self.twins.are_looked_for(qos)
         {
             let outbound = &mut session.outbound;
             let id = if qos == Qos::AtMostOnce {

@@ -12,8 +12,8 @@
 
 mod passed_on;
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_link::link::Leavers;
@@ -42,6 +42,9 @@ pub(crate) enum Way {
 #[derive(Debug, Default)]
 pub(crate) struct Twins {
     sessions: BTreeMap<SessionKey, Memory>,
+    /// Those that are on their way, or have just come. Only they remember QoS 0, of which there can be very much; what an older
+    /// session has of that is dropped.
+    newcomers: BTreeSet<SessionKey>,
     /// Messages of all of them.
     count: usize,
     /// Whether they are being looked through for those that need not remember any more.
@@ -87,7 +90,20 @@ impl Twins {
     /// The same for a session that is on its way here.
     pub(crate) fn begin_aside(&mut self, key: SessionKey) {
         self.sessions.entry(key).or_default().aside = Some(Vec::new());
+        self.newcomers.insert(key);
         self.begin_rest(key);
+    }
+
+    /// Whether a session remembers QoS 0.
+    pub(crate) fn is_newcomer(&self, key: SessionKey) -> bool {
+        self.newcomers.contains(&key)
+    }
+
+    /// All has come that was sent to both nodes of a session, unless it is on its way again.
+    pub(crate) fn settle(&mut self, key: SessionKey) {
+        if self.sessions.get(&key).is_some_and(Memory::is_here) {
+            self.newcomers.remove(&key);
+        }
     }
 
     /// Notes what comes for a shared subscription to a session that is on its way.
@@ -116,13 +132,18 @@ impl Twins {
     pub(crate) fn end(&mut self, key: SessionKey) {
         if let Some(memory) = self.sessions.remove(&key) {
             self.count -= memory.len();
+            self.newcomers.remove(&key);
         }
     }
 
     /// Whether a message of this quality of service may come to some session by two ways.
     #[inline]
     pub(crate) fn are_looked_for(&self, qos: Qos) -> bool {
-        qos != Qos::AtMostOnce && !self.sessions.is_empty()
+        if qos == Qos::AtMostOnce {
+            !self.newcomers.is_empty()
+        } else {
+            !self.sessions.is_empty()
+        }
     }
 
     /// Sessions that remember and are not on their way, and how many messages each.
@@ -194,7 +215,7 @@ impl Twins {
 
 impl Clients {
     /// Whether a session is not to get now what one of its subscriptions wants: it has had that from an older session, or has
-    /// to wait for it. QoS 0 is not looked at.
+    /// to wait for it.
     #[inline]
     pub(crate) fn puts_off(
         &mut self,
@@ -236,8 +257,11 @@ impl Clients {
 
     /// Notes a message that comes to a session; whether it has come by the other way before.
     pub(crate) fn has_had(&mut self, key: SessionKey, parcel: &mut Parcel<'_>, way: Way) -> bool {
-        let message = *parcel.message();
-        let is_looked_at = message.qos != Qos::AtMostOnce && self.twins.sessions.contains_key(&key);
+        let is_looked_at = if parcel.message().qos == Qos::AtMostOnce {
+            self.twins.is_newcomer(key)
+        } else {
+            self.twins.sessions.contains_key(&key)
+        };
         is_looked_at && {
             let hash = self.twin_of(parcel);
             self.twins.note(key, hash, way) || self.twins.note_delivered(key, hash)
@@ -282,89 +306,4 @@ pub(crate) fn hash_of_parts(seed: Seed, parts: &[&[u8]]) -> u64 {
 }
 
 #[cfg(test)]
-mod tests {
-    use shard_table::Slab;
-    use shard_topics::Epochs;
-    use store_model::UnixMillis;
-    use wire_message::{Expiry, PublisherId, ShardId, TopicRef};
-
-    use super::*;
-    use crate::engine::Place;
-
-    #[test]
-    fn a_message_is_hashed_once_for_all_its_receivers() {
-        let place = Place {
-            shard: ShardId(0),
-            shards: 1,
-            seed: Seed(7),
-            epochs: Arc::new(Epochs::in_cluster(1)),
-            clock: WallClock::new(UnixMillis(1_700_000_000_000)),
-            store: None,
-            chance: 1,
-        };
-        let mut clients = Clients::new(Arc::default(), &place, Instant::ZERO);
-        let message = MessageRef {
-            topic: TopicRef::new("t").expect("a valid topic"),
-            payload: b"payload",
-            properties: &[],
-            qos: Qos::AtLeastOnce,
-            retain: false,
-            expiry: Expiry::NEVER,
-            received_at: Instant::ZERO,
-            publisher: PublisherId(1),
-        };
-        let mut parcel = Parcel::borrowed(message, Instant::ZERO);
-        let mut sessions = Slab::<(), crate::connection::OfSession>::new();
-        let (key, other) = (sessions.insert(()), sessions.insert(()));
-        clients.twins.begin(key, false);
-        clients.twins.begin(other, false);
-        clients.has_had(key, &mut parcel, Way::Own);
-        // Whoever hashed it again would not come to this.
-        let hash = parcel.twin.as_mut().expect("it is kept");
-        *hash += 1;
-        let hash = *hash;
-        clients.has_had(other, &mut parcel, Way::Own);
-        assert!(clients.twins.note(other, hash, Way::Older));
-    }
-
-    #[test]
-    fn what_several_nodes_pass_on_comes_as_often_as_by_any_one_way() {
-        let key = Slab::<(), crate::connection::OfSession>::new().insert(());
-        // Two that are alike, by each way; 0 is the session's own.
-        for ways in [
-            [0, 0, 8, 8, 9, 9],
-            [8, 9, 0, 9, 0, 8],
-            [8, 8, 9, 0, 0, 9],
-            [0, 8, 9, 8, 9, 0],
-        ] {
-            let mut twins = Twins::default();
-            twins.begin_leaver(key);
-            let new = ways.into_iter().filter(|way| match way {
-                0 => !twins.note_delivered(key, 1 << 32),
-                node => !twins.note_passed_on(key, 1 << 32, *node),
-            });
-            assert_eq!(new.count(), 2, "{ways:?}");
-        }
-    }
-
-    #[test]
-    fn of_two_copies_the_second_is_left_out_whichever_way_it_comes() {
-        let mut sessions = Slab::<(), crate::connection::OfSession>::new();
-        let (key, other) = (sessions.insert(()), sessions.insert(()));
-        let mut twins = Twins::default();
-        assert!(!twins.note(key, 1, Way::Own), "it remembers nothing");
-        twins.begin(key, false);
-        twins.begin(other, false);
-        for ways in [[Way::Own, Way::Older], [Way::Older, Way::Own]] {
-            // Two that are alike.
-            let seen = [ways[0], ways[0], ways[1], ways[1], ways[1]];
-            let seen = seen.map(|way| twins.note(key, 1, way));
-            assert_eq!(seen, [false, false, true, true, false]);
-            assert!(!twins.note(other, 1, ways[1]));
-            twins.end(other);
-            twins.begin(other, false);
-            twins.note(key, 1, ways[0]);
-        }
-        assert_eq!(twins.count, 0);
-    }
-}
+mod tests;

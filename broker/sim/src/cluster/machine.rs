@@ -39,6 +39,8 @@ pub(super) struct Machine {
     lines: BTreeMap<LineId, Line>,
     /// What shards have for other nodes.
     posted: Vec<(ShardId, Peer, Entry)>,
+    /// What clients have taken, of which shards hear when all is done that they have said.
+    taken: Vec<(ShardId, Input)>,
 }
 
 #[derive(Debug)]
@@ -102,6 +104,7 @@ impl Machine {
             keys: BTreeMap::new(),
             lines: BTreeMap::new(),
             posted: Vec::new(),
+            taken: Vec::new(),
         };
         machine.restore(clock, now);
         machine.settle(now);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use cluster_link::NodeId;
 use cluster_link::link::{Fetch, Found, Letter, Older, Part, Piece, Release};
 use store_model::{Family, Record, Stored};
-use wire_message::Instant;
+use wire_message::{Instant, Qos};
 
 use self::rest::Taken;
 use super::Address;
@@ -297,7 +297,8 @@ impl Engine {
                 continue;
             };
             let message = Arc::new(body.message(self.place.clock).to_message());
-            if message.expiry().is_past(now) {
+            // Nobody knows whether the client has had one of QoS 0.
+            if message.expiry().is_past(now) || message.qos() == Qos::AtMostOnce {
                 continue;
             }
             let wish = Wish {

@@ -39,6 +39,9 @@ impl Machine {
         }
         out.bytes.clear();
         self.out = out;
+        for (shard, sent) in core::mem::take(&mut self.taken) {
+            self.input(shard, sent, now);
+        }
         for line in resumed {
             if let Some(state) = self.lines.get_mut(&line) {
                 state.is_paused = false;
@@ -94,12 +97,12 @@ impl Machine {
                     let at = at as usize;
                     copy[at..at + 2].copy_from_slice(&id.value().to_be_bytes());
                 }
-                self.sent(shard, connection, &copy, now);
+                self.sent(shard, connection, &copy);
             }
             Output::SendPayload {
                 connection,
                 message,
-            } => self.sent(shard, connection, message.payload(), now),
+            } => self.sent(shard, connection, message.payload()),
             Output::Store(batch) => {
                 let taken = self.store.submit(shard, batch);
                 taken.expect("the engine counts the room");
@@ -108,21 +111,12 @@ impl Machine {
     }
 
     /// Bytes for a client, who takes them at once.
-    fn sent(
-        &mut self,
-        shard: ShardId,
-        connection: shard_engine::ConnectionKey,
-        bytes: &[u8],
-        now: Instant,
-    ) {
+    fn sent(&mut self, shard: ShardId, connection: shard_engine::ConnectionKey, bytes: &[u8]) {
         let line = self.keys.get(&(shard, connection));
         if let Some(state) = line.and_then(|line| self.lines.get_mut(line)) {
             state.sent.extend_from_slice(bytes);
         }
         let bytes = u32::try_from(bytes.len()).expect("packets are short");
-        let mut more = shard_engine::Outputs::default();
-        let input = Input::Sent { connection, bytes };
-        self.engines[shard.index()].handle_input(input, now, &mut more);
-        assert!(more.is_empty(), "nobody is slow");
+        self.taken.push((shard, Input::Sent { connection, bytes }));
     }
 }

@@ -220,7 +220,9 @@ impl Engine {
 
     /// All of an older session is here. What was sent to the present one as well may still be on its way.
     pub(in crate::cluster) fn end_twins(&mut self, client: u64, now: Instant, out: &mut Outputs) {
-        if self.twins_to_forget(client).is_some() {
+        let key = self.clients.find_hashed(client);
+        let is_newcomer = key.is_some_and(|key| self.clients.twins.is_newcomer(key));
+        if is_newcomer || self.twins_to_forget(client).is_some() {
             self.fence(Behind::Twins(client), now, out);
         }
     }
@@ -229,6 +231,8 @@ impl Engine {
     pub(in crate::cluster) fn forget_twins(&mut self, client: u64) {
         if let Some(key) = self.twins_to_forget(client) {
             self.clients.twins.forget(key);
+        } else if let Some(key) = self.clients.find_hashed(client) {
+            self.clients.twins.settle(key);
         }
     }
 
