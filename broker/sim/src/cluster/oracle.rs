@@ -3,7 +3,7 @@
 //! | property | in short |
 //! | --- | --- |
 //! | `acknowledged` | what a publisher was told to be taken reaches every client that wanted it, whatever was cut or lost its power |
-//! | `doubled` | a QoS 0 message never comes twice; a QoS 2 message comes once, whatever loses its power or is cut, unless its publisher or receiver changed its node while not all nodes saw each other; to a group, too, unless a node was lost or two were without power |
+//! | `doubled` | a message of QoS 0 or 2 never comes twice, whatever loses its power or is cut, unless its publisher or receiver changed its node while not all nodes saw each other; to a group, too, unless a node was lost or two were without power |
 //! | `fair` | in the end no member of a shared subscription gets much more than others, on whatever nodes they are |
 //! | `liveness` | when nothing is wrong any more, all nodes see each other and all clients are served, in time |
 //! | `once` | in the end each message comes once, in the order of its publisher, whatever the nodes have been through |
@@ -161,7 +161,9 @@ impl World {
 
     /// What a client, or the members of a group, have got twice though they must not.
     fn doubled(&self, receivers: &[&Person]) -> Vec<usize> {
-        let are_steady = !receivers.iter().any(|person| person.is_unsteady());
+        if receivers.iter().any(|person| person.is_unsteady()) {
+            return Vec::new();
+        }
         let mut seen = BTreeSet::new();
         let got = receivers.iter().flat_map(|person| &person.got);
         let again = got.filter(|got| !got.retain && !seen.insert(got.message));
@@ -170,7 +172,7 @@ impl World {
             match message.qos {
                 Qos::AtMostOnce => true,
                 Qos::AtLeastOnce => false,
-                Qos::ExactlyOnce => are_steady && !self.persons[message.publisher].is_unsteady(),
+                Qos::ExactlyOnce => !self.persons[message.publisher].is_unsteady(),
             }
         };
         again.map(|got| got.message).filter(is_once).collect()

@@ -171,13 +171,15 @@ pub(super) fn has_relied_on(packets: &PacketsFreight<'_>) -> bool {
     false
 }
 
-/// Makes the publishes of QoS 0 in a frame's `content` be for nobody, because they may have been delivered, \[v5 4.3.1\].
+/// Makes the publishes of QoS 0 in a frame's `content` be for nobody, because they may have been delivered, \[v5 4.3.1\]; how many
+/// there were.
 ///
 /// All stays in its place, which tickets depend on: a packet gets a topic that is none, and the receiver passes over that.
-pub(super) fn strike_out_unacknowledged(content: &mut [u8]) {
-    let mut struck = Vec::with_capacity(content.len());
+pub(super) fn strike_out_unacknowledged(content: &mut [u8]) -> u64 {
+    let (mut struck, mut count) = (Vec::new(), 0);
     match Freight::read(content) {
         Ok(Some(Freight::Message(mut message))) if message.qos == 0 => {
+            count += u64::from(message.plain || message.groups.iter().any(|hash| *hash != 0));
             message.plain = false;
             message.groups.fill(0);
             Freight::Message(message).write(&mut struck);
@@ -189,6 +191,7 @@ pub(super) fn strike_out_unacknowledged(content: &mut [u8]) {
             {
                 at += size as usize;
                 if plain.qos == Qos::AtMostOnce {
+                    count += u64::from(!plain.topic.starts_with(&[0]));
                     let start = plain.topic.as_ptr().addr() - packets.bytes.as_ptr().addr();
                     bytes[start..][..plain.topic.len()].fill(0);
                 }
@@ -201,6 +204,7 @@ pub(super) fn strike_out_unacknowledged(content: &mut [u8]) {
     if struck.len() == content.len() {
         content.copy_from_slice(&struck);
     }
+    count
 }
 
 /// When a message came to the node that sends it. By this its copies know each other.

@@ -15,6 +15,7 @@ use cluster_link::{NodeId, Peer};
 use wire_message::{Instant, ShardId};
 
 use self::frame::{Frame, is_relied_on};
+use super::frames::strike_out_unacknowledged;
 use crate::engine::Engine;
 use crate::entry::Entry;
 use crate::input::Input;
@@ -276,6 +277,9 @@ impl Engine {
         self.release_frames(outlet);
         outlet.offers = outlet.released..outlet.released + outlet.frames.len() as u64;
         outlet.age(now);
+        // By the time that it is back, a session may have come there that has had them elsewhere.
+        let dropped = outlet.sender.contents_mut().map(strike_out_unacknowledged);
+        self.clients.counters.messages_nodes_dropped += dropped.sum::<u64>();
         // They go on when the node is back, and are on the disk for the case that this process ends before.
         for (frame, content) in outlet.frames.iter_mut().zip(outlet.sender.contents()) {
             if frame.copy.is_none() && is_relied_on(content) {

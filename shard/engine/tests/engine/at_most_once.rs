@@ -78,6 +78,52 @@ fn what_was_on_its_way_when_a_connection_was_lost_comes_on_the_next() {
 }
 
 #[test]
+fn what_was_on_its_way_to_a_node_that_is_given_up_is_dropped_and_counted_once() {
+    let (mut nodes, publisher, client) = with_pair("t", false);
+    nodes.slow.insert((0, 0, 1));
+    nodes.publish_together(
+        publisher,
+        &[Qos::AtMostOnce, Qos::AtLeastOnce, Qos::AtMostOnce],
+    );
+    nodes.settle();
+    for is_cut in [true, false, true, false] {
+        nodes.cut(0, 1, is_cut);
+        nodes.settle();
+    }
+    nodes.pass(SECOND);
+    assert_eq!(nodes.receive(1, client), ["1"]);
+    assert_eq!(nodes.brokers[0].count(|it| it.messages_nodes_dropped), 2);
+}
+
+#[test]
+fn what_is_published_while_a_session_moves_comes_once() {
+    for frames in 0.. {
+        let (mut nodes, publisher, client) = with_pair("t", true);
+        nodes.brokers[1].lose(client);
+        let Some(client) = nodes.begin_move(0, frames) else {
+            return;
+        };
+        nodes.publish_together(publisher, &[Qos::AtMostOnce]);
+        nodes.pass(SECOND);
+        assert_eq!(nodes.receive(0, client), ["0"], "{frames} frames");
+    }
+}
+
+#[test]
+fn an_older_session_brings_only_what_was_acknowledged() {
+    let (mut nodes, publisher, client) = with_pair("t", true);
+    nodes.brokers[1].lose(client);
+    nodes.publish_together(publisher, &[Qos::AtMostOnce, Qos::AtLeastOnce]);
+    nodes.pass(SECOND);
+    nodes.cut(0, 1, true);
+    let (client, _) = nodes.resume(0, "s");
+    nodes.subscribe(0, client, "t", Qos::AtLeastOnce);
+    nodes.cut(0, 1, false);
+    nodes.pass(5 * SECOND);
+    assert_eq!(nodes.receive(0, client), ["1"]);
+}
+
+#[test]
 fn what_a_start_finds_on_the_disk_comes_again_only_if_it_is_acknowledged() {
     if !crate::STORED {
         return;

@@ -63,17 +63,17 @@ impl Nodes {
         self.brokers.iter_mut().for_each(|it| it.pass(time));
     }
 
-    /// The client comes to a node, and so many frames arrive; false if its session is there by then.
-    fn begin_move(&mut self, node: usize, frames: usize) -> bool {
+    /// The client comes to a node, and so many frames arrive; `None` if its session is there by then.
+    pub(crate) fn begin_move(&mut self, node: usize, frames: usize) -> Option<Client> {
         let moved = |nodes: &Self| nodes.brokers[node].count(|it| it.session_moved_in);
         let before = moved(self);
-        self.brokers[node].connect(&lasting("s"));
+        let client = self.brokers[node].connect(&lasting("s"));
         for _ in 0..frames {
             if !self.step(0) {
                 self.stall(SECOND / 50);
             }
         }
-        moved(self) == before
+        (moved(self) == before).then_some(client)
     }
 
     /// The session goes to another node, whose word that it has all is on the link and stays there; its client.
@@ -229,7 +229,7 @@ fn what_comes_while_the_rest_of_a_session_is_read_follows_it() {
         // From here on it remembers what it gets.
         let client = nodes.go_to(OLD);
         nodes.brokers[OLD].lose(client);
-        if !nodes.begin_move(NEW, frames) {
+        if nodes.begin_move(NEW, frames).is_none() {
             return;
         }
         nodes.brokers[OLD].store_rests = true;
@@ -399,7 +399,7 @@ fn a_question_that_was_repeated_before_that_word_loses_nothing_either() {
         let mut nodes = Nodes::new(&[1, 1]);
         nodes.subscriber(0, "s", "$share/g/t");
         let publisher = nodes.publisher(0);
-        if !nodes.begin_move(1, frames) {
+        if nodes.begin_move(1, frames).is_none() {
             return;
         }
         // The new node asks again before it has the answer, and is not heard any more.

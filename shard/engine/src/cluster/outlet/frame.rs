@@ -82,8 +82,9 @@ impl Outlet {
     pub(super) fn reach(&mut self, run: Option<u64>) {
         if core::mem::replace(&mut self.run_there, run) != run {
             let sent = self.sender.settled()..self.sender.written();
-            let contents = self.sender.contents_mut().zip(sent);
-            contents.for_each(|(content, _)| strike_out_unacknowledged(content));
+            for (content, _) in self.sender.contents_mut().zip(sent) {
+                strike_out_unacknowledged(content);
+            }
         }
     }
 }
