@@ -59,8 +59,13 @@ pub(crate) const SPARSE: Load = Load {
     arguments: &["-q", "1", "--rate", "8000", "-s", "256"],
 };
 
-/// The others go at full speed, so that processors have nothing else to do, and packets come by the hundred.
-const LOADS: [Load; 3] = [
+/// Among many, messages go at full speed, so that processors have nothing else to do, and packets come by the hundred.
+const LOADS: [Load; 4] = [
+    Load {
+        name: "that comes alone, QoS 0",
+        arguments: &["-q", "0", "--rate", "8000", "-s", "256"],
+        ..SPARSE
+    },
     SPARSE,
     Load {
         name: "among many, QoS 0",

@@ -133,7 +133,7 @@ counters! {
     messages_nodes_unwanted = "messages.nodes.unwanted",
     /// Messages from other nodes that were passed on, one for each node, because sessions had left without those knowing.
     messages_nodes_passed_on = "messages.nodes.passed_on",
-    /// Messages that were not sent to a node that did not keep up: of QoS 0, or passed on beyond the bound of that.
+    /// Messages that were not sent to a node that did not keep up, or were on their way when it was given up: of QoS 0, or passed on beyond the bound of that.
     messages_nodes_dropped = "messages.nodes.dropped",
     /// Messages that nobody got.
     messages_dropped = "messages.dropped",

@@ -121,7 +121,7 @@ pub const TWINS_GIVEN_MAX: usize = 1 << 14;
 /// next tick, 20 ms later, goes on. A million take some five seconds.
 pub const TWINS_FORGOTTEN_MAX: usize = 4096;
 
-/// Messages of QoS 1 and 2 for a session that is on its way from another node, kept in memory until it is here. Full: further
+/// Messages for a session that is on its way from another node, kept in memory until it is here. Full: further
 /// ones come before them. As many again that are passed on to it: further ones come only if it is known by then that they are meant.
 pub const ASIDE_MAX: usize = 4096;
 

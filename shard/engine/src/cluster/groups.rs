@@ -32,7 +32,7 @@ pub(crate) struct Parted {
     /// first may have all that there was before, and have the session end here.
     late: Vec<(Arc<Message>, u64)>,
     /// Whether a node has been sent all that the session had when it left them.
-    pub(super) is_given: bool,
+    is_given: bool,
 }
 
 impl Engine {

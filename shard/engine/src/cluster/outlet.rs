@@ -307,12 +307,8 @@ impl Engine {
         if outlet.is_stale {
             // Nothing is written before the node has answered the greeting.
             outlet.age(now);
-            outlet.reach(
-                self.cluster
-                    .nodes
-                    .get(&outlet.peer)
-                    .map(|it| it.partner.run),
-            );
+            let node = self.cluster.nodes.get(&outlet.peer);
+            outlet.reach(node.map(|node| node.partner.run));
         }
         let peer = outlet.peer;
         let is_in_doubt = outlet.standing == Standing::InDoubt;
