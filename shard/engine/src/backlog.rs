@@ -9,7 +9,7 @@ use std::sync::Arc;
 use shard_table::{Key, Slab};
 use shard_topics::{Pending, TopicKey};
 use store_model::Operation;
-use wire_message::{Instant, Message};
+use wire_message::{Instant, Message, TopicRef};
 
 use crate::cluster::{InletKey, Stranded};
 use crate::engine::Engine;
@@ -274,15 +274,7 @@ impl Engine {
                     waits.join(&item.waits);
                     self.write_after(waits, after);
                 }
-                let topic = message.topic();
-                let is_system = topic.as_str().starts_with("$SYS/");
-                // What the broker says about itself is no loss if nobody listens.
-                self.count_published(any || is_system);
-                if is_system {
-                    // Most of these topics name a client, and are published on once in its life; a remembered
-                    // route for each would cost more than the client itself.
-                    self.routes.forget(TopicKey::new(topic, self.place.seed));
-                }
+                self.note_published(message.topic(), any);
             }
             Routed::NoRoom(_) | Routed::Behind => {
                 if let Some(item) = self.backlog.items.get_mut(key) {
@@ -294,6 +286,18 @@ impl Engine {
                 let topic = message.topic().to_owned();
                 self.ask_route(&topic, Waiter::Item(key), false, out);
             }
+        }
+    }
+
+    /// A publish of the engine's own is on its way, to `any` or to nobody.
+    fn note_published(&mut self, topic: TopicRef<'_>, any: bool) {
+        let is_system = topic.as_str().starts_with("$SYS/");
+        // What the broker says about itself is no loss if nobody listens.
+        self.count_published(any || is_system);
+        if is_system {
+            // Most of these topics name a client, and are published on once in its life; a remembered
+            // route for each would cost more than the client itself.
+            self.routes.forget(TopicKey::new(topic, self.place.seed));
         }
     }
 
