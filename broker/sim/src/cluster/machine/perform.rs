@@ -34,7 +34,7 @@ impl Machine {
             if let Output::Resume { connection } = action {
                 resumed.extend(self.keys.get(&(shard, connection)).copied());
             } else {
-                self.perform_one(shard, action, &out.bytes, now);
+                self.perform_one(shard, action, &out.bytes);
             }
         }
         out.bytes.clear();
@@ -50,7 +50,7 @@ impl Machine {
         }
     }
 
-    fn perform_one(&mut self, shard: ShardId, action: Output, bytes: &[u8], now: Instant) {
+    fn perform_one(&mut self, shard: ShardId, action: Output, bytes: &[u8]) {
         match action {
             Output::Answer { to, answer } => {
                 self.rings.push_back((shard, to, Item::Answer(answer)));
