@@ -104,6 +104,17 @@ fn message() -> MessageFreight<'static> {
     }
 }
 
+fn packets() -> PacketsFreight<'static> {
+    PacketsFreight {
+        publisher: 0x0102_0304_0506_0708,
+        is_v5: true,
+        bytes: b"packets",
+        received_at: Some(1_700_000_000_000),
+        ticket: None,
+        is_patient: false,
+    }
+}
+
 fn passing_on() -> [(&'static str, Freight<'static>); 2] {
     let unaware = Letter::Unaware(Unaware {
         nodes: vec![[7; 16]],
@@ -133,14 +144,7 @@ fn messages() -> Vec<(&'static str, Freight<'static>)> {
         received_at: None,
         ..message.clone()
     };
-    let packets = PacketsFreight {
-        publisher: 0x0102_0304_0506_0708,
-        is_v5: true,
-        bytes: b"packets",
-        received_at: Some(1_700_000_000_000),
-        ticket: None,
-        is_patient: false,
-    };
+    let packets = packets();
     let ticket = Some(Ticket {
         digest: 0x1112_1314_1516_1718,
         number: 0x2122,
