@@ -161,14 +161,16 @@ impl Packets {
 
 /// Whether one of the publishes is acknowledged.
 pub(super) fn has_relied_on(packets: &PacketsFreight<'_>) -> bool {
+    publishes(packets).any(|plain| plain.qos != Qos::AtMostOnce)
+}
+
+fn publishes<'a>(packets: &PacketsFreight<'a>) -> impl Iterator<Item = PlainPublish<'a>> + use<'a> {
     let (version, mut rest) = (version(packets), packets.bytes);
-    while let Some((plain, size)) = PlainPublish::parse(rest, version) {
-        if plain.qos != Qos::AtMostOnce {
-            return true;
-        }
+    core::iter::from_fn(move || {
+        let (plain, size) = PlainPublish::parse(rest, version)?;
         rest = &rest[size as usize..];
-    }
-    false
+        Some(plain)
+    })
 }
 
 /// Makes the publishes of QoS 0 in a frame's `content` be for nobody, because they may have been delivered, \[v5 4.3.1\]; how many
@@ -176,35 +178,40 @@ pub(super) fn has_relied_on(packets: &PacketsFreight<'_>) -> bool {
 ///
 /// All stays in its place, which tickets depend on: a packet gets a topic that is none, and the receiver passes over that.
 pub(super) fn strike_out_unacknowledged(content: &mut [u8]) -> u64 {
-    let (mut struck, mut count) = (Vec::new(), 0);
     match Freight::read(content) {
-        Ok(Some(Freight::Message(mut message))) if message.qos == 0 => {
-            count += u64::from(message.plain || message.groups.iter().any(|hash| *hash != 0));
-            message.plain = false;
-            message.groups.fill(0);
-            Freight::Message(message).write(&mut struck);
+        Ok(Some(Freight::Message(message))) if message.qos == 0 => {
+            let is_wanted = message.plain || message.groups.iter().any(|hash| *hash != 0);
+            change_message(content, |message| {
+                message.plain = false;
+                message.groups.fill(0);
+            });
+            u64::from(is_wanted)
         }
         Ok(Some(Freight::Packets(packets))) => {
-            let (mut bytes, mut at) = (packets.bytes.to_vec(), 0);
-            while let Some((plain, size)) =
-                PlainPublish::parse(&packets.bytes[at..], version(&packets))
-            {
-                at += size as usize;
-                if plain.qos == Qos::AtMostOnce {
-                    count += u64::from(!plain.topic.starts_with(&[0]));
-                    let start = plain.topic.as_ptr().addr() - packets.bytes.as_ptr().addr();
-                    bytes[start..][..plain.topic.len()].fill(0);
-                }
+            let wanted = publishes(&packets)
+                .filter(|plain| plain.qos == Qos::AtMostOnce && !plain.topic.starts_with(&[0]));
+            let start = |topic: &[u8]| topic.as_ptr().addr() - content.as_ptr().addr();
+            let topics: Vec<_> = wanted.map(|it| (start(it.topic), it.topic.len())).collect();
+            for (start, length) in &topics {
+                content[*start..][..*length].fill(0);
             }
-            let bytes = &bytes[..];
-            Freight::Packets(PacketsFreight { bytes, ..packets }).write(&mut struck);
+            topics.len() as u64
         }
-        _ => {}
+        _ => 0,
     }
-    if struck.len() == content.len() {
-        content.copy_from_slice(&struck);
+}
+
+/// Changes the message in a frame's `content`, if there is one and it stays as long as it is.
+pub(super) fn change_message(content: &mut [u8], change: impl FnOnce(&mut MessageFreight<'_>)) {
+    let Ok(Some(Freight::Message(mut message))) = Freight::read(content) else {
+        return;
+    };
+    change(&mut message);
+    let mut changed = Vec::with_capacity(content.len());
+    Freight::Message(message).write(&mut changed);
+    if changed.len() == content.len() {
+        content.copy_from_slice(&changed);
     }
-    count
 }
 
 /// When a message came to the node that sends it. By this its copies know each other.

@@ -63,15 +63,20 @@ impl Nodes {
         self.brokers.iter_mut().for_each(|it| it.pass(time));
     }
 
+    /// A frame arrives, or a little time passes if there is none.
+    fn advance(&mut self) {
+        if !self.step(0) {
+            self.stall(SECOND / 50);
+        }
+    }
+
     /// The client comes to a node, and so many frames arrive; `None` if its session is there by then.
     pub(crate) fn begin_move(&mut self, node: usize, frames: usize) -> Option<Client> {
         let moved = |nodes: &Self| nodes.brokers[node].count(|it| it.session_moved_in);
         let before = moved(self);
         let client = self.brokers[node].connect(&lasting("s"));
         for _ in 0..frames {
-            if !self.step(0) {
-                self.stall(SECOND / 50);
-            }
+            self.advance();
         }
         (moved(self) == before).then_some(client)
     }
@@ -80,9 +85,7 @@ impl Nodes {
     fn arrive_untold(&mut self, from: usize, to: usize) -> Client {
         let client = self.brokers[to].connect(&lasting("s"));
         while self.brokers[to].count(|it| it.session_moved_in) == 0 {
-            if !self.step(0) {
-                self.stall(SECOND / 50);
-            }
+            self.advance();
         }
         self.slow.insert((to, 0, from));
         self.settle();

@@ -4,7 +4,7 @@ use cluster_link::link::Freight;
 use wire_message::{Expiry, Instant};
 
 use super::Outlet;
-use crate::cluster::frames::{has_relied_on, strike_out_unacknowledged};
+use crate::cluster::frames::{change_message, has_relied_on, strike_out_unacknowledged};
 use crate::cluster::kept::DiskCopy;
 
 /// A frame that the node has not said to be done with.
@@ -58,17 +58,12 @@ impl Outlet {
         let place = place.and_then(|place| usize::try_from(place).ok());
         let content = place.and_then(|place| self.sender.content_mut(place));
         let Some(content) = content else { return };
-        let Ok(Some(Freight::Message(mut message))) = Freight::read(content) else {
-            return;
-        };
-        for hash in message.groups.iter_mut().filter(|hash| **hash == group) {
-            *hash = 0;
-        }
-        let mut without = Vec::with_capacity(content.len());
-        Freight::Message(message).write(&mut without);
-        if without.len() == content.len() {
-            content.copy_from_slice(&without);
-        }
+        change_message(content, |message| {
+            let hashes = message.groups.iter_mut();
+            hashes
+                .filter(|hash| **hash == group)
+                .for_each(|hash| *hash = 0);
+        });
     }
 
     /// Has frames say how long what they hold lives from now on.
@@ -92,13 +87,8 @@ impl Outlet {
 impl Frame {
     /// Has `content` say how long it lives from now on.
     fn age(&self, content: &mut [u8], now: Instant) {
-        if let Some(left_s) = self.expiry.remaining_s(now)
-            && let Ok(Some(Freight::Message(mut message))) = Freight::read(content)
-        {
-            message.expiry_s = Some(left_s);
-            let mut aged = Vec::with_capacity(content.len());
-            Freight::Message(message).write(&mut aged);
-            content.copy_from_slice(&aged);
+        if let Some(left_s) = self.expiry.remaining_s(now) {
+            change_message(content, |message| message.expiry_s = Some(left_s));
         }
     }
 }
