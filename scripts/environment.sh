@@ -13,6 +13,9 @@ CARGO_TARGET_DIR=${SKEIN_TARGET_DIR:-${CARGO_TARGET_DIR:-$ROOT/target}}
 # Tools of the tests (Python and JavaScript packages): never in the checkout.
 TOOLS=${XDG_CACHE_HOME:-$HOME/.cache}/skein/tools
 
+# Where `setup` puts cargo-nextest if the machine has none.
+PATH="$PATH:$TOOLS/nextest/bin"
+
 export ROOT PATH CARGO_TARGET_DIR TOOLS
 
 # Where RocksDB is, compiled by `setup` once for all profiles, targets and checkouts.

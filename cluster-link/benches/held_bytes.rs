@@ -1,6 +1,6 @@
 //! Bytes that a node holds of others' filters and of claims, as it asked for them. `perf gate` divides them by their number.
 //!
-//! `cargo bench -p cluster-link --bench held_bytes -- exact|wildcard|claim COUNT`
+//! `cargo run --release -p cluster-link --example held_bytes -- exact|wildcard|claim COUNT`
 #![expect(clippy::print_stdout, reason = "a program, not a library")]
 
 #[path = "fleet/peers.rs"]
@@ -20,7 +20,7 @@ use fleet::{PEERS, SEED, learn, meet, nothing, tell};
 const PRECISION: u32 = 32;
 
 fn main() {
-    let mut arguments = std::env::args().skip(1).filter(|name| name != "--bench");
+    let mut arguments = std::env::args().skip(1);
     let what = arguments.next().unwrap_or_else(|| "exact".to_owned());
     let count = arguments.next().and_then(|text| text.parse().ok());
     let count: u64 = count.unwrap_or(1_000_000);

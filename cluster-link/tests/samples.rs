@@ -4,7 +4,6 @@
 //! A new kind needs a line more, which a test names. If the links get a new version, the samples here stay, and what
 //! is new gets a file of its own.
 
-#[path = "samples/catalogue.rs"]
 mod catalogue;
 
 use std::collections::BTreeMap;

@@ -1,12 +1,12 @@
-//! The programs that are measured, built by cargo as users build them.
+//! The programs that are measured, built by cargo with the release profile.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
 use crate::interrupt::Interrupt;
@@ -26,6 +26,17 @@ pub(crate) enum Target {
     Example(&'static str),
 }
 
+impl Target {
+    /// The option that selects it on cargo's command line, and its name.
+    const fn selection(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Bench(name) => ("--bench", name),
+            Self::Bin(name) => ("--bin", name),
+            Self::Example(name) => ("--example", name),
+        }
+    }
+}
+
 /// The broker as users have it.
 pub(crate) const BROKER: Program = Program {
     package: "broker-server",
@@ -39,7 +50,7 @@ pub(crate) const GENERATOR: Program = Program {
 };
 
 /// Where the programs built so far are.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Programs(BTreeMap<Program, PathBuf>);
 
 /// A line of what cargo says of its work.
@@ -58,46 +69,27 @@ struct LineTarget {
 }
 
 impl Programs {
-    /// Builds these, see [`Self::build`].
+    /// Builds programs with the release profile.
+    ///
+    /// Features of libraries, and with them the results, must not depend on what else is measured. So all have the features
+    /// of the workspace, and share what is compiled with `scripts/test`.
     ///
     /// # Errors
     ///
-    /// If one does not compile, or somebody interrupts.
+    /// If one does not compile (the compiler has said why), or the user interrupts.
     pub(crate) fn of(
         programs: impl IntoIterator<Item = Program>,
         interrupt: &Interrupt,
     ) -> Result<Self> {
-        let mut built = Self::default();
-        for program in programs {
-            built.build(program)?;
-            interrupt.check()?;
+        let programs: BTreeSet<Program> = programs.into_iter().collect();
+        let mut command = Command::new(tool("CARGO", "cargo"));
+        command.args(["build", "--release", "--workspace", "--locked", "--quiet"]);
+        for program in &programs {
+            let (kind, name) = program.target.selection();
+            eprintln!("perf: building {name} of {}", program.package);
+            command.args([kind, name]);
         }
-        Ok(built)
-    }
-
-    /// Builds a program with the release profile, unless that was done before.
-    ///
-    /// Features of libraries, and with them the figures, must not depend on what else is measured. So a binary has those
-    /// of its package, as users build it. Benchmarks have those of the workspace, with which they share what is compiled.
-    ///
-    /// # Errors
-    ///
-    /// If it does not compile; the compiler has said why.
-    fn build(&mut self, program: Program) -> Result<()> {
-        if self.0.contains_key(&program) {
-            return Ok(());
-        }
-        let Program { package, target } = program;
-        let own = ["build", "--release", "--package", package];
-        let (verb, kind, name) = match target {
-            Target::Bench(name) => (&["bench", "--no-run", "--workspace"][..], "--bench", name),
-            Target::Bin(name) => (&own[..], "--bin", name),
-            Target::Example(name) => (&own[..], "--example", name),
-        };
-        eprintln!("perf: building {name} of {package}");
-        let output = Command::new(tool("CARGO", "cargo"))
-            .args(verb)
-            .args(["--locked", "--quiet", kind, name])
+        let output = command
             .arg("--message-format=json-render-diagnostics")
             .current_dir(root())
             .env_clear()
@@ -108,16 +100,17 @@ impl Programs {
             .stderr(Stdio::inherit())
             .output()
             .context("run cargo")?;
-        ensure!(
-            output.status.success(),
-            "{name} of {package} does not build, see above"
-        );
+        interrupt.check()?;
+        ensure!(output.status.success(), "the build failed, see above");
         let said = String::from_utf8_lossy(&output.stdout);
-        let Some(path) = executable(&said, package, name) else {
-            bail!("cargo does not say where {name} of {package} is");
+        let locate = |program: Program| {
+            let (package, (_, name)) = (program.package, program.target.selection());
+            let path = executable(&said, package, name)
+                .with_context(|| format!("cargo does not say where {name} of {package} is"))?;
+            Ok((program, path))
         };
-        self.0.insert(program, path);
-        Ok(())
+        let paths = programs.into_iter().map(locate);
+        paths.collect::<Result<_>>().map(Self)
     }
 
     /// Where a program is.

@@ -24,6 +24,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -158,11 +161,14 @@ fn measure(
     let sources: Vec<&Source> = sources.iter().filter(needed).collect();
     let programs = Programs::of(sources.iter().map(|source| source.program()), &interrupt)?;
     let started = Instant::now();
-    let mut measured = Vec::new();
-    for source in sources {
-        eprintln!("perf: measuring {}", source.name);
-        let values = source.measure(&programs, plant, &interrupt);
+    let results = measure_sources(&sources, |source| {
         interrupt.check()?;
+        eprintln!("perf: measuring {}", source.name);
+        source.measure(&programs, plant, &interrupt)
+    });
+    interrupt.check()?;
+    let mut measured = Vec::new();
+    for (source, values) in sources.iter().zip(results) {
         let values: BTreeMap<String, f64> = match values {
             Ok(values) => values,
             Err(error) => {
@@ -183,6 +189,33 @@ fn measure(
     }
     eprintln!("perf: measured in {} s", started.elapsed().as_secs());
     Ok(measured)
+}
+
+/// The result of each source, in their order. Counts do not depend on load, so those are measured on all cores; the
+/// sources that watch a running broker follow, one at a time.
+fn measure_sources<T: Send + Sync>(
+    sources: &[&Source],
+    measure: impl Fn(&Source) -> T + Sync,
+) -> Vec<T> {
+    let results: Vec<OnceLock<T>> = sources.iter().map(|_| OnceLock::new()).collect();
+    let next = AtomicUsize::new(0);
+    let count = || {
+        let indices = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+        for index in indices.take_while(|index| *index < sources.len()) {
+            if sources[index].program() != build::BROKER {
+                results[index].get_or_init(|| measure(sources[index]));
+            }
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(count);
+        }
+    });
+    let finish = |(result, source): (OnceLock<T>, &&Source)| {
+        result.into_inner().unwrap_or_else(|| measure(source))
+    };
+    results.into_iter().zip(sources).map(finish).collect()
 }
 
 fn default_baseline() -> PathBuf {

@@ -4,7 +4,7 @@
 //! the rules are about other topics, half about other users of the same one; the last one decides.
 //!
 //! ```sh
-//! cargo bench -p broker-access --bench decide_cost -- --rules 1000 --decisions 20000
+//! cargo run --release -p broker-access --example decide_cost -- --rules 1000 --decisions 20000
 //! ```
 #![expect(clippy::print_stdout, reason = "a program, not a library")]
 
@@ -39,10 +39,6 @@ fn main() {
     let (mut rules, mut decisions) = (10, 20_000);
     let mut arguments = std::env::args().skip(1);
     while let Some(name) = arguments.next() {
-        // `cargo bench` adds a flag of its own.
-        if name == "--bench" {
-            continue;
-        }
         let value = arguments.next().and_then(|value| value.parse().ok());
         let value: usize = value.expect(USAGE);
         match name.as_str() {

@@ -5,17 +5,11 @@
     reason = "talks HTTP over loopback, and fails if it can't"
 )]
 
-#[path = "api/doors.rs"]
 mod doors;
-#[path = "api/harness.rs"]
 mod harness;
-#[path = "api/operating.rs"]
 mod operating;
-#[path = "api/rubbish.rs"]
 mod rubbish;
-#[path = "api/scopes.rs"]
 mod scopes;
-#[path = "api/shards.rs"]
 mod shards;
 
 use base64::Engine as _;

@@ -45,7 +45,7 @@ fn the_document_is_that_of_the_code() {
     let committed = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         made == committed,
-        "write it anew: SKEIN_WRITE_REFERENCE=1 cargo test -p broker-api --test document"
+        "write it anew: SKEIN_WRITE_REFERENCE=1 cargo test -p broker-api document::"
     );
 }
 

@@ -20,7 +20,7 @@ fn the_reference_page_is_up_to_date() {
     let found = std::fs::read_to_string(path).unwrap_or_default();
     assert!(
         found == wanted,
-        "the page is out of date: SKEIN_WRITE_REFERENCE=1 cargo test -p broker-config --test reference"
+        "the page is out of date: SKEIN_WRITE_REFERENCE=1 cargo test -p broker-config reference::"
     );
 }
 

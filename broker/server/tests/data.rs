@@ -6,9 +6,6 @@
     reason = "drives the broker from outside: processes, files, time"
 )]
 
-#[path = "harness/broker.rs"]
-mod broker;
-
 use std::fs;
 use std::io::Write;
 use std::net::TcpStream;
@@ -18,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use broker::{Broker, DEADLINE, read, skein};
+use crate::broker::{Broker, DEADLINE, read, skein};
 
 /// A PUBLISH of quality of service 1 to `t`.
 fn publish(packet_id: u8, payload: u8, retain: bool) -> [u8; 8] {

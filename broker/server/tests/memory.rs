@@ -6,15 +6,12 @@
 //! ```sh
 //! cargo build --release -p broker-server
 //! SKEIN_BIN=$PWD/target/release/skein RESUME_MESSAGES=1000000 \
-//!     cargo test -p broker-server --test memory -- --nocapture
+//!     cargo test -p broker-server memory:: -- --nocapture
 //! ```
 #![allow(
     clippy::disallowed_methods,
     reason = "drives the broker from outside: processes, files, time"
 )]
-
-#[path = "harness/broker.rs"]
-mod broker;
 
 use std::env;
 use std::fs;
@@ -25,7 +22,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use broker::{Broker, read};
+use crate::broker::{Broker, read};
 
 const MIB: u64 = 1 << 20;
 

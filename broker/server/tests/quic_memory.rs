@@ -5,7 +5,7 @@
 //! ```sh
 //! cargo build --release -p broker-server
 //! SKEIN_BIN=$PWD/target/release/skein QUIC_CONNECTIONS=10000 \
-//!     cargo test -p broker-server --test quic_memory -- --nocapture
+//!     cargo test -p broker-server quic_memory:: -- --nocapture
 //! ```
 #![allow(
     clippy::disallowed_methods,

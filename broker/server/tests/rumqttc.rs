@@ -6,9 +6,7 @@
     reason = "a test has threads and files of its own and fails by panic"
 )]
 
-#[path = "rumqttc/peer.rs"]
 mod peer;
-#[path = "rumqttc/process.rs"]
 mod process;
 
 use peer::{Message, Options, Peer, VERSIONS, Version};

@@ -1,4 +1,4 @@
-//! Clusters from seeds: `SIM_SEED=7 cargo nextest run --cargo-profile sim -p broker-sim --test cluster` replays one of
+//! Clusters from seeds: `SIM_SEED=7 cargo nextest run --cargo-profile sim -p broker-sim cluster::` replays one of
 //! them, `SIM_SEEDS=500..600` runs others.
 
 #![allow(
@@ -7,17 +7,9 @@
     reason = "a test reports and fails"
 )]
 
-#[path = "runs/seeds.rs"]
-mod seeds;
-
-use std::ops::Range;
-
 use broker_sim::{ClusterDefect, ClusterStats, run_cluster};
 
-use seeds::{end_of, wanted};
-
-/// Seeds of a normal run, all parts together.
-const SEEDS: Range<u64> = 0..1_000;
+use crate::seeds::{ALL, end_of, usual, wanted};
 
 /// Parts in which the seeds run side by side.
 const PARTS: u64 = 4;
@@ -30,7 +22,7 @@ fn part(part: u64) {
     let mut sum = ClusterStats::default();
     let mut failed = Vec::new();
     for seed in wanted()
-        .unwrap_or(SEEDS)
+        .unwrap_or_else(usual)
         .filter(|seed| seed % PARTS == part)
     {
         match run_cluster(seed, None) {
@@ -52,7 +44,7 @@ fn part(part: u64) {
     }
     println!("{sum:?}");
     assert!(failed.is_empty(), "{}", failed.join("\n"));
-    if wanted().unwrap_or(SEEDS) == SEEDS {
+    if wanted().unwrap_or_else(usual) == ALL {
         let counts = [sum.taken, sum.moved, sum.merged, sum.kept, sum.sent_away];
         assert!(counts.iter().all(|count| *count > 0), "not met: {sum:?}");
     }

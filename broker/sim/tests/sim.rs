@@ -7,17 +7,9 @@
     reason = "a test reports and fails"
 )]
 
-#[path = "runs/seeds.rs"]
-mod seeds;
-
-use std::ops::Range;
-
 use broker_sim::{Stats, run};
 
-use seeds::{end_of, wanted};
-
-/// Seeds of a normal run, all shards together.
-const SEEDS: Range<u64> = 0..1000;
+use crate::seeds::{ALL, end_of, usual, wanted};
 
 /// Lines of the trace of a failed seed among many.
 const LINES_SHOWN: usize = 200;
@@ -53,9 +45,13 @@ fn part(part: u64) {
         return;
     }
     let shards = |seed: u64| [1, 2, 2, 3, 4, 4][usize::try_from(seed / PARTS % 6).expect("small")];
-    let of_part = SEEDS.filter(|seed| seed % PARTS == part);
+    let of_part = usual().filter(|seed| seed % PARTS == part);
     let sum = run_all(of_part.map(|seed| (seed, shards(seed))));
     println!("{sum:#?}");
+    if usual() != ALL {
+        // A few seeds need not meet every rare event.
+        return;
+    }
     for (name, count) in sum.iter().filter(|(name, _)| *name != "harmed") {
         assert!(count > 0, "no run met `{name}`");
     }

@@ -70,10 +70,6 @@ fn arguments() -> Arguments {
     };
     let mut given = std::env::args().skip(1);
     while let Some(name) = given.next() {
-        // `cargo bench` adds this one.
-        if name == "--bench" {
-            continue;
-        }
         if name == "--open" {
             arguments.open = true;
             continue;

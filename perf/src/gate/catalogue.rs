@@ -11,25 +11,25 @@ use crate::build::{BROKER, Program, Target};
 /// The engine without sockets; see the head of the file for what it can do.
 const ENGINE: Program = Program {
     package: "shard-engine",
-    target: Target::Bench("publish_cost"),
+    target: Target::Example("engine_cost"),
 };
 
 /// The same, left by many clients whose sessions stay.
 const DORMANT: Program = Program {
     package: "shard-engine",
-    target: Target::Bench("dormant_bytes"),
+    target: Target::Example("dormant_bytes"),
 };
 
 /// What nodes know of each other.
 const CLUSTER: Program = Program {
     package: "cluster-link",
-    target: Target::Bench("held_bytes"),
+    target: Target::Example("held_bytes"),
 };
 
 /// The table of topics.
 const TOPICS: Program = Program {
     package: "shard-topics",
-    target: Target::Bench("lookup_cost"),
+    target: Target::Example("lookup_cost"),
 };
 
 /// The codec.
@@ -41,13 +41,13 @@ const CODEC: Program = Program {
 /// QUIC without sockets, from one client to another.
 const QUIC: Program = Program {
     package: "shard-quic",
-    target: Target::Bench("message_cost"),
+    target: Target::Example("quic_cost"),
 };
 
 /// The rules of access control.
 const RULES: Program = Program {
     package: "broker-access",
-    target: Target::Bench("decide_cost"),
+    target: Target::Example("decide_cost"),
 };
 
 /// Where the engine looks whether a client may publish: what others have said about it counts before the rules. 145 instructions
@@ -57,7 +57,7 @@ const REMEMBERED: &str = "*::may_publish*";
 /// The load generator without sockets.
 const GENERATOR: Program = Program {
     package: "loadgen-work",
-    target: Target::Bench("message_cost"),
+    target: Target::Example("generator_cost"),
 };
 
 /// A fan-out's subscribers, as the benchmark is told.

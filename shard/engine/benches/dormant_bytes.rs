@@ -4,7 +4,7 @@
 //! before is printed. `perf gate` divides it by their number.
 //!
 //! ```sh
-//! cargo bench -p shard-engine --bench dormant_bytes -- --subscribed --sessions 100000
+//! cargo run --release -p shard-engine --example dormant_bytes -- --subscribed --sessions 100000
 //! ```
 //!
 //! | option | |

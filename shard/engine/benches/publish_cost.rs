@@ -6,7 +6,7 @@
 //! inside of functions with names that begin with `counted_` is in its count.
 //!
 //! ```sh
-//! cargo bench -p shard-engine --bench publish_cost -- --messages 20000 --version 5 --shards 1
+//! cargo run --release -p shard-engine --example engine_cost -- --messages 20000 --version 5 --shards 1
 //! ```
 //!
 //! | option | default | |
@@ -47,10 +47,6 @@ fn main() {
     let mut settings = LaneSettings::new(Version::V5, 1);
     let mut arguments = std::env::args().skip(1);
     while let Some(name) = arguments.next() {
-        // `cargo bench` adds a flag of its own.
-        if name == "--bench" {
-            continue;
-        }
         let value: usize = arguments
             .next()
             .and_then(|value| value.parse().ok())

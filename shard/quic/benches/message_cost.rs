@@ -5,7 +5,7 @@
 //! with `counted_` is in its count. It prints how many messages the subscriber got, in how many datagrams.
 //!
 //! ```sh
-//! cargo bench -p shard-quic --bench message_cost -- --batch 20 --messages 20000
+//! cargo run --release -p shard-quic --example quic_cost -- --batch 20 --messages 20000
 //! ```
 //!
 //! | option | default | |
@@ -38,10 +38,6 @@ fn main() {
     let (mut messages, mut batch) = (20_000, 20);
     let mut arguments = std::env::args().skip(1);
     while let Some(name) = arguments.next() {
-        // `cargo bench` adds a flag of its own.
-        if name == "--bench" {
-            continue;
-        }
         let value: usize = arguments.next().unwrap().parse().unwrap();
         match name.as_str() {
             "--messages" => messages = value,

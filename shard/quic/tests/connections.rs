@@ -9,13 +9,10 @@
     reason = "a test looks for one output"
 )]
 
-#[path = "harness/lib.rs"]
-mod harness;
-
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use harness::{NAME, Packet, SERVER, TRUST, World, endpoint};
+use crate::harness::{NAME, Packet, SERVER, TRUST, World, endpoint};
 use rustls::client::Resumption;
 use shard_quic::{
     EndpointSettings, LossReason, Output, QuicClient, QuicKey, ReadError, StreamId, Taken,

@@ -1,12 +1,9 @@
 //! What a lost datagram holds up: all that comes behind it in its stream, as in TCP, and nothing in others.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-#[path = "harness/lib.rs"]
-mod harness;
-
 use std::time::Duration;
 
-use harness::{Link, World};
+use crate::harness::{Link, World};
 use shard_quic::{EndpointSettings, QuicKey, StreamId};
 
 const MESSAGES: usize = 2000;

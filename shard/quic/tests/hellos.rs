@@ -1,9 +1,6 @@
 //! What first packets cost that are not answered at once.
 
-#[path = "harness/lib.rs"]
-mod harness;
-
-use harness::World;
+use crate::harness::World;
 use shard_quic::EndpointSettings;
 use shard_uring::Datagrams;
 

@@ -5,12 +5,10 @@
     reason = "a test fails by panicking"
 )]
 
-#[path = "harness/lib.rs"]
-mod harness;
-
 use std::collections::BTreeMap;
 
-use harness::{Link, World};
+use crate::harness;
+use crate::harness::{Link, World};
 use shard_quic::{Endpoint, EndpointSettings, Output, QuicKey, StreamId, WriteError};
 use wire_message::ShardId;
 

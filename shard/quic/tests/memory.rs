@@ -1,12 +1,9 @@
 //! What an idle connection costs.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-#[path = "harness/lib.rs"]
-mod harness;
-
 use std::time::Duration;
 
-use harness::World;
+use crate::harness::World;
 use shard_quic::EndpointSettings;
 
 /// Connections are kept in pages of so many.

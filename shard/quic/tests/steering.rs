@@ -2,14 +2,11 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 #![allow(clippy::disallowed_methods, reason = "tests drive real sockets")]
 
-#[path = "harness/lib.rs"]
-mod harness;
-
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use harness::{NAME, TRUST, endpoint};
+use crate::harness::{NAME, TRUST, endpoint};
 use shard_quic::{Endpoint, EndpointSettings, Output, QuicClient, steering};
 use shard_uring::{DatagramKey, DatagramSettings, Driver, DriverSettings};
 use wire_message::Instant;
@@ -23,6 +20,7 @@ struct Machine {
     shards: Vec<(DatagramKey, Endpoint)>,
     client: (DatagramKey, Endpoint),
     now: Instant,
+    started: std::time::Instant,
 }
 
 impl Machine {
@@ -31,8 +29,10 @@ impl Machine {
         let wait = Duration::from_millis(5);
         self.driver.submit_and_wait(Some(wait)).unwrap();
         self.driver.reap(&mut Vec::new());
-        // Nothing is lost here, so a clock of its own will do.
-        self.now = self.now + wait;
+        // The real clock: a busy kernel can lose or delay datagrams, and retransmission must keep pace with it.
+        let elapsed = self.started.elapsed();
+        assert!(elapsed < Duration::from_mins(1), "no end after a minute");
+        self.now = Instant::from_secs(1) + elapsed;
         let (mut asked, mut out) = (BTreeSet::new(), Vec::new());
         for (shard, (socket, endpoint)) in self.shards.iter_mut().enumerate() {
             let taken = self.driver.take_datagrams(*socket, 100, |datagrams| {
@@ -79,6 +79,7 @@ fn a_client_with_a_new_address_still_reaches_its_shard() {
         shards,
         client,
         now: Instant::from_secs(1),
+        started: std::time::Instant::now(),
     };
     let tls = QuicClient::new(&TRUST.client).unwrap();
     let mut used = BTreeSet::new();

@@ -5,12 +5,9 @@
     reason = "a test fails by panicking"
 )]
 
-#[path = "harness/lib.rs"]
-mod harness;
-
 use std::time::Duration;
 
-use harness::{World, endpoint};
+use crate::harness::{World, endpoint};
 use shard_quic::{EndpointSettings, Output, Taken, WriteError};
 
 #[test]

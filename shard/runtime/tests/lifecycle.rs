@@ -11,13 +11,10 @@
     reason = "each test file uses a part of the harness"
 )]
 
-#[path = "harness/lib.rs"]
-mod harness;
-
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use harness::{Running, settings, stored};
+use crate::harness::{Running, settings, stored};
 use shard_runtime::{ShardsSettings, StartError};
 use shard_uring::ListenerSettings;
 

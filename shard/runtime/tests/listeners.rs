@@ -11,15 +11,12 @@
     reason = "each test file uses a part of the harness"
 )]
 
-#[path = "harness/lib.rs"]
-mod harness;
-
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 
-use harness::{Client, LOOPBACK, Running, settings};
+use crate::harness::{Client, LOOPBACK, Running, settings};
 use shard_runtime::{
     AccessRule, AccessRules, ChangeError, ListenAddress, ListenerPlan, SocketSettings,
     TransportSettings, UnixSocketSettings,

@@ -11,14 +11,11 @@
     reason = "each test file uses a part of the harness"
 )]
 
-#[path = "harness/lib.rs"]
-mod harness;
-
 use std::fs;
 use std::io::Read;
 use std::sync::atomic::AtomicBool;
 
-use harness::{Client, Running, publish_at_1, stored};
+use crate::harness::{Client, Running, publish_at_1, stored};
 use shard_runtime::{Shards, StartError};
 use store_model::StoreState;
 

@@ -15,16 +15,13 @@
     reason = "each test file uses a part of the harness"
 )]
 
-#[path = "harness/lib.rs"]
-mod harness;
-
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use harness::{LOOPBACK, Running, publish, publish_at_1, settings};
+use crate::harness::{LOOPBACK, Running, publish, publish_at_1, settings};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use shard_quic::{

@@ -1,16 +1,11 @@
 //! The sleep flag in all interleavings that the memory model allows.
 
 #[path = "../src/sleep_flag.rs"]
-mod sleep_flag;
-
-/// What `sleep_flag.rs` finds at `crate::atomic`.
-mod atomic {
-    pub(crate) use loom::sync::atomic::{AtomicBool, Ordering, fence};
-}
+mod model;
 
 use loom::sync::Arc;
 use loom::sync::atomic::{AtomicUsize, Ordering};
-use sleep_flag::SleepFlag;
+use model::SleepFlag;
 
 /// A ring of which only the number of entries matters; orderings as those of a real one.
 struct Ring(AtomicUsize);

@@ -14,13 +14,10 @@
     reason = "each test file uses a part of the harness"
 )]
 
-#[path = "harness/lib.rs"]
-mod harness;
-
 use std::net::{Shutdown, SocketAddr};
 use std::time::{Duration, Instant};
 
-use harness::{Client, Running, publish, settings};
+use crate::harness::{Client, Running, publish, settings};
 
 const THREADS: usize = 8;
 const ROUNDS: usize = 150;

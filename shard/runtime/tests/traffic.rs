@@ -11,9 +11,6 @@
     reason = "each test file uses a part of the harness"
 )]
 
-#[path = "harness/lib.rs"]
-mod harness;
-
 use std::io::Read;
 use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
@@ -22,7 +19,7 @@ use std::sync::atomic::AtomicBool;
 use shard_runtime::{Shards, TransportSettings};
 use shard_uring::ListenerSettings;
 
-use harness::{Client, Running, publish, settings};
+use crate::harness::{Client, Running, publish, settings};
 
 fn exchange(running: &Running, clients: usize) {
     let mut all: Vec<Client> = (0..clients).map(|_| running.client()).collect();

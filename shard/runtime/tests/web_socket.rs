@@ -11,13 +11,10 @@
     reason = "each test file uses a part of the harness"
 )]
 
-#[path = "harness/lib.rs"]
-mod harness;
-
 use std::io::{self, ErrorKind, Read, Write};
 use std::time::Duration;
 
-use harness::{Client, Running, publish, settings};
+use crate::harness::{Client, Running, publish, settings};
 use shard_runtime::WebSocketTransport;
 use wire_framing::{Compressor, WebSocket, WebSocketSettings};
 

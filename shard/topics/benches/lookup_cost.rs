@@ -2,7 +2,7 @@
 //!
 //! Looks topics up as often as it is told and prints how many look-ups found what they should.
 //!
-//! `cargo bench -p shard-topics --bench lookup_cost -- WHAT COUNT`, where `WHAT` is
+//! `cargo run --release -p shard-topics --example lookup_cost -- WHAT COUNT`, where `WHAT` is
 //!
 //! | | |
 //! | --- | --- |
@@ -31,7 +31,7 @@ const TOPICS: usize = 3_000;
 const LOOKED_UP: usize = 1_000;
 
 fn main() {
-    let mut arguments = std::env::args().skip(1).filter(|name| name != "--bench");
+    let mut arguments = std::env::args().skip(1);
     let what = arguments.next().unwrap_or_else(|| "exact".to_owned());
     let count = arguments.next().and_then(|text| text.parse().ok());
     let count: usize = count.unwrap_or(1_000);

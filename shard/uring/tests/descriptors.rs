@@ -6,12 +6,9 @@
 )]
 #![allow(clippy::disallowed_methods, reason = "tests drive real sockets")]
 
-#[path = "harness/lib.rs"]
-mod harness;
-
 use std::net::TcpStream;
 
-use harness::{LOOPBACK, turn_until};
+use crate::harness::{LOOPBACK, turn_until};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use shard_uring::{Driver, DriverSettings, Event, ListenerSettings};
 

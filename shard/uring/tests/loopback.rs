@@ -6,16 +6,13 @@
 )]
 #![allow(clippy::disallowed_methods, reason = "tests drive real sockets")]
 
-#[path = "harness/lib.rs"]
-mod harness;
-
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use harness::{EchoServer, LOOPBACK, receive_all, turn_until};
+use crate::harness::{EchoServer, LOOPBACK, receive_all, turn_until};
 use shard_uring::{
     DetachError, Driver, DriverSettings, Event, ListenerSettings, SendPath, SharedBytes, SocketKey,
 };

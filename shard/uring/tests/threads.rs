@@ -6,16 +6,13 @@
 )]
 #![allow(clippy::disallowed_methods, reason = "tests drive real sockets")]
 
-#[path = "harness/lib.rs"]
-mod harness;
-
 use std::net::TcpStream;
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use harness::{LOOPBACK, turn_until};
+use crate::harness::{LOOPBACK, turn_until};
 use shard_uring::{Driver, DriverSettings, Event, ListenerSettings, WakePath};
 
 fn woken(events: &[Event]) -> bool {

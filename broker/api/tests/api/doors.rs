@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::harness::{Broker, start, usual};
-use crate::shards::Shards;
+use super::harness::{Broker, start, usual};
+use super::shards::Shards;
 
 /// The paths of the document with the methods that they have.
 fn operations() -> Vec<(String, String)> {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use crate::shards::Shards;
+use super::shards::Shards;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_access::{PenaltySettings, Purpose};

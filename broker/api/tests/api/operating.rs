@@ -9,8 +9,8 @@ use broker_control::metrics::{counter_name, gauge_name};
 use serde_json::{Value, json};
 use wire_mqtt::{Connect, Frame, Packet, Side, Version, frame};
 
-use crate::harness::{start, usual};
-use crate::shards::Shards;
+use super::harness::{start, usual};
+use super::shards::Shards;
 
 /// What subscribers of `$SYS` got, by topic.
 fn system_topics(mut sent: &[u8]) -> BTreeMap<String, String> {

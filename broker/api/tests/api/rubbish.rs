@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use broker_api::document;
 use serde_json::{Value, json};
 
-use crate::harness::usual;
+use super::harness::usual;
 
 /// Texts that are names, numbers, times or nothing of the kind.
 const TEXTS: [&str; 20] = [

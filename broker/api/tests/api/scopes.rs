@@ -3,7 +3,7 @@
 use broker_api::{Scope, document};
 use serde_json::{Value, json};
 
-use crate::harness::usual;
+use super::harness::usual;
 
 /// What needs no key, or any.
 const COMMON: [&str; 5] = [

@@ -1,6 +1,7 @@
 """Starts and stops one broker process with its own data folder, configuration file and ports."""
 
 import base64
+import itertools
 import json
 import os
 import random
@@ -36,13 +37,16 @@ def differential():
 
 
 # Below the range the kernel gives to outgoing connections, so that no client of a test can take one; each
-# is given once, as a broker opens its ports later than the test that chose them.
-PORTS = iter(random.sample(range(15000, 32000), 17000))
+# is given once in a cycle through all, as a broker opens its ports later than the test that chose them.
+# Parallel workers take every n-th port each.
+WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+OWN_PORTS = range(15000 + WORKER, 32000, int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")))
+PORTS = itertools.cycle(random.sample(OWN_PORTS, len(OWN_PORTS)))
 
 
 def free_port() -> int:
-    """A port that nobody has, and that no other call gives."""
-    for port in PORTS:
+    """A port that nobody has, and that no recent call gave."""
+    for port in itertools.islice(PORTS, len(OWN_PORTS)):
         with socket.socket() as probe:
             try:
                 probe.bind((HOST, port))

@@ -20,6 +20,20 @@ pub(crate) fn wanted() -> Option<Range<u64>> {
     Some(number(from)..number(to))
 }
 
+/// Seeds of a full run.
+pub(crate) const ALL: Range<u64> = 0..1_000;
+
+/// Those of a run for which none are named: all, or the first `SIM_SEED_COUNT`.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "which seeds to run comes from outside"
+)]
+pub(crate) fn usual() -> Range<u64> {
+    std::env::var("SIM_SEED_COUNT").map_or(ALL, |count| {
+        0..count.parse().expect("SIM_SEED_COUNT is a number")
+    })
+}
+
 /// The last lines of a trace.
 pub(crate) fn end_of(trace: &str, lines: usize) -> &str {
     let start = trace.rmatch_indices('\n').nth(lines);

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use crate::harness::{Harm, Relay, loadgen};
-use crate::server;
+use super::harness::{Harm, Relay, loadgen};
+use super::server;
 
 /// One in ten messages comes to harm on its way; the checks of the report, and how many they were.
 #[track_caller]

@@ -5,8 +5,8 @@ use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-use crate::harness::{Program, Server};
-use crate::server;
+use super::harness::{Program, Server};
+use super::server;
 
 /// Bytes that a connection may cost.
 const BYTES_MAX: u64 = 600;

@@ -10,8 +10,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::harness::{Program, loadgen, scratch};
-use crate::server;
+use super::harness::{Program, loadgen, scratch};
+use super::server;
 
 #[test]
 fn all_files_are_written_and_read_again() {

@@ -6,8 +6,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::harness::{Program, scratch};
-use crate::server;
+use super::harness::{Program, scratch};
+use super::server;
 
 const MIDDLE: Duration = Duration::from_millis(1500);
 const SECOND: Duration = Duration::from_secs(1);

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::harness::{Program, Server};
-use crate::server;
+use super::harness::{Program, Server};
+use super::server;
 
 /// A run of two processes that would go on for minutes, and its children.
 fn start(server: &Server) -> (Program, Vec<i32>) {

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use crate::harness::{Server, loadgen, scratch};
-use crate::server;
+use super::harness::{Server, loadgen, scratch};
+use super::server;
 
 /// What all these runs have in common: JSON, and no longer than needed.
 const SHORT: &str = "--json - --warm-up 200ms --duration 1s --drain 5s";

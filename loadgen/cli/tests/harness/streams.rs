@@ -1,6 +1,6 @@
 //! Several streams of QUIC for each client, against the broker that knows them.
 
-use crate::harness::{Identity, Server, loadgen, scratch};
+use super::harness::{Identity, Server, loadgen, scratch};
 
 #[test]
 fn streams_of_clients_and_of_the_broker_keep_what_is_promised() {

@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::Value;
 use wire_framing::WebSocketSettings;
 
-use crate::harness::{Identity, Server, ServerTransport, loadgen, scratch};
+use super::harness::{Identity, Server, ServerTransport, loadgen, scratch};
 
 const SHORT: &str = "--json - --warm-up 200ms --duration 1s --drain 5s";
 

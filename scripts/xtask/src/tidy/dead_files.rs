@@ -47,7 +47,12 @@ fn roots(tree: &Tree, manifest: &Manifest) -> Vec<Place> {
         .map(|file| format!("{folder}/{file}"))
         .to_vec();
     roots.extend(manifest.targets.iter().cloned());
+    // A crate with `tests/main.rs` sets `autotests = false`: the files beside that one are its modules.
+    let has_one_program = tree.has(&format!("{folder}/tests/main.rs"));
     for part in ["src/bin", "tests", "benches", "examples"] {
+        if part == "tests" && has_one_program {
+            continue;
+        }
         let below = format!("{folder}/{part}/");
         roots.extend(tree.files.iter().map(|file| &file.path).filter_map(|path| {
             let rest = path.strip_prefix(&below)?;
@@ -110,6 +115,23 @@ mod tests {
         "wire/a/Cargo.toml",
         "[package]\nname = \"wire-a\"\n[[bin]]\npath = \"targets/t.rs\"\n",
     );
+
+    #[test]
+    fn a_test_file_that_the_one_test_program_leaves_out_is_found() {
+        let files = [
+            (
+                "wire/a/Cargo.toml",
+                "[package]\nname = \"wire-a\"\n[[test]]\npath = \"tests/main.rs\"\n",
+            ),
+            ("wire/a/tests/main.rs", "mod b;\n"),
+            ("wire/a/tests/b.rs", ""),
+            ("wire/a/tests/c.rs", ""),
+        ];
+        assert_eq!(
+            findings_of(check, &files),
+            ["wire/a/tests/c.rs: is part of no crate: no `mod` leads to it"]
+        );
+    }
 
     #[test]
     fn a_file_no_module_leads_to_is_found() {

@@ -13,6 +13,9 @@ const FENCED: [(&str, &[&str]); 3] = [
 /// The one crate that holds unsafe code.
 const UNSAFE_FOLDER: &str = "shard/uring/";
 
+/// Depends on everything to select features, and has no code.
+const UNBUILT_FOLDER: &str = "scripts/features";
+
 /// The load generator, in several crates.
 const LOADGEN_FOLDER: &str = "loadgen/";
 
@@ -26,7 +29,11 @@ const LOADGEN_USES: [&str; 5] = [
 ];
 
 pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
-    for manifest in &tree.crates {
+    let built = tree
+        .crates
+        .iter()
+        .filter(|one| one.folder != UNBUILT_FOLDER);
+    for manifest in built {
         let mut report = |message: String| findings.push(Finding::file(&manifest.path, message));
         for (dependency, folders) in FENCED {
             if manifest.depends_on(dependency) && !folders.contains(&manifest.folder.as_str()) {

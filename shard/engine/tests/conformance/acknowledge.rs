@@ -6,7 +6,7 @@ use shard_engine::Settings;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, PacketType, Version};
 
-use crate::shard::{
+use super::shard::{
     Peer, Shard, ack, decode, kind, kinds, lasting, publish, publish_in, unsubscribe,
 };
 

@@ -6,7 +6,7 @@ use shard_engine::Settings;
 use wire_message::{Qos, TopicRef};
 use wire_mqtt::{Connect, Packet, PacketType, ReasonCode, Version, Will, WillProperties};
 
-use crate::shard::{Peer, Shard, decode, kind, kinds, publish, publish_in};
+use super::shard::{Peer, Shard, decode, kind, kinds, publish, publish_in};
 
 /// Sends a CONNECT that is refused with a PUBLISH right behind it, as a client may.
 fn refused_with_more_behind(connect: &Connect<'_>) -> (Shard, Peer, Peer) {

@@ -4,7 +4,7 @@ use shard_engine::Settings;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, PacketType, Version};
 
-use crate::shard::{Shard, ack, decode, kinds, lasting, publish, publish_in};
+use super::shard::{Shard, ack, decode, kinds, lasting, publish, publish_in};
 
 #[test]
 fn v5_4_8_2_3_a_member_gets_messages_at_its_own_granted_qos() {

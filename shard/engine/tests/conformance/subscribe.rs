@@ -4,7 +4,7 @@ use shard_engine::Settings;
 use wire_message::Qos;
 use wire_mqtt::{Connect, FilterRequest, Packet, ReasonCode, Version};
 
-use crate::shard::{Shard, decode, subscribe, unsubscribe};
+use super::shard::{Shard, decode, subscribe, unsubscribe};
 
 fn without_wildcards_and_groups() -> Settings {
     let mut settings = Settings::default();

@@ -12,7 +12,7 @@ use store_model::UnixMillis;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, ReasonCode, Version};
 
-use crate::harness::Broker;
+use super::harness::Broker;
 
 const HOME: &str = "127.0.0.1:4001";
 const ABROAD: &str = "10.0.0.1:4000";

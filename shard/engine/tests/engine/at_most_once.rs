@@ -6,9 +6,9 @@ use shard_engine::limits::UNTOLD_BYTES_MAX;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, Publish, Version};
 
-use crate::clients::{id, topic};
-use crate::harness::Client;
-use crate::nodes::Nodes;
+use super::clients::{id, topic};
+use super::harness::Client;
+use super::nodes::Nodes;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -49,7 +49,7 @@ impl Nodes {
 
 #[test]
 fn what_a_node_may_have_had_before_it_ended_comes_again_only_if_it_is_acknowledged() {
-    if !crate::STORED {
+    if !super::STORED {
         return;
     }
     for filter in ["t", "$share/g/t"] {
@@ -125,7 +125,7 @@ fn an_older_session_brings_only_what_was_acknowledged() {
 
 #[test]
 fn what_a_start_finds_on_the_disk_comes_again_only_if_it_is_acknowledged() {
-    if !crate::STORED {
+    if !super::STORED {
         return;
     }
     let (mut nodes, publisher, client) = with_pair("t", false);
@@ -147,7 +147,7 @@ fn what_a_start_finds_on_the_disk_comes_again_only_if_it_is_acknowledged() {
 fn a_node_says_at_once_what_somebody_waits_for_and_the_rest_a_little_later() {
     for (filter, is_lasting, qos, is_awaited) in [
         ("t", true, Qos::AtMostOnce, false),
-        ("t", true, Qos::AtLeastOnce, crate::STORED),
+        ("t", true, Qos::AtLeastOnce, super::STORED),
         ("$share/g/t", false, Qos::AtLeastOnce, true),
     ] {
         let (mut nodes, publisher, _) = with_pair(filter, is_lasting);

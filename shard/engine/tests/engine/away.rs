@@ -5,8 +5,8 @@ use std::time::Duration;
 use wire_message::Qos;
 use wire_mqtt::{Packet, Publish};
 
-use crate::clients::{id, topic};
-use crate::nodes::Nodes;
+use super::clients::{id, topic};
+use super::nodes::Nodes;
 
 /// Bytes that a node has on its disk for others.
 fn kept(nodes: &Nodes, node: usize) -> u64 {

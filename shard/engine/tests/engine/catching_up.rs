@@ -6,9 +6,9 @@ use shard_engine::limits::LOOKUPS_MAX;
 use wire_message::Qos;
 use wire_mqtt::{Connect, FilterRequest, Version};
 
-use crate::harness::Client;
-use crate::knowing::subscribe;
-use crate::nodes::Nodes;
+use super::harness::Client;
+use super::knowing::subscribe;
+use super::nodes::Nodes;
 
 const MESSAGES: u64 = 3_000;
 

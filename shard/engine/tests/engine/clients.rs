@@ -6,7 +6,7 @@ use wire_mqtt::{
     SubscribeProperties,
 };
 
-use crate::harness::{Broker, Client};
+use super::harness::{Broker, Client};
 
 /// A packet id.
 pub(crate) fn id(value: u16) -> PacketId {

@@ -17,8 +17,8 @@ use store_model::{UnixMillis, WallClock};
 use wire_message::{Instant, Qos, ShardId};
 use wire_mqtt::Version;
 
-use crate::clients::topic;
-use crate::harness::{Broker, NODE, SEED};
+use super::clients::topic;
+use super::harness::{Broker, NODE, SEED};
 
 const NOW: Instant = Instant::from_secs(1_000);
 const CLOCK: WallClock = WallClock::new(UnixMillis(1_700_000_000_000));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use wire_mqtt::{Connect, Packet, Version};
 
-use crate::harness::Broker;
+use super::harness::Broker;
 
 #[test]
 fn clients_of_every_version_connect() {

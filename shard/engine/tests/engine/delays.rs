@@ -6,9 +6,9 @@ use shard_engine::{ControlInput, ControlOutput, Input, QuestionId, Times};
 use wire_message::Qos;
 use wire_mqtt::{Ack, Packet, ReasonCode, Version};
 
-use crate::clients::id;
-use crate::harness::Broker;
-use crate::stored::{payloads, persistent, stored};
+use super::clients::id;
+use super::harness::Broker;
+use super::stored::{payloads, persistent, stored};
 
 const SECOND: Duration = Duration::from_secs(1);
 

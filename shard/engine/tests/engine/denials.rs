@@ -11,10 +11,10 @@ use shard_engine::{
 use wire_message::{Qos, TopicFilter};
 use wire_mqtt::{Connect, ReasonCode, Version, Will, WillProperties};
 
-use crate::clients::topic;
-use crate::harness::Broker;
-use crate::overloads;
-use crate::rights::{change, forbidding};
+use super::clients::topic;
+use super::harness::Broker;
+use super::overloads;
+use super::rights::{change, forbidding};
 
 /// Who, what and why not, in words.
 fn told(broker: &mut Broker) -> Vec<String> {

@@ -7,7 +7,7 @@ use shard_session::Aside;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, PacketId, Publish, Version};
 
-use crate::harness::{Broker, Client};
+use super::harness::{Broker, Client};
 
 impl Broker {
     /// Has the client use several streams.

@@ -11,7 +11,7 @@ use store_model::UnixMillis;
 use wire_message::Qos;
 use wire_mqtt::{ReasonCode, Version};
 
-use crate::harness::Broker;
+use super::harness::Broker;
 
 /// Rules that say the same about everything. Their last change was about what begins with a word.
 #[derive(Debug)]

@@ -7,8 +7,8 @@ use shard_engine::Evacuation;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, ReasonCode, Version};
 
-use crate::harness::Client;
-use crate::nodes::Nodes;
+use super::harness::Client;
+use super::nodes::Nodes;
 
 impl Nodes {
     /// Has a node give its clients away.
@@ -167,7 +167,7 @@ fn a_session_that_is_offered_never_takes_its_client_away_from_another_node() {
 
 #[test]
 fn a_node_that_dies_with_a_session_under_way_loses_nothing() {
-    if !crate::STORED {
+    if !super::STORED {
         return;
     }
     for steps in [3, 6, 9, 12, 15, 20, 30] {

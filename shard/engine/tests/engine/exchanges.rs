@@ -17,7 +17,7 @@ use store_model::UnixMillis;
 use wire_message::Qos;
 use wire_mqtt::{Auth, AuthProperties, Connect, Packet, ReasonCode, Version};
 
-use crate::harness::{Broker, Client};
+use super::harness::{Broker, Client};
 
 const METHOD: &str = "M";
 

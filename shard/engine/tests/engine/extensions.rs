@@ -14,8 +14,8 @@ use shard_topics::{RetainHandling, Strategy, TopicKey};
 use wire_message::{Expiry, MessageRef, PublisherId, Qos, TopicFilter};
 use wire_mqtt::{Connect, Version};
 
-use crate::clients::topic;
-use crate::harness::{Broker, SEED};
+use super::clients::topic;
+use super::harness::{Broker, SEED};
 
 #[test]
 fn a_delayed_message_is_published_when_its_time_has_come() {

@@ -7,7 +7,7 @@ use shard_engine::{
 };
 use wire_mqtt::{Connect, Packet, Version};
 
-use crate::harness::{Broker, Client};
+use super::harness::{Broker, Client};
 
 fn watchful() -> Broker {
     let settings = Settings {

@@ -6,9 +6,9 @@ use shard_engine::limits::{RING_ENTRIES, RING_RESERVE};
 use wire_message::Qos;
 use wire_mqtt::Connect;
 
-use crate::harness::Client;
-use crate::moving::lasting;
-use crate::nodes::{Nodes, PATIENCE};
+use super::harness::Client;
+use super::moving::lasting;
+use super::nodes::{Nodes, PATIENCE};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -133,7 +133,7 @@ fn it_follows_however_often_the_session_goes_on() {
 
 #[test]
 fn it_follows_though_any_node_loses_its_power() {
-    if !crate::STORED {
+    if !super::STORED {
         return;
     }
     for ends in [FAR, OLD, NEW] {
@@ -152,7 +152,7 @@ fn it_follows_though_any_node_loses_its_power() {
 
 #[test]
 fn what_is_passed_on_is_on_the_disk_until_it_has_come() {
-    if !crate::STORED {
+    if !super::STORED {
         return;
     }
     let (mut nodes, publisher) = with_session(&[1, 1, 1]);
@@ -222,7 +222,7 @@ fn it_follows_to_a_node_that_has_not_said_yet_what_it_wants() {
 
 #[test]
 fn what_comes_while_the_rest_of_a_session_is_read_follows_it() {
-    if !crate::STORED {
+    if !super::STORED {
         return;
     }
     for frames in 0.. {
@@ -319,7 +319,7 @@ fn it_follows_an_older_session_into_the_present_one() {
 
 #[test]
 fn nothing_follows_a_session_that_all_knew_to_have_left() {
-    if !crate::STORED {
+    if !super::STORED {
         return;
     }
     let (mut nodes, publisher) = with_session(&[1, 1, 1]);
@@ -347,7 +347,7 @@ fn nothing_follows_a_session_that_all_knew_to_have_left() {
 
 #[test]
 fn what_a_node_passes_on_has_a_bound() {
-    if !crate::STORED {
+    if !super::STORED {
         return;
     }
     let mut nodes = Nodes::with(&[1, 1, 1], |node, settings| {
@@ -374,7 +374,7 @@ fn what_a_node_passes_on_has_a_bound() {
 
 #[test]
 fn a_late_word_that_a_member_has_arrived_loses_nothing_of_its_group() {
-    if !crate::STORED {
+    if !super::STORED {
         return;
     }
     let mut nodes = Nodes::new(&[1, 1]);
@@ -394,7 +394,7 @@ fn a_late_word_that_a_member_has_arrived_loses_nothing_of_its_group() {
 
 #[test]
 fn a_question_that_was_repeated_before_that_word_loses_nothing_either() {
-    if !crate::STORED {
+    if !super::STORED {
         return;
     }
     // The cut begins after each frame of the move.
@@ -422,7 +422,7 @@ fn a_question_that_was_repeated_before_that_word_loses_nothing_either() {
 
 #[test]
 fn a_message_that_looks_for_a_member_is_on_the_disk() {
-    if !crate::STORED {
+    if !super::STORED {
         return;
     }
     let mut nodes = Nodes::new(&[1, 1, 1]);

@@ -6,9 +6,9 @@ use shard_engine::Entry;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, Publish, Version};
 
-use crate::clients::{id, topic};
-use crate::harness::Client;
-use crate::nodes::Nodes;
+use super::clients::{id, topic};
+use super::harness::Client;
+use super::nodes::Nodes;
 
 /// Publishes on a topic, with packet ids from 1 on and numbers for payloads.
 fn publishes(name: &str, qos: impl Fn(u16) -> Qos, numbers: core::ops::Range<u16>) -> Vec<u8> {
@@ -67,7 +67,7 @@ fn publishes_that_come_together_go_in_one_entry_and_are_acknowledged_in_order() 
             .iter()
             .map(|(_, _, entry)| matches!(entry, Entry::Packets(_)));
         assert_eq!(are_packets.collect::<Vec<_>>(), [true], "{qos:?}");
-        if crate::STORED {
+        if super::STORED {
             let early = nodes.acknowledged(0, publisher);
             assert!(early.is_empty(), "the other node does not have them yet");
             nodes.settle();
@@ -81,7 +81,7 @@ fn publishes_that_come_together_go_in_one_entry_and_are_acknowledged_in_order() 
 
 #[test]
 fn of_publishes_that_went_together_to_a_node_that_is_away_none_is_lost_on_which_somebody_relies() {
-    if !crate::STORED {
+    if !super::STORED {
         return;
     }
     // Under way when the connection is lost, and published when it is known to be.

@@ -9,7 +9,7 @@ use shard_topics::Epochs;
 use store_model::{UnixMillis, WallClock};
 use wire_message::{Instant, ShardId};
 
-use crate::harness::SEED;
+use super::harness::SEED;
 
 const NOW: Instant = Instant::from_secs(1_000);
 const UNSENT_MAX: u32 = 1_000;

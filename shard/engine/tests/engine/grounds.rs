@@ -11,8 +11,8 @@ use store_model::UnixMillis;
 use wire_message::Qos;
 use wire_mqtt::{Connect, ReasonCode, Version};
 
-use crate::grants::{answer, with_password};
-use crate::harness::{Broker, Client};
+use super::grants::{answer, with_password};
+use super::harness::{Broker, Client};
 
 /// Allows topics that begin with `a`, denies those with `d` and leaves those with `e` to others. No rule is about the rest.
 #[derive(Debug)]

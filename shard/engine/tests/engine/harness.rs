@@ -76,7 +76,7 @@ impl Broker {
 
     /// Several shards with these settings.
     pub(crate) fn with(settings: Settings, shards: usize) -> Self {
-        if crate::STORED {
+        if super::STORED {
             return Self::stored(settings, shards, Disk::new());
         }
         Self::on(settings, shards, SEED, None)

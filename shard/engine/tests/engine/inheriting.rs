@@ -19,9 +19,9 @@ use store_model::UnixMillis;
 use wire_message::Qos;
 use wire_mqtt::{Ack, Connect, Packet, ReasonCode, Version};
 
-use crate::clients::id;
-use crate::harness::{Broker, Client};
-use crate::nodes::Nodes;
+use super::clients::id;
+use super::harness::{Broker, Client};
+use super::nodes::Nodes;
 
 /// Everybody may publish everything, and subscribe to what begins with his name or with `all`. Somebody else decides
 /// about other subscriptions, or nobody may have them.
@@ -70,7 +70,7 @@ fn own(others: Permission) -> Settings {
 fn lasting<'a>(client: &'a str, username: &'a str) -> Connect<'a> {
     Connect {
         username: Some(username),
-        ..crate::moving::lasting(client)
+        ..super::moving::lasting(client)
     }
 }
 

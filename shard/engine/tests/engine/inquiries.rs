@@ -16,8 +16,8 @@ use wire_mqtt::{
     SubscribeProperties, Version, Will, WillProperties,
 };
 
-use crate::clients::{id, topic};
-use crate::harness::Broker;
+use super::clients::{id, topic};
+use super::harness::Broker;
 
 pub(crate) fn inquire(broker: &mut Broker, shard: usize, inquiry: Inquiry) -> Finding {
     let question = QuestionId(7);
@@ -186,7 +186,7 @@ fn a_client_is_shown_as_it_is() {
     assert_eq!(connection.peer.to_string(), "127.0.0.1:4000");
     assert_eq!(view.username.as_deref(), Some("alice"));
     assert_eq!((view.subscriptions, view.inflight, view.queued), (1, 1, 0));
-    assert_eq!((view.expiry_s, view.is_stored), (7_200, crate::STORED));
+    assert_eq!((view.expiry_s, view.is_stored), (7_200, super::STORED));
     let since = connection.since;
     broker.pass(Duration::from_secs(5));
     broker.lose(client);

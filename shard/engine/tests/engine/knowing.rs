@@ -8,9 +8,9 @@ use wire_mqtt::{
     Version,
 };
 
-use crate::clients::id;
-use crate::harness::Client;
-use crate::nodes::Nodes;
+use super::clients::id;
+use super::harness::Client;
+use super::nodes::Nodes;
 
 /// A SUBSCRIBE, for those who look at all that follows it.
 pub(crate) fn subscribe<'a>(requests: &'a [FilterRequest<'a>]) -> Packet<'a> {

@@ -5,9 +5,9 @@ use std::time::Duration;
 use shard_engine::Input;
 use wire_message::{Qos, ShardId};
 
-use crate::harness::{Broker, Client};
-use crate::moving::{is_present, lasting};
-use crate::nodes::{Nodes, PATIENCE};
+use super::harness::{Broker, Client};
+use super::moving::{is_present, lasting};
+use super::nodes::{Nodes, PATIENCE};
 
 /// A client id whose home on a node is this shard.
 fn client_of(broker: &Broker, shard: usize) -> String {
@@ -216,7 +216,7 @@ fn a_client_can_go_on_though_a_node_never_says_that_it_knows_the_session() {
 
 #[test]
 fn a_session_that_waits_for_the_disk_comes_once() {
-    if !crate::STORED {
+    if !super::STORED {
         return;
     }
     let (mut nodes, publisher, name) = begin();

@@ -8,8 +8,8 @@ use shard_session::Overflow;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, Publish, ReasonCode, Version};
 
-use crate::clients::{id, topic};
-use crate::harness::Broker;
+use super::clients::{id, topic};
+use super::harness::Broker;
 
 fn with(change: impl FnOnce(&mut Settings)) -> Broker {
     let mut settings = Settings::default();

@@ -7,8 +7,8 @@ use shard_session::Rate;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, Publish, ReasonCode, Version};
 
-use crate::clients::{id, topic};
-use crate::harness::Broker;
+use super::clients::{id, topic};
+use super::harness::Broker;
 
 const FIRST: ListenerId = ListenerId(0);
 

@@ -7,7 +7,7 @@ use shard_session::Overflow;
 use wire_message::Qos;
 use wire_mqtt::{Connect, ConnectProperties, Packet, PacketId, Version};
 
-use crate::harness::Broker;
+use super::harness::Broker;
 
 #[test]
 fn what_a_group_did_not_acknowledge_goes_to_nobody_else() {

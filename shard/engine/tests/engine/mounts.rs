@@ -4,8 +4,8 @@ use shard_engine::{ListenerSettings, Settings};
 use wire_message::Qos;
 use wire_mqtt::{ReasonCode, Version};
 
-use crate::harness::Broker;
-use crate::rights::{forbidding, with_will};
+use super::harness::Broker;
+use super::rights::{forbidding, with_will};
 
 #[test]
 fn rules_can_see_mount_points() {

@@ -7,9 +7,9 @@ use shard_engine::Counters;
 use wire_message::Qos;
 use wire_mqtt::{Ack, Connect, Packet, Publish, ReasonCode, Version};
 
-use crate::clients::{id, topic};
-use crate::harness::{Broker, Client};
-use crate::nodes::{Nodes, PATIENCE};
+use super::clients::{id, topic};
+use super::harness::{Broker, Client};
+use super::nodes::{Nodes, PATIENCE};
 
 pub(crate) fn lasting(client: &str) -> Connect<'_> {
     let mut connect = Connect {
@@ -583,7 +583,7 @@ fn a_group_loses_nothing_while_its_only_member_wanders() {
 
 #[test]
 fn nothing_acknowledged_is_lost_when_nodes_lose_their_power() {
-    if crate::STORED {
+    if super::STORED {
         // Those behind the first ones have found what the others did not.
         let seeds = (0..250).chain([302, 393, 406, 632, 781, 923, 2_334, 5_798, 7_172, 9_763]);
         seeds.for_each(|seed| wander(seed, "t", true));

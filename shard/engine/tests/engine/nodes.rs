@@ -10,7 +10,7 @@ use shard_engine::{InletKey, Input, Origin, Outlet, Partner, Roster, Settings, V
 use store_memory::Disk;
 use wire_message::{Instant, ShardId};
 
-use crate::harness::{Broker, NODE};
+use super::harness::{Broker, NODE};
 
 /// How long clients wait for nodes that do not answer.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
@@ -426,7 +426,7 @@ fn node(settings: Settings, shards: usize, disk: Disk) -> Broker {
         node: NODE.into(),
         ..settings
     };
-    let mut broker = if crate::STORED {
+    let mut broker = if super::STORED {
         Broker::stored(settings, shards, disk)
     } else {
         Broker::with(settings, shards)

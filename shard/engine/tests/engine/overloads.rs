@@ -6,9 +6,9 @@ use std::time::Duration;
 use shard_engine::{Grant, ListenerId, OverloadSettings, Settings};
 use wire_mqtt::{Connect, ConnectProperties, Packet, ReasonCode, Version};
 
-use crate::grants::{answer, with_password};
-use crate::harness::{Broker, Client};
-use crate::rights::forbidding;
+use super::grants::{answer, with_password};
+use super::harness::{Broker, Client};
+use super::rights::forbidding;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -7,9 +7,9 @@ use shard_session::Rate;
 use wire_message::Qos;
 use wire_mqtt::Version;
 
-use crate::harness::{Broker, Client};
-use crate::moving::lasting;
-use crate::rates::sharing;
+use super::harness::{Broker, Client};
+use super::moving::lasting;
+use super::rates::sharing;
 
 const MESSAGES: DeliveryRates = DeliveryRates {
     messages: Some(Rate::per_second(10, 2)),

@@ -5,9 +5,9 @@ use std::time::Duration;
 use wire_message::Qos;
 use wire_mqtt::Packet;
 
-use crate::harness::Client;
-use crate::moving::{is_present, lasting};
-use crate::nodes::{Nodes, PATIENCE};
+use super::harness::Client;
+use super::moving::{is_present, lasting};
+use super::nodes::{Nodes, PATIENCE};
 
 impl Nodes {
     /// The packet ids of messages that a client has got and does not answer.
@@ -50,7 +50,7 @@ fn a_client_between_two_sessions_takes_no_message_for_a_repeated_one() {
 
 #[test]
 fn a_session_that_a_cut_leaves_on_two_nodes_has_another_lane_on_each() {
-    for ends in [false, crate::STORED] {
+    for ends in [false, super::STORED] {
         let mut nodes = Nodes::new(&[1, 1]);
         let (client, _) = nodes.resume(0, "s");
         nodes.subscribe(0, client, "t", Qos::AtLeastOnce);
@@ -81,7 +81,7 @@ fn a_session_that_a_cut_leaves_on_two_nodes_has_another_lane_on_each() {
 
 #[test]
 fn a_node_that_starts_keeps_what_it_takes_for_one_that_is_away() {
-    if !crate::STORED {
+    if !super::STORED {
         return;
     }
     let mut nodes = Nodes::new(&[1, 1]);
@@ -108,7 +108,7 @@ fn a_node_that_starts_keeps_what_it_takes_for_one_that_is_away() {
 
 #[test]
 fn a_node_that_has_left_and_still_takes_a_connection_holds_nobody() {
-    if !crate::STORED {
+    if !super::STORED {
         return;
     }
     let mut nodes = Nodes::new(&[1, 1]);

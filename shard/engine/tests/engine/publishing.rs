@@ -3,8 +3,8 @@
 use wire_message::Qos;
 use wire_mqtt::{Ack, Connect, FilterRequest, Packet, Publish, ReasonCode, Version};
 
-use crate::clients::{id, topic};
-use crate::harness::Broker;
+use super::clients::{id, topic};
+use super::harness::Broker;
 
 fn pairs(messages: &[(&str, &str)]) -> Vec<(String, String)> {
     messages

@@ -11,8 +11,8 @@ use wire_mqtt::{
     Version,
 };
 
-use crate::clients::id;
-use crate::harness::{Broker, Client};
+use super::clients::id;
+use super::harness::{Broker, Client};
 
 fn with(listener: ListenerSettings) -> Broker {
     let settings = Settings {

@@ -5,10 +5,10 @@ use std::time::Duration;
 use wire_message::Qos;
 use wire_mqtt::{Ack, Connect, Packet, Publish, ReasonCode, Version};
 
-use crate::clients::{id, topic};
-use crate::harness::Client;
-use crate::moving::{is_present, lasting};
-use crate::nodes::Nodes;
+use super::clients::{id, topic};
+use super::harness::Client;
+use super::moving::{is_present, lasting};
+use super::nodes::Nodes;
 
 /// Clients on both nodes, which are away while messages come.
 const NAMES: [[&str; 4]; 2] = [["a", "b", "c", "d"], ["e", "f", "g", "h"]];

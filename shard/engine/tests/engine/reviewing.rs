@@ -14,9 +14,9 @@ use wire_mqtt::{
     WillProperties,
 };
 
-use crate::clients::{id, topic};
-use crate::editions::Edition;
-use crate::harness::{Broker, Client};
+use super::clients::{id, topic};
+use super::editions::Edition;
+use super::harness::{Broker, Client};
 
 const LATER: Duration = Duration::from_millis(100);
 

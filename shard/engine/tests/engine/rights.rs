@@ -17,8 +17,8 @@ use wire_mqtt::{
     Version, Will, WillProperties,
 };
 
-use crate::clients::{id, topic};
-use crate::harness::{Broker, Client};
+use super::clients::{id, topic};
+use super::harness::{Broker, Client};
 
 /// Denies what begins with one of these words; who touches `trap` has to go, and so has who is called
 /// `mallory`.

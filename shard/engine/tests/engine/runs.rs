@@ -4,8 +4,8 @@ use shard_engine::{Counters, Settings};
 use wire_message::Qos;
 use wire_mqtt::{FilterRequest, Packet, Publish, Version};
 
-use crate::clients::topic;
-use crate::harness::Broker;
+use super::clients::topic;
+use super::harness::Broker;
 
 /// What follows from `messages` for each of several subscribers to all of them, the publisher among them; and the counters.
 fn outcome(
@@ -31,7 +31,7 @@ fn outcome(
     }
     let mut bytes = Vec::new();
     for (name, payload, qos) in messages {
-        let packet_id = (*qos != Qos::AtMostOnce).then(|| crate::clients::id(5));
+        let packet_id = (*qos != Qos::AtMostOnce).then(|| super::clients::id(5));
         let publish = Publish {
             qos: *qos,
             packet_id,

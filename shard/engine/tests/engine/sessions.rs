@@ -5,8 +5,8 @@ use std::time::Duration;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Disconnect, Packet, ReasonCode, Version, Will, WillProperties};
 
-use crate::clients::topic;
-use crate::harness::{Broker, Client};
+use super::clients::topic;
+use super::harness::{Broker, Client};
 
 fn resuming(broker: &mut Broker, id: &str, expiry_s: u32) -> (Client, bool) {
     let mut connect = Connect {

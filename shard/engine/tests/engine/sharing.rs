@@ -4,7 +4,7 @@ use shard_engine::Settings;
 use shard_topics::Strategy;
 use wire_message::Qos;
 
-use crate::nodes::Nodes;
+use super::nodes::Nodes;
 
 fn publish(nodes: &mut Nodes, count: u32) {
     let (publisher, _) = nodes.resume(0, "p");

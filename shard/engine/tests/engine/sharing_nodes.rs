@@ -6,8 +6,8 @@ use std::time::Duration;
 use shard_topics::Strategy;
 use wire_message::Qos;
 
-use crate::harness::Client;
-use crate::nodes::Nodes;
+use super::harness::Client;
+use super::nodes::Nodes;
 
 const GROUP: &str = "$share/g/t/+";
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Version};
 
-use crate::nodes::Nodes;
+use super::nodes::Nodes;
 
 #[test]
 fn what_is_published_before_a_node_knows_of_others_reaches_them() {

@@ -6,7 +6,7 @@ use shard_engine::Input;
 use wire_message::Qos;
 use wire_mqtt::Version;
 
-use crate::harness::Broker;
+use super::harness::Broker;
 
 #[test]
 fn nothing_more_is_taken_from_clients_that_are_about_to_be_told_to_go() {

@@ -6,8 +6,8 @@ use store_model::{Answer, Read, Reader, WallClock};
 use wire_message::Qos;
 use wire_mqtt::{Ack, Connect, Packet, Publish, ReasonCode, Version};
 
-use crate::clients::{id, topic};
-use crate::harness::{Broker, CLOCK, Client};
+use super::clients::{id, topic};
+use super::harness::{Broker, CLOCK, Client};
 
 impl Broker {
     /// A client's connection whose CONNECT waits for the disk while `meanwhile` happens.

@@ -10,9 +10,9 @@ use wire_mqtt::{
     SubscribeProperties, Version,
 };
 
-use crate::clients::{id, topic};
-use crate::harness::{Broker, Client};
-use crate::stored::{payloads, persistent, restarted, resume, stored};
+use super::clients::{id, topic};
+use super::harness::{Broker, Client};
+use super::stored::{payloads, persistent, restarted, resume, stored};
 
 fn waiting() -> Settings {
     Settings {

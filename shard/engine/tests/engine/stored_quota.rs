@@ -8,9 +8,9 @@ use store_model::{Answer, Event};
 use wire_message::{Qos, ShardId};
 use wire_mqtt::{Connect, Version};
 
-use crate::harness::Broker;
-use crate::stored::{payloads, persistent, resume};
-use crate::stored_queue::{drain, numbers};
+use super::harness::Broker;
+use super::stored::{payloads, persistent, resume};
+use super::stored_queue::{drain, numbers};
 
 impl Broker {
     /// Bytes that wait for absent clients, on all shards.

@@ -7,8 +7,8 @@ use shard_engine::Settings;
 use wire_message::Qos;
 use wire_mqtt::{FilterRequest, Packet, ReasonCode, Unsubscribe, Version};
 
-use crate::clients::id;
-use crate::harness::Broker;
+use super::clients::id;
+use super::harness::Broker;
 
 #[test]
 fn v5_3_8_4_6_every_filter_gets_its_own_code() {

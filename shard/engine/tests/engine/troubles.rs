@@ -10,9 +10,9 @@ use shard_engine::{
 use wire_message::Qos;
 use wire_mqtt::{Connect, Disconnect, Packet, ReasonCode, Version};
 
-use crate::harness::{Broker, Client};
-use crate::nodes::Nodes;
-use crate::rights::{change, forbidding};
+use super::harness::{Broker, Client};
+use super::nodes::Nodes;
+use super::rights::{change, forbidding};
 
 fn troubles(broker: &mut Broker, client: &str) -> Vec<Trouble> {
     let home = broker.home(client);

@@ -15,11 +15,11 @@ use wire_mqtt::{
     SubscribeProperties, Version,
 };
 
-use crate::clients::{id, topic};
-use crate::harness::Broker;
+use super::clients::{id, topic};
+use super::harness::Broker;
 
 /// Two shards, a subscriber on the one and a publisher on the other.
-fn across(broker: &mut Broker) -> (crate::harness::Client, crate::harness::Client) {
+fn across(broker: &mut Broker) -> (super::harness::Client, super::harness::Client) {
     let name = |broker: &Broker, shard: usize| {
         let mut names = (0..1_000).map(|number| format!("c{number}"));
         names

@@ -9,8 +9,8 @@ use shard_engine::{
 use wire_message::{Qos, TopicFilter, TopicName, TopicRef};
 use wire_mqtt::{Connect, Disconnect, Frame, Packet, Publish, ReasonCode, Side, Version, frame};
 
-use crate::harness::Broker;
-use crate::rights::forbidding;
+use super::harness::Broker;
+use super::rights::forbidding;
 
 fn watch(broker: &mut Broker, watched: &[Watched]) {
     for shard in 0..broker.engines.len() {

@@ -7,9 +7,9 @@ use shard_engine::{ControlInput, Finding, Input, Inquiry, Settings, Subscription
 use shard_topics::Subscription;
 use wire_mqtt::{Connect, ReasonCode, Version};
 
-use crate::editions::Edition;
-use crate::harness::Broker;
-use crate::inquiries::inquire;
+use super::editions::Edition;
+use super::harness::Broker;
+use super::inquiries::inquire;
 
 fn subscribe(broker: &mut Broker, filter: &str) {
     let wish = SubscriptionWish {

@@ -4,7 +4,7 @@
 
 use wire_framing::{CloseCode, FrameError, PeerClose};
 
-use crate::{
+use super::{
     BINARY, BINARY_BEGINS, CLOSE, CONTINUES, ENDS, Outcome, PING, PONG, TEXT, bare, farewell, feed,
     frame, open, talk,
 };

@@ -5,7 +5,7 @@ use wire_framing::{
     WebSocketClient, WebSocketSettings,
 };
 
-use crate::{BINARY, CLOSE, PING, bare, farewell, frame};
+use super::{BINARY, CLOSE, PING, bare, farewell, frame};
 
 const REQUEST: UpgradeRequest<'_> = UpgradeRequest {
     host: "broker.example:8083",
@@ -133,7 +133,7 @@ fn the_server_may_not_mask() {
 
 #[test]
 fn pings_are_answered_and_messages_passed_on() {
-    let mut server = crate::open();
+    let mut server = super::open();
     let frames = [bare(BINARY, b"Hello"), bare(PING, b"ping")].concat();
     let (plain, reply, result) = receive(&mut open(), &frames);
     assert_eq!((&plain[..], result), (&b"Hello"[..], Ok(None)));
@@ -157,7 +157,7 @@ fn either_side_may_close() {
     assert_eq!(reply.len(), 8);
     assert!(!client.is_open());
 
-    let (mut client, mut server, mut sent) = (open(), crate::open(), Vec::new());
+    let (mut client, mut server, mut sent) = (open(), super::open(), Vec::new());
     client.close(CloseCode::NORMAL, &mut sent);
     let (mut plain, mut reply) = (Vec::new(), Vec::new());
     let settings = WebSocketSettings::default();

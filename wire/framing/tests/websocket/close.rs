@@ -2,7 +2,7 @@
 
 use wire_framing::{CloseCode, FrameError, PeerClose, WebSocket, WebSocketSettings};
 
-use crate::{BINARY, CLOSE, PING, PONG, REQUEST, bare, farewell, feed, frame, open};
+use super::{BINARY, CLOSE, PING, PONG, REQUEST, bare, farewell, feed, frame, open};
 
 const MESSAGE: &[u8] = b"too late";
 

@@ -4,7 +4,7 @@ use wire_framing::{
     CloseCode, Compressor, FrameError, WebSocket, WebSocketError, WebSocketSettings,
 };
 
-use crate::{
+use super::{
     BINARY, BINARY_BEGINS, CONTINUES, ENDS, Outcome, PING, REQUEST, TEXT, bare, farewell, feed,
     frame,
 };

@@ -2,7 +2,7 @@
 
 use wire_framing::{CloseCode, FrameError, MessageHead};
 
-use crate::{
+use super::{
     BINARY, BINARY_BEGINS, CONTINUES, ENDS, MASK, PING, PONG, TEXT, bare, farewell, feed, frame,
     open, talk,
 };

@@ -5,7 +5,7 @@ use wire_framing::{
     CloseCode, Subprotocol, UpgradeRequest, WebSocket, WebSocketClient, WebSocketSettings,
 };
 
-use crate::{BINARY, BINARY_BEGINS, CLOSE, ENDS, PING, PONG, REQUEST, TEXT, feed, frame, open};
+use super::{BINARY, BINARY_BEGINS, CLOSE, ENDS, PING, PONG, REQUEST, TEXT, feed, frame, open};
 
 /// Frames as clients send them, a few of them wrong.
 fn any_frame() -> impl Strategy<Value = Vec<u8>> {

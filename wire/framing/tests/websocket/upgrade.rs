@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use wire_framing::{Origins, Upgrade, UpgradeError, WebSocket, WebSocketSettings};
 
-use crate::{BINARY, REQUEST, feed, frame};
+use super::{BINARY, REQUEST, feed, frame};
 
 fn with(change: impl FnOnce(&mut WebSocketSettings)) -> WebSocketSettings {
     let mut settings = WebSocketSettings::default();

@@ -2,7 +2,7 @@
 
 use wire_mqtt::{DecodeError, Frame, frame};
 
-use crate::decode::decode;
+use super::decode::decode;
 
 /// What a reader finds in a stream: the sizes of its packets, then perhaps a fault.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use wire_mqtt::{
     Side, Version, connect_version,
 };
 
-use crate::{ALL, SINCE_311, from_client, from_server, packet};
+use super::{ALL, SINCE_311, from_client, from_server, packet};
 
 const NAME: &[u8] = b"\x00\x04MQTT";
 const OLD_NAME: &[u8] = b"\x00\x06MQIsdp";

@@ -11,7 +11,7 @@ use wire_mqtt::{
     Unsubscribe, UserProperties, Version, Will, WillProperties, encode_ack,
 };
 
-use crate::packet;
+use super::packet;
 
 /// `bytes` decode to `packet`, and `packet` encodes to `bytes`.
 fn golden(bytes: &[u8], version: Version, side: Side, packet: &Packet<'_>) {
@@ -258,7 +258,7 @@ fn acknowledgements() {
     ];
     for (first, kind, make) in kinds {
         let success = make(Ack::new(id(0x0102), ReasonCode::Success));
-        for version in crate::ALL {
+        for version in super::ALL {
             golden(&[first, 2, 1, 2], version, Side::Server, &success);
             let mut out = Vec::new();
             encode_ack(kind, id(0x0102), ReasonCode::Success, version, &mut out);
@@ -416,7 +416,7 @@ fn unsuback() {
 
 #[test]
 fn pings() {
-    for version in crate::ALL {
+    for version in super::ALL {
         golden(&[0xc0, 0], version, Side::Server, &Packet::Pingreq);
         golden(&[0xd0, 0], version, Side::Client, &Packet::Pingresp);
     }
@@ -425,7 +425,7 @@ fn pings() {
 #[test]
 fn disconnect() {
     let normal = Packet::Disconnect(Disconnect::default());
-    for version in crate::ALL {
+    for version in super::ALL {
         golden(&[0xe0, 0], version, Side::Server, &normal);
     }
     let with_will = Packet::Disconnect(Disconnect::new(ReasonCode::DisconnectWithWill));

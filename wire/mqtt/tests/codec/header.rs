@@ -4,7 +4,7 @@ use wire_mqtt::{
     DecodeError, Frame, PacketType, ReasonCode, VARINT_MAX, Version, frame, varint_size,
 };
 
-use crate::{ALL, SINCE_311, from_client, from_server, packet};
+use super::{ALL, SINCE_311, from_client, from_server, packet};
 
 /// A valid packet of each type with its first byte, as 3.1.1 and 5.0 have it.
 fn samples(version: Version) -> Vec<(PacketType, Vec<u8>)> {

@@ -8,7 +8,7 @@ use wire_mqtt::{
     Version, forward, frame,
 };
 
-use crate::strategies::{packet, publish, publish_properties, side, version, will_properties};
+use super::strategies::{packet, publish, publish_properties, side, version, will_properties};
 
 fn any_packet() -> impl Strategy<Value = (Version, Side, Packet<'static>)> {
     (version(), side()).prop_flat_map(|(version, side)| {

@@ -7,7 +7,7 @@ use wire_mqtt::{
     UserProperties, Version,
 };
 
-use crate::{ALL, from_client, from_server, packet};
+use super::{ALL, from_client, from_server, packet};
 
 /// Packet id 1, and no properties.
 fn head(version: Version) -> &'static [u8] {

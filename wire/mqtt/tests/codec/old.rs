@@ -3,7 +3,7 @@
 use wire_message::Qos;
 use wire_mqtt::{Packet, Publish, Side, Version};
 
-use crate::packet;
+use super::packet;
 
 fn decode(packet: &[u8]) -> Packet<'_> {
     Packet::decode(packet, Version::V31, Side::Server).unwrap()

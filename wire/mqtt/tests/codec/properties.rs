@@ -2,7 +2,7 @@
 
 use wire_mqtt::{DecodeError, ReasonCode, Version};
 
-use crate::{from_client, from_server, packet};
+use super::{from_client, from_server, packet};
 
 /// Where properties stand, as table 2-4 names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use wire_mqtt::{
     Version, frame,
 };
 
-use crate::{ALL, SINCE_311, from_client, from_server, packet};
+use super::{ALL, SINCE_311, from_client, from_server, packet};
 
 fn none(version: Version) -> &'static [u8] {
     match version {

@@ -6,7 +6,7 @@ use wire_mqtt::{
     Version,
 };
 
-use crate::{from_client, from_server};
+use super::{from_client, from_server};
 
 const PUBACK: &[u8] = &[0, 0x10, 0x80, 0x83, 0x87, 0x90, 0x91, 0x97, 0x99];
 const PUBREL: &[u8] = &[0, 0x92];

@@ -3,7 +3,7 @@
 use wire_message::TextError;
 use wire_mqtt::{DecodeError, Packet, ReasonCode, Side, Version};
 
-use crate::{ALL, from_client, packet};
+use super::{ALL, from_client, packet};
 
 /// What is wrong with a client identifier.
 fn client_id(bytes: &[u8], version: Version) -> Option<DecodeError> {

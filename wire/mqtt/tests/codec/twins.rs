@@ -2,7 +2,7 @@
 
 use wire_mqtt::{DecodeError, Version};
 
-use crate::{from_client, from_server, packet};
+use super::{from_client, from_server, packet};
 
 #[test]
 fn lengths_of_strings_are_checked_against_the_packet() {
@@ -43,7 +43,7 @@ fn fields_that_are_missing_are_missed() {
         (0xa2, b""),
     ];
     for (first_byte, body) in twins {
-        for version in crate::ALL {
+        for version in super::ALL {
             let packet = packet(first_byte, &[body]);
             let error = from_client(&packet, version);
             assert_eq!(

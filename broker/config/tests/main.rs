@@ -1,0 +1,7 @@
+//! The integration tests of this crate, linked into one program.
+
+mod any_text;
+mod corpus;
+mod load;
+mod reference;
+mod settings;

@@ -1,0 +1,30 @@
+"""A pytest plugin that marks tests as `slow` (run by `scripts/test --all` only) or `serial`."""
+
+import pytest
+
+# Prefixes of `file::test`.
+SLOW = (
+    "test_package.py",
+    "test_schema.py",
+)
+
+# These bind a fixed port, or depend on how fast the broker runs: no other test runs beside them.
+SERIAL = (
+    "test_overload.py",
+    "test_process.py::test_runs_without_any_configuration",
+)
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "slow: left out unless scripts/test is given --all")
+    config.addinivalue_line("markers", "serial: not run in parallel with other tests")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    for item in items:
+        name = f"{item.path.name}::{item.name}"
+        if name.startswith(SLOW):
+            item.add_marker(pytest.mark.slow)
+        if name.startswith(SERIAL):
+            item.add_marker(pytest.mark.serial)

@@ -1,0 +1,8 @@
+//! The integration tests of this crate, linked into one program.
+
+#[path = "runs/seeds.rs"]
+mod seeds;
+
+mod cluster;
+mod defects;
+mod sim;
