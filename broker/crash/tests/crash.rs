@@ -1,6 +1,7 @@
 //! Rounds against the binary that `SKEIN_BIN` names; `scripts/test crash` runs them.
 #![allow(
     clippy::disallowed_methods,
+    clippy::panic,
     clippy::print_stdout,
     reason = "tests read their environment and say how far they are"
 )]
