@@ -185,7 +185,7 @@ fn connections_that_are_none_of_ours_are_closed() {
         let mut rest = Vec::new();
         // Closed or reset, but not served.
         _ = stream.read_to_end(&mut rest);
-        assert_eq!(rest, []);
+        assert_eq!(rest, b"");
     }
     assert_eq!(read(&mut relay.connect(0, 7, 0), 1), [6]);
 }

@@ -13,10 +13,6 @@
 )]
 #![allow(clippy::panic, reason = "a test fails by panicking")]
 
-#[path = "harness/broker.rs"]
-#[allow(dead_code, reason = "other tests use the rest")]
-mod broker;
-
 use std::env;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
@@ -24,7 +20,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant as SystemInstant};
 
-use broker::{Broker, DEADLINE};
+use crate::broker::{Broker, DEADLINE};
 use rustls::pki_types::CertificateDer;
 use shard_quic::{Endpoint, EndpointIdentity, EndpointSettings, Output, QuicClient};
 use shard_uring::{DatagramKey, DatagramSettings, Driver, DriverSettings};

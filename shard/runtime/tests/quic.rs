@@ -9,11 +9,6 @@
     clippy::wildcard_enum_match_arm,
     reason = "a test looks for some outputs"
 )]
-#![allow(
-    dead_code,
-    unreachable_pub,
-    reason = "each test file uses a part of the harness"
-)]
 
 use std::fs;
 use std::net::SocketAddr;

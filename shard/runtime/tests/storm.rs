@@ -1,4 +1,4 @@
-//! Clients that come and go in every way. Alone in its file, because it counts the process's files.
+//! Clients that come and go in every way. It counts the process's files, so it needs a process of its own.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -7,11 +7,6 @@
 #![allow(
     clippy::disallowed_methods,
     reason = "tests drive real sockets and threads"
-)]
-#![allow(
-    dead_code,
-    unreachable_pub,
-    reason = "each test file uses a part of the harness"
 )]
 
 use std::net::{Shutdown, SocketAddr};

@@ -5,11 +5,6 @@
     reason = "a test fails by panicking"
 )]
 #![allow(clippy::disallowed_methods, reason = "tests drive real sockets")]
-#![allow(
-    dead_code,
-    unreachable_pub,
-    reason = "each test file uses a part of the harness"
-)]
 
 use std::io::Read;
 use std::net::{Shutdown, TcpStream};

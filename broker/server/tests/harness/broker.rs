@@ -1,4 +1,5 @@
 //! A broker with a store, and clients with sessions that stay.
+#![allow(clippy::disallowed_methods, reason = "tests drive a real process")]
 
 use std::env;
 use std::fs::{self, File};

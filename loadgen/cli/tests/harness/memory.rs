@@ -19,7 +19,7 @@ fn resident_bytes(server: &Server, connections: u64) -> u64 {
     let words =
         format!("idle -c {connections} -R 0 --hold 60s --interval 200ms --prometheus {address}");
     let program = Program::start(&words, server.address());
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_mins(1);
     let mut text = String::new();
     while !text.contains("stage=\"hold\"") {
         assert!(

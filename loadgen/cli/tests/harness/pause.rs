@@ -24,7 +24,7 @@ fn latencies(load: &str, before: Duration, pause: Duration) -> Value {
     let wait = |duration: Duration| {
         let start = Instant::now();
         while start.elapsed() < duration {
-            std::thread::park_timeout(duration - start.elapsed());
+            std::thread::park_timeout(duration.saturating_sub(start.elapsed()));
         }
     };
     wait(before);

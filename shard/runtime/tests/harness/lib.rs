@@ -1,4 +1,10 @@
 //! Shards in this process, and clients that speak bytes.
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    reason = "a test fails by panicking"
+)]
+#![allow(clippy::disallowed_methods, reason = "tests drive real sockets")]
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -15,11 +21,11 @@ use shard_runtime::{
 };
 use shard_uring::{DriverSettings, ListenerSettings};
 
-pub const LOOPBACK: SocketAddr =
+pub(crate) const LOOPBACK: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
 
 /// Settings of `count` shards on whatever cores there are, with one listener on a free port.
-pub fn settings(count: usize) -> ShardsSettings {
+pub(crate) fn settings(count: usize) -> ShardsSettings {
     let cores = available_cores();
     ShardsSettings {
         cores: cores.iter().copied().cycle().take(count).collect(),
@@ -35,7 +41,7 @@ pub fn settings(count: usize) -> ShardsSettings {
 }
 
 /// The same, with a store in `folder`.
-pub fn stored(count: usize, folder: &Path) -> ShardsSettings {
+pub(crate) fn stored(count: usize, folder: &Path) -> ShardsSettings {
     ShardsSettings {
         store: Some(StoreSettings {
             folder: folder.to_owned(),
@@ -49,15 +55,15 @@ pub fn stored(count: usize, folder: &Path) -> ShardsSettings {
 }
 
 /// Shards that are stopped at the end.
-pub struct Running {
+pub(crate) struct Running {
     shards: Option<Shards>,
-    pub listeners: Listeners,
-    pub address: SocketAddr,
-    pub stop: StopSignal,
+    pub(crate) listeners: Listeners,
+    pub(crate) address: SocketAddr,
+    pub(crate) stop: StopSignal,
 }
 
 impl Running {
-    pub fn start(settings: &ShardsSettings) -> Result<Self, StartError> {
+    pub(crate) fn start(settings: &ShardsSettings) -> Result<Self, StartError> {
         let mut shards = Shards::start(settings, &AtomicBool::new(false))?;
         let listeners = shards.take_listeners().unwrap();
         let (address, stop) = (shards.addresses()[0], shards.stop_signal());
@@ -69,17 +75,17 @@ impl Running {
         })
     }
 
-    pub fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         Client::new(self.address)
     }
 
     /// Stops the shards and waits for their end.
-    pub fn finish(mut self) {
+    pub(crate) fn finish(mut self) {
         self.stop.stop();
         self.join();
     }
 
-    pub fn join(&mut self) {
+    pub(crate) fn join(&mut self) {
         if let Some(shards) = self.shards.take() {
             assert_eq!(shards.join(), Ok(()));
         }
@@ -87,12 +93,12 @@ impl Running {
 }
 
 /// A connection that sends and expects bytes.
-pub struct Client {
-    pub stream: TcpStream,
+pub(crate) struct Client {
+    pub(crate) stream: TcpStream,
 }
 
 impl Client {
-    pub fn new(address: SocketAddr) -> Self {
+    pub(crate) fn new(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_nodelay(true).unwrap();
         stream
@@ -101,25 +107,25 @@ impl Client {
         Self { stream }
     }
 
-    pub fn send(&mut self, bytes: &[u8]) {
+    pub(crate) fn send(&mut self, bytes: &[u8]) {
         self.stream.write_all(bytes).unwrap();
     }
 
-    pub fn expect(&mut self, bytes: &[u8]) {
+    pub(crate) fn expect(&mut self, bytes: &[u8]) {
         let mut received = vec![0; bytes.len()];
         self.stream.read_exact(&mut received).unwrap();
         assert_eq!(received, bytes);
     }
 
     /// The first byte of the next packet.
-    pub fn read_head(&mut self) -> u8 {
+    pub(crate) fn read_head(&mut self) -> u8 {
         let mut head = [0];
         self.stream.read_exact(&mut head).unwrap();
         head[0]
     }
 
     /// Reads until the server has closed.
-    pub fn rest(mut self) -> Vec<u8> {
+    pub(crate) fn rest(mut self) -> Vec<u8> {
         let mut bytes = Vec::new();
         match self.stream.read_to_end(&mut bytes) {
             Ok(_) => bytes,
@@ -129,7 +135,7 @@ impl Client {
     }
 
     /// CONNECT of MQTT 3.1.1 with a clean session, or of 5.0 with a clean start.
-    pub fn connect(&mut self, version: u8, client: &str) {
+    pub(crate) fn connect(&mut self, version: u8, client: &str) {
         let mut packet = vec![0x10, 0, 0, 4, b'M', b'Q', b'T', b'T', version, 2, 0, 0];
         if version == 5 {
             packet.push(0);
@@ -151,7 +157,7 @@ impl Client {
     }
 
     /// CONNECT of MQTT 3.1.1 for a session that stays; `present` is whether it is there already.
-    pub fn resume(&mut self, client: &str, present: bool) {
+    pub(crate) fn resume(&mut self, client: &str, present: bool) {
         let mut packet = vec![0x10, 0, 0, 4, b'M', b'Q', b'T', b'T', 4, 0, 0, 0];
         packet.extend(u16::try_from(client.len()).unwrap().to_be_bytes());
         packet.extend(client.as_bytes());
@@ -161,12 +167,12 @@ impl Client {
     }
 
     /// SUBSCRIBE of MQTT 3.1.1 with QoS 0, and its SUBACK.
-    pub fn subscribe(&mut self, filter: &str) {
+    pub(crate) fn subscribe(&mut self, filter: &str) {
         self.subscribe_at(filter, 0);
     }
 
     /// The same with another QoS.
-    pub fn subscribe_at(&mut self, filter: &str, qos: u8) {
+    pub(crate) fn subscribe_at(&mut self, filter: &str, qos: u8) {
         let mut packet = vec![0x82, 0, 0, 7];
         packet.extend(u16::try_from(filter.len()).unwrap().to_be_bytes());
         packet.extend(filter.as_bytes());
@@ -177,14 +183,14 @@ impl Client {
     }
 
     /// PUBLISH with QoS 1 and packet id 7, and its PUBACK.
-    pub fn publish_surely(&mut self, topic: &str, payload: &[u8], retain: bool) {
+    pub(crate) fn publish_surely(&mut self, topic: &str, payload: &[u8], retain: bool) {
         self.send(&publish_at_1(topic, payload, 7, retain));
         self.expect(&[0x40, 2, 0, 7]);
     }
 }
 
 /// A short PUBLISH with QoS 1.
-pub fn publish_at_1(topic: &str, payload: &[u8], packet_id: u16, retain: bool) -> Vec<u8> {
+pub(crate) fn publish_at_1(topic: &str, payload: &[u8], packet_id: u16, retain: bool) -> Vec<u8> {
     let mut packet = vec![0x32 | u8::from(retain), 0];
     packet.extend(u16::try_from(topic.len()).unwrap().to_be_bytes());
     packet.extend(topic.as_bytes());
@@ -195,7 +201,7 @@ pub fn publish_at_1(topic: &str, payload: &[u8], packet_id: u16, retain: bool) -
 }
 
 /// A PUBLISH with QoS 0.
-pub fn publish(topic: &str, payload: &[u8]) -> Vec<u8> {
+pub(crate) fn publish(topic: &str, payload: &[u8]) -> Vec<u8> {
     let mut packet = vec![0x30];
     let mut rest = 2 + topic.len() + payload.len();
     while rest >= 128 {
