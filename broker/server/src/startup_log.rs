@@ -80,7 +80,7 @@ pub(crate) fn listeners(bound: &[BoundListener], config: &Config) {
     }
 }
 
-/// Whether the kernel could encrypt records, which is not made use of (decision 22).
+/// Whether the kernel could encrypt records, which is not made use of (decision 17).
 pub(crate) fn has_kernel_tls() -> bool {
     let protocols = std::fs::read_to_string("/proc/sys/net/ipv4/tcp_available_ulp");
     protocols.is_ok_and(|protocols| protocols.split_whitespace().any(|name| name == "tls"))

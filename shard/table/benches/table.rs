@@ -1,6 +1,6 @@
 //! What an entry of a slab and of the wheel costs, in time and in resident memory.
 //!
-//! `cargo bench -p shard-table`; numbers stand in the README.
+//! `cargo bench -p shard-table`.
 #![allow(clippy::disallowed_methods, reason = "measures time and memory")]
 #![allow(clippy::print_stdout, reason = "its output is the result")]
 #![allow(clippy::cast_precision_loss, reason = "three digits are enough")]

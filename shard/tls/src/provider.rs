@@ -16,7 +16,7 @@ use rustls::{CipherSuite, SupportedCipherSuite};
     not(feature = "aws-lc-rs"),
     expect(
         deprecated,
-        reason = "ring lacks key exchange against quantum computers, which decision 50 weighs"
+        reason = "ring lacks key exchange against quantum computers, which decision 17 weighs"
     )
 )]
 pub(crate) fn provider() -> CryptoProvider {

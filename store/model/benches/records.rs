@@ -1,6 +1,6 @@
 //! What it costs to write and read records, without a database, and how many bytes they have.
 //!
-//! `cargo bench -p store-model`; numbers stand in the README.
+//! `cargo bench -p store-model`.
 #![allow(clippy::disallowed_methods, reason = "measures time")]
 #![allow(clippy::print_stdout, reason = "its output is the result")]
 #![allow(clippy::cast_precision_loss, reason = "three digits are enough")]

@@ -1,6 +1,6 @@
 //! A message goes into the ring to a shard once, however many subscribers are there.
 //!
-//! Source: ARCHITECTURE.md, "The picture".
+//! Source: ARCHITECTURE.md, "Overview".
 
 use crate::history::History;
 use crate::outside::Outside;

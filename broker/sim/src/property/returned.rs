@@ -1,7 +1,7 @@
 //! Nothing of an ended session comes back: a session that began after a start gets nothing that
 //! was published before it.
 //!
-//! Source: \[v5 3.1.2-4\], \[v5 4.1.0-2\], \[v311 3.1.2-6\], and store/README.md: no message is
+//! Source: \[v5 3.1.2-4\], \[v5 4.1.0-2\], \[v311 3.1.2-6\], and design/persistence.md: no message is
 //! left that no session waits for.
 
 use crate::history::{Delivery, History, Session};

@@ -25,7 +25,7 @@ impl World {
     /// Clients without stored sessions do not see that the disk has failed; others are promised
     /// nothing, and have all they were promised when the process begins again.
     ///
-    /// Source: store/README.md, "Failure".
+    /// Source: design/persistence.md, "Failure handling".
     pub(super) fn do_without_disk(&mut self) -> Checked {
         self.outside.note(format_args!("the disk fails"));
         self.outside.is_calm = false;

@@ -9,7 +9,7 @@ use shard_tls::{ClientCertificates, TlsConnection, TlsSettings};
 use crate::authority::Authority;
 use crate::client::{BOTH, Pair, acceptor, config};
 
-/// Bytes that an idle connection may keep. The README shows what it does keep.
+/// Bytes that an idle connection may keep.
 pub(crate) const IDLE_BYTES_MAX: u64 = 384;
 
 /// Bytes that a client may make us keep before it has sent a whole hello, beside what it sent.
