@@ -9,7 +9,7 @@ use super::call::{Event, Level};
 const INTRODUCTION: &str = "\
 # Events of the log
 
-Each record of the broker's [log](operating.md#log) has a `code`, which stays when its words change: scripts and alerts can go by
+Each record of the broker's [log](operating.md#logging) has a `code`, which stays when its words change: scripts and alerts can go by
 it. Libraries that the broker is made of may log warnings without one.
 
 ```sh
