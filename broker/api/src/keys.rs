@@ -193,10 +193,7 @@ fn suiting(role: Role, scopes: Scopes) -> Result<Scopes, KeyProblem> {
 /// The line, with a hash in place of the secret.
 impl fmt::Display for KeyLine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{HASHED}", self.name)?;
-        for byte in self.key.hash {
-            write!(f, "{byte:02x}")?;
-        }
+        write!(f, "{}:{HASHED}{}", self.name, hex::encode(self.key.hash))?;
         write!(f, ":{}", self.key.role.name())?;
         if !self.key.scopes.are_all() {
             write!(f, ":{}", self.key.scopes)?;
@@ -353,12 +350,7 @@ pub(crate) fn hash(secret: &[u8]) -> [u8; 32] {
 
 fn from_hex(text: &str) -> Option<[u8; 32]> {
     let mut bytes = [0; 32];
-    if text.len() != 64 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return None;
-    }
-    for (byte, place) in bytes.iter_mut().zip((0..).step_by(2)) {
-        *byte = u8::from_str_radix(text.get(place..place + 2)?, 16).ok()?;
-    }
+    hex::decode_to_slice(text, &mut bytes).ok()?;
     Some(bytes)
 }
 

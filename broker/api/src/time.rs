@@ -3,10 +3,14 @@
 use core::time::Duration;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use jiff::civil::{Date, DateTime};
 use store_model::UnixMillis;
-use x509_cert::der::DateTime;
 
 use crate::problem::Problem;
+
+/// Times are civil ones in UTC, because `jiff::Timestamp` ends before 9999-12-31, which people write
+/// for "never".
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
 /// The time.
 pub(crate) fn now() -> UnixMillis {
@@ -26,26 +30,25 @@ pub fn text(time: UnixMillis) -> String {
 
 /// The same to the second, as [`parse`] reads it.
 pub(crate) fn whole(UnixMillis(millis): UnixMillis) -> String {
-    let whole = DateTime::from_unix_duration(Duration::from_secs(millis / 1000));
-    whole.map_or_else(|_| String::new(), |whole| whole.to_string())
+    let whole = EPOCH.checked_add(Duration::from_secs(millis / 1000));
+    whole.map_or_else(|_| String::new(), |whole| format!("{whole}Z"))
 }
 
-/// Reads RFC 3339: `2026-02-28T23:59:59Z`, with or without a fraction of the second, at any offset.
+/// Reads RFC 3339: `2026-02-28T23:59:59Z`, with or without a fraction of the second, at any offset,
+/// with `T` or a space. A date alone is its midnight in UTC.
 pub(crate) fn parse(text: &str) -> Option<UnixMillis> {
-    let (whole, rest) = text.split_at_checked(19)?;
-    let whole = format!("{}Z", whole.to_ascii_uppercase());
-    let whole = whole.parse::<DateTime>().ok()?.unix_duration();
-    let (fraction, zone) = match rest.strip_prefix('.') {
-        Some(rest) => rest.split_at(rest.find(|it: char| !it.is_ascii_digit())?),
-        None => ("0", rest),
+    let (local, offset) = if text.len() == "2026-02-28".len() {
+        (DateTime::from(text.parse::<Date>().ok()?), 0)
+    } else {
+        let seconds_end = "2026-02-28T23:59:59".len();
+        let is_fraction = |it: char| it == '.' || it.is_ascii_digit();
+        let zone = text.get(seconds_end..)?.trim_start_matches(is_fraction);
+        (
+            text.strip_suffix(zone)?.parse().ok()?,
+            offset_minutes(zone)?,
+        )
     };
-    if fraction.is_empty() {
-        return None;
-    }
-    // What is below a millisecond is left out.
-    let millis = format!("{fraction:0<3.3}").parse::<i64>().ok()?;
-    let local = i64::try_from(whole.as_millis()).ok()?.checked_add(millis)?;
-    let utc = local.checked_sub(offset_minutes(zone)?.checked_mul(60_000)?)?;
+    let utc = local.duration_since(EPOCH).as_millis() - i128::from(offset) * 60_000;
     u64::try_from(utc).ok().map(UnixMillis)
 }
 
@@ -95,6 +98,10 @@ mod tests {
         let time = parse("2026-02-28T23:59:59Z");
         assert_eq!(time, Some(UnixMillis(1_772_323_199_000)));
         assert_eq!(parse("tomorrow"), None);
+        assert_eq!(parse("2026-02-28 23:59:59Z"), time);
+        assert_eq!(parse("2026-03-01"), Some(UnixMillis(1_772_323_200_000)));
+        let never = "9999-12-31T23:59:59Z";
+        assert_eq!(parse(never).map(whole).as_deref(), Some(never));
     }
 
     #[test]

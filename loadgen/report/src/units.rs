@@ -127,18 +127,10 @@ pub fn bytes(value: u64) -> String {
 /// `unix_ms`, milliseconds since 1970, as date and time: `2024-02-29 13:05:09 UTC`.
 #[must_use]
 pub fn utc(unix_ms: u64) -> String {
-    let seconds = unix_ms / 1000;
-    // Days since 1 March of the year 0; with years that begin in March leap days come last.
-    let days = seconds / 86_400 + 719_468;
-    let (era, day) = (days / 146_097, days % 146_097);
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let date = day - (153 * month + 2) / 5 + 1;
-    let month = if month < 10 { month + 3 } else { month - 9 };
-    let year = era * 400 + year + u64::from(month <= 2);
-    let (hour, minute, second) = (seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
-    format!("{year}-{month:02}-{date:02} {hour:02}:{minute:02}:{second:02} UTC")
+    let time = i64::try_from(unix_ms).ok();
+    let time = time.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    let time = time.unwrap_or(jiff::Timestamp::MAX);
+    time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string()
 }
 
 /// `total` in `seconds`, per second; 0 for no time.

@@ -28,14 +28,7 @@ impl PayloadForm {
     fn show(self, payload: &[u8], bytes_max: usize) -> Option<String> {
         let shown = &payload[..payload.len().min(bytes_max)];
         match self {
-            Self::Hex => {
-                let mut digits = String::with_capacity(shown.len() * 2);
-                for byte in shown {
-                    // A string takes everything.
-                    _ = write!(digits, "{byte:02x}");
-                }
-                Some(digits)
-            }
+            Self::Hex => Some(hex::encode(shown)),
             Self::Hidden => None,
             Self::Text => Some(String::from_utf8_lossy(shown).into_owned()),
         }

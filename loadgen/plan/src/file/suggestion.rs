@@ -1,5 +1,7 @@
 //! What was meant by a key that does not exist.
 
+use strsim::levenshtein as distance;
+
 /// Adds to a message about an unknown key the one that was probably meant.
 ///
 /// Such messages come from serde and say: unknown field `x`, expected one of `a`, `b`.
@@ -17,22 +19,6 @@ pub(super) fn explain(message: &str) -> String {
         Some(meant) => format!("{message}\ndid you mean `{meant}`?"),
         None => message.to_owned(),
     }
-}
-
-/// Letters to insert, remove or change to make one word of the other.
-fn distance(left: &str, right: &str) -> usize {
-    let right = right.chars().collect::<Vec<_>>();
-    let mut row = (0..=right.len()).collect::<Vec<_>>();
-    for (at, letter) in left.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = at + 1;
-        for (column, other) in right.iter().enumerate() {
-            let change = diagonal + usize::from(letter != *other);
-            diagonal = row[column + 1];
-            row[column + 1] = change.min(row[column] + 1).min(diagonal + 1);
-        }
-    }
-    row[right.len()]
 }
 
 #[cfg(test)]

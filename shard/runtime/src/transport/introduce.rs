@@ -1,6 +1,5 @@
 //! What the layers find out about the client.
 
-use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -113,14 +112,7 @@ fn read(certificate: &ClientCertificate, wanted: CertificateName) -> Option<Stri
     match wanted {
         CertificateName::AlternativeName => certificate.alternative_names().into_iter().next(),
         CertificateName::CommonName => certificate.subject_name(),
-        CertificateName::Fingerprint => {
-            let mut text = String::new();
-            for byte in certificate.fingerprint() {
-                let written = write!(text, "{byte:02x}");
-                written.expect("a string takes everything");
-            }
-            Some(text)
-        }
+        CertificateName::Fingerprint => Some(hex::encode(certificate.fingerprint())),
         CertificateName::Subject => certificate.subject(),
     }
 }
