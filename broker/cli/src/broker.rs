@@ -2,7 +2,7 @@
 
 mod tls;
 
-use core::fmt::{Display, Write as _};
+use core::fmt::Display;
 use core::net::SocketAddr;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_config::{API_ADDRESS_FILE, API_KEY_FILE};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use ureq::http::{Request, Response, header};
 use ureq::unversioned::resolver::DefaultResolver;
@@ -303,16 +304,13 @@ impl Query {
 
 /// Text as a part of an address.
 pub(crate) fn encoded(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            encoded.push(byte.into());
-        } else {
-            // A string takes everything.
-            _ = write!(encoded, "%{byte:02X}");
-        }
-    }
-    encoded
+    /// All but the unreserved characters of RFC 3986.
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'.')
+        .remove(b'_')
+        .remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 #[cfg(test)]

@@ -126,11 +126,3 @@ fn write_records(
     }
     Ok(())
 }
-
-fn hex(key: &[u8]) -> String {
-    use std::fmt::Write as _;
-    key.iter().fold(String::new(), |mut text, byte| {
-        _ = write!(text, "{byte:02x}");
-        text
-    })
-}

@@ -73,7 +73,7 @@ fn list(
     })
 }
 
-/// Writes the payload as it is.
+/// Writes the payload as it is; on a terminal, `out` escapes it.
 fn show(broker: &Broker, path: &str, json: bool, out: &mut dyn Write) -> Result<(), Undone> {
     let message = broker.read(path)?;
     if json {

@@ -37,7 +37,7 @@ running broker, or if none answers, those with which it would start.
 In a key, `<name>` is a name that you choose and `[]` is an item of a list. A substitution
 `${...}` sees the file, what it includes, and the environment, but not the defaults.
 A change takes effect when the broker starts, except where the description says otherwise, and except for
-[listeners](listeners.md#change-them-while-the-broker-runs), which follow a SIGHUP.
+[listeners](listeners.md#reload-listeners-without-a-restart), which follow a SIGHUP.
 ";
 
 /// `broker/docs/guide/configuration.md`: every key with type, default, range and meaning.

@@ -30,9 +30,9 @@ pub use byte_count::ByteCount;
 pub use choice::{
     AnonymousClients, CertificateName, DenyAction, Durability, HashFunction, HttpMethod,
     LdapMethod, LogFormat, LogLevel, MacFunction, Mechanism, MqttVersion, Overlapping,
-    PasswordBackend, Permission, QueueOverflow, RewriteAction, SaltPosition, SharedStrategy,
-    Silence, SlowTime, SourceType, StatsdForm, SubscribeWait, TicketKeys, TlsVersion, TokenPlace,
-    UserIdType, Verdict, Verify, WhenStopped,
+    PasswordBackend, Permission, PskFormat, QueueOverflow, RewriteAction, SaltPosition,
+    SharedStrategy, Silence, SlowTime, SourceType, StatsdForm, SubscribeWait, TicketKeys,
+    TlsVersion, TokenPlace, UserIdType, Verdict, Verify, WhenStopped,
 };
 pub use cpu_list::CpuList;
 pub use file_mode::FileMode;

@@ -19,6 +19,7 @@ mod end;
 mod listeners;
 mod logging;
 mod ocsp;
+mod pki_http;
 mod reload;
 mod reset_secret;
 mod revocation_lists;
@@ -31,10 +32,10 @@ mod startup_log;
 mod telemetry;
 mod transports;
 
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::process::ExitCode;
 
-use broker_cli::{Cli, Command, Outcome};
+use broker_cli::{Cli, Command, Escaped, Outcome};
 use broker_control::chance;
 use clap::Parser as _;
 
@@ -44,14 +45,15 @@ fn main() -> ExitCode {
         Ok(outcome) => outcome.into(),
         Err(error) => {
             // Nobody is left to tell if this fails too.
-            let _ = writeln!(io::stderr(), "skein: {error:#}");
+            let _ = writeln!(Escaped::new(io::stderr()), "skein: {error:#}");
             ExitCode::FAILURE
         }
     }
 }
 
 fn command(command: Command) -> anyhow::Result<Outcome> {
-    let (mut out, mut complaints) = (io::stdout().lock(), io::stderr());
+    let mut out = Escaped::for_command(io::stdout().lock(), &command, io::stdout().is_terminal());
+    let mut complaints = Escaped::new(io::stderr());
     let written = match command {
         Command::Run(arguments) => {
             drop(out);
@@ -114,7 +116,7 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
         ),
         Command::Watch(whom) => broker_cli::watch(&whom, environment(), &mut out, &mut complaints),
     };
-    match written {
+    match written.and_then(|outcome| out.flush().map(|()| outcome)) {
         // Whoever reads, `head` for one, has seen enough.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Outcome::Done),
         other => Ok(other?),

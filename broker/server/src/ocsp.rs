@@ -13,16 +13,14 @@ use anyhow::{Context as _, bail};
 use shard_tls::{OcspQuestion, OcspValidity};
 use tokio::task::JoinHandle;
 use tracing::{debug, info, warn};
-use ureq::Agent;
+
+use crate::pki_http;
 
 /// The folder below the data folder.
 const FOLDER: &str = "ocsp";
 
 /// What stands in the configuration for the responder that a certificate names.
 const NAMED: &str = "auto";
-
-/// Time for an answer.
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Bytes of the largest answer that is read.
 const ANSWER_BYTES_MAX: u64 = 64 << 10;
@@ -77,7 +75,7 @@ impl Wanted {
     }
 
     /// Makes sure that there is a response; returns when to come back.
-    fn fetch(&self, agent: &Agent) -> anyhow::Result<SystemTime> {
+    fn fetch(&self) -> anyhow::Result<SystemTime> {
         let question = OcspQuestion::new(&self.chain)?;
         let now = SystemTime::now();
         // From before a restart, perhaps.
@@ -94,8 +92,7 @@ impl Wanted {
             (NAMED, None) => bail!("the certificate names no responder"),
             (address, _) => address,
         };
-        let answer =
-            ask(agent, address, &question.request()).with_context(|| format!("ask {address}"))?;
+        let answer = ask(address, &question.request()).with_context(|| format!("ask {address}"))?;
         let validity = question.check(&answer, now).context("a response came")?;
         self.keep(&answer)
             .with_context(|| format!("write {}", self.file.display()))?;
@@ -114,14 +111,13 @@ impl Wanted {
     }
 }
 
-fn ask(agent: &Agent, address: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
-    let posted = agent.post(address);
-    let posted = posted
-        .content_type("application/ocsp-request")
-        .send(request);
-    let mut answer = posted?;
-    let body = answer.body_mut().with_config().limit(ANSWER_BYTES_MAX);
-    Ok(body.read_to_vec()?)
+fn ask(address: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
+    pki_http::post(
+        address,
+        "application/ocsp-request",
+        request,
+        ANSWER_BYTES_MAX,
+    )
 }
 
 /// When half of a response's time is over.
@@ -164,10 +160,8 @@ impl Fetcher {
             return;
         }
         self.asking = Some(tokio::task::spawn_blocking(move || {
-            let config = Agent::config_builder().timeout_global(Some(TIMEOUT));
-            let agent = Agent::new_with_config(config.build());
             let ask = |wanted: Wanted| {
-                let answer = wanted.fetch(&agent);
+                let answer = wanted.fetch();
                 (wanted, answer.map_err(|error| format!("{error:#}")))
             };
             due.into_iter().map(ask).collect()

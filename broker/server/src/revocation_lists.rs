@@ -16,13 +16,11 @@ use anyhow::{Context as _, anyhow};
 use shard_tls::{ListError, ListSource};
 use tokio::task::JoinHandle;
 use tracing::{debug, info, warn};
-use ureq::Agent;
+
+use crate::pki_http;
 
 /// The folder below the data folder.
 const FOLDER: &str = "crl";
-
-/// Time for a list to come.
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Bytes of the largest list that is read.
 const LIST_BYTES_MAX: u64 = 16 << 20;
@@ -54,7 +52,7 @@ pub(crate) struct Lists {
     pub(crate) interval: Duration,
     /// Lists at the most. Full: no further ones are fetched, and the log says so.
     pub(crate) capacity: usize,
-    /// What clients were refused for lack of.
+    /// CRLs that clients' certificates name and that the listener has not loaded.
     pub(crate) missing: BTreeSet<ListSource>,
 }
 
@@ -88,11 +86,9 @@ impl ListFetcher {
         let now = SystemTime::now();
         attempts.retain(|_, attempt| attempt.at + FORGOTTEN > now);
         self.working = Some(tokio::task::spawn_blocking(move || {
-            let config = Agent::config_builder().timeout_global(Some(TIMEOUT));
-            let agent = Agent::new_with_config(config.build());
             let end = Instant::now() + ROUND;
             for lists in &listeners {
-                lists.renew(&agent, &mut attempts, end);
+                lists.renew(&mut attempts, end);
             }
             attempts
         }));
@@ -101,7 +97,7 @@ impl ListFetcher {
 
 impl Lists {
     /// Fetches what is due and what is missing, until `end`.
-    fn renew(&self, agent: &Agent, attempts: &mut Attempts, end: Instant) {
+    fn renew(&self, attempts: &mut Attempts, end: Instant) {
         let kept = ListSource::kept(&self.folder);
         let new = self.missing.difference(&kept);
         // Those that are there go on being renewed.
@@ -123,7 +119,7 @@ impl Lists {
             if last.is_some_and(|last| now < last.at + pause(last)) || Instant::now() > end {
                 continue;
             }
-            let fetched = fetch(agent, source, &file, now);
+            let fetched = fetch(source, &file, now);
             let went_well = fetched.is_ok();
             if let Err(error) = fetched {
                 let (listener, from) = (&self.listener, source.addresses().next());
@@ -166,11 +162,11 @@ impl Lists {
 }
 
 /// Makes sure that `file` has the latest list.
-fn fetch(agent: &Agent, source: &ListSource, file: &Path, now: SystemTime) -> anyhow::Result<()> {
+fn fetch(source: &ListSource, file: &Path, now: SystemTime) -> anyhow::Result<()> {
     let former = fs::read(file).ok();
     let mut outcome = Err(anyhow!("there is no address"));
     for address in source.addresses() {
-        let list = get(agent, address).with_context(|| format!("ask {address}"));
+        let list = pki_http::get(address, LIST_BYTES_MAX).with_context(|| format!("ask {address}"));
         outcome = list.and_then(
             |answer| match source.check(&answer, former.as_deref(), now) {
                 // Not every copy is made at the same time.
@@ -203,12 +199,6 @@ fn fetch(agent: &Agent, source: &ListSource, file: &Path, now: SystemTime) -> an
             Err(error)
         }
     }
-}
-
-fn get(agent: &Agent, address: &str) -> anyhow::Result<Vec<u8>> {
-    let mut answer = agent.get(address).call()?;
-    let body = answer.body_mut().with_config().limit(LIST_BYTES_MAX);
-    Ok(body.read_to_vec()?)
 }
 
 /// Whole or not at all.

@@ -139,6 +139,7 @@ impl Certificates {
         }
         let place = || format!("`{}.ssl_options`", listener.path());
         let mut settings = tls_settings(options, protocol);
+        settings.listener = listener.to_string();
         if listener.quic_options.is_some() && settings.versions.contains(&TlsVersion::Tls13) {
             // RFC 9001 section 4.2: no other is spoken, so none needs suites.
             settings.versions = vec![TlsVersion::Tls13];

@@ -165,14 +165,17 @@ impl TlsAcceptor {
         ends.any(|end| end < now)
     }
 
-    /// Where the revocation lists are that clients were refused for lack of, since this acceptor was made. It takes them from
+    /// The CRLs that clients' certificates have named and that are not downloaded yet. The acceptor takes them from
     /// [`fetched_lists`](TlsSettings::fetched_lists) once it is made again.
     #[must_use]
     pub fn missing_lists(&self) -> BTreeSet<ListSource> {
         let Kind::Certificates(shared) = &self.0 else {
             return BTreeSet::new();
         };
-        let missing = shared.verifier.as_ref().and_then(|it| it.missing.as_ref());
+        let missing = shared
+            .verifier
+            .as_ref()
+            .and_then(|it| it.revocation.missing.as_ref());
         missing.map_or_else(BTreeSet::new, MissingLists::sources)
     }
 
@@ -233,8 +236,7 @@ impl TlsAcceptor {
             return Err(TlsSettingsError::NoCertificate);
         }
         let certificates = Arc::new(Certificates(certificates));
-        let fetched = settings.fetched_lists.as_deref();
-        let clients = ClientRules::new(&settings.client_certificates, fetched, &provider, at)?;
+        let clients = ClientRules::new(settings, now)?;
         let versions = versions(&settings.versions)?;
         let is_for_peers = matches!(settings.client_certificates, ClientCertificates::Peers(_));
         let client = clients.verifier.as_ref().filter(|_| is_for_peers);
@@ -307,6 +309,13 @@ impl Shared {
 
     pub(crate) const fn asks_for_certificates(&self) -> bool {
         self.verifier.is_some()
+    }
+
+    /// Logs that a client was refused because it sent no certificate.
+    pub(crate) fn log_missing_certificate(&self) {
+        if let Some(verifier) = &self.verifier {
+            verifier.log_refusal(&[], "the client sent no certificate");
+        }
     }
 
     /// Whether a client that came back with a ticket would still be let in with its certificates.

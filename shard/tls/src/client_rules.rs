@@ -5,13 +5,18 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use rustls::DistinguishedName;
-use rustls::crypto::CryptoProvider;
-use webpki::KeyUsage;
+use rustls::pki_types::CertificateDer;
+use webpki::{KeyUsage, anchor_from_trusted_cert};
 
 use crate::client_verifier::ClientVerifier;
+use crate::files::CERTIFICATE;
 use crate::list_source::MissingLists;
 use crate::provider::digest::{Context, SHA256};
-use crate::{ClientAuthorities, ClientCertificates, TlsSettingsError, files, list_source};
+use crate::revocation::Revocation;
+use crate::version1::Version1Verifier;
+use crate::{
+    ClientAuthorities, ClientCertificates, TlsSettings, TlsSettingsError, files, list_source,
+};
 
 /// What a listener asks of clients' certificates.
 pub(crate) struct ClientRules {
@@ -24,65 +29,40 @@ pub(crate) struct ClientRules {
 }
 
 impl ClientRules {
-    /// Reads the files, and those in the folder of `fetched` lists if there is to be one. `at` says when, and whether
-    /// revocation lists may be outdated: then they let nobody in.
-    pub(crate) fn new(
-        settings: &ClientCertificates,
-        fetched: Option<&Path>,
-        provider: &CryptoProvider,
-        at: (SystemTime, bool),
-    ) -> Result<Self, TlsSettingsError> {
-        let is_for_peers = matches!(settings, ClientCertificates::Peers(_));
-        let Some((required, authorities)) = asked(settings) else {
+    /// Reads the CA bundles, the CRL files and the downloaded CRLs.
+    pub(crate) fn new(settings: &TlsSettings, now: SystemTime) -> Result<Self, TlsSettingsError> {
+        let is_for_peers = matches!(settings.client_certificates, ClientCertificates::Peers(_));
+        let Some((required, authorities)) = asked(&settings.client_certificates) else {
             return Ok(Self {
                 verifier: None,
                 hash: [0; 32],
                 good_until: None,
             });
         };
-        let ClientAuthorities {
-            roots: root_files,
-            revocation_lists,
-            chain_depth_max,
-        } = authorities;
         let mut hash = Context::new(&SHA256);
-        let is_fetched = u8::from(fetched.is_some());
-        hash.update(&[u8::from(required), *chain_depth_max, is_fetched]);
-        // Kind and length stand before each file: the same bytes in another place are other rules.
-        let mut read = |kind: u8, path: &Path| {
-            let text = files::read(path)?;
-            hash.update(&[kind]);
-            hash.update(&(text.len() as u64).to_be_bytes());
-            hash.update(&text);
-            Ok(text)
-        };
-        let (mut roots, mut revoked) = (Vec::new(), Vec::new());
-        let mut good_until: Option<SystemTime> = None;
-        for path in root_files {
-            roots.extend(files::authorities(path, &read(1, path)?)?);
-        }
-        // These go first: they are the latest. What is of no use now counts for nothing, as another one will come.
-        for path in fetched.into_iter().flat_map(list_source::files) {
-            let lists = read(3, &path);
-            let lists = lists.and_then(|text| files::revocation_lists(&path, &text, (at.0, false)));
-            for (list, end) in lists.into_iter().flatten() {
-                good_until = good_until.into_iter().chain(end).min();
-                revoked.push(list);
+        let is_fetched = u8::from(settings.fetched_lists.is_some());
+        hash.update(&[u8::from(required), authorities.chain_depth_max, is_fetched]);
+        let (mut certificates, mut roots) = (Vec::new(), Vec::new());
+        for path in &authorities.roots {
+            let bytes = read(&mut hash, 1, path)?;
+            for root in files::sections::<CertificateDer<'static>>(path, &bytes, CERTIFICATE)? {
+                let anchor = anchor_from_trusted_cert(&root)
+                    .map_err(|error| files::unusable(path, CERTIFICATE, &error))?;
+                roots.push(anchor.to_owned());
+                certificates.push(root);
             }
         }
-        for path in revocation_lists {
-            for (list, end) in files::revocation_lists(path, &read(2, path)?, at)? {
-                good_until = good_until.into_iter().chain(end).min();
-                revoked.push(list);
-            }
-        }
+        let revocation = revocation(settings, authorities, &mut hash, now)?;
+        let good_until = revocation.good_until();
         if roots.is_empty() {
             return Err(TlsSettingsError::NoAuthority);
         }
         let subjects = roots
             .iter()
             .map(|root| DistinguishedName::in_sequence(&root.subject));
+        let version1 = (!is_for_peers).then(|| Version1Verifier::new(&certificates));
         let verifier = ClientVerifier {
+            listener: (!is_for_peers).then(|| settings.listener.clone()),
             required,
             usage: if is_for_peers {
                 KeyUsage::server_auth()
@@ -91,10 +71,11 @@ impl ClientRules {
             },
             subjects: subjects.collect(),
             roots,
-            revoked,
-            missing: fetched.map(|_| MissingLists::default()),
-            chain_depth_max: usize::from(*chain_depth_max),
-            algorithms: provider.signature_verification_algorithms,
+            version1: version1
+                .transpose()
+                .map_err(|error| TlsSettingsError::Library(error.to_string()))?,
+            revocation,
+            chain_depth_max: usize::from(authorities.chain_depth_max),
         };
         let hash = hash.finish();
         Ok(Self {
@@ -103,6 +84,54 @@ impl ClientRules {
             good_until,
         })
     }
+}
+
+/// Reads the CRLs. An expired CRL file is an error, unless a newer CRL replaces it or the settings
+/// allow it: then it admits no client.
+fn revocation(
+    settings: &TlsSettings,
+    authorities: &ClientAuthorities,
+    hash: &mut Context,
+    now: SystemTime,
+) -> Result<Revocation, TlsSettingsError> {
+    let folder = settings.fetched_lists.as_deref();
+    let mut revocation = Revocation {
+        missing: folder.map(|_| MissingLists::default()),
+        ..Revocation::default()
+    };
+    // A download that is damaged or has expired is ignored, and fetched again.
+    for path in folder.into_iter().flat_map(list_source::files) {
+        let lists = read(hash, 3, &path).and_then(|bytes| files::revocation_lists(&path, &bytes));
+        let current = lists.into_iter().flatten().filter(|it| !it.is_expired(now));
+        revocation.fetched.extend(current);
+    }
+    let mut paths = Vec::new();
+    for path in &authorities.revocation_lists {
+        for list in files::revocation_lists(path, &read(hash, 2, path)?)? {
+            revocation.configured.push(list);
+            paths.push(path);
+        }
+    }
+    for (list, path) in revocation.configured.iter().zip(paths) {
+        if let Some(end) = &list.next_update
+            && list.is_expired(now)
+            && !settings.outdated_allowed
+            && !revocation.is_replaced(list)
+        {
+            return Err(files::expired(path, end));
+        }
+    }
+    Ok(revocation)
+}
+
+/// Reads a file into the hash, behind its kind and length: the same bytes in another place are
+/// other rules.
+fn read(hash: &mut Context, kind: u8, path: &Path) -> Result<Vec<u8>, TlsSettingsError> {
+    let bytes = files::read(path)?;
+    hash.update(&[kind]);
+    hash.update(&(bytes.len() as u64).to_be_bytes());
+    hash.update(&bytes);
+    Ok(bytes)
 }
 
 /// Whether a certificate is required, and who may have signed it; `None` if nobody is asked for one.

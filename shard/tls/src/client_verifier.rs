@@ -3,37 +3,44 @@
 use std::sync::Arc;
 
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
 };
-use webpki::{
-    CertRevocationList, EndEntityCert, ExpirationPolicy, KeyUsage, RevocationCheckDepth,
-    RevocationOptionsBuilder, UnknownStatusPolicy, VerifiedPath,
-};
+use tracing::info;
+use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 use x509_cert::Certificate;
-use x509_cert::der::Decode;
+use x509_cert::der::asn1::AnyRef;
+use x509_cert::der::{Decode, Encode};
+use x509_cert::name::Name;
 
-use crate::list_source::MissingLists;
+use crate::error::{refused, sentence};
+use crate::limits::LOGGED_NAME_CHARS_MAX;
+use crate::provider::ALGORITHMS;
+use crate::revocation::{Chain, Revocation};
+use crate::signatures;
+use crate::version1::Version1Verifier;
+use crate::x509::Fields;
 
-/// Verifies clients' certificates against the authorities of a listener.
+/// Verifies clients' certificates against the CAs of a listener, and logs each refusal.
 ///
-/// Unlike the one that comes with rustls it limits the length of the chain.
+/// webpki builds the chain of a version 3 certificate, OpenSSL that of an older one. Both chains
+/// pass the same checks of length and revocation.
 #[derive(Debug)]
 pub(crate) struct ClientVerifier {
+    /// The listener's name; `None` between nodes, where the cluster logs refusals itself.
+    pub(crate) listener: Option<String>,
     pub(crate) required: bool,
     /// What the certificates have to be for.
     pub(crate) usage: KeyUsage,
     pub(crate) roots: Vec<TrustAnchor<'static>>,
+    /// `None` between nodes: version 1 has no key usage that tells a node from a device.
+    pub(crate) version1: Option<Version1Verifier>,
     /// Names of the roots, from which a client with several certificates chooses.
     pub(crate) subjects: Vec<DistinguishedName>,
-    pub(crate) revoked: Vec<CertRevocationList<'static>>,
-    /// Lists that nobody has fetched yet, if they are fetched: then nobody is let in without them.
-    pub(crate) missing: Option<MissingLists>,
+    pub(crate) revocation: Revocation,
     pub(crate) chain_depth_max: usize,
-    pub(crate) algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl ClientVerifier {
@@ -65,7 +72,30 @@ impl ClientVerifier {
         now: UnixTime,
     ) -> Result<(), Error> {
         let verified = self.verify_chain(certificate, intermediates, now);
-        verified.map_err(|error| Error::InvalidCertificate(certificate_error(error)))
+        verified
+            .inspect_err(|error| self.log_refusal(certificate, &sentence(error)))
+            .map_err(Error::InvalidCertificate)
+    }
+
+    /// Logs why a client was refused; `certificate` is empty if it sent none. The log throttles
+    /// the line.
+    pub(crate) fn log_refusal(&self, certificate: &[u8], reason: &str) {
+        let Some(listener) = &self.listener else {
+            return;
+        };
+        let cut = |text: String| text.chars().take(LOGGED_NAME_CHARS_MAX).collect::<String>();
+        let name = |name: AnyRef<'_>| {
+            let name = Name::from_der(&name.to_der().ok()?).ok()?;
+            Some(cut(name.to_string()))
+        };
+        let fields = Fields::of(certificate).ok();
+        let subject = fields.as_ref().and_then(|fields| name(fields.subject));
+        let issuer = fields.as_ref().and_then(|fields| name(fields.issuer));
+        let serial = fields.map(|fields| cut(hex::encode_upper(fields.serial.value())));
+        info!(
+            code = "client_certificate_refused",
+            listener, reason, subject, issuer, serial, "Client certificate refused"
+        );
     }
 
     fn verify_chain(
@@ -73,54 +103,37 @@ impl ClientVerifier {
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
-    ) -> Result<(), webpki::Error> {
-        let lists = self.revoked.iter().collect::<Vec<_>>();
-        // Every certificate of the chain must be covered by a list that is still valid: a missing
-        // list must not let a revoked device in.
-        let revocation = RevocationOptionsBuilder::new(&lists).ok().map(|options| {
-            options
-                .with_depth(RevocationCheckDepth::Chain)
-                .with_status_policy(UnknownStatusPolicy::Deny)
-                .with_expiration_policy(ExpirationPolicy::Enforce)
-                .build()
-        });
-        let is_short = |path: &VerifiedPath<'_>| {
-            if path.intermediate_certificates().count() > self.chain_depth_max {
+    ) -> Result<(), CertificateError> {
+        let check = |chain: &Chain<'_>| {
+            if chain.certificates.len() > self.chain_depth_max + 1 {
                 return Err(webpki::Error::MaximumPathDepthExceeded);
             }
-            Ok(())
+            self.revocation.check(chain, now)
         };
-        let certificate = EndEntityCert::try_from(certificate)?;
-        let verify = |revocation| {
-            certificate.verify_for_usage(
-                self.algorithms.all,
-                &self.roots,
-                intermediates,
-                now,
-                self.usage,
-                revocation,
-                Some(&is_short),
-            )
-        };
-        let verified = verify(revocation);
-        let Some(missing) = &self.missing else {
-            return verified.map(|_| ());
-        };
-        match verified {
-            Ok(path) if revocation.is_none() => {
-                missing.note(&path);
-                Err(webpki::Error::UnknownRevocationStatus)
+        let verified = match (EndEntityCert::try_from(certificate), &self.version1) {
+            (Ok(certificate), _) => certificate
+                .verify_for_usage(
+                    ALGORITHMS.all,
+                    &self.roots,
+                    intermediates,
+                    now,
+                    self.usage,
+                    None,
+                    Some(&|path: &VerifiedPath<'_>| check(&Chain::of(path))),
+                )
+                .map(drop),
+            (Err(webpki::Error::UnsupportedCertVersion), Some(version1)) => {
+                check(&version1.verify(certificate, intermediates)?)
             }
-            Err(
-                error @ (webpki::Error::UnknownRevocationStatus | webpki::Error::CrlExpired { .. }),
-            ) => {
-                if let Ok(path) = verify(None) {
-                    missing.note(&path);
-                }
-                Err(error)
-            }
-            verified => verified.map(|_| ()),
-        }
+            (Err(error), _) => Err(error),
+        };
+        verified.map_err(certificate_error)
+    }
+
+    fn log_bad_signature(&self, certificate: &[u8]) {
+        let reason = "the handshake signature is invalid: the client has the wrong private key, or \
+                      an unsupported one such as RSA below 2048 bits";
+        self.log_refusal(certificate, reason);
     }
 }
 
@@ -149,7 +162,8 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+        signatures::verify_tls12_signature(message, certificate, signature)
+            .inspect_err(|_| self.log_bad_signature(certificate))
     }
 
     fn verify_tls13_signature(
@@ -158,11 +172,12 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+        signatures::verify_tls13_signature(message, certificate, signature)
+            .inspect_err(|_| self.log_bad_signature(certificate))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        signatures::signature_schemes()
     }
 }
 
@@ -187,6 +202,23 @@ fn certificate_error(error: webpki::Error) -> CertificateError {
         webpki::Error::InvalidSignatureForPublicKey => CertificateError::BadSignature,
         webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer,
         webpki::Error::UnknownRevocationStatus => CertificateError::UnknownRevocationStatus,
+        webpki::Error::CaUsedAsEndEntity => refused("it is a CA certificate"),
+        webpki::Error::EndEntityUsedAsCa => refused("its issuer is not a CA"),
+        webpki::Error::InvalidCrlSignatureForPublicKey => {
+            refused("the signature of its CRL is invalid or uses an unsupported algorithm")
+        }
+        webpki::Error::IssuerNotCrlSigner => refused("its issuer may not sign CRLs"),
+        webpki::Error::MaximumPathDepthExceeded => refused("its chain is too long"),
+        webpki::Error::RequiredEkuNotFoundContext(_) => {
+            refused("its extended key usage does not allow this use")
+        }
+        webpki::Error::UnsupportedCertVersion => {
+            refused("no trusted chain of X.509 version 3 certificates leads to it")
+        }
+        webpki::Error::UnsupportedSignatureAlgorithmContext(_)
+        | webpki::Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
+            refused("it is signed with an unsupported algorithm, such as SHA-1")
+        }
         other => CertificateError::Other(OtherError(Arc::new(other))),
     }
 }
@@ -220,14 +252,14 @@ mod tests {
         let issuer = Issuer::new(params(2100, true), key);
         let own = params(2150, false).signed_by(&own_key, &issuer).unwrap();
         let verifier = ClientVerifier {
+            listener: None,
+            version1: None,
             required: true,
             usage: KeyUsage::client_auth(),
             roots: vec![anchor_from_trusted_cert(root.der()).unwrap().to_owned()],
             subjects: Vec::new(),
-            revoked: Vec::new(),
-            missing: None,
+            revocation: Revocation::default(),
             chain_depth_max: 1,
-            algorithms: crate::provider::provider().signature_verification_algorithms,
         };
         let year = |year: u64| {
             let days = (year - 1970) * 365 + (year - 1970) / 4;

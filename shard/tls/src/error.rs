@@ -1,8 +1,9 @@
 //! What can go wrong: with settings, and with a peer.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use rustls::CertificateError;
+use rustls::{CertificateError, OtherError};
 
 use crate::TlsVersion;
 
@@ -58,7 +59,7 @@ pub enum TlsSettingsError {
     /// Clients have a key in common with the server, or there are certificates; one excludes the other.
     #[error("a TLS listener has either shared keys or certificates")]
     KeysAndCertificates,
-    /// OpenSSL, which is behind shared keys, takes the settings for wrong.
+    /// OpenSSL, which handles PSK and X.509 version 1, rejects the settings.
     #[error("OpenSSL refuses the settings: {0}")]
     Library(String),
     /// Certificates of clients are asked for, but nobody is trusted to sign them.
@@ -125,20 +126,33 @@ impl From<rustls::Error> for TlsError {
     }
 }
 
+/// A reason to refuse a certificate for which rustls has no variant.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Refused(&'static str);
+
+pub(crate) fn refused(reason: &'static str) -> CertificateError {
+    CertificateError::Other(OtherError(Arc::new(Refused(reason))))
+}
+
 /// What is wrong with a certificate, for a person.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "the rest is rare enough for the words of rustls"
 )]
-fn sentence(error: &CertificateError) -> String {
+pub(crate) fn sentence(error: &CertificateError) -> String {
     let known = match error {
-        CertificateError::ExpiredContext { .. } => "it expired",
-        CertificateError::NotValidYetContext { .. } => "it is not valid yet",
+        CertificateError::BadEncoding => "it is malformed",
+        CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it expired",
+        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
+            "it is not valid yet"
+        }
         CertificateError::Revoked => "it is revoked",
         CertificateError::BadSignature => "the authority that it names did not sign it",
         CertificateError::UnknownIssuer => "nobody who is trusted signed it",
         CertificateError::UnknownRevocationStatus => "no revocation list covers it",
         CertificateError::ExpiredRevocationListContext { .. } => "its revocation list expired",
+        CertificateError::Other(other) => return other.to_string(),
         other => return other.to_string(),
     };
     known.to_owned()

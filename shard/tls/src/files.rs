@@ -7,28 +7,25 @@ use std::time::SystemTime;
 
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, TrustAnchor};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use rustls::sign::CertifiedKey;
-use rustls::{Error, InconsistentKeys};
-use webpki::{
-    CertRevocationList, EndEntityCert, OwnedCertRevocationList, anchor_from_trusted_cert,
-};
-use x509_cert::certificate::Rfc5280;
-use x509_cert::crl::CertificateList;
+use webpki::EndEntityCert;
 use x509_cert::der::Decode;
 use zeroize::Zeroizing;
 
 use crate::certificates::Certificate;
+use crate::crl::Crl;
 use crate::ocsp::Stapled;
 use crate::private_key::{Passwords, signing_key};
 use crate::tickets::TicketSecret;
+use crate::x509::Fields;
 use crate::{CertificateFiles, TlsSettingsError};
 
 /// Bytes that a ticket secret has at the least.
 const TICKET_SECRET_BYTES_MIN: usize = 32;
 
 /// What files hold, as sentences call it.
-const CERTIFICATE: &str = "certificate";
+pub(crate) const CERTIFICATE: &str = "certificate";
 const REVOCATION_LIST: &str = "revocation list";
 const TICKET_SECRET: &str = "ticket secret";
 
@@ -39,7 +36,7 @@ pub(crate) fn certificate(
     (now, outdated_allowed): (SystemTime, bool),
 ) -> Result<Certificate, TlsSettingsError> {
     let path = &files.chain;
-    let chain = certificates(path)?;
+    let chain = read_certificates(path)?;
     let parsed = x509_cert::Certificate::from_der(&chain[0])
         .map_err(|error| unusable(path, CERTIFICATE, &error))?;
     let validity = parsed.tbs_certificate().validity();
@@ -52,18 +49,38 @@ pub(crate) fn certificate(
             at: validity.not_before.to_string(),
         });
     }
-    let names = EndEntityCert::try_from(&chain[0])
-        .map_err(|error| unusable(path, CERTIFICATE, &error))?
-        .valid_dns_names()
-        .map(str::to_ascii_lowercase)
-        .collect();
-    let mut key = CertifiedKey::new(chain, signing_key(&files.key, provider, passwords)?);
-    if key.keys_match() == Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) {
-        return Err(TlsSettingsError::KeyMismatch {
-            key: files.key.clone(),
-            chain: path.clone(),
-        });
+    let names = match EndEntityCert::try_from(&chain[0]) {
+        Ok(own) => own.valid_dns_names().map(str::to_ascii_lowercase).collect(),
+        // Version 1 has no alternative names: clients compare the common name.
+        Err(webpki::Error::UnsupportedCertVersion) => {
+            let name = parsed.tbs_certificate().subject().common_name();
+            Vec::from_iter(
+                name.ok()
+                    .flatten()
+                    .map(|it| it.value().to_ascii_lowercase()),
+            )
+        }
+        Err(error) => return Err(unusable(path, CERTIFICATE, &error)),
+    };
+    let key = signing_key(&files.key, provider, passwords)?;
+    let has_key = |certificate: &CertificateDer<'_>| {
+        let found = Fields::of(certificate).and_then(|fields| fields.public_key());
+        found.is_ok_and(|found| key.public_key().is_none_or(|own| own == found))
+    };
+    match chain.iter().position(has_key) {
+        Some(0) => {}
+        Some(_) => {
+            let reason = "the server's own certificate must come first, then those of its CAs";
+            return Err(unusable(path, "certificate chain", &reason));
+        }
+        None => {
+            return Err(TlsSettingsError::KeyMismatch {
+                key: files.key.clone(),
+                chain: path.clone(),
+            });
+        }
     }
+    let mut key = CertifiedKey::new(chain, key);
     let number = parsed.tbs_certificate().serial_number();
     let mut staple = Stapled::read(&files.staple, number, now)?;
     key.ocsp = staple.response.take();
@@ -75,57 +92,31 @@ pub(crate) fn certificate(
     })
 }
 
-/// All certificates of a PEM file, at least one.
-pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsSettingsError> {
+/// All certificates of a PEM file, at least one. The file may have any encoding and line ends that
+/// editors save, indentation, and other text around the certificates.
+///
+/// # Errors
+///
+/// One sentence that names the file.
+pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsSettingsError> {
     sections(path, &read(path)?, CERTIFICATE)
 }
 
-/// Authorities, as trust anchors.
-pub(crate) fn authorities(
-    path: &Path,
-    text: &[u8],
-) -> Result<Vec<TrustAnchor<'static>>, TlsSettingsError> {
-    sections::<CertificateDer<'static>>(path, text, CERTIFICATE)?
-        .iter()
-        .map(|certificate| {
-            anchor_from_trusted_cert(certificate)
-                .map(|anchor| anchor.to_owned())
-                .map_err(|error| unusable(path, CERTIFICATE, &error))
-        })
-        .collect()
+/// All CRLs of a PEM file, at least one.
+pub(crate) fn revocation_lists(path: &Path, bytes: &[u8]) -> Result<Vec<Crl>, TlsSettingsError> {
+    let lists = sections::<CertificateRevocationListDer<'static>>(path, bytes, REVOCATION_LIST)?;
+    let lists: Result<_, _> = lists.iter().map(|list| Crl::from_der(list)).collect();
+    lists.map_err(|error| unusable(path, REVOCATION_LIST, &error))
 }
 
-/// Revocation lists that are valid at `now` unless they may be outdated, each with its end if it has one.
-pub(crate) fn revocation_lists(
-    path: &Path,
-    text: &[u8],
-    (now, outdated_allowed): (SystemTime, bool),
-) -> Result<Vec<(CertRevocationList<'static>, Option<SystemTime>)>, TlsSettingsError> {
-    let lists = sections::<CertificateRevocationListDer<'static>>(path, text, REVOCATION_LIST)?;
-    let check = |list: &CertificateRevocationListDer<'static>| {
-        let parsed = CertificateList::<Rfc5280>::from_der(list)
-            .map_err(|error| unusable(path, REVOCATION_LIST, &error))?;
-        match parsed.tbs_cert_list.next_update {
-            Some(end) if end.to_system_time() < now && !outdated_allowed => {
-                Err(expired(path, &end))
-            }
-            end => OwnedCertRevocationList::from_der(list)
-                .map(|list| (list.into(), end.map(|end| end.to_system_time())))
-                .map_err(|error| unusable(path, REVOCATION_LIST, &error)),
-        }
-    };
-    lists.iter().map(check).collect()
-}
-
-/// The secrets of a ticket file, one in each line; empty lines and those with `#` are skipped.
+/// The secrets of a ticket file, one in each line; empty lines and comments are skipped.
 pub(crate) fn ticket_secrets(path: &Path) -> Result<Arc<[TicketSecret]>, TlsSettingsError> {
-    let text = Zeroizing::new(read(path)?);
+    let text = read_text(path, TICKET_SECRET)?;
     let refuse = |reason: &'static str| unusable(path, TICKET_SECRET, &reason);
-    let text = std::str::from_utf8(&text).map_err(|_| refuse("it is not text"))?;
     let secrets = text
         .lines()
-        .map(str::trim)
-        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        .map(|line| line.split_once('#').map_or(line, |(key, _)| key).trim())
+        .filter(|line| !line.is_empty())
         .map(|line| {
             hexadecimal(line)
                 .filter(|secret| secret.len() >= TICKET_SECRET_BYTES_MIN)
@@ -140,29 +131,59 @@ pub(crate) fn ticket_secrets(path: &Path) -> Result<Arc<[TicketSecret]>, TlsSett
 
 /// The bytes that `line` writes in hexadecimal.
 pub(crate) fn hexadecimal(line: &str) -> Option<Zeroizing<Vec<u8>>> {
-    let digits = line.as_bytes().chunks(2).map(|pair| match pair {
-        [high, low] => {
-            let digit = |byte: u8| char::from(byte).to_digit(16);
-            u8::try_from(digit(*high)? << 4 | digit(*low)?).ok()
+    hex::decode(line).ok().map(Zeroizing::new)
+}
+
+/// The content of a PEM file in the strict form that PEM parsers expect.
+pub(crate) fn pem_text(
+    path: &Path,
+    bytes: &[u8],
+    wanted: &'static str,
+) -> Result<Zeroizing<String>, TlsSettingsError> {
+    let text = wire_text::decode(bytes).or_else(|error| {
+        // PEM is ASCII, so the encoding of the text around it does not matter.
+        let ascii = bytes.iter().copied().filter(|byte| matches!(byte, 1..=127));
+        match wire_text::decode(&Zeroizing::new(ascii.collect::<Vec<_>>())) {
+            Ok(text) if text.contains("-----BEGIN ") => Ok(text),
+            // The tag of an ASN.1 sequence.
+            _ if bytes.starts_with(&[0x30]) => {
+                let reason = "it is DER or PKCS #12: convert it to PEM with `openssl`";
+                Err(unusable(path, wanted, &reason))
+            }
+            _ => Err(unusable(path, wanted, &error)),
         }
-        _ => None,
     });
-    digits.collect::<Option<Vec<u8>>>().map(Zeroizing::new)
+    let text = Zeroizing::new(text?);
+    let text = Zeroizing::new(text.replace('\u{FEFF}', ""));
+    // Files without a final line end that were concatenated.
+    let text = Zeroizing::new(text.replace("----------BEGIN ", "-----\n-----BEGIN "));
+    let lines: Vec<_> = text.lines().map(str::trim).chain([""]).collect();
+    Ok(Zeroizing::new(lines.join("\n")))
 }
 
 /// All sections of one kind in a PEM file, at least one.
-fn sections<T: PemObject>(
+pub(crate) fn sections<T: PemObject>(
     path: &Path,
-    text: &[u8],
+    bytes: &[u8],
     wanted: &'static str,
 ) -> Result<Vec<T>, TlsSettingsError> {
-    let found = T::pem_slice_iter(text)
+    let found = T::pem_slice_iter(pem_text(path, bytes, wanted)?.as_bytes())
         .collect::<Result<Vec<_>, _>>()
         .map_err(|error| unusable(path, wanted, &error))?;
     if found.is_empty() {
         return Err(unusable(path, wanted, &"there is none in PEM"));
     }
     Ok(found)
+}
+
+/// A text file that holds secrets, decoded.
+pub(crate) fn read_text(
+    path: &Path,
+    wanted: &'static str,
+) -> Result<Zeroizing<String>, TlsSettingsError> {
+    let text = wire_text::decode(&Zeroizing::new(read(path)?));
+    let text = text.map_err(|error| unusable(path, wanted, &error))?;
+    Ok(Zeroizing::new(text))
 }
 
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, TlsSettingsError> {
@@ -184,7 +205,7 @@ pub(crate) fn unusable(
     }
 }
 
-fn expired(path: &Path, end: &x509_cert::time::Time) -> TlsSettingsError {
+pub(crate) fn expired(path: &Path, end: &x509_cert::time::Time) -> TlsSettingsError {
     TlsSettingsError::Expired {
         path: path.to_owned(),
         at: end.to_string(),

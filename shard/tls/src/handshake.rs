@@ -180,6 +180,9 @@ impl Handshake {
                 }
                 Err(error) => {
                     running.alert(wire);
+                    if error == rustls::Error::NoCertificatesPresented {
+                        self.shared.log_missing_certificate();
+                    }
                     return Err(error.into());
                 }
             };

@@ -16,7 +16,9 @@ mod certificates;
 mod client_rules;
 mod client_verifier;
 mod connection;
+mod crl;
 mod direction;
+mod ecdsa;
 mod error;
 mod files;
 mod handshake;
@@ -31,22 +33,28 @@ mod provider;
 mod psk;
 mod record;
 mod refusal;
+mod revocation;
 mod secret;
 mod secret_log;
 mod settings;
+mod signatures;
 mod suites;
 mod tickets;
 mod traffic;
+mod version1;
 mod witness;
+mod x509;
 
 pub use acceptor::TlsAcceptor;
 pub use connection::{Progress, TlsConnection};
 pub use error::{TlsError, TlsSettingsError};
+pub use files::read_certificates;
 pub use list_source::{ListError, ListSource};
 pub use meeting::{Meeting, Met, Side, TlsStream};
 pub use ocsp::{OcspError, OcspQuestion, OcspValidity};
 pub use peer::{ClientCertificate, Peer};
 pub use settings::{
-    CertificateFiles, ClientAuthorities, ClientCertificates, SessionTickets, Staple, TlsSettings,
-    TlsVersion,
+    CertificateFiles, ClientAuthorities, ClientCertificates, PskFormat, SessionTickets, Staple,
+    TlsSettings, TlsVersion,
 };
+pub use signatures::{signature_schemes, verify_tls12_signature, verify_tls13_signature};

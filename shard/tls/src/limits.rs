@@ -25,6 +25,13 @@ pub(crate) const BLOCKS_PER_KEY_MAX: u64 = 1 << 34;
 /// refused until then.
 pub(crate) const LISTS_MISSING_MAX: usize = 100;
 
+/// Intermediate certificates that OpenSSL is given for a version 1 client certificate; parsing one is
+/// costly. Full: further ones are ignored.
+pub(crate) const VERSION1_INTERMEDIATES_MAX: usize = 16;
+
+/// Characters of a refused certificate's subject, issuer or serial number in the log. Full: the rest is cut.
+pub(crate) const LOGGED_NAME_CHARS_MAX: usize = 256;
+
 /// Lines with secrets of connections that wait to be written. Full: those of further handshakes are left out.
 pub(crate) const SECRETS_MAX: usize = 4096;
 

@@ -1,29 +1,30 @@
 //! Revocation lists from the places that certificates name (RFC 5280 section 4.2.1.13), to be fetched by somebody who does
 //! such things and kept in a folder.
 
-use core::iter::once;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
-use der::asn1::AnyRef;
-use der::{Decode, Encode, Tag};
+use der::oid::AssociatedOid;
 use openssl::asn1::Asn1Time;
+use openssl::base64::encode_block;
 use openssl::pkey::PKey;
 use openssl::x509::X509Crl;
-use webpki::{Cert, OwnedCertRevocationList, VerifiedPath};
-use x509_cert::Certificate;
 use x509_cert::ext::pkix::CrlDistributionPoints;
-use x509_cert::ext::pkix::crl::dp::DistributionPoint;
-use x509_cert::ext::pkix::name::{DistributionPointName, GeneralName};
+use x509_cert::ext::pkix::name::GeneralName;
 
+use crate::crl::{Crl, locations};
 use crate::limits::LISTS_MISSING_MAX;
 use crate::provider::digest::{Context, SHA256};
+use crate::x509::Fields;
 
 /// What files with fetched lists end in.
 const EXTENSION: &str = "crl";
+
+/// Bytes that one line of PEM encodes.
+const PEM_LINE_BYTES: usize = 48;
 
 /// Why a revocation list that was fetched is of no use.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,19 +56,9 @@ pub struct ListSource {
 impl ListSource {
     /// What a certificate names, which the owner of `key` (a `SubjectPublicKeyInfo`) has signed. Addresses of other
     /// kinds than `http` are left out.
-    fn of(certificate: &[u8], key: &[u8]) -> Option<Self> {
-        let parsed = Certificate::from_der(certificate).ok()?;
-        let points = parsed.tbs_certificate();
-        let (_, CrlDistributionPoints(points)) = points.get_extension().ok()??;
-        // Others have a part of what is revoked, or somebody else's signature.
-        let is_whole =
-            |point: &&DistributionPoint| point.reasons.is_none() && point.crl_issuer.is_none();
-        let names = points.iter().filter(is_whole);
-        let names = names.filter_map(|point| match &point.distribution_point {
-            Some(DistributionPointName::FullName(names)) => Some(names),
-            _ => None,
-        });
-        let addresses = names.flatten().filter_map(|name| {
+    pub(crate) fn of(certificate: &Fields<'_>, key: &[u8]) -> Option<Self> {
+        let points = certificate.extension(CrlDistributionPoints::OID).ok()??;
+        let addresses = locations(&points).filter_map(|name| {
             if let GeneralName::UniformResourceIdentifier(address) = name {
                 Some(address.as_str())
             } else {
@@ -78,8 +69,10 @@ impl ListSource {
             address.starts_with("http://") && address.bytes().all(|byte| byte.is_ascii_graphic())
         });
         let addresses = addresses.collect::<Vec<_>>().join(" ");
-        let key = PKey::public_key_from_der(key).ok()?.public_key_to_pem();
-        let key = String::from_utf8(key.ok()?).ok()?;
+        // OpenSSL would write the same, but takes long to parse a key, and this runs in handshakes.
+        let lines: Vec<_> = key.chunks(PEM_LINE_BYTES).map(encode_block).collect();
+        let lines = lines.join("\n");
+        let key = format!("-----BEGIN PUBLIC KEY-----\n{lines}\n-----END PUBLIC KEY-----\n");
         (!addresses.is_empty()).then(|| Self {
             addresses: addresses.into(),
             key: key.into(),
@@ -153,7 +146,7 @@ impl ListSource {
             return Err(ListError::Older);
         }
         let der = list.to_der().map_err(|error| unusable(&error))?;
-        OwnedCertRevocationList::from_der(&der).map_err(|error| unusable(&error))?;
+        Crl::from_der(&der).map_err(|error| unusable(&error))?;
         let list = list.to_pem().map_err(|error| unusable(&error))?;
         let head = format!("{}\n{}", self.addresses, self.key);
         Ok([head.as_bytes(), &list].concat())
@@ -176,17 +169,15 @@ pub(crate) fn files(folder: &Path) -> Vec<PathBuf> {
 pub(crate) struct MissingLists(ArcSwap<BTreeSet<ListSource>>);
 
 impl MissingLists {
-    /// Those for certificates that are good but for what a list may say.
-    pub(crate) fn note(&self, path: &VerifiedPath<'_>) {
-        let sources = sources(path);
+    /// Asks for a CRL that a verified certificate names.
+    pub(crate) fn note(&self, source: &ListSource) {
         let known = self.0.load();
-        let is_full = known.len() >= LISTS_MISSING_MAX;
-        if is_full || sources.iter().all(|source| known.contains(source)) {
+        if known.len() >= LISTS_MISSING_MAX || known.contains(source) {
             return;
         }
         self.0.rcu(|known| {
             let mut known = BTreeSet::clone(known);
-            known.extend(sources.iter().cloned());
+            known.insert(source.clone());
             known
         });
     }
@@ -194,18 +185,4 @@ impl MissingLists {
     pub(crate) fn sources(&self) -> BTreeSet<ListSource> {
         BTreeSet::clone(&self.0.load())
     }
-}
-
-/// What each certificate of a chain names.
-fn sources(path: &VerifiedPath<'_>) -> Vec<ListSource> {
-    let others = || path.intermediate_certificates();
-    // An anchor has what is in the sequence.
-    let anchor = AnyRef::new(Tag::Sequence, &path.anchor().subject_public_key_info);
-    let anchor = anchor.and_then(|key| key.to_der()).unwrap_or_default();
-    let keys = others().map(|issuer| issuer.subject_public_key_info().to_vec());
-    let certificates = once(path.end_entity().der()).chain(others().map(Cert::der));
-    let signed = certificates.zip(keys.chain([anchor]));
-    signed
-        .filter_map(|(certificate, key)| ListSource::of(&certificate, &key))
-        .collect()
 }

@@ -3,34 +3,27 @@
 
 mod response;
 
+use std::cmp::Ordering;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use der::asn1::{AnyRef, ObjectIdentifier, OctetString};
-use der::{Decode, Encode};
-use rustls::pki_types::{CertificateDer, UnixTime};
-use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
+use der::Decode;
+use openssl::error::ErrorStack;
+use openssl::hash::MessageDigest;
+use openssl::nid::Nid;
+use openssl::ocsp::{OcspBasicResponse, OcspCertId, OcspFlag, OcspRequest, OcspResponse};
+use openssl::stack::Stack;
+use openssl::x509::X509;
+use openssl::x509::store::X509StoreBuilder;
+use openssl::x509::verify::{X509VerifyFlags, X509VerifyParam};
 use x509_cert::Certificate;
-use x509_cert::ext::pkix::AuthorityInfoAccessSyntax;
-use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::serial_number::SerialNumber;
-use x509_cert::spki::AlgorithmIdentifierOwned;
 
-use crate::provider::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use crate::provider::provider;
+use crate::files::CERTIFICATE;
 use crate::{Staple, TlsSettingsError, files};
-use response::{CertificateId, Response};
-
-/// SHA-1, by which every responder knows certificates. Nothing depends on its strength: answers are signed by others.
-const SHA1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.14.3.2.26");
-
-/// `id-ad-ocsp`, which marks the address of a responder.
-const RESPONDER: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.48.1");
-
-/// `id-kp-OCSPSigning`, 1.3.6.1.5.5.7.3.9, the right to answer for an authority.
-const SIGNS: &[u8] = &[43, 6, 1, 5, 5, 7, 3, 9];
+use response::Response;
 
 /// How much a responder's clock may be ahead.
 const AHEAD_MAX: Duration = Duration::from_mins(5);
@@ -74,8 +67,10 @@ pub struct OcspValidity {
 /// A question about a certificate of the server: to be sent to a responder by somebody who does such things.
 #[derive(Clone, Debug)]
 pub struct OcspQuestion {
-    issuer: CertificateDer<'static>,
-    id: CertificateId,
+    certificate: X509,
+    issuer: X509,
+    serial: SerialNumber,
+    request: Vec<u8>,
     responder: Option<String>,
 }
 
@@ -87,51 +82,33 @@ impl OcspQuestion {
     /// One sentence that names the file.
     pub fn new(chain: &Path) -> Result<Self, TlsSettingsError> {
         let refuse = |reason: &'static str| files::unusable(chain, "issuer's certificate", &reason);
-        let certificates = files::certificates(chain)?;
+        let certificates = files::read_certificates(chain)?;
         let [own, issuer, ..] = &certificates[..] else {
             return Err(refuse("it must follow the server's own"));
         };
-        let parse = |certificate| {
-            Certificate::from_der(certificate)
-                .map_err(|error| files::unusable(chain, "certificate", &error))
-        };
-        let (own, parsed) = (parse(own)?, parse(issuer)?);
-        let (own, parsed) = (own.tbs_certificate(), parsed.tbs_certificate());
-        if own.issuer() != parsed.subject() {
+        let broken = |error: &dyn ToString| files::unusable(chain, CERTIFICATE, error);
+        let parsed = Certificate::from_der(own).map_err(|error| broken(&error))?;
+        let certificate = X509::from_der(own).map_err(|error| broken(&error))?;
+        let issuer = X509::from_der(issuer).map_err(|error| broken(&error))?;
+        let order = certificate.issuer_name().try_cmp(issuer.subject_name());
+        if !order.is_ok_and(Ordering::is_eq) {
             return Err(refuse("the second certificate is somebody else's"));
         }
-        let broken = |error: der::Error| files::unusable(chain, "certificate", &error);
-        let key = parsed
-            .subject_public_key_info()
-            .subject_public_key
-            .raw_bytes();
-        let hash = |bytes: &[u8]| {
-            OctetString::new(digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes).as_ref()).map_err(broken)
-        };
-        let id = CertificateId {
-            hash_algorithm: AlgorithmIdentifierOwned {
-                oid: SHA1,
-                parameters: Some(AnyRef::NULL.into()),
-            },
-            issuer_name_hash: hash(&parsed.subject().to_der().map_err(broken)?)?,
-            issuer_key_hash: hash(key)?,
-            serial_number: own.serial_number().clone(),
-        };
-        let access = own.get_extension::<AuthorityInfoAccessSyntax>();
-        let (_, AuthorityInfoAccessSyntax(places)) = access.ok().flatten().unwrap_or_default();
-        let mut responders = places
-            .iter()
-            .filter(|place| place.access_method == RESPONDER);
-        let responder = responders.find_map(|place| {
-            if let GeneralName::UniformResourceIdentifier(address) = &place.access_location {
-                Some(address.to_string())
-            } else {
-                None
-            }
+        let request = OcspRequest::new().and_then(|mut request| {
+            request.add_id(id(&certificate, &issuer)?)?;
+            request.to_der()
+        });
+        let places = certificate.authority_info();
+        let mut places = places.iter().flatten();
+        let responder = places.find_map(|place| {
+            let address = place.location().uri()?;
+            (place.method().nid() == Nid::AD_OCSP).then(|| address.to_owned())
         });
         Ok(Self {
-            issuer: issuer.clone(),
-            id,
+            certificate,
+            issuer,
+            serial: parsed.tbs_certificate().serial_number().clone(),
+            request: request.map_err(|error| broken(&error))?,
             responder,
         })
     }
@@ -143,17 +120,9 @@ impl OcspQuestion {
     }
 
     /// The body of the request, of the type `application/ocsp-request`.
-    ///
-    /// # Panics
-    ///
-    /// Never: what was decoded can be encoded.
     #[must_use]
     pub fn request(&self) -> Vec<u8> {
-        // A request, what could be signed of it, the list of questions, and the question, each a sequence.
-        let request = vec![vec![vec![vec![self.id.clone()]]]];
-        request
-            .to_der()
-            .expect("its parts came out of a certificate")
+        self.request.clone()
     }
 
     /// Checks an answer: that it is about this certificate, that the authority stands behind it, and that it holds at
@@ -164,13 +133,15 @@ impl OcspQuestion {
     /// Why no client should get it.
     pub fn check(&self, answer: &[u8], now: SystemTime) -> Result<OcspValidity, OcspError> {
         let response = Response::read(answer)?;
-        let about = response.about(&self.id.serial_number)?;
-        let is_same = about.id.issuer_name_hash == self.id.issuer_name_hash
-            && about.id.issuer_key_hash == self.id.issuer_key_hash;
-        if !is_same {
+        let about = response.about(&self.serial)?;
+        let basic = OcspResponse::from_der(answer).and_then(|response| response.basic());
+        let basic = basic.map_err(|_| OcspError::Malformed)?;
+        let id = id(&self.certificate, &self.issuer);
+        if !id.is_ok_and(|id| basic.find_status(&id).is_some()) {
             return Err(OcspError::OtherCertificate);
         }
-        self.check_signature(&response, now)?;
+        self.check_signature(&basic, now)
+            .map_err(|_| OcspError::Signature)?;
         let since = about.since();
         if since > now + AHEAD_MAX {
             return Err(OcspError::Expired);
@@ -180,37 +151,29 @@ impl OcspQuestion {
     }
 
     /// RFC 6960 section 4.2.2.2: the issuer signs, or somebody whom it has given the right to.
-    fn check_signature(&self, response: &Response, now: SystemTime) -> Result<(), OcspError> {
-        let algorithms = provider().signature_verification_algorithms.all;
-        let has_signed = |certificate: &EndEntityCert<'_>| {
-            algorithms.iter().any(|algorithm| {
-                let Response {
-                    signed, signature, ..
-                } = response;
-                let verified = certificate.verify_signature(*algorithm, signed, signature);
-                verified.is_ok()
-            })
-        };
-        if EndEntityCert::try_from(&self.issuer).is_ok_and(|issuer| has_signed(&issuer)) {
-            return Ok(());
-        }
-        let anchor = anchor_from_trusted_cert(&self.issuer).map_err(|_| OcspError::Signature)?;
-        let anchors = [anchor];
-        let now = UnixTime::since_unix_epoch(now.duration_since(UNIX_EPOCH).unwrap_or_default());
-        let may_sign = |certificate: &EndEntityCert<'_>| {
-            let usage = KeyUsage::required(SIGNS);
-            let path =
-                certificate.verify_for_usage(algorithms, &anchors, &[], now, usage, None, None);
-            path.is_ok()
-        };
-        let mut others = response.certificates.iter();
-        let is_signed = others.any(|der| {
-            let der = CertificateDer::from(&der[..]);
-            let certificate = EndEntityCert::try_from(&der);
-            certificate.is_ok_and(|other| may_sign(&other) && has_signed(&other))
-        });
-        is_signed.then_some(()).ok_or(OcspError::Signature)
+    fn check_signature(
+        &self,
+        basic: &OcspBasicResponse,
+        now: SystemTime,
+    ) -> Result<(), ErrorStack> {
+        let seconds = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let mut parameters = X509VerifyParam::new()?;
+        parameters.set_time(seconds.try_into().unwrap_or_default());
+        // The issuer is the trust anchor, even if it is an intermediate CA.
+        parameters.set_flags(X509VerifyFlags::PARTIAL_CHAIN)?;
+        let mut store = X509StoreBuilder::new()?;
+        store.set_param(&parameters)?;
+        store.add_cert(self.issuer.clone())?;
+        let mut issuer = Stack::new()?;
+        issuer.push(self.issuer.clone())?;
+        let flags = OcspFlag::TRUST_OTHER | OcspFlag::NO_EXPLICIT;
+        basic.verify(&issuer, &store.build(), flags)
     }
+}
+
+/// Identifies a certificate by SHA-1, which every responder knows. Nothing depends on its strength.
+fn id(certificate: &X509, issuer: &X509) -> Result<OcspCertId, ErrorStack> {
+    OcspCertId::from_cert(MessageDigest::sha1(), certificate, issuer)
 }
 
 /// The response that clients get with a certificate.

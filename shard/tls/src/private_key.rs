@@ -5,19 +5,23 @@ use std::sync::Arc;
 
 use openssl::pkey::PKey;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::sign::SigningKey;
 use zeroize::Zeroizing;
 
 use crate::TlsSettingsError;
-use crate::files::{read, unusable};
+use crate::ecdsa::P521Key;
+use crate::files::{pem_text, read, unusable};
 
 /// What the file holds, as sentences call it.
 const KEY: &str = "private key";
 
 /// What stands in keys that a password protects: in the label (PKCS #8) or in a header, as older programs write it.
-const MARK: &[u8] = b"ENCRYPTED";
+const MARK: &str = "ENCRYPTED";
+
+const UNSUPPORTED: &str = "it is malformed or of an unsupported type; supported are RSA with 2048 \
+                           to 4096 bits, ECDSA on P-256, P-384 or P-521, and Ed25519";
 
 /// Passwords that keys may have, in the order in which they are tried.
 pub(crate) struct Passwords(Vec<Zeroizing<Vec<u8>>>);
@@ -28,9 +32,16 @@ impl Passwords {
         let Some(path) = path else {
             return Ok(Self(Vec::new()));
         };
-        let text = Zeroizing::new(read(path)?);
+        let bytes = Zeroizing::new(read(path)?);
+        // A password need not be text.
+        let text = wire_text::decode(&bytes).map_or(bytes, |text| Zeroizing::new(text.into()));
         let lines = text.split(|byte| *byte == b'\n');
         let lines = lines.map(|line| line.strip_suffix(b"\r").unwrap_or(line));
+        // Trailing spaces may be part of the password, or an accident.
+        let lines = lines.flat_map(|line| {
+            let trimmed = line.trim_ascii_end();
+            [line, if trimmed == line { &[] } else { trimmed }]
+        });
         let lines = lines.filter(|line| !line.is_empty());
         let passwords: Vec<_> = lines.map(|line| Zeroizing::new(line.to_vec())).collect();
         if passwords.is_empty() {
@@ -59,15 +70,16 @@ pub(crate) fn signing_key(
     provider: &CryptoProvider,
     passwords: &Passwords,
 ) -> Result<Arc<dyn SigningKey>, TlsSettingsError> {
-    let text = Zeroizing::new(read(path)?);
-    let key = match PrivateKeyDer::from_pem_slice(&text) {
-        Err(_) if text.windows(MARK.len()).any(|word| word == MARK) => passwords
-            .decrypt(&text)
+    let text = pem_text(path, &Zeroizing::new(read(path)?), KEY)?;
+    let key = match PrivateKeyDer::from_pem_slice(text.as_bytes()) {
+        Err(_) if text.contains(MARK) => passwords
+            .decrypt(text.as_bytes())
             .map_err(|reason| unusable(path, KEY, &reason)),
+        Err(pem::Error::NoItemsFound) => Err(unusable(path, KEY, &"there is none in PEM")),
         read => read.map_err(|error| unusable(path, KEY, &error)),
     }?;
-    provider
-        .key_provider
-        .load_private_key(key)
-        .map_err(|error| unusable(path, KEY, &error))
+    let key = Zeroizing::new(key);
+    let loaded = provider.key_provider.load_private_key(key.clone_key()).ok();
+    let loaded = loaded.or_else(|| P521Key::load(key.secret_der()));
+    loaded.ok_or_else(|| unusable(path, KEY, &UNSUPPORTED))
 }

@@ -1,15 +1,23 @@
-//! The library behind all cryptography: chosen here, named nowhere else.
+//! The cryptography library behind rustls and the record layer: chosen here, named nowhere else.
+
+use std::sync::LazyLock;
 
 #[cfg(feature = "aws-lc-rs")]
 pub(crate) use aws_lc_rs::{aead, digest, hkdf, hmac, rand};
 #[cfg(not(feature = "aws-lc-rs"))]
 pub(crate) use ring::{aead, digest, hkdf, hmac, rand};
-use rustls::crypto::CryptoProvider;
 #[cfg(feature = "aws-lc-rs")]
 use rustls::crypto::aws_lc_rs as library;
 #[cfg(not(feature = "aws-lc-rs"))]
 use rustls::crypto::ring as library;
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::{CipherSuite, SupportedCipherSuite};
+
+use crate::ecdsa;
+
+/// The signature algorithms of certificates, CRLs and handshakes: the library's, and P-521.
+pub(crate) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> =
+    LazyLock::new(|| ecdsa::extend(provider().signature_verification_algorithms));
 
 /// Everything that rustls can do with it.
 #[cfg_attr(

@@ -57,7 +57,7 @@ impl SharedKeys {
             return Err(TlsSettingsError::KeysAndCertificates);
         }
         let suites = suites::choose(&settings.suites, &settings.versions)?;
-        let identities = Identities::read(path)?;
+        let identities = Identities::read(path, settings.psk_format)?;
         let log = settings.secrets_noted.then(Arc::default);
         let context = context(settings, &suites, identities, log.clone());
         context

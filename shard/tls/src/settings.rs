@@ -7,6 +7,8 @@ use std::time::Duration;
 /// The TLS of one listener. Files are read by [`TlsAcceptor::new`](crate::TlsAcceptor::new).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsSettings {
+    /// The name of the listener, for the log.
+    pub listener: String,
     /// Certificates of the server, at least one unless there are `shared_keys`. A client gets the first whose names match the one
     /// it asked for, exact names before wildcards; else, or if it asked for none, the first.
     pub certificates: Vec<CertificateFiles>,
@@ -23,9 +25,11 @@ pub struct TlsSettings {
     /// Whether the secrets of connections are noted, with which whoever has recorded them can read them: see
     /// [`TlsAcceptor::take_secrets`](crate::TlsAcceptor::take_secrets).
     pub secrets_noted: bool,
-    /// A file of the keys that clients have in common with the server (PSK), `identity:key` in each line, the
-    /// key in hexadecimal. With it there are no certificates and no tickets.
+    /// A file of the keys that clients have in common with the server (PSK), `identity:key` in each line.
+    /// With it there are no certificates and no tickets.
     pub shared_keys: Option<PathBuf>,
+    /// How the keys in that file are written.
+    pub psk_format: PskFormat,
     /// Versions that are spoken, at least one.
     pub versions: Vec<TlsVersion>,
     /// Cipher suites by their IANA names, most wanted first; all that are secure if empty.
@@ -42,6 +46,7 @@ impl TlsSettings {
     #[must_use]
     pub fn new(certificate: CertificateFiles) -> Self {
         Self {
+            listener: String::new(),
             certificates: vec![certificate],
             key_passwords: None,
             outdated_allowed: false,
@@ -49,6 +54,7 @@ impl TlsSettings {
             fetched_lists: None,
             secrets_noted: false,
             shared_keys: None,
+            psk_format: PskFormat::Hex,
             versions: vec![TlsVersion::Tls13, TlsVersion::Tls12],
             suites: Vec::new(),
             protocols: vec!["mqtt".to_owned()],
@@ -98,6 +104,15 @@ impl TlsSettings {
         }
         files
     }
+}
+
+/// How the keys in a PSK file are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PskFormat {
+    /// In hexadecimal, as Mosquitto reads them.
+    Hex,
+    /// The characters themselves are the key, as EMQX reads them.
+    Text,
 }
 
 /// One certificate of the server, as PEM files.

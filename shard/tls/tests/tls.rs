@@ -14,6 +14,8 @@ mod authority;
 mod client;
 #[path = "tls/client_certificates.rs"]
 mod client_certificates;
+#[path = "tls/corpus.rs"]
+mod corpus;
 #[path = "tls/echo.rs"]
 mod echo;
 #[path = "tls/fetched_lists.rs"]
@@ -24,21 +26,29 @@ mod forger;
 mod handshakes;
 #[path = "tls/key_passwords.rs"]
 mod key_passwords;
+#[path = "tls/legacy.rs"]
+mod legacy;
 #[path = "tls/meetings.rs"]
 mod meetings;
 #[path = "tls/memory.rs"]
 mod memory;
 #[path = "tls/openssl.rs"]
 mod openssl;
+#[path = "tls/play.rs"]
+mod play;
 #[path = "tls/psk.rs"]
 mod psk;
 #[path = "tls/records.rs"]
 mod records;
 #[path = "tls/resumption.rs"]
 mod resumption;
+#[path = "tls/saved_files.rs"]
+mod saved_files;
 #[path = "tls/secrets.rs"]
 mod secrets;
 #[path = "tls/settings.rs"]
 mod settings;
+#[path = "tls/several_lists.rs"]
+mod several_lists;
 #[path = "tls/strange_records.rs"]
 mod strange_records;

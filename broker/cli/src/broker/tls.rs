@@ -8,8 +8,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{
     ClientConfig, ClientConnection, DigitallySignedStruct, Error, SignatureScheme, StreamOwned,
@@ -31,7 +29,8 @@ pub(super) enum Known {
 impl Known {
     /// The server's own certificate, which is the first in its file.
     pub(super) fn first_of(file: &Path) -> Self {
-        Self::Only(CertificateDer::from_pem_file(file).ok())
+        let chain = shard_tls::read_certificates(file);
+        Self::Only(chain.into_iter().flatten().next())
     }
 }
 
@@ -48,7 +47,7 @@ impl BrokerTls {
     )]
     pub(super) fn new(address: IpAddr, known: Known) -> Self {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let verifier = Verifier(known, Arc::clone(&provider));
+        let verifier = Verifier(known);
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("the provider has what TLS 1.2 and 1.3 need")
@@ -127,7 +126,7 @@ impl<T: Transport> Transport for Secured<T> {
 
 /// Whoever shows the certificate must prove as well to have its key.
 #[derive(Debug)]
-struct Verifier(Known, Arc<CryptoProvider>);
+struct Verifier(Known);
 
 impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
@@ -156,8 +155,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.1.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signature, algorithms)
+        shard_tls::verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -166,12 +164,11 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.1.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, algorithms)
+        shard_tls::verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.1.signature_verification_algorithms.supported_schemes()
+        shard_tls::signature_schemes()
     }
 }
 

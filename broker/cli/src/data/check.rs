@@ -6,7 +6,7 @@ use serde_json::json;
 use store_model::{Family, Finding};
 use store_rocks::{Checked, Options, check};
 
-use super::{Undone, hex, records_json, write_records};
+use super::{Undone, records_json, write_records};
 use crate::{DataFolder, Outcome};
 
 /// Says how many records there are and what is wrong with them.
@@ -33,7 +33,7 @@ pub(super) fn data_check(folder: &DataFolder, out: &mut dyn Write) -> Result<Out
 fn checked_json(checked: &Checked) -> serde_json::Value {
     let check = &checked.check;
     let finding = |one: &Finding| {
-        let (family, key) = (one.family.name(), hex(&one.key));
+        let (family, key) = (one.family.name(), hex::encode(&one.key));
         json!({ "family": family, "key": key, "wrong": one.wrong.to_string() })
     };
     json!({
@@ -51,7 +51,7 @@ fn write_lines(checked: &Checked, out: &mut dyn Write) -> Result<(), Undone> {
     write_records(|family| check.records_of(family), Family::ALL, out)?;
     writeln!(out, "{} live sessions", check.sessions)?;
     for one in &check.findings {
-        let (family, key) = (one.family.name(), hex(&one.key));
+        let (family, key) = (one.family.name(), hex::encode(&one.key));
         writeln!(out, "{family} {key}: {}", one.wrong)?;
     }
     let more = check.wrong - check.findings.len() as u64;

@@ -1,7 +1,7 @@
 //! `ssl_options`: the TLS of a listener.
 
 use crate::field::section;
-use crate::value::{Interval, List, TicketKeys, TlsVersion, Verify};
+use crate::value::{Interval, List, PskFormat, TicketKeys, TlsVersion, Verify};
 
 section! {
     /// TLS, for listeners of the kinds `ssl`, `wss` and `quic`. Files are PEM, and read again when they change, for
@@ -22,8 +22,11 @@ section! {
         /// names match, or the listener's own.
         sni: Vec<SniConfig>,
         /// Keys that clients have in common with the server, instead of all certificates (PSK): a file of
-        /// `identity:key` lines, the key in hexadecimal.
+        /// `identity:key` lines.
         psk_file: String = "",
+        /// How the keys in `psk_file` are written: `hex` as in Mosquitto, or `text` as in EMQX, where the
+        /// characters themselves are the key.
+        psk_format: PskFormat = "hex",
         /// Certificates of the authorities that sign clients' certificates.
         cacertfile: String = "",
         /// Whether clients' certificates are looked at: `verify_peer` needs `cacertfile`.

@@ -30,7 +30,8 @@ section! {
         proxy_hops: u8 = "1"; in "1..16",
         /// The header with the client's address.
         proxy_address_header: String = "x-forwarded-for",
-        /// The header with the client's port.
-        proxy_port_header: String = "x-forwarded-port",
+        /// Header in which the proxy sends the client's source port. Empty: none. Most proxies put their own
+        /// listening port into `X-Forwarded-Port`.
+        proxy_port_header: String = "",
     }
 }

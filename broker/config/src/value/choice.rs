@@ -104,6 +104,14 @@ choice! {
         Sha512 = "sha512",
     }
 
+    /// How the keys in a PSK file are written.
+    pub enum PskFormat {
+        /// In hexadecimal.
+        Hex = "hex",
+        /// The characters are the key.
+        Text = "text",
+    }
+
     /// Where a salt stands.
     pub enum SaltPosition {
         /// There is none.

@@ -88,8 +88,7 @@ fn lists(folder: &Path) -> Lists {
 }
 
 fn renew(lists: &Lists, attempts: &mut Attempts) {
-    let agent = Agent::new_with_defaults();
-    lists.renew(&agent, attempts, Instant::now() + ROUND);
+    lists.renew(attempts, Instant::now() + ROUND);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use broker_config::value::{TicketKeys, TlsVersion, Verify};
+use broker_config::value::{PskFormat, TicketKeys, TlsVersion, Verify};
 use broker_config::{ClusterConfig, SslOptionsConfig};
 use shard_tls::{
     CertificateFiles, ClientAuthorities, ClientCertificates, SessionTickets, Staple, TlsSettings,
@@ -39,6 +39,7 @@ pub(super) fn tls_settings(options: &SslOptionsConfig, protocol: &str) -> TlsSet
     };
     let lifetime = options.ticket_lifetime.0;
     TlsSettings {
+        listener: String::new(),
         // Its clients refuse it. Without it, nobody would be served after a start.
         outdated_allowed: true,
         certificates: own.into_iter().chain(others).collect(),
@@ -46,6 +47,10 @@ pub(super) fn tls_settings(options: &SslOptionsConfig, protocol: &str) -> TlsSet
         fetched_lists: None,
         secrets_noted: !options.sslkeylogfile.is_empty(),
         shared_keys,
+        psk_format: match options.psk_format {
+            PskFormat::Hex => shard_tls::PskFormat::Hex,
+            PskFormat::Text => shard_tls::PskFormat::Text,
+        },
         client_certificates: match options.verify {
             Verify::None => ClientCertificates::Off,
             Verify::Peer if options.fail_if_no_peer_cert => {

@@ -473,6 +473,20 @@ def test_a_web_proxy_names_its_client(start):
     plain.close()
 
 
+@pytest.mark.parametrize("header, port", [(None, 0), ("x-forwarded-port", 443)])
+def test_the_port_header_counts_only_if_it_is_configured(start, header, port):
+    path = "listeners.ws.default"
+    more = {f"{path}.trusted_proxies": "127.0.0.1", "authentication_settings.allow_anonymous": True}
+    listeners = Listeners(start, more | ({f"{path}.websocket.proxy_port_header": header} if header else {}))
+    with listeners.plain("ws") as plain:
+        plain.sendall(request(X_Forwarded_For="203.0.113.9", X_Forwarded_Port="443"))
+        transports.read_head(plain)
+        plain.sendall(frame(BINARY, wire.connect(wire.V311, "behind")))
+        assert plain.recv(100)
+        client = json.loads(listeners.broker.ask("GET", "/api/v5/clients/behind"))
+        assert (client["ip_address"], client["port"]) == ("203.0.113.9", port)
+
+
 def test_a_page_from_elsewhere_is_no_local_client(start):
     listeners = Listeners(start, {"listeners.ws.default.websocket.check_origins": ["https://dash.example.org"]})
     told = {}

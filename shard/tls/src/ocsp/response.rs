@@ -1,11 +1,13 @@
-//! What responders send: RFC 6960 section 4.2.1.
+//! Reads the status and the validity period from an OCSP response (RFC 6960 section 4.2.1).
+//!
+//! OpenSSL verifies responses, but finds a status only with the issuer's certificate, which a
+//! listener with `ocsp_file` need not have.
 
 use std::time::SystemTime;
 
 use der::asn1::{Any, BitString, GeneralizedTime, ObjectIdentifier, OctetString};
-use der::{Decode, Encode, Sequence, Tag, Tagged};
+use der::{Decode, Sequence, Tag, Tagged};
 use x509_cert::serial_number::SerialNumber;
-use x509_cert::spki::AlgorithmIdentifierOwned;
 
 use super::OcspError;
 
@@ -13,21 +15,16 @@ use super::OcspError;
 const BASIC: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.48.1.1");
 
 /// Names a certificate by its issuer and number.
-#[derive(Clone, Debug, PartialEq, Eq, Sequence)]
-pub(super) struct CertificateId {
-    pub(super) hash_algorithm: AlgorithmIdentifierOwned,
-    pub(super) issuer_name_hash: OctetString,
-    pub(super) issuer_key_hash: OctetString,
-    pub(super) serial_number: SerialNumber,
+#[derive(Sequence)]
+struct CertificateId {
+    hash_algorithm: Any,
+    issuer_name_hash: OctetString,
+    issuer_key_hash: OctetString,
+    serial_number: SerialNumber,
 }
 
-/// The parts of a response that somebody has signed.
+/// What a response says, unverified.
 pub(super) struct Response {
-    /// What is signed.
-    pub(super) signed: Vec<u8>,
-    pub(super) signature: Vec<u8>,
-    /// Certificates that may be the signer's, as DER.
-    pub(super) certificates: Vec<Vec<u8>>,
     answers: Vec<SingleResponse>,
 }
 
@@ -46,8 +43,8 @@ struct ResponseBytes {
 
 #[derive(Sequence)]
 struct BasicResponse {
-    signed: Any,
-    algorithm: AlgorithmIdentifierOwned,
+    data: ResponseData,
+    algorithm: Any,
     signature: BitString,
     #[asn1(context_specific = "0", optional = "true", tag_mode = "EXPLICIT")]
     certificates: Option<Vec<Any>>,
@@ -66,7 +63,7 @@ struct ResponseData {
 
 #[derive(Sequence)]
 pub(super) struct SingleResponse {
-    pub(super) id: CertificateId,
+    id: CertificateId,
     status: Any,
     this_update: GeneralizedTime,
     #[asn1(context_specific = "0", optional = "true", tag_mode = "EXPLICIT")]
@@ -89,23 +86,9 @@ impl Response {
         else {
             return Err(OcspError::Unsuccessful);
         };
-        Self::read_basic(response.as_bytes()).map_err(|_| OcspError::Malformed)
-    }
-
-    fn read_basic(bytes: &[u8]) -> der::Result<Self> {
-        let basic = BasicResponse::from_der(bytes)?;
-        let signed = basic.signed.to_der()?;
-        let data = ResponseData::from_der(&signed)?;
-        let certificates = basic.certificates.unwrap_or_default();
-        Ok(Self {
-            signed,
-            signature: basic.signature.raw_bytes().to_vec(),
-            certificates: certificates
-                .iter()
-                .map(Any::to_der)
-                .collect::<Result<_, _>>()?,
-            answers: data.answers,
-        })
+        let basic = BasicResponse::from_der(response.as_bytes());
+        let answers = basic.map_err(|_| OcspError::Malformed)?.data.answers;
+        Ok(Self { answers })
     }
 
     /// What it says about the certificate with this number.

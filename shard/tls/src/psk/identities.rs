@@ -5,8 +5,8 @@ use std::path::Path;
 
 use zeroize::Zeroizing;
 
-use crate::TlsSettingsError;
-use crate::files::{hexadecimal, read, unusable};
+use crate::files::{hexadecimal, read_text, unusable};
+use crate::{PskFormat, TlsSettingsError};
 
 /// Bytes of the shortest key: with fewer, whoever overhears a handshake can try them all.
 pub(super) const KEY_BYTES_MIN: usize = 16;
@@ -23,15 +23,13 @@ const SHARED_KEY: &str = "shared key";
 pub(super) struct Identities(BTreeMap<Box<str>, Zeroizing<Vec<u8>>>);
 
 impl Identities {
-    /// Reads lines of `identity:key`, the key in hexadecimal. Empty lines and those with `#` are skipped.
-    pub(super) fn read(path: &Path) -> Result<Self, TlsSettingsError> {
-        let text = Zeroizing::new(read(path)?);
-        let text = std::str::from_utf8(&text)
-            .map_err(|_| unusable(path, SHARED_KEY, &"it is not text"))?;
-        Self::parse(text).map_err(|reason| unusable(path, SHARED_KEY, &reason))
+    /// Reads lines of `identity:key`. Empty lines and those that start with `#` are skipped.
+    pub(super) fn read(path: &Path, format: PskFormat) -> Result<Self, TlsSettingsError> {
+        let text = read_text(path, SHARED_KEY)?;
+        Self::parse(&text, format).map_err(|reason| unusable(path, SHARED_KEY, &reason))
     }
 
-    fn parse(text: &str) -> Result<Self, String> {
+    fn parse(text: &str, format: PskFormat) -> Result<Self, String> {
         let mut keys = BTreeMap::new();
         for (index, line) in text.lines().enumerate() {
             let line = line.trim();
@@ -39,17 +37,30 @@ impl Identities {
                 continue;
             }
             let refuse = |reason| Err(format!("line {} {reason}", index + 1));
-            // A key has no colon, an identity may.
-            let Some((identity, key)) = line.rsplit_once(':') else {
+            let fields = match format {
+                // A hexadecimal key has no colon, so the identity may have some.
+                PskFormat::Hex => without_comment(line).rsplit_once(':'),
+                PskFormat::Text => line.split_once(':'),
+            };
+            let Some((identity, key)) = fields else {
                 return refuse("is not `identity:key`");
             };
             if !(1..=IDENTITY_BYTES_MAX).contains(&identity.len()) {
                 return refuse("has no identity of 1 to 128 bytes");
             }
-            let Some(key) =
-                hexadecimal(key).filter(|key| (KEY_BYTES_MIN..=KEY_BYTES_MAX).contains(&key.len()))
+            let (key, problem) = match format {
+                PskFormat::Hex => (
+                    hexadecimal(key.trim()),
+                    "has no key of 16 to 64 bytes in hexadecimal",
+                ),
+                PskFormat::Text => (
+                    Some(Zeroizing::new(key.as_bytes().to_vec())),
+                    "has no key of 16 to 64 bytes",
+                ),
+            };
+            let Some(key) = key.filter(|key| (KEY_BYTES_MIN..=KEY_BYTES_MAX).contains(&key.len()))
             else {
-                return refuse("has no key of 16 to 64 bytes in hexadecimal");
+                return refuse(problem);
             };
             if keys.insert(identity.into(), key).is_some() {
                 return refuse("has an identity that came before");
@@ -68,15 +79,40 @@ impl Identities {
     }
 }
 
+/// `line` without a comment behind its hexadecimal key. A `#` elsewhere belongs to the identity.
+fn without_comment(line: &str) -> &str {
+    let mut heads = line.match_indices('#').map(|(at, _)| line[..at].trim_end());
+    let ends_in_key = |head: &&str| {
+        let key = head.rsplit_once(':');
+        let key = key.and_then(|(_, key)| hexadecimal(key.trim()));
+        key.is_some_and(|key| key.len() >= KEY_BYTES_MIN)
+    };
+    heads.find(ends_in_key).unwrap_or(line)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
+    fn a_key_is_hexadecimal_with_a_comment_or_text() {
+        let key = "00112233445566778899aabbccddeeff";
+        let text = format!("unit #7: {key}  # room: 12\n");
+        let identities = Identities::parse(&text, PskFormat::Hex).unwrap();
+        assert_eq!(identities.find(b"unit #7").unwrap().1[..2], [0, 0x11]);
+        let text = format!("one:{key} \ntwo:a pass phrase: #2\n");
+        let identities = Identities::parse(&text, PskFormat::Text).unwrap();
+        assert_eq!(identities.find(b"one").unwrap().1, key.as_bytes());
+        assert_eq!(identities.find(b"two").unwrap().1, b"a pass phrase: #2");
+        let short = Identities::parse("one:secret", PskFormat::Text).err();
+        assert_eq!(short.unwrap(), "line 1 has no key of 16 to 64 bytes");
+    }
+
+    #[test]
     fn a_file_of_keys_is_read_or_refused_by_its_line() {
         let key = "0123456789abcdefABCDEF0123456789";
         let text = format!("# devices\n\n one:{key}\r\nurn:two:{key}00\n");
-        let identities = Identities::parse(&text).unwrap();
+        let identities = Identities::parse(&text, PskFormat::Hex).unwrap();
         let (identity, found) = identities.find(b"one").unwrap();
         assert_eq!((identity, found.len(), found[1]), ("one", 16, 0x23));
         assert_eq!(identities.find(b"urn:two").unwrap().1.len(), 17);
@@ -105,7 +141,10 @@ mod tests {
                 "line 2 has an identity that came before",
             ),
         ] {
-            assert_eq!(Identities::parse(&text).err().as_deref(), Some(reason));
+            assert_eq!(
+                Identities::parse(&text, PskFormat::Hex).err().as_deref(),
+                Some(reason)
+            );
         }
     }
 }

@@ -123,13 +123,23 @@ impl Authority {
 
     /// A list that revokes `serials`, valid until the year `until`.
     pub(crate) fn revoke(&self, serials: &[u64], until: i32) -> PathBuf {
+        self.revoke_with(serials, until, |_| {})
+    }
+
+    /// As [`revoke`](Self::revoke), changed by `change`.
+    pub(crate) fn revoke_with(
+        &self,
+        serials: &[u64],
+        until: i32,
+        change: impl FnOnce(&mut CertificateRevocationListParams),
+    ) -> PathBuf {
         let revoked = serials.iter().map(|serial| RevokedCertParams {
             serial_number: SerialNumber::from(*serial),
             revocation_time: date_time_ymd(2024, 1, 1),
             reason_code: None,
             invalidity_date: None,
         });
-        let list = CertificateRevocationListParams {
+        let mut list = CertificateRevocationListParams {
             this_update: date_time_ymd(2024, 1, 1),
             next_update: date_time_ymd(until, 1, 1),
             crl_number: SerialNumber::from(1),
@@ -137,6 +147,7 @@ impl Authority {
             revoked_certs: revoked.collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
+        change(&mut list);
         let pem = list.signed_by(&self.issuer).unwrap().pem().unwrap();
         self.write(&format!("revoked-{}.pem", self.next_serial()), &pem)
     }

@@ -16,7 +16,7 @@ use crate::echo;
 /// How long the server waits for a client that is stuck.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-fn is_installed() -> bool {
+pub(crate) fn is_installed() -> bool {
     let found = Command::new("openssl").arg("version").output().is_ok();
     if !found {
         println!("openssl is not installed: nothing was tried");
@@ -25,7 +25,7 @@ fn is_installed() -> bool {
 }
 
 /// Sends `lines` with `s_client` and `arguments`, and waits for the last one to come back.
-fn run(
+pub(crate) fn run(
     acceptor: &TlsAcceptor,
     root: &Path,
     arguments: &[&str],

@@ -69,6 +69,8 @@ fn settings() -> (TempDir, TlsSettings) {
         outdated_allowed: false,
         client_certificates: ClientCertificates::Off,
         shared_keys: Some(path),
+        psk_format: shard_tls::PskFormat::Hex,
+        listener: String::new(),
         versions: vec![TlsVersion::Tls13, TlsVersion::Tls12],
         suites: Vec::new(),
         protocols: vec!["mqtt".to_owned()],

@@ -1,0 +1,37 @@
+"""Text that clients chose cannot control the operator's terminal."""
+
+import json
+import os
+import subprocess
+
+import pytest
+from test_api import run
+
+from broker import binary
+
+pytestmark = pytest.mark.skein
+
+
+def test_a_client_id_is_escaped_and_json_keeps_its_value(broker):
+    name = "left\u202eright"
+    broker.client(name)
+    assert r"left\u202eright" in run(broker, "clients", "list")
+    listed = run(broker, "clients", "list", "--json")
+    assert listed.isascii() and json.loads(listed)["clientid"] == name
+
+
+def test_a_payload_is_escaped_on_a_terminal_only(broker):
+    payload = b"\x1b[2J\xc2\x9b\xff"
+    broker.client("publisher").publish("a", payload, qos=1, retain=True)
+    command = [binary(), "retained", "show", "a", "--config", str(broker.config_file())]
+    assert subprocess.run(command, check=True, capture_output=True, timeout=20).stdout == payload
+    screen, terminal = os.openpty()
+    try:
+        subprocess.run(command, check=True, stdout=terminal, timeout=20)
+        expected, shown = rb"\u001b[2J\u009b\xff", b""
+        while len(shown) < len(expected) and expected.startswith(shown):
+            shown += os.read(screen, 100)
+        assert shown == expected
+    finally:
+        os.close(screen)
+        os.close(terminal)

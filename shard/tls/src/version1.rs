@@ -1,0 +1,99 @@
+//! Builds and verifies the chain of an X.509 version 1 client certificate, which webpki cannot read.
+
+use std::fmt;
+
+use openssl::error::ErrorStack;
+use openssl::stack::Stack;
+use openssl::x509::store::{X509Store, X509StoreBuilder};
+use openssl::x509::verify::{X509VerifyFlags, X509VerifyParam};
+use openssl::x509::{X509, X509PurposeId, X509StoreContext, X509VerifyResult};
+use rustls::CertificateError;
+use rustls::pki_types::CertificateDer;
+
+use crate::error::refused;
+use crate::limits::VERSION1_INTERMEDIATES_MAX;
+use crate::revocation::Chain;
+use crate::x509::Fields;
+
+/// 112 bits of security, as webpki demands: no RSA key below 2048 bits, no SHA-1 or MD5 signature.
+const SECURITY_LEVEL: i32 = 2;
+
+/// The trusted CAs of a listener, for OpenSSL.
+pub(crate) struct Version1Verifier(X509Store);
+
+impl Version1Verifier {
+    pub(crate) fn new(roots: &[CertificateDer<'_>]) -> Result<Self, ErrorStack> {
+        let mut parameters = X509VerifyParam::new()?;
+        // Every certificate of the CA bundle is a trust anchor, self-signed or not, as for webpki.
+        parameters.set_flags(X509VerifyFlags::PARTIAL_CHAIN)?;
+        parameters.set_purpose(X509PurposeId::SSL_CLIENT)?;
+        parameters.set_auth_level(SECURITY_LEVEL);
+        let mut store = X509StoreBuilder::new()?;
+        store.set_param(&parameters)?;
+        // A CA that only webpki can read still serves version 3 certificates.
+        for root in roots.iter().filter_map(|root| X509::from_der(root).ok()) {
+            store.add_cert(root)?;
+        }
+        Ok(Self(store.build()))
+    }
+
+    /// The chain from `certificate` to a trusted CA, valid by the system clock. Revocation and
+    /// the length of the chain are left to the caller.
+    pub(crate) fn verify(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> Result<Chain<'static>, CertificateError> {
+        let built = self.build(certificate, intermediates);
+        // OpenSSL's error queue belongs to the thread, and PSK handshakes read it.
+        drop(ErrorStack::get());
+        let built = built.map_err(|_| CertificateError::BadEncoding)?;
+        let mut certificates = built.map_err(certificate_error)?;
+        let anchor = certificates.last().ok_or(CertificateError::UnknownIssuer)?;
+        let anchor_key = Fields::of(anchor).and_then(|anchor| anchor.public_key());
+        let anchor_key = anchor_key.map_err(|_| CertificateError::BadEncoding)?;
+        // A self-signed certificate in the bundle is its own anchor.
+        certificates.truncate((certificates.len() - 1).max(1));
+        Ok(Chain {
+            certificates,
+            anchor_key,
+        })
+    }
+
+    fn build(
+        &self,
+        certificate: &[u8],
+        intermediates: &[CertificateDer<'_>],
+    ) -> Result<Result<Vec<CertificateDer<'static>>, X509VerifyResult>, ErrorStack> {
+        let certificate = X509::from_der(certificate)?;
+        let mut untrusted = Stack::new()?;
+        for intermediate in intermediates.iter().take(VERSION1_INTERMEDIATES_MAX) {
+            untrusted.push(X509::from_der(intermediate)?)?;
+        }
+        X509StoreContext::new()?.init(&self.0, &certificate, &untrusted, |context| {
+            if !context.verify_cert()? {
+                return Ok(Err(context.error()));
+            }
+            let chain = context.chain().into_iter().flatten();
+            let chain = chain.map(|certificate| certificate.to_der().map(Into::into));
+            chain.collect::<Result<_, _>>().map(Ok)
+        })
+    }
+}
+
+impl fmt::Debug for Version1Verifier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Version1Verifier").finish_non_exhaustive()
+    }
+}
+
+/// The error by which rustls chooses the alert. The numbers are `X509_V_ERR_*` of `x509_vfy.h`.
+fn certificate_error(result: X509VerifyResult) -> CertificateError {
+    match result.as_raw() {
+        2 | 18..=21 => CertificateError::UnknownIssuer,
+        7 => CertificateError::BadSignature,
+        9 => CertificateError::NotValidYet,
+        10 => CertificateError::Expired,
+        _ => refused(result.error_string()),
+    }
+}
