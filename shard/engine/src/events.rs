@@ -218,14 +218,15 @@ fn push_attributes(fields: &mut String, attributes: &ClientAttributes) {
     fields.push('}');
 }
 
-/// Appends a JSON string. MQTT text holds no control characters, so two need an escape.
+/// Appends a JSON string. Names from tokens and backends may hold control characters.
 fn push_json(json: &mut String, text: &str) {
     json.push('"');
     for character in text.chars() {
-        if matches!(character, '"' | '\\') {
-            json.push('\\');
+        match character {
+            '"' | '\\' => json.extend(['\\', character]),
+            _ if character.is_control() => _ = write!(json, "\\u{:04x}", u32::from(character)),
+            _ => json.push(character),
         }
-        json.push(character);
     }
     json.push('"');
 }
@@ -233,6 +234,13 @@ fn push_json(json: &mut String, text: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn control_characters_are_escaped() {
+        let mut json = String::new();
+        push_json(&mut json, "a\n\x1b\0\u{9b}ü");
+        assert_eq!(json, r#""a\u000a\u001b\u0000\u009bü""#);
+    }
 
     #[test]
     fn text_is_escaped() {
