@@ -1,6 +1,9 @@
 //! What the service manager that started the process, systemd for one, is told of it.
 
 use core::time::Duration;
+use std::io;
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 use broker_control::Control;
 use sd_notify::NotifyState;
@@ -44,7 +47,19 @@ pub(crate) async fn show_life(control: &Control) -> ! {
 
 /// Tells nobody if nobody asked to be told.
 fn tell(state: &[NotifyState<'_>]) {
-    if let Err(error) = sd_notify::notify(state) {
+    if let Err(error) = notify(state) {
         warn!(code = "service_manager_not_told", %error, "The service manager can't be told how the broker is");
     }
+}
+
+fn notify(state: &[NotifyState<'_>]) -> io::Result<()> {
+    let socket = std::env::var_os("NOTIFY_SOCKET").unwrap_or_default();
+    // `@` marks an abstract socket in sd_notify(3); the library would take it for a path.
+    let Some(name) = socket.as_encoded_bytes().strip_prefix(b"@") else {
+        return sd_notify::notify(state);
+    };
+    let lines: Vec<_> = state.iter().map(|line| format!("{line}\n")).collect();
+    let address = SocketAddr::from_abstract_name(name)?;
+    UnixDatagram::unbound()?.send_to_addr(lines.concat().as_bytes(), &address)?;
+    Ok(())
 }

@@ -2,6 +2,7 @@
 
 mod figures;
 mod records;
+mod response;
 mod spans;
 mod tap;
 
@@ -16,6 +17,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 use ureq::Agent;
 use wire_message::TopicFilter;
 
+use self::response::ExportError;
 use self::spans::Spans;
 pub use self::tap::{LogTap, LogTapGuard, StartError};
 use crate::reach::Reach;
@@ -29,7 +31,7 @@ const REQUEST_MAX: usize = 512;
 /// Time for which a request is filled.
 const FILLING: Duration = Duration::from_secs(1);
 
-/// Time between two attempts at the same.
+/// Time between two attempts to watch the traced topics.
 const AGAIN: Duration = Duration::from_secs(5);
 
 /// Who speaks.
@@ -48,24 +50,6 @@ pub struct Collector {
     endpoint: String,
     headers: Vec<(String, String)>,
     resource: Value,
-}
-
-/// Why it was not told.
-#[derive(Debug, thiserror::Error)]
-enum Untold {
-    /// It does not want to know.
-    #[error("it answers with status {0}")]
-    Status(u16),
-    /// There was no answer.
-    #[error(transparent)]
-    Transport(#[from] ureq::Error),
-}
-
-impl Untold {
-    /// Whether it would say the same of the same another time: 408 and 429 are about the moment.
-    const fn is_final(&self) -> bool {
-        matches!(self, Self::Status(status) if *status / 100 == 4 && !matches!(status, 408 | 429))
-    }
 }
 
 impl Collector {
@@ -128,30 +112,28 @@ impl Collector {
         });
     }
 
-    /// Sends one request from a thread that may wait.
+    /// Sends one request from a thread that may wait, then pauses if the collector asks for that.
     async fn tell(&self, path: &'static str, said: Value, reach: &mut Reach) {
         let collector = self.clone();
         let post = move || collector.post(path, &said);
         // Fails only when the process ends.
         if let Ok(told) = tokio::task::spawn_blocking(post).await {
             reach.note(&told);
+            if let Some(pause) = told.err().and_then(|error| error.retry_after()) {
+                sleep(pause).await;
+            }
         }
     }
 
     /// Sends one request, and waits for the answer.
-    fn post(&self, path: &str, said: &Value) -> Result<(), Untold> {
+    fn post(&self, path: &str, said: &Value) -> Result<(), ExportError> {
         let mut post = self.agent.post(format!("{}{path}", self.endpoint));
         post = post.header("content-type", "application/json");
         for (name, value) in &self.headers {
             post = post.header(name.as_str(), value.as_str());
         }
         let post = post.config().timeout_global(Some(TIMEOUT)).build();
-        let status = post.send(said.to_string())?.status();
-        if status.is_success() {
-            Ok(())
-        } else {
-            Err(Untold::Status(status.as_u16()))
-        }
+        response::check(post.send(said.to_string())?, SystemTime::now())
     }
 }
 

@@ -8,11 +8,14 @@ use std::net::SocketAddr;
 
 use broker_control::Desk;
 use tokio::net::{UdpSocket, lookup_host};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
 pub use self::lines::StatsdForm;
 use self::lines::Teller;
 use crate::reach::Reach;
+
+/// Time for an ICMP "port unreachable" to arrive, if there is another address to try.
+const REFUSAL_WAIT: Duration = Duration::from_millis(200);
 
 /// Who is told, how, and how often.
 #[derive(Clone, Debug)]
@@ -51,8 +54,27 @@ impl Statsd {
 
 /// Sends datagrams to where the name leads now.
 async fn send(server: &str, datagrams: &[String]) -> io::Result<()> {
-    let found = lookup_host(server).await?.next();
-    let address = found.ok_or_else(|| io::Error::other("the name has no address"))?;
+    let addresses: Vec<_> = lookup_host(server).await?.collect();
+    send_to_any(&addresses, datagrams).await
+}
+
+/// Sends datagrams to the first address that does not refuse them.
+async fn send_to_any(addresses: &[SocketAddr], datagrams: &[String]) -> io::Result<()> {
+    let Some((last, others)) = addresses.split_last() else {
+        return Err(io::Error::other("the name has no address"));
+    };
+    for address in others {
+        if let Ok(socket) = send_to(*address, datagrams).await {
+            sleep(REFUSAL_WAIT).await;
+            if socket.take_error()?.is_none() {
+                return Ok(());
+            }
+        }
+    }
+    send_to(*last, datagrams).await.map(drop)
+}
+
+async fn send_to(address: SocketAddr, datagrams: &[String]) -> io::Result<UdpSocket> {
     let own: SocketAddr = match address {
         SocketAddr::V4(_) => ([0; 4], 0).into(),
         SocketAddr::V6(_) => ([0; 16], 0).into(),
@@ -63,5 +85,24 @@ async fn send(server: &str, datagrams: &[String]) -> io::Result<()> {
     for datagram in datagrams {
         socket.send(datagram.as_bytes()).await?;
     }
-    Ok(())
+    Ok(socket)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_address_that_refuses_is_skipped() {
+        let bind = || UdpSocket::bind("127.0.0.1:0");
+        let (refusing, server) = (bind().await.unwrap(), bind().await.unwrap());
+        let addresses = [&refusing, &server].map(|socket| socket.local_addr().unwrap());
+        // A connected socket refuses datagrams of other senders, and keeps its port.
+        refusing.connect(addresses[1]).await.unwrap();
+        let datagrams = ["a:1|c".to_owned()];
+        send_to_any(&addresses, &datagrams).await.unwrap();
+        let mut received = [0; 16];
+        let size = server.recv(&mut received).await.unwrap();
+        assert_eq!(&received[..size], b"a:1|c");
+    }
 }

@@ -5,13 +5,14 @@ mod services;
 
 use core::net::SocketAddr;
 use core::time::Duration;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use tokio::net::lookup_host;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant as Moment;
-use tracing::debug;
+use tracing::warn;
 
 use self::file::SeedsFile;
 use super::nodes::Nodes;
@@ -64,6 +65,8 @@ pub(super) struct Search {
     places: watch::Receiver<Places>,
     nodes: Arc<Nodes>,
     file: Option<SeedsFile>,
+    /// Names whose last lookup failed. A failure is logged once, until the name resolves again.
+    unresolved: BTreeSet<String>,
 }
 
 impl Search {
@@ -73,6 +76,7 @@ impl Search {
             places,
             nodes,
             file,
+            unresolved: BTreeSet::new(),
         }
     }
 
@@ -97,12 +101,16 @@ impl Search {
             file.look().await;
             seeds.extend_from_slice(file.seeds());
         }
+        let logged = core::mem::take(&mut self.unresolved);
+        let mut is_new =
+            |name: &String| self.unresolved.insert(name.clone()) && !logged.contains(name);
         for service in &discovery.services {
             match services::look_up(service).await {
                 Ok(more) => seeds.extend(more),
-                Err(error) => {
-                    debug!(code = "service_unknown", service, %error, "A name has no SRV records");
+                Err(error) if is_new(service) => {
+                    warn!(code = "service_unknown", service, %error, "A name has no SRV records");
                 }
+                Err(_) => {}
             }
         }
         // Those that an earlier run of this process knew; of others gossip knows.
@@ -113,7 +121,10 @@ impl Search {
         for seed in &seeds {
             match lookup_host(seed).await {
                 Ok(more) => addresses.extend(more),
-                Err(error) => debug!(code = "seed_unknown", seed, %error, "A seed has no address"),
+                Err(error) if is_new(seed) => {
+                    warn!(code = "seed_unknown", seed, %error, "A seed has no address");
+                }
+                Err(_) => {}
             }
         }
         addresses

@@ -55,3 +55,15 @@ def test_a_service_says_that_it_is_alive_while_its_shards_are(idle, told):
     idle.process.send_signal(signal.SIGCONT)
     told.settimeout(20)
     assert lines(told) == ["WATCHDOG=1"]
+
+
+def test_the_socket_may_have_an_abstract_name(idle):
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as told:
+        # The kernel chooses an abstract name.
+        told.bind("")
+        told.settimeout(20)
+        idle.environment = {"NOTIFY_SOCKET": "@" + told.getsockname()[1:].decode()}
+        idle.spawn()
+        assert lines(told) == ["READY=1", "STATUS=Serving clients"]
+        assert idle.terminate() == 0
+        assert lines(told) == ["STOPPING=1"]

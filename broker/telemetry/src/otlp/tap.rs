@@ -15,7 +15,8 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
 use super::records::{Record, request};
-use super::{AGAIN, Collector, FILLING, REQUEST_MAX};
+use super::response::ExportError;
+use super::{Collector, FILLING, REQUEST_MAX};
 use crate::reach::Reach;
 
 /// Records that wait to be sent. Full: more are left out, and counted.
@@ -80,23 +81,34 @@ impl Collector {
             if missed > 0 {
                 records.push(Record::left_out(missed, SystemTime::now()));
             }
-            while !records.is_empty() {
-                let told = self.post("/v1/logs", &request(&records, &self.resource));
-                reach.note(&told);
-                match told {
-                    Ok(()) => break,
-                    // What comes next may be better; how many these were goes with it.
-                    Err(why) if why.is_final() => {
-                        left_out.fetch_add(count, Ordering::Relaxed);
-                        break;
-                    }
-                    Err(_) => thread::sleep(AGAIN),
-                }
+            if !records.is_empty() {
+                // The next request reports how many records were lost.
+                let dropped = match self.export(&records, &mut reach) {
+                    Ok(()) => 0,
+                    Err(ExportError::Rejected { count: some, .. }) => some.min(count),
+                    Err(_) => count,
+                };
+                left_out.fetch_add(dropped, Ordering::Relaxed);
             }
             if let Some(last) = last {
                 // Whoever waits no longer need not know.
                 _ = last.try_send(());
             }
+        }
+    }
+
+    /// Sends one request, and again for as long as its errors allow.
+    fn export(&self, records: &[Record], reach: &mut Reach) -> Result<(), ExportError> {
+        let request = request(records, &self.resource);
+        let mut retries = 0;
+        loop {
+            let told = self.post("/v1/logs", &request);
+            reach.note(&told);
+            match told.as_ref().err().and_then(|it| it.retry_delay(retries)) {
+                Some(delay) => thread::sleep(delay),
+                None => return told,
+            }
+            retries += 1;
         }
     }
 }

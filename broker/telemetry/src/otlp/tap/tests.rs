@@ -87,7 +87,7 @@ fn records_that_the_collector_refuses_are_counted_and_do_not_hold_up_others() {
     let collector = Collector::new(&endpoint, [], &Trust::default(), &resource);
     let (parcels, waiting) = sync_channel(9);
     let (last, _sent) = sync_channel(2);
-    for count in [1, 1, 2] {
+    for count in [1, 1, 1, 2] {
         for _ in 0..count {
             let record = Record::left_out(0, SystemTime::now());
             parcels
@@ -99,7 +99,13 @@ fn records_that_the_collector_refuses_are_counted_and_do_not_hold_up_others() {
     }
     drop(parcels);
     let sender = thread::spawn(move || collector.send(&waiting, &AtomicU64::new(0)));
-    let mut said = ["413 Payload Too Large", "400 Bad Request", "200 OK"].map(|status| {
+    let statuses = [
+        "413 Payload Too Large",
+        "400 Bad Request",
+        "500 Internal Server Error",
+        "200 OK",
+    ];
+    let mut said = statuses.map(|status| {
         let (stream, _) = listener.accept().expect("somebody comes");
         let status = format!("{status}\r\nconnection: close");
         let (_, said) = serve(&mut BufReader::new(stream), &status);
@@ -109,9 +115,9 @@ fn records_that_the_collector_refuses_are_counted_and_do_not_hold_up_others() {
     let counts = said
         .each_ref()
         .map(|records| records.as_array().map(Vec::len));
-    assert_eq!(counts, [Some(1), Some(2), Some(3)]);
-    let told = said[2][2].take().to_string();
-    assert!(told.contains("\"2\""), "{told}");
+    assert_eq!(counts, [Some(1), Some(2), Some(2), Some(3)]);
+    let told = said[3][2].take().to_string();
+    assert!(told.contains("\"3\""), "{told}");
 }
 
 #[test]
