@@ -65,6 +65,10 @@ impl From<Trouble> for TroubleView {
             Some(reason) => format!("{about}: {reason:?}"),
             None => about.to_owned(),
         };
+        let message = match trouble.limit {
+            Some(limit) => format!("{message} (limit: {limit})"),
+            None => message,
+        };
         Self {
             kind: trouble.cause.kind(),
             cause: trouble.cause.name(),

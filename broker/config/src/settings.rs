@@ -265,7 +265,10 @@ fn retained(config: &RetainerConfig, shards: u16) -> RetainedSettings {
     RetainedSettings {
         messages_max: messages.map_or(usize::MAX, share),
         bytes_max: bytes.map_or(usize::MAX, |bytes| share(bytes.0)),
-        payload_bytes_max: u32_or_max(config.max_payload_size.0),
+        payload_bytes_max: config
+            .max_payload_size
+            .finite()
+            .map_or(u32::MAX, |bytes| u32_or_max(bytes.0)),
         expiry_default_s: seconds(config.msg_expiry_interval).filter(|seconds| *seconds > 0),
         sweep_interval: if sweep.is_zero() {
             Duration::from_mins(1)

@@ -165,7 +165,10 @@ fn substitutions_see_the_file_and_the_environment_given() {
         "mqtt.max_packet_size = 2MB\nretainer.max_payload_size = ${mqtt.max_packet_size}\nnode.name = ${NAME}",
     );
     let loaded = load(Some(&path), environment).unwrap();
-    assert_eq!(loaded.config.retainer.max_payload_size, ByteCount(2 << 20));
+    assert_eq!(
+        loaded.config.retainer.max_payload_size.finite(),
+        Some(ByteCount(2 << 20))
+    );
     assert_eq!(loaded.config.node.name, "edge-7");
     assert_eq!(line(&loaded, "retainer.max_payload_size").1, Some(2));
     assert!(

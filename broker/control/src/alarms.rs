@@ -154,5 +154,6 @@ fn tell(alarm: &Alarm, node: &str) -> SysMessage {
     SysMessage {
         topic: format!("$SYS/brokers/{node}/alarms/{event}"),
         payload: payload.to_string(),
+        retain: false,
     }
 }

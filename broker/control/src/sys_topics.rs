@@ -1,8 +1,8 @@
 //! What the broker publishes about itself below `$SYS/brokers`.
 //!
 //! Names as in the field: `$SYS/brokers` (the nodes), and below `$SYS/brokers/<node>/` the topics
-//! `version`, `sysdescr`, `uptime`, `datetime`, `stats/<a/b>` and `metrics/<a/b>`. Nothing is retained:
-//! the operator's limits on retained messages are for clients, and an old figure is worth nothing.
+//! `version`, `sysdescr`, `uptime`, `datetime`, `stats/<a/b>` and `metrics/<a/b>`. The nodes, the
+//! version and the description are retained; an old figure is worth nothing.
 
 use std::time::SystemTime;
 
@@ -19,6 +19,8 @@ pub struct SysMessage {
     pub topic: String,
     /// The payload.
     pub payload: String,
+    /// Whether new subscribers get it at once.
+    pub retain: bool,
 }
 
 impl SysMessage {
@@ -26,6 +28,14 @@ impl SysMessage {
         Self {
             topic,
             payload: payload.into(),
+            retain: false,
+        }
+    }
+
+    fn retained(topic: String, payload: impl Into<String>) -> Self {
+        Self {
+            retain: true,
+            ..Self::new(topic, payload)
         }
     }
 
@@ -41,7 +51,7 @@ impl SysMessage {
             payload: self.payload.as_bytes(),
             properties: &[],
             qos: Qos::AtMostOnce,
-            retain: false,
+            retain: self.retain,
             expiry: Expiry::NEVER,
             // The shard that publishes it knows when.
             received_at: Instant::ZERO,
@@ -68,9 +78,9 @@ pub fn figures(snapshot: &Snapshot) -> Vec<SysMessage> {
     let topic = |name: &str| format!("$SYS/brokers/{}/{name}", node.name);
     let path = |dotted: &str| dotted.replace('.', "/");
     let mut messages = vec![
-        SysMessage::new("$SYS/brokers".to_owned(), node.name.clone()),
-        SysMessage::new(topic("version"), node.version),
-        SysMessage::new(topic("sysdescr"), "Skein, an MQTT broker"),
+        SysMessage::retained("$SYS/brokers".to_owned(), node.name.clone()),
+        SysMessage::retained(topic("version"), node.version),
+        SysMessage::retained(topic("sysdescr"), "Skein, an MQTT broker"),
     ];
     let gauges = snapshot.gauges();
     let gauges = gauges.iter().chain(snapshot.most.highest());

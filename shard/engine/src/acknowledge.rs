@@ -62,11 +62,18 @@ impl Engine {
                 }
                 ReasonCode::Success
             }
+            Acknowledged::Unknown if session.outbound.contains(id) => {
+                return self.wrong_acknowledgement(key, now, out);
+            }
             Acknowledged::Unknown => {
                 self.clients.counters.packets_pubrec_missed += 1;
                 ReasonCode::PacketIdentifierNotFound
             }
         };
+        if refused {
+            // [v5 4.3.3-4]: only a reason code below 0x80 is answered.
+            return Step::Done;
+        }
         let waits = self.clients.if_strict(key, waits);
         let ack = (AckKind::Pubrel, id, reason);
         self.clients.send_ack_after(key, ack, waits, out);
@@ -106,9 +113,23 @@ impl Engine {
                 self.clients.write_over(number, delivery.as_ref(), id);
                 self.exchange_over(session_key, now, out);
             }
+            Acknowledged::Unknown if session.outbound.contains(id) => {
+                return Some(self.wrong_acknowledgement(key, now, out));
+            }
             Acknowledged::SendPubrel | Acknowledged::Unknown => return None,
         }
         Some(Step::Done)
+    }
+
+    /// A message in flight awaits another type of acknowledgement, \[v311 4.8.0-1\].
+    fn wrong_acknowledgement(
+        &mut self,
+        key: ConnectionKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let why = "acknowledgement of the wrong type for the message in flight";
+        self.disconnect_because(key, ReasonCode::ProtocolError, Some(why), now, out)
     }
 
     pub(crate) fn handle_pubrel(

@@ -23,7 +23,9 @@ impl Engine {
         }
         let id = match &answer {
             Answer::Claimed(id, _)
+            | Answer::GroupBacklog(id, _)
             | Answer::Known(id)
+            | Answer::NotStored(id, _)
             | Answer::Retained(id, _)
             | Answer::Route(id, _)
             | Answer::Stored(id, _) => *id,
@@ -44,7 +46,19 @@ impl Engine {
                 self.resume(key, Wait::Stored, out);
             }
             (Request::StoreItem(key), Answer::Stored(_, entry)) => {
-                self.item_stored(key, &Waits::on(from, entry));
+                self.item_stored(key, Ok(Waits::on(from, entry)), now);
+            }
+            (Request::Store(key), Answer::NotStored(_, why)) => {
+                if let Some(connection) = self.clients.connections.get_mut(key) {
+                    connection.hold_mut().not_retained = Some(why);
+                }
+                self.resume(key, Wait::Stored, out);
+            }
+            (Request::StoreItem(key), Answer::NotStored(_, why)) => {
+                self.item_stored(key, Err(why), now);
+            }
+            (Request::GroupBacklog, Answer::GroupBacklog(_, page)) => {
+                self.backlog_page_done(*page, now, out);
             }
             (Request::Retained(session), Answer::Retained(_, chunk)) => {
                 self.retained_answered(session, from, chunk.map(|chunk| *chunk), now, out);
@@ -63,6 +77,7 @@ impl Engine {
             Request::Interest(key) => self.subscribe_answered(key, now, out),
             Request::Nobody => {}
             Request::Claim(..)
+            | Request::GroupBacklog
             | Request::Retained(_)
             | Request::Route(_)
             | Request::Store(_)

@@ -3,6 +3,8 @@
 //! They take the way of a client's publish; where that would hold the client's packet, these wait
 //! here, each for itself.
 
+mod retain;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -13,14 +15,15 @@ use wire_message::{Instant, Message, TopicRef};
 
 use crate::cluster::{InletKey, Stranded};
 use crate::engine::Engine;
-use crate::entry::Entry;
+use crate::entry::Retaining;
+use crate::key::ConnectionKey;
 use crate::limits::{BACKLOG_MAX, PUMP_MESSAGES_MAX};
 use crate::offer::Offer;
 use crate::output::Outputs;
 use crate::parcel::Parcel;
 use crate::persist::{Once, Waits};
-use crate::requests::Request;
 use crate::route::{HeldRoute, Routed, Scope, Waiter};
+use crate::will::PendingWills;
 
 /// Marks keys of the backlog's publishes.
 #[derive(Debug)]
@@ -47,6 +50,8 @@ struct Item {
     stranded: Option<Stranded>,
     /// Since when its group has no member that is known.
     alone_since: Option<Instant>,
+    /// Present if it is a will.
+    will: Option<Retaining>,
 }
 
 /// Publishes of the engine itself.
@@ -57,11 +62,15 @@ pub(crate) struct Backlog {
     ready: VecDeque<Turn>,
     /// Those that wait for room in a ring.
     blocked: Vec<Turn>,
+    /// The wills among the items.
+    pub(crate) wills: PendingWills,
 }
 
 /// What goes on when it may.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Turn {
+    /// A connection that waited for its predecessor's will.
+    Connection(ConnectionKey),
     /// The messages of another node.
     Inlet(InletKey),
     /// A publish of the engine itself.
@@ -74,6 +83,7 @@ impl Backlog {
             items: Slab::new(),
             ready: VecDeque::new(),
             blocked: Vec::new(),
+            wills: PendingWills::default(),
         }
     }
 
@@ -82,15 +92,39 @@ impl Backlog {
         self.items.len() < BACKLOG_MAX
     }
 
+    /// How many publishes wait.
+    pub(crate) const fn len(&self) -> usize {
+        self.items.len()
+    }
+
     /// Whether no publish waits.
     pub(crate) fn is_empty(&self) -> bool {
         self.items.is_empty()
     }
 
     /// Adds a publish to all that want it; `after` is written down when it is durable there.
-    pub(crate) fn push(&mut self, message: Arc<Message>, after: Vec<Operation>) {
+    pub(crate) fn push(&mut self, message: Arc<Message>, after: Vec<Operation>) -> ItemKey {
         let key = self.items.insert(Item::new(message, Scope::All, after));
         self.make_ready(key);
+        key
+    }
+
+    /// Marks a publish as a will, which its client's next connection waits for.
+    pub(crate) fn mark_will(&mut self, key: ItemKey, retaining: Retaining) {
+        if let Some(item) = self.items.get_mut(key) {
+            item.will = Some(retaining);
+            self.wills.add(item.message.publisher());
+        }
+    }
+
+    /// Takes out a publish that is done.
+    fn finish(&mut self, key: ItemKey) -> Option<Item> {
+        let item = self.items.remove(key)?;
+        if item.will.is_some() {
+            let held = self.wills.remove(item.message.publisher());
+            self.ready.extend(held.map(Turn::Connection));
+        }
+        Some(item)
     }
 
     /// The same, for a message that no session may get twice; [`Self::make_ready`] must follow.
@@ -159,7 +193,7 @@ impl Backlog {
     /// to be retained.
     pub(crate) fn give_up(&mut self, key: ItemKey) -> Option<(Once, Vec<Operation>)> {
         self.items.get(key).filter(|item| item.stored)?;
-        let item = self.items.remove(key)?;
+        let item = self.finish(key)?;
         Some((item.once?, item.after))
     }
 }
@@ -177,6 +211,7 @@ impl Item {
             offer: None,
             stranded: None,
             alone_since: None,
+            will: None,
         }
     }
 }
@@ -200,6 +235,7 @@ impl Engine {
                 return;
             };
             match turn {
+                Turn::Connection(key) => self.resume_behind_will(key, out),
                 Turn::Inlet(key) => self.run_inlet(key, now, out),
                 Turn::Item(key) => self.run_item(key, now, out),
             }
@@ -228,22 +264,8 @@ impl Engine {
         };
         let message = Arc::clone(&item.message);
         let (scope, route) = (item.scope, item.route.take());
-        if !item.stored {
-            let owner = TopicKey::new(message.topic(), self.place.seed).owner(self.place.shards);
-            if self.clients.journal.is_congested() || self.links.is_behind(owner) {
-                self.backlog.blocked.push(Turn::Item(key));
-                return;
-            }
-            if owner != self.place.shard {
-                let id = self.requests.insert(Request::StoreItem(key));
-                self.links
-                    .push(owner, Entry::RetainedStore(id, message), out);
-                return;
-            }
-            let before = self.clients.journal.operations();
-            self.store_retained(&message, now);
-            let waits = self.clients.waits_since(before);
-            self.item_stored_here(key, &waits);
+        if !item.stored && !self.retain_item(key, now, out) {
+            return;
         }
         if scope != Scope::All && route.is_none() && !self.place.epochs.is_alone() {
             // Whatever was known led to members that have gone. One shard alone knows its own.
@@ -266,7 +288,7 @@ impl Engine {
         self.clients.journal.begin();
         match self.route(&mut parcel, route.as_deref(), scope, now, out) {
             Routed::Sent(any, mut waits) => {
-                if let Some(item) = self.backlog.items.remove(key) {
+                if let Some(item) = self.backlog.finish(key) {
                     let after = match once {
                         Some(once) => once.with_receipts(item.after, &waits, self),
                         None => item.after,
@@ -319,7 +341,7 @@ impl Engine {
             return true;
         };
         let message = Arc::clone(&item.message);
-        let is_wanted = self.has_other_member(&message, group, route);
+        let is_wanted = self.has_other_member(group, route);
         let after = is_wanted.then(|| self.clients.part_with(&offer, &message));
         let item = self.backlog.items.get_mut(key);
         if let (Some(after), Some(item)) = (after.flatten(), item) {
@@ -335,19 +357,6 @@ impl Engine {
     pub(crate) fn alone_since(&mut self, key: ItemKey, now: Instant) -> Option<Instant> {
         let item = self.backlog.items.get_mut(key)?;
         Some(*item.alone_since.get_or_insert(now))
-    }
-
-    fn item_stored_here(&mut self, key: ItemKey, waits: &Waits) {
-        if let Some(item) = self.backlog.items.get_mut(key) {
-            item.stored = true;
-            item.waits.join(waits);
-        }
-    }
-
-    /// The owner has stored an item's retained message.
-    pub(crate) fn item_stored(&mut self, key: ItemKey, waits: &Waits) {
-        self.item_stored_here(key, waits);
-        self.backlog.make_ready(key);
     }
 
     /// The owners have told an item's route.

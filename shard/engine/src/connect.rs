@@ -3,12 +3,15 @@
 mod accept;
 mod authenticate;
 mod inherit;
+mod normalize;
 
 use core::num::NonZeroU32;
+use std::sync::Arc;
 
-use accept::Accepted;
+use accept::{Accepted, terms_told};
 pub(crate) use inherit::Inherited;
-use shard_session::{ConnectLimits, Negotiated, negotiate};
+use normalize::normalized;
+use shard_session::{Negotiated, negotiate};
 use wire_message::{ClientId, Instant, ShardId};
 use wire_mqtt::{
     Connack, ConnackProperties, Connect, DecodeError, Packet, ReasonCode, UserProperties, Version,
@@ -28,7 +31,7 @@ use crate::output::{Output, Outputs};
 use crate::overload::RETRY_AFTER;
 use crate::receive::Step;
 use crate::stop::Stopping;
-use crate::troubles::Cause;
+use crate::troubles::{Cause, limit};
 
 impl Engine {
     pub(crate) fn handle_connect(
@@ -38,24 +41,21 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Step {
-        let mut introduction = None;
-        if let Some(connection) = self.clients.connections.get_mut(key) {
-            connection.version = connect.version;
-            let packet_bytes_max = connect.properties.maximum_packet_size;
-            connection.packet_bytes_max = packet_bytes_max.map_or(u32::MAX, NonZeroU32::get);
-            let hold = connection.hold.as_ref();
-            introduction = hold.and_then(|hold| hold.introduction.clone());
-        }
+        let introduction = self.note_version(key, connect);
         if let Err(reason) = self.is_let_in(key, connect.version) {
             return self.refuse_connect(key, reason, None, now, out);
         }
         let introduction = introduction.as_deref();
-        let connect = &introduction.map_or(*connect, |introduction| introduction.apply(connect));
+        let connect = normalized(connect);
+        let connect = &introduction.map_or(connect, |introduction| introduction.apply(&connect));
         let settings = self.clients.settings.clone();
         let mqtt = settings.zone(self.clients.zone_at(key));
         let terms = match negotiate(connect, &mqtt.connect) {
             Ok(terms) => terms,
-            Err(reason) => return self.refuse_connect(key, reason, None, now, out),
+            Err(reason) => {
+                let client = ClientId::new(connect.client_id);
+                return self.refuse_client(key, &client, reason, now, out);
+            }
         };
         let client = self.client_id(key, introduction, &terms);
         let home = ClientId::home(client.as_str(), self.place.shards, self.place.seed);
@@ -66,7 +66,7 @@ impl Engine {
             let nobody = (&client, &Granted::default());
             let asker = |clients: &Clients| clients.new_asker(key, connect, nobody);
             self.clients.deny_will(asker, will, reason, out);
-            return self.refuse_connect(key, reason, None, now, out);
+            return self.refuse_client(key, &client, reason, now, out);
         }
         let granted = match self.let_in(key, connect, &client, introduction, out) {
             None => return Step::Held,
@@ -107,6 +107,19 @@ impl Engine {
         };
         self.accept_connect(key, connect, &terms, accepted, now, out);
         Step::Done
+    }
+
+    /// Notes what a refusal must be encoded for, and returns who the client is by its transport.
+    fn note_version(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+    ) -> Option<Arc<Introduction>> {
+        let connection = self.clients.connections.get_mut(key)?;
+        connection.version = connect.version;
+        let packet_bytes_max = connect.properties.maximum_packet_size;
+        connection.packet_bytes_max = packet_bytes_max.map_or(u32::MAX, NonZeroU32::get);
+        connection.hold.as_ref()?.introduction.clone()
     }
 
     /// Why a client that may connect is not taken in.
@@ -280,6 +293,7 @@ impl Engine {
             self.turn_away(key, connect, newcomer, (Hindrance::Limit, reason), out);
         } else if reason == ReasonCode::ServerBusy {
             self.turn_away(key, connect, newcomer, (Hindrance::Load, reason), out);
+            self.clients.set_limit(key, limit::STORE_BACKLOG);
         }
         self.refuse_client(key, newcomer.0, reason, now, out)
     }
@@ -294,8 +308,12 @@ impl Engine {
         out: &mut Outputs,
     ) -> Step {
         let cause = (Cause::ConnectRefused, Some(reason));
+        let connection = self.clients.connections.get(key);
+        let limit = connection.and_then(|connection| connection.hold.as_ref()?.limit);
+        let limit = limit.or(limit::behind(reason));
+        let limit = limit.or(limit::of_authentication(reason));
         let troubles = &mut self.clients.troubles;
-        troubles.note(client.as_str(), cause, None, now);
+        troubles.note_with_limit(client.as_str(), cause, limit, None, now);
         self.refuse_connect(key, reason, None, now, out)
     }
 
@@ -364,23 +382,5 @@ impl Engine {
         }
         let why = error.to_string();
         self.refuse_connect(key, error.reason_code(), Some(&why), now, out)
-    }
-}
-
-/// What CONNACK tells a client that is taken in; `answer`: the last word of its authentication.
-#[inline]
-fn terms_told<'a>(
-    connect: &Connect<'a>,
-    terms: &Negotiated<'_>,
-    client: &'a ClientId,
-    answer: Option<&'a [u8]>,
-    limits: &'a ConnectLimits,
-) -> ConnackProperties<'a> {
-    let asked = connect.properties.session_expiry_interval_s;
-    ConnackProperties {
-        assigned_client_id: terms.client_id.is_none().then(|| client.as_str()),
-        authentication_method: connect.properties.authentication_method,
-        authentication_data: answer,
-        ..terms.connack_properties(asked, limits)
     }
 }

@@ -71,6 +71,8 @@ pub(crate) struct Connection {
     pub(crate) silent: bool,
     /// Whether the client has proved itself anew: rules may say something else of it than when others were asked.
     pub(crate) renewed: bool,
+    /// Whether the client set the bridge bit of the protocol level.
+    pub(crate) is_bridge: bool,
 }
 
 /// A connection's token buckets.
@@ -170,6 +172,7 @@ impl Connection {
             strict: false,
             silent: false,
             renewed: false,
+            is_bridge: false,
         }
     }
 

@@ -15,6 +15,8 @@ use crate::token::Token;
 pub(crate) enum DelayError {
     /// As many wait as may.
     Full,
+    /// The delay exceeds [`DELAY_S_MAX`].
+    TooLong,
     /// The topic is not `$delayed/<seconds>/<topic>`.
     Topic,
 }
@@ -134,11 +136,11 @@ impl Engine {
             return Ok(delay_s);
         }
         let now_s = self.place.clock.at(now).0 / 1000;
-        let delay_s = delay_s.saturating_sub(now_s);
-        if delay_s > DELAY_S_MAX {
-            Err(DelayError::Topic)
+        // A time far in the past was meant as an interval.
+        if delay_s.abs_diff(now_s) > DELAY_S_MAX {
+            Err(DelayError::TooLong)
         } else {
-            Ok(delay_s)
+            Ok(delay_s.saturating_sub(now_s))
         }
     }
 
@@ -154,7 +156,7 @@ impl Engine {
             match record {
                 Some(record) => self.publish_kept(message, record),
                 None => self.backlog.push(message, Vec::new()),
-            }
+            };
         }
         if let Some(due) = self.delayed.next_due() {
             self.clients

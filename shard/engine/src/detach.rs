@@ -1,10 +1,6 @@
 //! The end of connections, and of sessions.
 
-use std::sync::Arc;
-
-use shard_session::Will;
 use shard_topics::SubscriptionId;
-use store_model::{Number, Operation};
 use wire_message::Instant;
 use wire_mqtt::{Disconnect, ReasonCode};
 
@@ -15,7 +11,7 @@ use crate::output::{Output, Outputs};
 use crate::receive::Step;
 use crate::session::Identity;
 use crate::stop::Stopping;
-use crate::troubles::Cause;
+use crate::troubles::{Cause, limit};
 
 /// Why a connection has ended whose client id somebody else came with.
 pub(crate) const TAKEN_OVER: &str = "takenover";
@@ -54,8 +50,7 @@ impl Engine {
             return Step::Last;
         }
         if disconnect.reason == ReasonCode::Success {
-            let had = session.take_will().is_some();
-            self.clients.write_will(session_key, had, now);
+            self.clients.discard_will(session_key);
         }
         out.actions.push(Output::Close {
             connection: key,
@@ -73,7 +68,28 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Step {
+        if let Some(limit) = limit::behind(reason) {
+            self.clients.set_limit(key, limit);
+        }
         self.disconnect_because(key, reason, None, now, out)
+    }
+
+    /// The same because of `limit`, which `skein why` names.
+    pub(crate) fn disconnect_over_limit(
+        &mut self,
+        key: ConnectionKey,
+        reason: ReasonCode,
+        limit: &'static str,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        self.clients.set_limit(key, limit);
+        self.disconnect_because(key, reason, None, now, out)
+    }
+
+    /// Names the transport's limit for which the driver is about to close a connection.
+    pub fn transport_over_limit(&mut self, key: ConnectionKey, limit: &'static str) {
+        self.clients.set_limit(key, limit);
     }
 
     /// Tells the client to go, and why, for people in words too, then closes.
@@ -144,9 +160,7 @@ impl Engine {
         self.clients.live -= 1;
         self.clients.counters.client_disconnected += 1;
         self.tell_disconnected(session_key, &connection, reason);
-        if let Some(cause) = Cause::of_end(reason) {
-            self.clients.note(session_key, cause, None);
-        }
+        self.clients.note_end(session_key, &connection, reason);
         if reason != TAKEN_OVER {
             self.clients.note_departure(session_key, now);
         }
@@ -180,35 +194,6 @@ impl Engine {
         if let Some(due) = self.session_due(session_key, now) {
             self.clients.arm_session(session_key, due);
         }
-    }
-
-    /// Publishes a session's will and forgets it, \[v5 3.1.2-8\], \[v5 3.1.2-10\].
-    pub(crate) fn publish_will(&mut self, key: SessionKey, now: Instant) {
-        let Some(session) = self.clients.sessions.get_mut(key) else {
-            return;
-        };
-        if let Some(will) = session.take_will() {
-            let stored = self.clients.stored(key);
-            self.publish_will_of(stored, &will, now);
-        }
-    }
-
-    /// Publishes the will of a session, which is stored if it has a number.
-    ///
-    /// A stored will becomes a message of its own on the disk, due now: its place may be that of the next connection's
-    /// will before everybody has this one.
-    pub(crate) fn publish_will_of(&mut self, session: Option<Number>, will: &Will, now: Instant) {
-        // A will can't be put off: there are no more of them than sessions.
-        let message = Arc::new(will.message_at(now).to_message());
-        if let Some(session) = session {
-            self.clients.journal.begin();
-            if let Some(record) = self.clients.write_delayed(now, &message) {
-                self.clients.journal.push(Operation::DropWill { session });
-                self.publish_kept(message, record);
-                return;
-            }
-        }
-        self.backlog.push(message, Vec::new());
     }
 
     /// Ends a session: its will is published, its subscriptions end, what waits for it is lost.

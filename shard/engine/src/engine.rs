@@ -17,6 +17,7 @@ use crate::connection::{Connection, SessionKey};
 use crate::counters::Counters;
 use crate::delayed::Delayed;
 use crate::entry::{Adoption, Answer, Entry};
+use crate::group_backlog::GroupBacklog;
 use crate::input::Input;
 use crate::key::ConnectionKey;
 use crate::limits::ROUTE_BYTES_PER_TOPIC;
@@ -26,6 +27,7 @@ use crate::overload::Overload;
 use crate::persist::Deferred;
 use crate::random::Random;
 use crate::requests::Requests;
+use crate::retained::{SearchBudget, SystemRetained};
 use crate::review::{Round, Unjudged};
 use crate::settings::{ListenerId, Settings};
 use crate::stop::Stopping;
@@ -84,6 +86,11 @@ pub struct Engine {
     pub(crate) routes: RouteCache,
     pub(crate) cursors: Cursors,
     pub(crate) retained: Retained,
+    pub(crate) retained_system: SystemRetained,
+    pub(crate) search_budget: SearchBudget,
+    pub(crate) group_backlog: GroupBacklog,
+    /// After a pause of the process, no connection times out before this.
+    pub(crate) grace_until: Instant,
     pub(crate) links: Links,
     pub(crate) requests: Requests,
     pub(crate) subscribing: Subscribing,
@@ -149,6 +156,10 @@ impl Engine {
             routes: RouteCache::new(seed, routes),
             cursors: Cursors::new(seed),
             retained: Retained::new(retained),
+            retained_system: SystemRetained::default(),
+            search_budget: SearchBudget::default(),
+            group_backlog: GroupBacklog::default(),
+            grace_until: Instant::ZERO,
             links: Links::new(place.shards),
             requests: Requests::new(seed),
             subscribing: Subscribing::new(),
@@ -288,6 +299,7 @@ impl Engine {
             }
             Entry::ExclusiveRelease(filter, session) => self.release(&filter, from, session),
             Entry::Fence(id) => self.fence(Behind::Known(from, id), now, out),
+            Entry::GroupBacklog(id, query) => self.answer_backlog(from, id, *query, out),
             Entry::InterestAdd(id, interested) => {
                 self.add_interest(&interested, from);
                 Self::answer(from, Answer::Known(id), out);
@@ -312,10 +324,12 @@ impl Engine {
                 self.crossed(received_at, sent, now);
             }
             Entry::RetainedQuery(id, query) => self.answer_retained(from, id, *query, now, out),
-            Entry::RetainedStore(id, message) => {
-                self.store_retained(&message, now);
-                let entry = self.note_written(from, true);
-                Self::answer(from, Answer::Stored(id, entry), out);
+            Entry::RetainedStore(id, message, retaining) => {
+                let answer = match self.store_retained(&message, retaining, now, out) {
+                    Ok(()) => Answer::Stored(id, self.note_written(from, true)),
+                    Err(why) => Answer::NotStored(id, why),
+                };
+                Self::answer(from, answer, out);
             }
             Entry::RouteQuery(id, topic) => self.answer_route(from, id, &topic, out),
             Entry::StoreBehind(is_behind) => self.hear_of_store(from, is_behind, out),

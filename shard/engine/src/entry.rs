@@ -21,6 +21,7 @@ use wire_mqtt::{PlainPublish, Version};
 
 use crate::access::Granted;
 use crate::cluster::{DiskCopy, Post, Tidings};
+use crate::group_backlog::{BacklogPage, BacklogQuery};
 use crate::introduction::{Certificate, Introduction, PeerProcess};
 use crate::links::Sender;
 use crate::packets::{Bundle, PacketsRef};
@@ -63,6 +64,9 @@ pub enum Entry {
     ExclusiveRelease(Box<TopicFilter>, SessionIndex),
     /// Answer when all nodes know what the receiver has told them so far. Answered with [`Answer::Known`].
     Fence(RequestId),
+    /// Redispatch the next page of what waits for absent members of a shared subscription.
+    /// Answered with [`Answer::GroupBacklog`].
+    GroupBacklog(RequestId, Box<BacklogQuery>),
     /// The sender has one session more for the filter. Answered with [`Answer::Known`].
     InterestAdd(RequestId, Box<Interested>),
     /// The sender has one session less for the filter.
@@ -88,8 +92,8 @@ pub enum Entry {
     /// Retained messages, please. Answered with [`Answer::Retained`].
     RetainedQuery(RequestId, Box<RetainedQuery>),
     /// Retain the message, or forget the topic's if the payload is empty. Answered with
-    /// [`Answer::Stored`].
-    RetainedStore(RequestId, Arc<Message>),
+    /// [`Answer::Stored`] or [`Answer::NotStored`].
+    RetainedStore(RequestId, Arc<Message>, Retaining),
     /// Whether the sender has as much to write as it may: then what its stored sessions are to get is held.
     StoreBehind(bool),
 }
@@ -145,6 +149,7 @@ impl Entry {
         match self {
             Self::ExclusiveClaim(..)
             | Self::Fence(_)
+            | Self::GroupBacklog(..)
             | Self::InterestAdd(..)
             | Self::RetainedQuery(..)
             | Self::RetainedStore(..)
@@ -249,6 +254,30 @@ pub struct GroupPick {
     pub online: bool,
 }
 
+/// Where a message to be retained comes from, which decides what happens at a limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Retaining {
+    /// A client's PUBLISH. It is refused, and the topic keeps its value.
+    Client,
+    /// The broker's own publish. It is delivered anyway, so the topic's outdated value is removed.
+    Internal,
+    /// A will of an earlier run: the same, unless its client has published to the topic since.
+    RecoveredWill,
+}
+
+/// Why a message is not retained.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotRetained {
+    /// The topic's value is being fetched from other nodes: ask again.
+    Fetching,
+    /// The limit on the number or the bytes of retained messages is reached.
+    Full,
+    /// A recovered will is older than the topic's value.
+    Superseded,
+    /// The payload exceeds the size limit.
+    TooLarge,
+}
+
 /// A chunk of retained messages that match a filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetainedQuery {
@@ -272,8 +301,12 @@ pub struct RetainedChunk {
 pub enum Answer {
     /// Whether the exclusive right was given.
     Claimed(RequestId, bool),
+    /// How far a shared subscription's backlog has been redispatched.
+    GroupBacklog(RequestId, Box<BacklogPage>),
     /// It is done: the filter is routed from here on.
     Known(RequestId),
+    /// The message is not retained.
+    NotStored(RequestId, NotRetained),
     /// The next retained messages; `None`: they are being fetched from another node, ask again.
     Retained(RequestId, Option<Box<RetainedChunk>>),
     /// The owner's part of a topic's route.

@@ -176,7 +176,6 @@ impl Engine {
     pub(crate) fn deliver_to_groups(
         &mut self,
         parcel: &mut Parcel<'_>,
-        matches: &[FilterId],
         picks: &[GroupPick],
         now: Instant,
         out: &mut Outputs,
@@ -186,12 +185,7 @@ impl Engine {
             return served;
         }
         for pick in picks {
-            let groups = matches
-                .iter()
-                .flat_map(|id| self.index.filter(*id).groups());
-            let group = groups
-                .copied()
-                .find(|id| self.index.group(*id).hash() == pick.hash);
+            let group = self.index.group_by_hash(pick.hash);
             let connected = group.is_some_and(|id| self.index.group(id).online() > 0);
             let Some(id) = group.filter(|_| connected || !pick.online) else {
                 // Its members have left; the owner of the filter knows who is there now.

@@ -21,14 +21,22 @@ use crate::limits::{PUMP_MESSAGES_MAX, SUPERSEDED_MAX};
 use crate::output::Outputs;
 use crate::requests::Request;
 
-/// How long a feed waits at first and at most before it asks an owner again that is fetching its messages.
+/// How long a feed waits at first and at most before it asks an owner again that was not ready.
 const PAUSE_MIN: Duration = Duration::from_millis(4);
 const PAUSE_MAX: Duration = Duration::from_millis(256);
+
+/// Feeds that are searched one by one.
+const UNINDEXED_MAX: usize = 16;
 
 /// The feeds of one session, in the order of its subscriptions. As many as it has subscriptions
 /// at the most.
 #[derive(Debug, Default)]
-pub(crate) struct Feeds(VecDeque<Feed>);
+pub(crate) struct Feeds {
+    queue: VecDeque<Feed>,
+    /// Every subscription that has had a feed in `queue`, so that a SUBSCRIBE with many filters does
+    /// not search the queue for each. Empty until the queue exceeds [`UNINDEXED_MAX`].
+    indexed: BTreeSet<SubscriptionId>,
+}
 
 /// The retained messages for one subscription.
 #[derive(Debug)]
@@ -59,15 +67,29 @@ pub(crate) fn is_owed(subscription: &Subscription) -> bool {
 }
 
 impl Feeds {
+    fn push(&mut self, feed: Feed) {
+        if !self.indexed.is_empty() {
+            self.indexed.insert(feed.id);
+        }
+        self.queue.push_back(feed);
+        if self.indexed.is_empty() && self.queue.len() > UNINDEXED_MAX {
+            self.indexed = self.queue.iter().map(|feed| feed.id).collect();
+        }
+    }
+
+    fn may_have(&self, id: SubscriptionId) -> bool {
+        self.indexed.is_empty() || self.indexed.contains(&id)
+    }
+
     /// Whether messages that are part of the session's state are still to be sent for a subscription.
     pub(crate) fn owe(&self, id: SubscriptionId) -> bool {
-        let mut feeds = self.0.iter().filter(|feed| feed.id == id);
+        let mut feeds = self.queue.iter().filter(|feed| feed.id == id);
         feeds.any(|feed| is_owed(&feed.subscription) && !feed.is_over())
     }
 
     /// A newer message on `topic` is being delivered.
     pub(crate) fn supersede(&mut self, topic: TopicRef<'_>) {
-        for feed in &mut self.0 {
+        for feed in &mut self.queue {
             if !feed.filter.as_ref().matches(topic) {
                 continue;
             }
@@ -80,14 +102,20 @@ impl Feeds {
 
     /// The subscription is written down anew: what its feed would note about its end is out of date.
     pub(crate) fn replace(&mut self, id: SubscriptionId) {
-        let feeds = self.0.iter_mut().filter(|feed| feed.id == id);
+        if !self.may_have(id) {
+            return;
+        }
+        let feeds = self.queue.iter_mut().filter(|feed| feed.id == id);
         feeds.for_each(|feed| feed.is_noted = false);
     }
 
     /// The subscription has ended.
     pub(crate) fn remove(&mut self, id: SubscriptionId) {
+        if !self.may_have(id) {
+            return;
+        }
         // The answer to a question under way is for the first feed: it must stay until then.
-        self.0.retain_mut(|feed| {
+        self.queue.retain_mut(|feed| {
             if feed.id == id {
                 feed.chunk.clear();
                 feed.owners = ShardSet::EMPTY;
@@ -130,7 +158,7 @@ impl Engine {
         let is_ahead = self.place.epochs.is_in_cluster();
         let feeds = session.feeds_or_default();
         feeds.remove(id);
-        feeds.0.push_back(Feed {
+        feeds.push(Feed {
             id,
             filter,
             subscription,
@@ -153,8 +181,8 @@ impl Engine {
         let Some(feeds) = session.feeds_mut() else {
             return;
         };
-        let feed = feeds.0.pop_front();
-        if feeds.0.is_empty() {
+        let feed = feeds.queue.pop_front();
+        if feeds.queue.is_empty() {
             session.end_feeds();
         }
         if let Some(feed) = feed.filter(|feed| feed.is_noted) {
@@ -173,7 +201,7 @@ impl Engine {
             let Some(feeds) = session.feeds_mut() else {
                 return;
             };
-            let Some(feed) = feeds.0.front_mut() else {
+            let Some(feed) = feeds.queue.front_mut() else {
                 session.end_feeds();
                 return;
             };
@@ -205,7 +233,7 @@ impl Engine {
         };
         let query = RetainedQuery {
             filter: feed.filter.clone(),
-            after: feed.cursor.take(),
+            after: feed.cursor.clone(),
         };
         if owner == here {
             let chunk = self.chunk_for_feed(query, now, out);
@@ -326,7 +354,7 @@ impl Engine {
             .sessions
             .get_mut(key)?
             .feeds_mut()?
-            .0
+            .queue
             .front_mut()
     }
 }

@@ -11,6 +11,7 @@ use crate::cluster::Claimed;
 use crate::connect::Inherited;
 use crate::connection::{Connection, SessionKey};
 use crate::engine::Engine;
+use crate::entry::NotRetained;
 use crate::exchange::Exchange;
 use crate::introduction::{Certificate, Introduction, PeerProcess};
 use crate::key::ConnectionKey;
@@ -30,6 +31,10 @@ pub(crate) struct Hold {
     pub(crate) charged: bool,
     /// Its retained message is with its owner; what is to be durable before it is acknowledged.
     pub(crate) stored: Option<Waits>,
+    /// The owner refused to retain its message.
+    pub(crate) not_retained: Option<NotRetained>,
+    /// The limit that ends or refuses the connection, as `skein why` names it.
+    pub(crate) limit: Option<&'static str>,
     /// Until when it waits for the store.
     pub(crate) until: Option<Instant>,
     /// It waited for the store as long as it may.
@@ -100,6 +105,8 @@ pub(crate) enum Wait {
     Stored,
     /// The owners of filters, for a SUBSCRIBE that is consumed already.
     Subscribed,
+    /// The will of the client's previous connection to be routed, until this time at the latest.
+    Will(Instant),
     /// The word of all shards on who has a message that is repeated.
     Witnesses,
 }

@@ -40,6 +40,7 @@ mod fan_out;
 mod feed;
 mod flapping;
 mod gauges;
+mod group_backlog;
 mod hold;
 mod input;
 mod inquiry;
@@ -82,6 +83,7 @@ mod troubles;
 mod twins;
 mod unsubscribe;
 mod watch;
+mod will;
 mod zones;
 
 pub use access::{
@@ -100,12 +102,13 @@ pub use division::Division;
 pub use door::Door;
 pub use engine::{Engine, Place, Refused};
 pub use entry::{
-    Adoption, Answer, Entry, GroupPick, InterestWish, Interested, KeptFrame, Packets, Picks,
-    Publish, RequestId, RetainedChunk, RetainedQuery,
+    Adoption, Answer, Entry, GroupPick, InterestWish, Interested, KeptFrame, NotRetained, Packets,
+    Picks, Publish, RequestId, RetainedChunk, RetainedQuery, Retaining,
 };
 pub use exchange::{AuthenticationStep, Memory};
 pub use flapping::FlappingSettings;
 pub use gauges::Gauges;
+pub use group_backlog::{BacklogPage, BacklogQuery};
 pub use input::{Input, Next, Received};
 pub use inquiry::{
     Bookmark, ClientFilter, ClientView, ConnectionView, DelayedId, DelayedView, Finding, Inquiry,

@@ -221,6 +221,20 @@ pub const ROUTE_BYTES_PER_TOPIC: usize = 1024;
 /// asked for when this one has gone out.
 pub const RETAINED_CHUNK_MAX: usize = 128;
 
+/// Retained topics that wildcard searches skip in one turn, for all subscriptions together: about 2 ms. Full: they go on
+/// after a short pause.
+pub const RETAINED_SKIPS_PER_TURN_MAX: usize = 2048;
+
+/// Filters of one SUBSCRIBE that are registered in one turn. Full: the next tick of the timers, 8 ms later, goes on.
+pub const FILTERS_PER_TURN_MAX: usize = 4096;
+
+/// Messages taken from an absent member of a shared subscription at once. Full: the next page follows when a connected
+/// member's queue is empty.
+pub const GROUP_BACKLOG_PAGE_MAX: usize = 256;
+
+/// Longest time after a pause of the process in which no connection times out. Full: timeouts apply again.
+pub const PAUSE_GRACE_MAX: Duration = Duration::from_secs(10);
+
 /// Filters that are looked at in one call to find what another node has asked for: less than a millisecond. Full: the
 /// search goes on in the next turn.
 pub const SURVEYED_FILTERS_MAX: usize = 4096;
@@ -242,7 +256,7 @@ pub const AUTO_SUBSCRIPTIONS_MAX: usize = 30;
 /// Rewrite rules. Full: refused when the configuration is checked.
 pub const REWRITE_RULES_MAX: usize = 30;
 
-/// Longest delay of `$delayed`, seconds; more is read as a Unix time. Full: refused with 0x90.
+/// Longest delay of `$delayed`, seconds; more is read as a Unix time, at most this far from now. Full: refused with 0x90.
 pub const DELAY_S_MAX: u64 = 42_949_670;
 
 const _: () = assert!(

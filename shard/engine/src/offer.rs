@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use shard_session::Record;
-use shard_topics::{GroupId, GroupRoute, Pending, TopicKey};
-use wire_message::{Instant, Message};
+use shard_topics::{GroupId, GroupRoute, Pending};
+use wire_message::Instant;
 use wire_mqtt::PacketId;
 
 use crate::connection::SessionKey;
@@ -66,12 +66,7 @@ impl Engine {
     /// Whether a shared subscription has more members than the one who has gone, as far as is known: somebody else gets
     /// it then, also if nobody is connected, for a session may end before its client is back. Without a `route` there is
     /// only this shard.
-    pub(crate) fn has_other_member(
-        &mut self,
-        message: &Message,
-        group: u64,
-        route: Option<&Pending>,
-    ) -> bool {
+    pub(crate) fn has_other_member(&self, group: u64, route: Option<&Pending>) -> bool {
         if let Some(route) = route {
             let mut groups = route.route().groups.iter();
             let found = groups.find(|found| found.hash == group);
@@ -83,10 +78,7 @@ impl Engine {
             };
             return found.is_some_and(|found| members(found) > 1);
         }
-        let key = TopicKey::new(message.topic(), self.place.seed);
-        let matches = self.routes.local_matches(key, &self.index).iter();
-        let groups = matches.flat_map(|id| self.index.filter(*id).groups());
-        let mut groups = groups.map(|id| self.index.group(*id));
-        groups.any(|found| found.hash() == group && found.members().len() > 1)
+        let found = self.index.group_by_hash(group);
+        found.is_some_and(|id| self.index.group(id).members().len() > 1)
     }
 }

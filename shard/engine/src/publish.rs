@@ -20,6 +20,7 @@ use crate::persist::Waits;
 use crate::receive::Step;
 use crate::route::{HeldRoute, Routed, Scope, Waiter};
 use crate::settings::RewriteAction;
+use crate::troubles::limit;
 
 /// Why a PUBLISH is not taken.
 enum Fault {
@@ -45,6 +46,9 @@ impl Engine {
         // Before all else: an alias holds from here on, whatever becomes of the message.
         let topic = match self.resolve_alias(key, publish) {
             Ok(topic) => topic,
+            Err(reason @ ReasonCode::QuotaExceeded) => {
+                return self.disconnect_over_limit(key, reason, limit::ALIAS_BYTES, now, out);
+            }
             Err(reason) => return self.disconnect(key, reason, now, out),
         };
         let arrival = self.arrival(session, publish, now);
@@ -57,12 +61,14 @@ impl Engine {
                 self.acknowledge(key, publish, ReasonCode::Success, waits, out);
                 Step::Done
             }
-            Arrival::TooManyAwaited if self.is_v5(key) => {
+            // Only a 5.0 client has this limit.
+            Arrival::TooManyAwaited => {
+                let topic = Some(topic.as_ref().as_str());
+                self.clients.note_limit(session, limit::AWAITING_REL, topic);
                 self.clients.counters.packets_publish_quota_exceeded += 1;
                 self.acknowledge(key, publish, ReasonCode::QuotaExceeded, Waits::NONE, out);
                 Step::Done
             }
-            Arrival::TooManyAwaited => self.close(key, now, out),
             Arrival::Violation(reason) => {
                 self.clients.counters.packets_publish_quota_exceeded += 1;
                 self.disconnect(key, reason, now, out)
@@ -132,6 +138,10 @@ impl Engine {
             }
             Err(Fault::Refuse(reason)) => {
                 self.clients.counters.packets_publish_error += 1;
+                if !keeps_limits(topic.as_str(), &self.clients.settings.mqtt) {
+                    self.clients
+                        .note_limit(session, limit::TOPIC, Some(topic.as_str()));
+                }
                 self.clients
                     .deny_topic(session, publish, topic, reason, out);
                 return self.refuse_publish(key, publish, reason, out);
@@ -193,9 +203,9 @@ impl Engine {
         let mut parcel = Parcel::borrowed(message, now);
         let mut retained = Waits::NONE;
         if publish.retain {
-            match self.retain(key, &mut parcel, now, out) {
-                None => return Step::Held,
-                Some(waits) => retained = waits,
+            match self.retain(key, publish, &mut parcel, now, out) {
+                Err(step) => return step,
+                Ok(waits) => retained = waits,
             }
         }
         let silent = self.clients.settings.retained.clear_is_silent;

@@ -133,6 +133,9 @@ impl Engine {
         let size = match frame(rest, limit) {
             Ok(Frame::Whole { size }) => size as usize,
             Ok(Frame::More { wanted }) => {
+                if connected {
+                    self.part_received(key, now);
+                }
                 return Err(Next::More {
                     wanted: wanted as usize,
                 });
@@ -150,6 +153,15 @@ impl Engine {
             Step::Done => Ok(size),
             Step::Gone | Step::Last => Err(Next::Gone),
             Step::Held => Err(Next::Paused),
+        }
+    }
+
+    /// Part of a packet is activity for keep-alive, and the rest must keep coming.
+    fn part_received(&mut self, key: ConnectionKey, now: Instant) {
+        let stall_max = self.clients.mqtt_at(key).connect_timeout;
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.keep_alive.part_received(now);
+            self.clients.arm_connection(key, now + stall_max);
         }
     }
 

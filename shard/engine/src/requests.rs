@@ -24,6 +24,8 @@ pub(crate) enum Request {
     Arrival(u64, u64),
     /// The exclusive right for an item of a SUBSCRIBE.
     Claim(SubscribeKey, usize),
+    /// A page of a shared subscription's backlog being redispatched.
+    GroupBacklog,
     /// A filter of a SUBSCRIBE being known.
     Interest(SubscribeKey),
     /// Nothing: nobody waits for the answer.

@@ -4,11 +4,13 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use store_model::Operation;
-use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicName};
+use wire_message::{
+    Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicFilter, TopicName,
+};
 
 use crate::engine::Engine;
-use crate::entry::{Answer, RequestId, RetainedChunk, RetainedQuery};
-use crate::limits::{RETAINED_CHUNK_MAX, TIMERS_PER_TURN_MAX};
+use crate::entry::{Answer, NotRetained, RequestId, RetainedChunk, RetainedQuery, Retaining};
+use crate::limits::{RETAINED_CHUNK_MAX, RETAINED_SKIPS_PER_TURN_MAX, TIMERS_PER_TURN_MAX};
 use crate::output::Outputs;
 use crate::token::Token;
 
@@ -21,30 +23,109 @@ pub(crate) enum Excess {
     TooLarge,
 }
 
+/// The few retained messages below `$SYS/`. They describe this process, so they are not stored,
+/// replicated, or counted against the operator's limits.
+#[derive(Debug, Default)]
+pub(crate) struct SystemRetained(Vec<Arc<Message>>);
+
+impl SystemRetained {
+    fn set(&mut self, message: &Arc<Message>) {
+        self.0.retain(|old| old.topic() != message.topic());
+        self.0.push(Arc::clone(message));
+    }
+
+    fn matching(&self, filter: &TopicFilter) -> impl Iterator<Item = Arc<Message>> {
+        let matches = |message: &&Arc<Message>| filter.as_ref().matches(message.topic());
+        self.0.iter().filter(matches).cloned()
+    }
+}
+
+/// Topics that wildcard searches have skipped in the current turn, for all subscriptions together.
+#[derive(Debug, Default)]
+pub(crate) struct SearchBudget {
+    turn: Instant,
+    skipped: usize,
+}
+
+impl SearchBudget {
+    fn has_room(&mut self, now: Instant) -> bool {
+        if self.turn != now {
+            (self.turn, self.skipped) = (now, 0);
+        }
+        self.skipped < RETAINED_SKIPS_PER_TURN_MAX
+    }
+}
+
 impl Engine {
     /// Retains a message of a topic that this shard owns, or forgets the topic's if the payload is
-    /// empty. What exceeds a limit is not retained, and counted; the topic has none then.
+    /// empty. What exceeds a limit is not retained, and counted.
     ///
     /// # Specification
     ///
     /// \[v5 3.3.1-5\] to \[v5 3.3.1-8\], \[v311 3.3.1-5\], \[v311 3.3.1-10\], \[v311 3.3.1-11\].
-    pub(crate) fn store_retained(&mut self, message: &Arc<Message>, now: Instant) {
+    pub(crate) fn store_retained(
+        &mut self,
+        message: &Arc<Message>,
+        retaining: Retaining,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<(), NotRetained> {
+        if retaining == Retaining::RecoveredWill {
+            self.check_recovered_will(message, now, out)?;
+        }
+        if message.topic().as_str().starts_with("$SYS/") {
+            self.retained_system.set(message);
+            return Ok(());
+        }
         if message.payload().is_empty() {
             self.retained.clear(message.topic());
             self.write_retained(message, now);
-            return;
+            return Ok(());
         }
         let message = self.with_life(message, now);
         match self.hold_retained(&message) {
             Ok(()) => {
                 self.clients.counters.messages_retained += 1;
                 self.write_retained(&message, now);
+                Ok(())
             }
             Err(excess) => {
                 self.count_excess(excess);
-                // What was there is not the topic's last message any more.
-                self.forget_retained(&message.topic().to_owned(), now);
+                if retaining != Retaining::Client {
+                    // What was there is not the topic's last message any more.
+                    self.forget_retained(&message.topic().to_owned(), now);
+                }
+                Err(match excess {
+                    Excess::Full => NotRetained::Full,
+                    Excess::TooLarge => NotRetained::TooLarge,
+                })
             }
+        }
+    }
+
+    /// A client may have reconnected to another node while this one was down. Its old will must not
+    /// replace what it has retained since.
+    fn check_recovered_will(
+        &mut self,
+        will: &Message,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<(), NotRetained> {
+        let Some(restored_until) = self.replicas_restored_until() else {
+            return Ok(());
+        };
+        if let Ok(filter) = TopicFilter::try_from(will.topic().as_str())
+            && !self.has_retained_for(&filter, now, out)
+        {
+            return Err(NotRetained::Fetching);
+        }
+        match self.retained.get(will.topic(), now) {
+            Some(last)
+                if last.publisher() == will.publisher() && last.received_at() > restored_until =>
+            {
+                Err(NotRetained::Superseded)
+            }
+            Some(_) | None => Ok(()),
         }
     }
 
@@ -129,27 +210,51 @@ impl Engine {
         Self::answer(from, Answer::Retained(id, chunk), out);
     }
 
-    /// A chunk for a new subscription; `None`: not yet, its messages are being fetched from another node.
+    /// A chunk for a new subscription; `None`: ask again, because its messages are being fetched from
+    /// another node or this turn has searched enough.
     pub(crate) fn chunk_for_feed(
         &mut self,
         query: RetainedQuery,
         now: Instant,
         out: &mut Outputs,
     ) -> Option<RetainedChunk> {
-        let is_here = query.after.is_some() || self.has_retained_for(&query.filter, now, out);
-        is_here.then(|| self.retained_chunk(query, now))
+        let is_search = query.filter.as_ref().is_wildcard();
+        if is_search && !self.search_budget.has_room(now) {
+            return None;
+        }
+        let mut messages = Vec::new();
+        if query.after.is_none() {
+            if !self.has_retained_for(&query.filter, now, out) {
+                return None;
+            }
+            messages.extend(self.retained_system.matching(&query.filter));
+        }
+        let (chunk, skipped) = self.scan_retained(query, messages, now);
+        if is_search {
+            self.search_budget.skipped += skipped;
+        }
+        Some(chunk)
     }
 
     /// The next retained messages of this shard that match, and where to go on.
     pub(crate) fn retained_chunk(&self, query: RetainedQuery, now: Instant) -> RetainedChunk {
-        let mut messages = Vec::new();
+        self.scan_retained(query, Vec::new(), now).0
+    }
+
+    /// Appends the next matches to `messages`; also returns how many topics were skipped.
+    fn scan_retained(
+        &self,
+        query: RetainedQuery,
+        mut messages: Vec<Arc<Message>>,
+        now: Instant,
+    ) -> (RetainedChunk, usize) {
         let mut cursor = query.after.unwrap_or_default();
-        let filter = query.filter.as_ref();
-        let last = self
-            .retained
-            .scan(filter, &mut cursor, RETAINED_CHUNK_MAX, now, &mut messages);
+        let (filter, limit) = (query.filter.as_ref(), RETAINED_CHUNK_MAX);
+        let (last, skipped) =
+            self.retained
+                .scan_counting(filter, &mut cursor, limit, now, &mut messages);
         let after = (!last).then_some(cursor);
-        RetainedChunk { messages, after }
+        (RetainedChunk { messages, after }, skipped)
     }
 
     /// Has the next sweep for expired retained messages come.

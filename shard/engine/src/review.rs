@@ -140,7 +140,7 @@ impl Engine {
             return;
         };
         let Some(connection_key) = session.connection else {
-            self.review_left_will(key, now, out);
+            self.review_left_will(key, out);
             return;
         };
         let Some(connection) = self.clients.connections.get(connection_key) else {
@@ -153,7 +153,7 @@ impl Engine {
             // It would be published when the connection ends.
             let mut lost = self.judge_held(key, since, now).lost;
             lost.retain(|(thing, _)| *thing == Held::Will);
-            self.take_away(key, &lost, now, out);
+            self.take_away(key, &lost, out);
             // MQTT 5.0 section 3.14.2.1: a ban can be told in CONNACK only.
             let reason = if reason == ReasonCode::Banned {
                 ReasonCode::AdministrativeAction
@@ -167,7 +167,7 @@ impl Engine {
             return;
         }
         let Judged { lost, open } = self.judge_held(key, since, now);
-        self.take_away(key, &lost, now, out);
+        self.take_away(key, &lost, out);
         if !open.is_empty() {
             self.leave_to_others(key, since, now, out);
         }
@@ -193,7 +193,7 @@ impl Engine {
 
     /// Takes back the will of a client that is gone, if it may not have it published any more. What others have said about it
     /// holds.
-    fn review_left_will(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+    fn review_left_will(&mut self, key: SessionKey, out: &mut Outputs) {
         let session = self.clients.sessions.get(key);
         let Some((asker, wish)) = session.and_then(|session| session.author()) else {
             return;
@@ -205,14 +205,7 @@ impl Engine {
         let (asker, act) = (asker.clone(), Act::Keep(wish.clone()));
         let why = (Hindrance::Access, ReasonCode::NotAuthorized);
         self.clients.tell_denial(|_| Some(asker), act, why, out);
-        self.withdraw_will(key, now);
-    }
-
-    fn withdraw_will(&mut self, key: SessionKey, now: Instant) {
-        if let Some(session) = self.clients.sessions.get_mut(key) {
-            session.take_will();
-            self.clients.write_will(key, true, now);
-        }
+        self.clients.discard_will(key);
     }
 
     /// Looks at what a client has: its subscriptions and its will. What others have said about it holds if no change of rules
@@ -289,13 +282,7 @@ impl Engine {
 
     /// Ends what is no longer allowed. No client has to go for it: it was allowed when it was made, and would be there again
     /// after each return.
-    fn take_away(
-        &mut self,
-        key: SessionKey,
-        lost: &[(Held, Wish)],
-        now: Instant,
-        out: &mut Outputs,
-    ) {
+    fn take_away(&mut self, key: SessionKey, lost: &[(Held, Wish)], out: &mut Outputs) {
         let mut ids = Vec::new();
         for (thing, wish) in lost {
             match thing {
@@ -303,7 +290,7 @@ impl Engine {
                 Held::Will => {
                     let reason = ReasonCode::NotAuthorized;
                     self.clients.deny(key, Act::Keep(wish.clone()), reason, out);
-                    self.withdraw_will(key, now);
+                    self.clients.discard_will(key);
                 }
             }
         }

@@ -209,7 +209,7 @@ impl Engine {
         }
         // Groups that have it were not picked.
         self.clients.end_skipping();
-        let groups = self.deliver_to_groups(parcel, matches, picked, now, out);
+        let groups = self.deliver_to_groups(parcel, picked, now, out);
         if let Some(taking) = taking.as_ref().filter(|_| stored) {
             self.write_receipt(taking, groups);
         }

@@ -165,6 +165,10 @@ impl Session {
         self.rare.as_ref()?.will.as_deref()
     }
 
+    pub(crate) fn will_mut(&mut self) -> Option<&mut Will> {
+        self.rare.as_mut()?.will.as_deref_mut()
+    }
+
     pub(crate) fn set_will(&mut self, will: Box<Will>) {
         self.rare.get_or_insert_default().will = Some(will);
     }

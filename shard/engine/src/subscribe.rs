@@ -6,24 +6,27 @@ mod everywhere;
 mod store;
 
 use core::num::NonZeroU32;
+use core::time::Duration;
 
 use shard_table::{Key, Slab};
 use shard_topics::{RetainHandling, SessionIndex, Subscription, SubscriptionId};
 use wire_message::{FilterTarget, Instant, Qos};
-use wire_mqtt::{FilterRequest, PacketId, ReasonCode, Subscribe};
+use wire_mqtt::{FilterRequest, PacketId, ReasonCode, Subscribe, Version};
 
 use crate::connection::SessionKey;
 use crate::engine::Engine;
 use crate::entry::Entry;
 use crate::hold::Wait;
 use crate::key::ConnectionKey;
+use crate::limits::FILTERS_PER_TURN_MAX;
 use crate::naming::keeps_limits;
 use crate::output::Outputs;
 use crate::receive::Step;
 use crate::requests::Request;
 use crate::rights::Rights;
 use crate::settings::RewriteAction;
-use crate::troubles::Cause;
+use crate::token::Token;
+use crate::troubles::{Cause, limit};
 
 /// Marks keys of SUBSCRIBEs in progress.
 #[derive(Debug)]
@@ -42,6 +45,8 @@ pub(crate) struct Progress {
     session: SessionKey,
     packet_id: Option<PacketId>,
     items: Vec<Item>,
+    /// How many of the items have been started.
+    started: usize,
     /// Answers to come.
     awaited: usize,
     /// Other nodes are being told, or nobody waits for that.
@@ -78,13 +83,15 @@ impl Engine {
         let Some((session, _)) = self.clients.session_of(key) else {
             return Step::Gone;
         };
-        // [v5 3.8.3-4].
+        let connection = self.clients.connections.get(key);
+        let is_bridge = connection.is_some_and(|connection| connection.is_bridge);
+        let is_v5 = connection.is_some_and(|connection| connection.version == Version::V5);
         let shared = |request: &FilterRequest<'_>| request.filter.starts_with("$share/");
-        if subscribe
-            .requests
-            .iter()
-            .any(|request| request.no_local && shared(&request))
-        {
+        // [v5 3.8.3-4]; [v311 4.7.3-1] with [v311 4.8.0-1].
+        let violates = |request: FilterRequest<'_>| {
+            request.no_local && shared(&request) || request.filter.is_empty() && !is_v5
+        };
+        if subscribe.requests.iter().any(violates) {
             return self.disconnect(key, ReasonCode::ProtocolError, now, out);
         }
         let (rights, grounds) = self.rights_to_subscribe(key, session, subscribe, out);
@@ -103,7 +110,12 @@ impl Engine {
             .subscription_id
             .and_then(NonZeroU32::new);
         let mut items = Vec::with_capacity(verdicts.len().max(1));
-        for (place, request) in subscribe.requests.iter().enumerate() {
+        for (place, mut request) in subscribe.requests.iter().enumerate() {
+            if is_bridge {
+                // A bridge relies on getting no echo, and passes RETAIN on.
+                request.no_local = !shared(&request);
+                request.retain_as_published = true;
+            }
             let asked = Asked {
                 text: request.filter,
                 subscription: wanted(&request, identifier),
@@ -113,7 +125,11 @@ impl Engine {
                 let filter = Some(request.filter);
                 self.clients.note(session, Cause::SubscribeDenied, filter);
             }
-            items.push(self.check_subscription(session, &asked, verdict));
+            let item = self.check_subscription(session, &asked, verdict);
+            if item.code.is_error() {
+                self.note_refused_filter(session, &item);
+            }
+            items.push(item);
         }
         self.count_subscribe(&items);
         let waits = self.waits_for_nodes(session, subscribe);
@@ -161,6 +177,19 @@ impl Engine {
             Ok(_) if code.is_error() => code,
             Ok(target) if is_there(target) => code,
             Ok(_) => ReasonCode::QuotaExceeded,
+        }
+    }
+
+    /// Names the limit, if one refused the filter.
+    #[cold]
+    fn note_refused_filter(&mut self, session: SessionKey, item: &Item) {
+        let mqtt = &self.clients.settings.mqtt;
+        let is_too_long = item.code == ReasonCode::TopicFilterInvalid
+            && FilterTarget::parse(&item.text)
+                .is_ok_and(|it| !keeps_limits(it.filter().as_str(), mqtt));
+        let limit = is_too_long.then_some(limit::TOPIC);
+        if let Some(limit) = limit.or(limit::behind(item.code)) {
+            self.clients.note_limit(session, limit, Some(&item.text));
         }
     }
 
@@ -245,24 +274,46 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let count = items.len();
         let packet_id = packet.map(|(packet_id, _)| packet_id);
         let progress = Progress {
             connection,
             session,
             packet_id,
             items,
+            started: 0,
             awaited: 1,
             is_told: !packet.is_some_and(|(_, waits)| waits),
         };
         let key = self.subscribing.insert(progress);
-        for place in 0..count {
-            self.start_item(key, place, out);
-        }
-        // Only now can the last answer be the last.
-        self.subscribe_answered(key, now, out);
+        self.subscribe_slice(key, now, out);
         if self.subscribing.contains(key) && packet_id.is_some() {
             self.hold(connection, Wait::Subscribed);
+        }
+    }
+
+    /// Registers the next filters of a SUBSCRIBE; the rest follows in later turns.
+    pub(crate) fn subscribe_slice(&mut self, key: SubscribeKey, now: Instant, out: &mut Outputs) {
+        let Some(progress) = self.subscribing.get_mut(key) else {
+            return;
+        };
+        if progress.started > 0 && !self.clients.connections.contains(progress.connection) {
+            // The session may have another client by now.
+            progress.items.truncate(progress.started);
+        }
+        let (start, count) = (progress.started, progress.items.len());
+        let end = count.min(start + FILTERS_PER_TURN_MAX);
+        progress.started = end;
+        for place in start..end {
+            self.start_item(key, place, out);
+        }
+        if end < count {
+            let next = now + Duration::from_nanos(1);
+            self.clients
+                .wheel
+                .schedule(next, Token::Subscribe(key).to_bits());
+        } else {
+            // Only now can the last answer be the last.
+            self.subscribe_answered(key, now, out);
         }
     }
 

@@ -13,9 +13,10 @@ use crate::detach::Detach;
 use crate::engine::Engine;
 use crate::hold::Wait;
 use crate::key::ConnectionKey;
-use crate::limits::TIMERS_PER_TURN_MAX;
+use crate::limits::{PAUSE_GRACE_MAX, TIMERS_PER_TURN_MAX};
 use crate::output::{Output, Outputs};
 use crate::token::Token;
+use crate::troubles::limit;
 
 impl Engine {
     /// Does what is due at `now`. Early or repeated calls are harmless.
@@ -32,11 +33,14 @@ impl Engine {
                 Token::Denials => self.clients.tell_untold(out),
                 Token::Delayed => self.publish_delayed(now),
                 Token::Dismiss => self.dismiss_more(now, out),
+                Token::GroupBacklog => self.group_backlog_timer(now, out),
                 Token::Item(key) => self.ask_receipts(key),
+                Token::ItemRetry(key) => self.backlog.make_ready(key),
                 Token::Retained => self.sweep_retained(now),
                 Token::Review => self.go_on_reviewing(now, out),
                 Token::Session(key) => self.session_timer(key, now, out),
                 Token::Stop => self.stop_timer(now, out),
+                Token::Subscribe(key) => self.subscribe_slice(key, now, out),
                 Token::Unjudged => self.ask_again(now, out),
             }
         }
@@ -53,6 +57,20 @@ impl Engine {
         wheel.into_iter().chain(self.survey_due()).min()
     }
 
+    /// The driver did not run for `length`, until `now`. Clients could not be heard meanwhile, so no
+    /// connection times out for as long again, at most [`PAUSE_GRACE_MAX`].
+    pub fn paused(&mut self, length: Duration, now: Instant) {
+        self.grace_until = self.grace_until.max(now + length.min(PAUSE_GRACE_MAX));
+    }
+
+    /// A transport received bytes that it cannot pass on yet, such as part of a TLS record. They
+    /// count as activity for keep-alive.
+    pub fn bytes_arrived(&mut self, key: ConnectionKey, now: Instant) {
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.keep_alive.bytes_received(now);
+        }
+    }
+
     fn connection_timer(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return;
@@ -62,12 +80,14 @@ impl Engine {
             return;
         }
         connection.armed = UNARMED;
-        let is_refused = connection_refused(connection, now);
+        let in_grace = now < self.grace_until;
+        let is_refused = !in_grace && connection_refused(connection, now);
         let paced = connection.session.filter(|_| connection.is_paced());
-        if let Some(Wait::Rate(until)) = connection.hold.as_ref().and_then(|hold| hold.waiting)
+        let waiting = connection.hold.as_ref().and_then(|hold| hold.waiting);
+        if let Some(wait @ (Wait::Rate(until) | Wait::Will(until))) = waiting
             && until <= now
         {
-            self.resume(key, Wait::Rate(until), out);
+            self.resume(key, wait, out);
         }
         if is_refused {
             self.resume(key, Wait::Store, out);
@@ -77,6 +97,15 @@ impl Engine {
         }
         match self.connection_due(key, now) {
             Some((due, _)) if due > now => self.clients.arm_connection(key, due),
+            Some((_, overdue)) if in_grace && overdue != Overdue::Grant => {
+                let again = self.grace_until.min(now + GRACE_CHECK);
+                self.clients.arm_connection(key, again);
+            }
+            Some((_, Overdue::Packet)) => {
+                self.clients.counters.client_keep_alive_timeout += 1;
+                let reason = ReasonCode::KeepAliveTimeout;
+                self.disconnect_over_limit(key, reason, limit::PACKET_STALL, now, out);
+            }
             Some((_, Overdue::Connect)) => {
                 self.clients.counters.client_connect_timeout += 1;
                 self.close(key, now, out);
@@ -136,9 +165,12 @@ impl Engine {
             .keep_alive
             .due(now)
             .filter(|_| connection.is_waiting());
+        let stall_max = settings.zone(connection.zone).connect_timeout;
+        let packet = connection.keep_alive.stalled_at(stall_max, now);
+        let packet = packet.filter(|_| !connection.is_waiting());
         let again = waiting.map(|due| due.max(now + HELD_CHECK));
         let rate = match connection.hold.as_ref().and_then(|hold| hold.waiting) {
-            Some(Wait::Rate(until)) => Some(until),
+            Some(Wait::Rate(until) | Wait::Will(until)) => Some(until),
             _ => None,
         };
         let held = match connection.hold.as_deref() {
@@ -157,6 +189,7 @@ impl Engine {
         let send = (connection.stalled != UNARMED).then(|| connection.stalled + timeout);
         [
             silent.map(|due| (due, Overdue::KeepAlive)),
+            packet.map(|due| (due, Overdue::Packet)),
             again.map(|due| (due, Overdue::Rate)),
             rate.map(|due| (due, Overdue::Rate)),
             held.map(|due| (due, Overdue::Rate)),
@@ -294,6 +327,8 @@ enum Overdue {
     Grant,
     /// Silence.
     KeepAlive,
+    /// An incomplete packet makes no progress.
+    Packet,
     /// A rate that may allow more by now, or a look whether a held connection is still held.
     Rate,
     /// The client takes nothing.
@@ -310,6 +345,9 @@ fn connection_refused(connection: &mut Connection, now: Instant) -> bool {
     over
 }
 
+/// How often an overdue connection is looked at after a pause of the process.
+const GRACE_CHECK: Duration = Duration::from_millis(250);
+
 /// How often to look whether a held connection is still held.
 const HELD_CHECK: Duration = Duration::from_secs(1);
 
@@ -323,10 +361,14 @@ impl Clients {
             .and_then(|session| session.connection);
         let connection = connection.and_then(|connection| self.connections.get(connection));
         let v5 = connection.is_some_and(|connection| connection.version == Version::V5);
-        // 3.x knows no Receive Maximum.
-        let receive_max = if v5 { limits.receive_max } else { u16::MAX };
+        if v5 {
+            return limits;
+        }
+        // 3.x has no Receive Maximum, and not reading the client would block its PUBRELs too. The
+        // 65,535 packet ids are the bound.
         shard_session::InboundLimits {
-            receive_max,
+            receive_max: u16::MAX,
+            awaited_max: u32::MAX,
             ..limits
         }
     }

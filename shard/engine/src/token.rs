@@ -5,6 +5,7 @@ use shard_table::Key;
 use crate::backlog::ItemKey;
 use crate::connection::OfSession;
 use crate::key::{ConnectionKey, OfConnection};
+use crate::subscribe::SubscribeKey;
 
 /// Bits that a key leaves free at the top.
 const TAG_SHIFT: u32 = 60;
@@ -22,8 +23,12 @@ pub(crate) enum Token {
     Delayed,
     /// Clients of listeners that are to go.
     Dismiss,
+    /// Messages that wait for absent members of shared subscriptions.
+    GroupBacklog,
     /// A publish of the engine itself whose receipts could not be read.
     Item(ItemKey),
+    /// A publish of the engine itself that could not be retained yet.
+    ItemRetry(ItemKey),
     /// Expired retained messages.
     Retained,
     /// New rules that sessions have to learn.
@@ -32,6 +37,8 @@ pub(crate) enum Token {
     Session(Key<OfSession>),
     /// The second phase of stopping.
     Stop,
+    /// The next slice of a large SUBSCRIBE.
+    Subscribe(SubscribeKey),
     /// What new rules leave to others.
     Unjudged,
 }
@@ -42,6 +49,9 @@ impl Token {
             Self::Connection(key) => (0, key.to_bits()),
             Self::Session(key) => (1, key.to_bits()),
             Self::Item(key) => (3, key.to_bits()),
+            Self::ItemRetry(key) => (6, key.to_bits()),
+            Self::Subscribe(key) => (7, key.to_bits()),
+            Self::GroupBacklog => (2, 16),
             Self::Delayed => (2, 0),
             Self::Retained => (2, 1),
             Self::Stop => (2, 2),
@@ -68,6 +78,9 @@ impl Token {
             (2, 6) => Self::Denials,
             (2, 7) => Self::Unjudged,
             (3, key) => Self::Item(ItemKey::from_bits(key)),
+            (2, 16) => Self::GroupBacklog,
+            (6, key) => Self::ItemRetry(ItemKey::from_bits(key)),
+            (7, key) => Self::Subscribe(SubscribeKey::from_bits(key)),
             _ => unreachable!("the wheel gives back what `to_bits` made"),
         }
     }

@@ -4,13 +4,15 @@
 //! look at a few entries. Clients have places by the hash of their ids, so that one with much trouble hides that of a few
 //! others at the most.
 
+pub(crate) mod limit;
+
 use shard_session::DropReason;
 use store_model::{UnixMillis, WallClock};
 use wire_message::{ClientId, Instant, Message, Seed};
 use wire_mqtt::ReasonCode;
 
 use crate::clients::Clients;
-use crate::connection::SessionKey;
+use crate::connection::{Connection, SessionKey};
 use crate::hold::Wait;
 use crate::key::ConnectionKey;
 use crate::limits::{TROUBLE_GROUPS, TROUBLE_TOPIC_BYTES_MAX, TROUBLES_PER_GROUP};
@@ -68,6 +70,8 @@ causes! {
     PublishDenied = "publish_denied", "denial";
     /// A message of the client was refused because the disk did not keep up
     PublishRefused = "publish_refused", "denial";
+    /// A message or subscription of the client was refused because of a limit
+    LimitReached = "limit_reached", "denial";
     /// The client may not subscribe to the filter
     SubscribeDenied = "subscribe_denied", "denial";
     /// A subscription of the client ended because new rules forbid it
@@ -84,6 +88,8 @@ causes! {
     Kicked = "kicked", "disconnect";
     /// The client sent a packet that was too large
     PacketTooLarge = "frame_too_large", "disconnect";
+    /// The client was disconnected because of a limit
+    LimitExceeded = "limit_exceeded", "disconnect";
     /// The client tried what it may not do, or may not be there any more
     NotAuthorized = "not_authorized", "disconnect";
     /// The client could not be promised what it asked for because the disk did not keep up
@@ -112,6 +118,7 @@ impl Cause {
             "internal_error" => Self::InternalError,
             "keepalive_timeout" => Self::KeepAliveTimeout,
             "kicked" => Self::Kicked,
+            "limit_exceeded" => Self::LimitExceeded,
             "not_authorized" => Self::NotAuthorized,
             "protocol_error" => Self::ProtocolError,
             "quota_exceeded" => Self::QuotaExceeded,
@@ -137,6 +144,7 @@ impl Cause {
             | Wait::Route
             | Wait::Stored
             | Wait::Subscribed
+            | Wait::Will(_)
             | Wait::Witnesses => None,
         }
     }
@@ -149,6 +157,8 @@ pub struct Trouble {
     pub cause: Cause,
     /// What the client was told, if that tells more.
     pub reason: Option<ReasonCode>,
+    /// The limit behind it, usually a configuration key in backticks.
+    pub limit: Option<&'static str>,
     /// The topic or filter it was about; long ones are cut off.
     pub topic: Option<Box<str>>,
     /// How often.
@@ -166,6 +176,7 @@ struct Entry {
     client: u64,
     cause: Cause,
     reason: Option<ReasonCode>,
+    limit: Option<&'static str>,
     topic: Option<Box<str>>,
     times: u64,
     first: Instant,
@@ -195,6 +206,19 @@ impl Troubles {
         topic: Option<&str>,
         now: Instant,
     ) {
+        self.note_with_limit(client, (cause, reason), limit::of(cause), topic, now);
+    }
+
+    /// The same with the limit that caused it.
+    #[cold]
+    pub(crate) fn note_with_limit(
+        &mut self,
+        client: &str,
+        (cause, reason): (Cause, Option<ReasonCode>),
+        limit: Option<&'static str>,
+        topic: Option<&str>,
+        now: Instant,
+    ) {
         if self.places.is_empty() {
             self.places = vec![None; TROUBLE_GROUPS * TROUBLES_PER_GROUP];
         }
@@ -204,7 +228,9 @@ impl Troubles {
         let places = &mut self.places[start..start + TROUBLES_PER_GROUP];
         let is_same = |entry: &Entry| entry.client == client && entry.cause == cause;
         let known = places.iter_mut().flatten().find(|entry| {
-            is_same(entry) && entry.reason == reason && entry.topic.as_deref() == topic
+            is_same(entry)
+                && (entry.reason, entry.limit) == (reason, limit)
+                && entry.topic.as_deref() == topic
         });
         if let Some(entry) = known {
             (entry.times, entry.last) = (entry.times + 1, now);
@@ -224,6 +250,7 @@ impl Troubles {
                 client,
                 cause,
                 reason,
+                limit,
                 topic: topic.map(Into::into),
                 times: 1,
                 first: now,
@@ -261,6 +288,7 @@ impl Troubles {
         let trouble = |entry: &Entry| Trouble {
             cause: entry.cause,
             reason: entry.reason,
+            limit: entry.limit,
             topic: entry.topic.clone(),
             times: entry.times,
             first: clock.at(entry.first),
@@ -288,6 +316,36 @@ impl Clients {
         if let Some(session) = self.sessions.get(key) {
             let client = session.client.as_str();
             self.troubles.note(client, (cause, None), topic, self.now);
+        }
+    }
+
+    /// Notes that `limit` refused a message or subscription of a session's client.
+    #[cold]
+    pub(crate) fn note_limit(&mut self, key: SessionKey, limit: &'static str, topic: Option<&str>) {
+        if let Some(session) = self.sessions.get(key) {
+            let (client, cause) = (session.client.as_str(), (Cause::LimitReached, None));
+            self.troubles
+                .note_with_limit(client, cause, Some(limit), topic, self.now);
+        }
+    }
+
+    /// Remembers the limit that is about to end or refuse a connection.
+    #[cold]
+    pub(crate) fn set_limit(&mut self, key: ConnectionKey, limit: &'static str) {
+        if let Some(connection) = self.connections.get_mut(key) {
+            connection.hold_mut().limit = Some(limit);
+        }
+    }
+
+    /// Notes why a session's connection ended, by the word that events have for it.
+    pub(crate) fn note_end(&mut self, key: SessionKey, connection: &Connection, word: &str) {
+        let limit = connection.hold.as_ref().and_then(|hold| hold.limit);
+        if let Some(session) = limit.and_then(|_| self.sessions.get(key)) {
+            let (client, cause) = (session.client.as_str(), (Cause::LimitExceeded, None));
+            self.troubles
+                .note_with_limit(client, cause, limit, None, self.now);
+        } else if let Some(cause) = Cause::of_end(word) {
+            self.note(key, cause, None);
         }
     }
 

@@ -23,12 +23,16 @@ impl Engine {
         &mut self,
         key: ConnectionKey,
         unsubscribe: &Unsubscribe<'_>,
-        _now: Instant,
+        now: Instant,
         out: &mut Outputs,
     ) -> Step {
         let Some((session, _)) = self.clients.session_of(key) else {
             return Step::Gone;
         };
+        // [v311 4.7.3-1], [v311 4.8.0-1]; 5.0 has a reason code for it.
+        if unsubscribe.filters.iter().any(str::is_empty) && !self.is_v5(key) {
+            return self.disconnect(key, ReasonCode::ProtocolError, now, out);
+        }
         self.clients.counters.packets_unsubscribe_received += 1;
         let mut codes = Vec::new();
         for text in unsubscribe.filters {
@@ -167,6 +171,9 @@ impl Engine {
                 let interested = Interested::new(self.index.target(id), mark, presence);
                 self.tell_presence(&interested, out);
             }
+            if online {
+                self.pull_group_backlog(group);
+            }
         }
     }
 
@@ -187,13 +194,20 @@ impl Engine {
 
     /// The same for those only that were never sent.
     pub(crate) fn redispatch_queued(&mut self, key: SessionKey) {
+        self.redispatch_queued_if(key, |delivery| delivery.group().is_some());
+    }
+
+    /// The same for the shared deliveries that `is_taken` selects.
+    pub(crate) fn redispatch_queued_if(
+        &mut self,
+        key: SessionKey,
+        is_taken: impl FnMut(&Delivery) -> bool,
+    ) {
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
         };
         let limits = &self.clients.settings.zone(session.zone).queue;
-        let queued = session
-            .queue
-            .take_all(limits, |delivery| delivery.group().is_some());
+        let queued = session.queue.take_all(limits, is_taken);
         self.clients.queued -= queued.len() as u64;
         let queued = queued.into_iter();
         self.redispatch_each(key, queued.map(|delivery| (None, delivery)));

@@ -41,6 +41,8 @@ mod grants;
 mod greedy;
 #[path = "engine/grounds.rs"]
 mod grounds;
+#[path = "engine/group_backlog.rs"]
+mod group_backlog;
 #[path = "engine/harness.rs"]
 mod harness;
 #[path = "engine/inheriting.rs"]
@@ -73,6 +75,8 @@ mod parting;
 mod publishing;
 #[path = "engine/rates.rs"]
 mod rates;
+#[path = "engine/real_clients.rs"]
+mod real_clients;
 #[path = "engine/repeating.rs"]
 mod repeating;
 #[path = "engine/reviewing.rs"]
@@ -103,5 +107,7 @@ mod subscribing;
 mod waiting;
 #[path = "engine/watching.rs"]
 mod watching;
+#[path = "engine/wills.rs"]
+mod wills;
 #[path = "engine/wishes.rs"]
 mod wishes;

@@ -104,6 +104,9 @@ pub(crate) const ALTERNATIVE_NAME_BYTES_MAX: usize = 256;
 /// Longest sleep of a shard. Nothing needs it; it bounds what a lost wake could cost.
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(250);
 
+/// Time from one turn to the next. Full: the process was paused, and sockets are read before any connection times out.
+pub(crate) const PAUSE_MIN: Duration = HEARTBEAT.saturating_mul(2);
+
 /// How long a connection that is to be closed may take to accept its last bytes and to finish. Full:
 /// it is cut off.
 pub(crate) const LINGER: Duration = Duration::from_secs(5);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use shard_engine::Introduction;
 use shard_tls::{Progress, TlsConnection, TlsError};
-use wire_framing::{ProxyHeader, WebSocket};
+use wire_framing::{FrameError, ProxyHeader, WebSocket, WebSocketError};
 
 use crate::by_connection::ByConnection;
 use crate::handshakes::Answered;
@@ -54,6 +54,8 @@ pub(crate) struct Transport {
     kept_back: bool,
     /// Nothing more will come from the peer, or nothing more is understood.
     over: bool,
+    /// That is because a WebSocket frame exceeded the limit.
+    frame_too_large: bool,
 }
 
 /// What becomes of a connection after its layers took some bytes.
@@ -115,6 +117,7 @@ impl Transport {
             greeted: false,
             kept_back: false,
             over: false,
+            frame_too_large: false,
         }))
     }
 
@@ -136,6 +139,18 @@ impl Transport {
     /// Whether it needs another turn although nothing may have been received.
     pub(crate) const fn is_unfinished(&self) -> bool {
         self.over || self.packed.is_some()
+    }
+
+    /// Whether a WebSocket frame exceeded the limit.
+    pub(crate) const fn is_frame_too_large(&self) -> bool {
+        self.frame_too_large
+    }
+
+    /// Whether TLS waits for the rest of a record.
+    pub(crate) fn has_partial_record(&self) -> bool {
+        self.tls
+            .as_ref()
+            .is_some_and(|tls| tls.has_partial_record())
     }
 
     /// Whether the connection may move to another shard with what comes next.
@@ -324,7 +339,10 @@ impl Transport {
                 }
                 self.over |= received.close.is_some();
             }
-            Err(error) => _ = self.fail(&error),
+            Err(error) => {
+                self.frame_too_large = matches!(error, WebSocketError::Frame(FrameError::TooLarge));
+                self.fail(&error);
+            }
         }
     }
 

@@ -18,8 +18,7 @@ pub enum Arrival {
     Duplicate,
     /// It is new: route it, then acknowledge it.
     New,
-    /// As many QoS 2 messages await PUBREL as may: answer with PUBREC 0x97. A 3.x client can't be
-    /// told so; its connection is closed.
+    /// As many QoS 2 messages await PUBREL as may: answer with PUBREC 0x97.
     TooManyAwaited,
     /// The client exceeds our Receive Maximum: disconnect it with this reason, 0x93.
     Violation(ReasonCode),
@@ -31,7 +30,8 @@ pub struct InboundLimits {
     /// Unacknowledged messages on one connection, as told in CONNACK: our Receive Maximum. 3.x
     /// knows no such thing: `u16::MAX`.
     pub receive_max: u16,
-    /// QoS 2 messages whose PUBREL is awaited, in the whole session.
+    /// QoS 2 messages whose PUBREL is awaited, in the whole session. For 3.x only the packet ids
+    /// bound them: `u32::MAX`.
     pub awaited_max: u32,
     /// How long a PUBREL is awaited.
     pub await_timeout: Duration,

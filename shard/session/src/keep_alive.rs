@@ -17,9 +17,12 @@ use crate::coarse::Coarse;
 #[derive(Clone, Copy, Debug)]
 pub struct KeepAlive {
     last: Coarse,
-    /// Silence allowed, milliseconds; 0: any.
+    /// Silence allowed, milliseconds; 0: any. The top bit is [`IN_PACKET`].
     allowed_ms: u32,
 }
+
+/// Set while only part of a packet has arrived.
+const IN_PACKET: u32 = 1 << 31;
 
 impl KeepAlive {
     /// Starts to count at `now`. `interval_s` is the client's, or the server's in its place; 0
@@ -27,7 +30,7 @@ impl KeepAlive {
     #[must_use]
     pub fn new(interval_s: u16, multiplier_percent: u32, now: Instant) -> Self {
         let allowed_ms = u64::from(interval_s) * u64::from(multiplier_percent) * 10;
-        let allowed_ms = u32::try_from(allowed_ms).unwrap_or(u32::MAX);
+        let allowed_ms = u32::try_from(allowed_ms).map_or(!IN_PACKET, |ms| ms.min(!IN_PACKET));
         Self {
             last: Coarse::at(now),
             allowed_ms,
@@ -37,13 +40,35 @@ impl KeepAlive {
     /// The interval it was made of, with the same multiplier; 0: the mechanism is off.
     #[must_use]
     pub fn interval_s(&self, multiplier_percent: u32) -> u16 {
-        let interval_s = u64::from(self.allowed_ms) / (u64::from(multiplier_percent) * 10).max(1);
+        let interval_s = self.allowed_ms() / (u64::from(multiplier_percent) * 10).max(1);
         u16::try_from(interval_s).unwrap_or(u16::MAX)
     }
 
-    /// A whole packet came: a peer that drips single bytes is still silent.
+    /// A whole packet came.
     pub const fn packet_received(&mut self, now: Instant) {
         self.last = Coarse::at(now);
+        self.allowed_ms &= !IN_PACKET;
+    }
+
+    /// Part of a packet came. A client cannot ping inside a packet, so this counts as activity.
+    pub const fn part_received(&mut self, now: Instant) {
+        self.last = Coarse::at(now);
+        self.allowed_ms |= IN_PACKET;
+    }
+
+    /// Bytes came that a transport cannot decode yet; they may or may not belong to a packet.
+    pub const fn bytes_received(&mut self, now: Instant) {
+        self.last = Coarse::at(now);
+    }
+
+    /// When an incomplete packet will have made no progress for `limit`; `None` between packets.
+    #[must_use]
+    pub fn stalled_at(&self, limit: Duration, now: Instant) -> Option<Instant> {
+        (self.allowed_ms & IN_PACKET != 0).then(|| self.last.after(limit, now))
+    }
+
+    fn allowed_ms(self) -> u64 {
+        u64::from(self.allowed_ms & !IN_PACKET)
     }
 
     /// When the silence becomes too long unless a packet comes; `None` if it never does.
@@ -53,9 +78,9 @@ impl KeepAlive {
     #[must_use]
     pub fn due(&self, now: Instant) -> Option<Instant> {
         // [v5 3.1.2-22], [v311 3.1.2-24].
-        (self.allowed_ms > 0).then(|| {
+        (self.allowed_ms() > 0).then(|| {
             self.last
-                .after(Duration::from_millis(u64::from(self.allowed_ms)), now)
+                .after(Duration::from_millis(self.allowed_ms()), now)
         })
     }
 }

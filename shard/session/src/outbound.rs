@@ -29,8 +29,8 @@ pub enum Acknowledged {
     Done(Option<Delivery>),
     /// Answer with PUBREL (0x00).
     SendPubrel,
-    /// Nothing of that kind is in flight under that packet id. A PUBREC is to be answered with
-    /// PUBREL 0x92; other packets are to be ignored.
+    /// Nothing of that kind is in flight under that packet id. If another kind is, that is a
+    /// protocol error. Otherwise a successful PUBREC gets PUBREL 0x92, and the rest is ignored.
     Unknown,
 }
 
@@ -117,6 +117,14 @@ impl Outbound {
     #[must_use]
     pub fn delivery(&self, id: PacketId) -> Option<&Delivery> {
         self.flight.as_ref()?.stage(id)?.delivery()
+    }
+
+    /// Whether the packet id is in use.
+    #[must_use]
+    pub fn contains(&self, id: PacketId) -> bool {
+        self.flight
+            .as_ref()
+            .is_some_and(|it| it.stage(id).is_some())
     }
 
     /// Whether the client has taken the message under `id` over, and its PUBCOMP is awaited.

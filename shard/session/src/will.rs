@@ -1,5 +1,6 @@
 //! What a client leaves to be published when it is gone.
 
+use core::num::NonZeroU64;
 use core::time::Duration;
 
 use wire_message::{Expiry, Instant, Message, MessageRef};
@@ -15,6 +16,7 @@ pub struct Will {
     /// From publication, not from CONNECT.
     expiry_s: Option<u32>,
     delay_s: u32,
+    record: Option<NonZeroU64>,
 }
 
 impl Will {
@@ -28,7 +30,19 @@ impl Will {
             message: message.to_message(),
             expiry_s,
             delay_s,
+            record: None,
         }
+    }
+
+    /// The number of the will's own store record. Only a session that is not stored needs one.
+    #[must_use]
+    pub const fn record(&self) -> Option<NonZeroU64> {
+        self.record
+    }
+
+    /// Sets what [`Self::record`] returns.
+    pub const fn set_record(&mut self, number: Option<NonZeroU64>) {
+        self.record = number;
     }
 
     /// When it is to be published: the connection was lost at `now`, and the session ends at

@@ -167,6 +167,12 @@ impl TlsConnection {
         }
     }
 
+    /// Whether the handshake is over and the rest of a record is awaited.
+    #[must_use]
+    pub fn has_partial_record(&self) -> bool {
+        matches!(&self.state, State::Traffic(traffic) if traffic.has_partial())
+    }
+
     /// Whether plain text does not flow yet.
     #[must_use]
     pub const fn is_handshaking(&self) -> bool {

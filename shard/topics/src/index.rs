@@ -2,6 +2,8 @@
 
 mod local;
 
+use std::collections::BTreeMap;
+
 use wire_message::{FilterRef, FilterTarget, Seed, ShareGroup};
 
 use self::local::Local;
@@ -79,6 +81,8 @@ pub struct Index {
     seed: Seed,
     filters: Filters<Local>,
     groups: Pool<Group>,
+    /// By [`Group::hash`]: a filter may have very many groups.
+    groups_by_hash: BTreeMap<u64, GroupId>,
     versions: Versions,
 }
 
@@ -97,6 +101,7 @@ impl Index {
             seed,
             filters: Filters::new(seed),
             groups: Pool::new(),
+            groups_by_hash: BTreeMap::new(),
             versions: Versions::new(seed),
         }
     }
@@ -169,13 +174,18 @@ impl Index {
     /// The number under which sessions keep a subscription to `target`, if anybody has one.
     #[must_use]
     pub fn find(&self, target: FilterTarget<'_>) -> Option<SubscriptionId> {
-        let filter = self.filters.find(target.filter())?;
-        let local = self.filters.get(filter);
-        if let FilterTarget::Shared(group, _) = target {
-            let same = |id: &&GroupId| &*self.groups.get(id.0).name == group.as_str();
-            return local.groups().iter().find(same).map(|id| (*id).into());
+        if let FilterTarget::Shared(group, filter) = target {
+            let hash = group_hash(group.as_str(), filter.as_str(), self.seed);
+            return self.group_by_hash(hash).map(Into::into);
         }
-        (local.plain() > 0).then(|| filter.into())
+        let filter = self.filters.find(target.filter())?;
+        (self.filters.get(filter).plain() > 0).then(|| filter.into())
+    }
+
+    /// The shared subscription with this [`Group::hash`], if it has members on this shard.
+    #[must_use]
+    pub fn group_by_hash(&self, hash: u64) -> Option<GroupId> {
+        self.groups_by_hash.get(&hash).copied()
     }
 
     /// What `session` asked for with the subscription `id`.
@@ -256,12 +266,11 @@ impl Index {
     }
 
     fn join(&mut self, filter: FilterId, name: &str, member: Member) -> Subscribed {
-        let mut known = self.filters.get(filter).groups().iter().copied();
-        let known = known.find(|id| &*self.groups.get(id.0).name == name);
-        let id = known.unwrap_or_else(|| {
+        let hash = group_hash(name, self.filters.text(filter), self.seed);
+        let id = self.group_by_hash(hash).unwrap_or_else(|| {
             let text = self.filters.text(filter);
-            let group = Group::new(name, group_hash(name, text, self.seed), filter);
-            let id = GroupId(self.groups.insert(group));
+            let id = GroupId(self.groups.insert(Group::new(name, hash, filter)));
+            self.groups_by_hash.insert(hash, id);
             self.versions.change(trusted(text));
             self.filters.get_mut(filter).add_group(id);
             id
@@ -278,6 +287,7 @@ impl Index {
         let (filter, member) = (group.filter, group.remove(session)?);
         let last = group.members().is_empty();
         if last {
+            self.groups_by_hash.remove(&group.hash);
             self.groups.remove(id.0);
             self.filters.get_mut(filter).remove_group(id);
             self.changed(filter);

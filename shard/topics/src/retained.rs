@@ -221,12 +221,25 @@ impl Retained {
         now: Instant,
         out: &mut Vec<Arc<Message>>,
     ) -> bool {
+        self.scan_counting(filter, cursor, limit, now, out).0
+    }
+
+    /// [`Self::scan`], which also returns how many topics it looked at without appending them.
+    pub fn scan_counting(
+        &self,
+        filter: FilterRef<'_>,
+        cursor: &mut RetainedCursor,
+        limit: usize,
+        now: Instant,
+        out: &mut Vec<Arc<Message>>,
+    ) -> (bool, usize) {
         let (prefix, _) = filter.literal_prefix();
         if cursor.0 == Position::Start {
             cursor.0 = Position::From(prefix.into());
         }
-        let (mut left, mut visits) = (limit, limit.saturating_mul(VISITS_PER_MESSAGE).max(1));
-        'seek: loop {
+        let visits_max = limit.saturating_mul(VISITS_PER_MESSAGE).max(1);
+        let (mut left, mut visits) = (limit, visits_max);
+        let is_last = 'seek: loop {
             let start = match &cursor.0 {
                 Position::Behind(text) => Bound::Excluded(&**text),
                 Position::From(text) => Bound::Included(&**text),
@@ -247,7 +260,7 @@ impl Retained {
                     continue;
                 }
                 match seek::behind(filter.as_str(), topic) {
-                    Next::End => return true,
+                    Next::End => break 'seek true,
                     Next::Following => {}
                     Next::From(text) => {
                         cursor.0 = Position::From(text.into());
@@ -258,8 +271,9 @@ impl Retained {
             if let Some(last) = last {
                 cursor.0 = Position::Behind(last.clone());
             }
-            return left > 0 && visits > 0;
-        }
+            break left > 0 && visits > 0;
+        };
+        (is_last, (visits_max - visits) - (limit - left))
     }
 
     fn forget_expiry(&mut self, message: Option<&Arc<Message>>) {

@@ -39,7 +39,8 @@ section! {
         /// Unacknowledged QoS 1 and 2 messages from one client, told it as Receive Maximum. More:
         /// 0x93, Receive Maximum exceeded.
         max_receive: u16 = "1024"; in "1..65535",
-        /// QoS 2 messages from one client whose PUBREL is awaited. More: 0x97, Quota exceeded.
+        /// QoS 2 messages from one MQTT 5.0 client whose PUBREL is awaited. More: 0x97, Quota exceeded.
+        /// A 3.1 or 3.1.1 client may use all 65,535 packet identifiers.
         max_awaiting_rel: Limit<u32> = "1024"; in "1..infinity",
         /// Time after which an awaited PUBREL is given up. It begins anew when the client comes back.
         await_rel_timeout: Interval = "300s"; in "1s..30d",
@@ -59,7 +60,7 @@ section! {
         keepalive_multiplier: f64 = "1.5"; in "1.0..10.0",
         /// Replaces the keep alive that 5.0 clients ask for; older clients can't be told.
         server_keepalive: ServerKeepAlive = "disabled",
-        /// Time from accept to a whole CONNECT.
+        /// Time from accept to a whole CONNECT, and longest pause in the middle of a later packet.
         idle_timeout: Interval = "15s"; in "1s..1h",
         /// How long the session of a 3.x client without clean session outlives its connection.
         session_expiry_interval: Limit<Interval> = "2h"; in "0s..infinity",

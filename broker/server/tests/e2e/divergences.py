@@ -9,7 +9,7 @@ MOSQUITTO = {
     ("test_connect", "test_second_connect_is_a_protocol_error[v5]"): NO_REASON,
     ("test_keepalive", "test_silence_ends_the_connection"): COARSE,
     ("test_keepalive", "test_any_packet_counts"): COARSE,
-    ("test_keepalive", "test_half_a_packet_does_not_count"): COARSE,
+    ("test_keepalive", "test_arriving_bytes_count"): COARSE,
     ("test_keepalive", "test_deliveries_do_not_count"): COARSE,
     ("test_limits", "test_maximum_packet_size"): OWN_SIZE,
     ("test_mqttjs", "test_mqttjs"): "its test of takeover: " + NO_REASON,

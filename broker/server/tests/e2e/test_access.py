@@ -385,3 +385,13 @@ def test_half_a_connect_needs_no_answer(start, tmp_path):
     until(lambda: files.broker.counter("packets.connect.received") >= 20, "all have been there")
     until(lambda: files.broker.counter("connections.count") == 0, "nobody is left")
     files.client("alice", "c")
+
+
+@pytest.mark.parametrize("allowed", [True, False])
+def test_an_empty_user_name_is_none(start, tmp_path, allowed):
+    broker = Files(start, tmp_path, **{"authentication_settings.allow_anonymous": allowed}).broker
+    broker.expect_log("denied")
+    for blanks in ({"user": ""}, {"user": "", "password": b""}):
+        client = broker.dial()
+        client.send(wire.connect(**blanks))
+        assert (client.expect(wire.CONNACK).code == 0) == allowed

@@ -289,8 +289,8 @@ CLIENTS = {
     publish_too_deep: "packets_publish_received packets_publish_error packets_puback_sent messages_qos1_received messages_dropped",
     release_nothing: "packets_publish_received*3 packets_publish_quota_exceeded packets_pubrec_sent*3 messages_qos2_received*3"
     " messages_publish*2 messages_dropped*2 messages_dropped_no_subscribers*2",
-    retain: "packets_publish_received*2 packets_puback_sent*2 messages_qos1_received*2 messages_publish*2 messages_dropped*2"
-    " messages_dropped_no_subscribers*2 messages_retained messages_retained_dropped_too_large",
+    retain: "packets_publish_received*2 packets_puback_sent*2 messages_qos1_received*2 messages_publish messages_dropped*2"
+    " messages_dropped_no_subscribers messages_retained messages_retained_dropped_too_large",
     publish_later: "packets_publish_received packets_puback_sent messages_qos1_received messages_delayed",
     publish_expired: "packets_publish_received packets_puback_sent messages_qos1_received messages_publish messages_dropped messages_dropped_expired",
     miss_what_is_not_kept: "packets_publish_received messages_qos0_received messages_publish delivery_dropped_qos0_msg",

@@ -1,11 +1,11 @@
 """Keep alive: silence for one and a half times the agreed time ends a connection; nothing else does."""
 
+import signal
 import time
 
 import pytest
 
 import wire
-from raw import Closed, Timeout
 
 
 def silence(client, timeout=8):
@@ -35,21 +35,38 @@ def test_any_packet_counts(broker, packet):
     assert 1.2 <= silence(client) <= 4
 
 
-def test_half_a_packet_does_not_count(broker):
-    """[v5 3.1.2-22]: control packets are counted, not bytes."""
+def test_arriving_bytes_count(broker):
+    """A client cannot ping in the middle of a packet. It is cut off when the bytes stop."""
     client = broker.client("c", keep_alive=1)
-    whole = wire.publish("a", "x" * 100)
-    begin = time.monotonic()
-    for at in range(80):
-        try:
-            client.send(whole[at : at + 1])
-            packet = client.recv(0.1)
-        except Timeout:
-            continue
-        except (Closed, OSError):
-            break
-        assert (packet.kind, packet.code) == (wire.DISCONNECT, 0x8D)
-    assert 1.4 <= time.monotonic() - begin <= 4
+    whole = wire.publish("a", "x" * 20, 1, 7)
+    for at in range(len(whole)):
+        client.send(whole[at : at + 1])
+        time.sleep(0.1)
+    client.expect(wire.PUBACK)
+    client.send(whole[:10])
+    assert 1.4 <= silence(client) <= 4
+
+
+@pytest.mark.config({"mqtt.idle_timeout": "1s"})
+def test_a_stalled_packet_ends_the_connection(broker):
+    client = broker.client("c", keep_alive=0)
+    client.send(wire.publish("a", "x" * 20)[:10])
+    client.expect_disconnect(0x8D)
+    assert "(limit: `mqtt.idle_timeout`" in broker.get("/api/v5/clients/c/why")
+
+
+@pytest.mark.skein
+def test_sockets_are_read_after_a_pause(broker):
+    clients = [broker.client(f"c{number}", keep_alive=1) for number in range(20)]
+    broker.process.send_signal(signal.SIGSTOP)
+    try:
+        time.sleep(2.5)
+        for client in clients:
+            client.send(wire.PING)
+    finally:
+        broker.process.send_signal(signal.SIGCONT)
+    for client in clients:
+        client.expect(wire.PINGRESP)
 
 
 def test_deliveries_do_not_count(broker):

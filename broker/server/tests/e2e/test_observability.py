@@ -144,6 +144,18 @@ def test_sys_topics(broker):
     assert found["datetime"].startswith("20") and found["datetime"].endswith("Z")
 
 
+def test_nodes_and_version_are_retained(broker):
+    first = broker.client("first")
+    for topic in ("$SYS/brokers", f"$SYS/brokers/{NODE}/version"):
+        first.subscribe(topic)
+        payload = first.message().payload
+        late = broker.client("late")
+        late.subscribe(topic)
+        message = late.message()
+        assert (message.payload, message.retain) == (payload, True)
+    assert broker.counter("retained.count") == 0, "the operator's limits are for clients"
+
+
 def test_sys_topics_are_not_matched_by_root_wildcards(start):
     broker = start({"sys_topics.sys_msg_interval": "1s"})
     client, other = broker.client("c"), broker.client("other")

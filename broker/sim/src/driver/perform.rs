@@ -154,6 +154,7 @@ impl Driver {
             | Entry::ExclusiveRelease(..)
             | Entry::InterestAdd(..)
             | Entry::Fence(_)
+            | Entry::GroupBacklog(..)
             | Entry::InterestRemove(_)
             | Entry::Kept(_)
             | Entry::Letter(_)

@@ -31,7 +31,7 @@ impl Driver {
                 }
                 Ok(())
             }
-            Entry::RetainedStore(request, message) => {
+            Entry::RetainedStore(request, message, retaining) => {
                 if outside.strikes(Defect::RetainedForgotten, 200) {
                     outside.stats.harmed += 1;
                     self.early.push(Input::Answer {
@@ -40,12 +40,18 @@ impl Driver {
                     });
                     return Ok(());
                 }
-                self.push(to, Entry::RetainedStore(request, message), None, outside)
+                self.push(
+                    to,
+                    Entry::RetainedStore(request, message, retaining),
+                    None,
+                    outside,
+                )
             }
             other @ (Entry::Adopt(_)
             | Entry::ExclusiveClaim(..)
             | Entry::ExclusiveRelease(..)
             | Entry::Fence(_)
+            | Entry::GroupBacklog(..)
             | Entry::InterestRemove(_)
             | Entry::Kept(_)
             | Entry::Letter(_)

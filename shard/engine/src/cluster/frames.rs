@@ -68,6 +68,7 @@ impl Entry {
             | Self::ExclusiveClaim(..)
             | Self::ExclusiveRelease(..)
             | Self::Fence(_)
+            | Self::GroupBacklog(..)
             | Self::InterestAdd(..)
             | Self::InterestRemove(_)
             | Self::NodeBack(_)

@@ -168,7 +168,13 @@ impl Engine {
             return Found::Nothing;
         };
         let id = session.client.clone();
-        if self.take_over(id.as_str(), is_clean, now, out).is_none() {
+        let wills = self.backlog.wills.queued();
+        let is_left = self.take_over(id.as_str(), is_clean, now, out).is_some();
+        if self.backlog.wills.queued() > wills {
+            // The other node retries shortly, so the will precedes what the new connection sends.
+            return Found::Busy;
+        }
+        if !is_left {
             return Found::Nothing;
         }
         if self.has_open_exchanges(key) {

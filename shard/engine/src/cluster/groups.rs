@@ -11,7 +11,7 @@ use cluster_link::arbiter::OWN;
 use cluster_link::interest::Members;
 use shard_topics::{GroupRoute, GroupShard, Pick, Strategy, SubscriptionId};
 use store_model::StoredSubscription;
-use wire_message::{Instant, Message, Qos, ShardId, ShardSet};
+use wire_message::{ClientId, Instant, Message, Qos, ShardId, ShardSet};
 
 use crate::connection::SessionKey;
 use crate::engine::Engine;
@@ -128,6 +128,14 @@ impl Engine {
     pub(super) fn live_nodes(&self) -> ShardSet {
         let reached = self.reached_nodes().iter();
         reached.map(|peer| self.node_shard(peer)).collect()
+    }
+
+    /// Whether a session of the client is being fetched or merged from another node.
+    pub(crate) fn is_migrating_here(&self, client: &ClientId) -> bool {
+        self.cluster.registry.as_deref().is_some_and(|registry| {
+            let client = self.clients.hash_of(client.as_str());
+            registry.moves.contains_key(&client) || registry.merges.contains_key(&client)
+        })
     }
 
     /// The shared subscriptions of a session.

@@ -52,6 +52,8 @@ pub(crate) struct Replicas {
     sums: Vec<u64>,
     /// The latest time that a stamp had.
     latest: u64,
+    /// When the newest message that the start found on the disk was received.
+    restored_until: Instant,
     /// Places of which other nodes are to be told.
     news: BTreeSet<u64>,
     repairs: Repairs,
@@ -102,6 +104,7 @@ impl Replicas {
                 ends: BTreeSet::new(),
                 sums: Vec::new(),
                 latest: 0,
+                restored_until: Instant::ZERO,
                 news: BTreeSet::new(),
                 repairs: Repairs::default(),
                 lookups: Some(Lookups::default()),

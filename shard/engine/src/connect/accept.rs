@@ -1,11 +1,10 @@
 //! A CONNECT that is accepted: what was there ends or is resumed, CONNACK is sent.
 
-use shard_session::{Inbound, KeepAlive, Negotiated, Queue, Subscriptions, Will};
+use shard_session::{ConnectLimits, Inbound, KeepAlive, Negotiated, Queue, Subscriptions};
 use shard_topics::{Mark, SubscriptionId};
-use wire_message::{ClientId, Expiry, Instant, MessageRef, PublisherId};
-use wire_mqtt::{Connack, Connect, Packet, ReasonCode};
+use wire_message::{ClientId, Instant, PublisherId};
+use wire_mqtt::{Connack, ConnackProperties, Connect, Packet, ReasonCode};
 
-use super::terms_told;
 use crate::access::Granted;
 use crate::connection::{SessionKey, UNARMED};
 use crate::detach::{Detach, TAKEN_OVER};
@@ -16,7 +15,7 @@ use crate::output::{Output, Outputs};
 use crate::parcel::index;
 use crate::persist::Packet as Waiting;
 use crate::session::{Identity, Session};
-use crate::settings::{Durability, RewriteAction, Zone};
+use crate::settings::{Durability, Zone};
 use crate::subscribe::Asked;
 
 /// A client that may connect.
@@ -69,6 +68,12 @@ impl Engine {
         self.clients.write_head(session);
         self.set_will(session, connect, now, out);
         self.send_connack(key, connect, terms, (client, before), session_present, out);
+        // After CONNACK, which must not wait for this write.
+        self.record_will(session, now);
+        self.hold_behind_will(key, session, now);
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.is_bridge = connect.is_bridge;
+        }
         if session_present {
             self.clients.counters.session_resumed += 1;
             self.disinherit(session, &lost, out);
@@ -272,50 +277,6 @@ impl Engine {
         }
     }
 
-    /// Keeps the will, \[v5 3.1.2-7\], \[v311 3.1.2-8\]; one from an earlier connection is gone,
-    /// \[v5 3.1.3-9\].
-    fn set_will(
-        &mut self,
-        key: SessionKey,
-        connect: &Connect<'_>,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
-        let clients = &mut self.clients;
-        let named = connect.will.as_ref().and_then(|will| {
-            let named = clients.name_topic(key, will.topic, RewriteAction::Publish);
-            let tell = |reason: &_| clients.deny_will(|it| it.asker(key), will, *reason, out);
-            named.inspect_err(tell).ok()
-        });
-        let Some(session) = self.clients.sessions.get_mut(key) else {
-            return;
-        };
-        let had = session.take_will().is_some();
-        let (Some(will), Some(named)) = (connect.will.as_ref(), named) else {
-            self.clients.write_will(key, had, now);
-            return;
-        };
-        let mut properties = Vec::new();
-        will.properties.forward(&mut properties);
-        let message = MessageRef {
-            topic: named.as_ref(),
-            payload: will.payload,
-            properties: &properties,
-            qos: will.qos,
-            retain: will.retain,
-            expiry: Expiry::NEVER,
-            received_at: now,
-            publisher: session.publisher,
-        };
-        let delay_s = will.properties.delay_interval_s.unwrap_or(0);
-        let cap_s = self.clients.settings.mqtt.message_expiry_max_s;
-        let expiry_s = will.properties.expiry_interval_s;
-        let expiry_s = expiry_s.into_iter().chain(cap_s).min();
-        let will = Will::new(&message, expiry_s, delay_s);
-        session.set_will(Box::new(will));
-        self.clients.write_will(key, had, now);
-    }
-
     fn send_connack(
         &mut self,
         key: ConnectionKey,
@@ -389,5 +350,23 @@ impl Engine {
             })
             .collect();
         self.subscribe_automatically(key, session, &asked, now, out);
+    }
+}
+
+/// What CONNACK tells a client that is taken in; `answer`: the last word of its authentication.
+#[inline]
+pub(super) fn terms_told<'a>(
+    connect: &Connect<'a>,
+    terms: &Negotiated<'_>,
+    client: &'a ClientId,
+    answer: Option<&'a [u8]>,
+    limits: &'a ConnectLimits,
+) -> ConnackProperties<'a> {
+    let asked = connect.properties.session_expiry_interval_s;
+    ConnackProperties {
+        assigned_client_id: terms.client_id.is_none().then(|| client.as_str()),
+        authentication_method: connect.properties.authentication_method,
+        authentication_data: answer,
+        ..terms.connack_properties(asked, limits)
     }
 }

@@ -16,6 +16,7 @@ use crate::key::ConnectionKey;
 use crate::limits::USER_PROPERTY_BYTES_MAX;
 use crate::output::{Output, Outputs};
 use crate::rights::Rights;
+use crate::troubles::limit;
 
 impl Engine {
     /// What comes with a client that may connect and have its will published, or why it may not; `None`
@@ -93,6 +94,9 @@ impl Engine {
         let asker = |clients: &Clients| clients.new_asker(key, connect, newcomer);
         let clients = &mut self.clients;
         clients.tell_denial(asker, Act::Connect, why, out);
+        if let Some(limit) = limit::of_hindrance(why) {
+            clients.set_limit(key, limit);
+        }
         why.1
     }
 

@@ -6,7 +6,7 @@ use cluster_link::NodeId;
 use shard_table::Slab;
 use store_model::limits::QUESTIONS_MAX;
 use store_model::{Answer, Number, Read, RequestId};
-use wire_message::Instant;
+use wire_message::{Instant, ShardId};
 
 use crate::backlog::ItemKey;
 use crate::clients::Clients;
@@ -41,6 +41,8 @@ enum Haste {
 enum Asker {
     /// Another node, for a session that goes there.
     Giving(GivingKey),
+    /// A shard, for what waits for an absent member of a shared subscription.
+    Group(ShardId),
     /// A link from another node, for what has come over it before the start.
     Inlet(InletKey),
     /// A publish of the engine itself, for receipts from before a crash.
@@ -137,6 +139,11 @@ impl Clients {
         self.ask_for(Asker::Giving(key), read);
     }
 
+    /// Asks for what waits for an absent member of a shared subscription, on behalf of a shard.
+    pub(super) fn ask_for_group(&mut self, shard: ShardId, read: Read) {
+        self.ask_for(Asker::Group(shard), read);
+    }
+
     /// Asks for what waits for another node.
     pub(crate) fn ask_for_node(&mut self, node: NodeId, read: Read) {
         self.ask_for(Asker::Node(node), read);
@@ -190,6 +197,7 @@ impl Engine {
         let (key, asked) = match self.clients.answered(id) {
             Some(Asker::Session(key, asked)) => (key, asked),
             Some(Asker::Giving(key)) => return self.give_read(key, answer, now, out),
+            Some(Asker::Group(shard)) => return self.group_backlog_read(shard, answer, now, out),
             Some(Asker::Inlet(key)) => return self.tickets_read(key, answer, now, out),
             Some(Asker::Item(key)) => return self.receipts_told(key, answer, now),
             Some(Asker::Node(node)) => return self.kept_read(node, answer, now, out),

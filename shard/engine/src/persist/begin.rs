@@ -49,7 +49,7 @@ impl Engine {
         session.disk_mut().is_loaded = true;
         // A start drops what it finds half written: the client is told that it has no session, and subscribes again.
         self.clients.write_head_as(key, true);
-        self.clients.write_will(key, false, now);
+        self.clients.write_will(key, now);
         self.write_sent(key, number, now);
         self.write_waiting(key, number);
         self.write_taken_over(key, number, now);

@@ -64,24 +64,18 @@ impl Clients {
         Waits::on(self.here, batch.unwrap_or(0))
     }
 
-    /// Writes a session's will down, if it is stored and has one; otherwise, if it `had` one, that
-    /// it is gone.
-    pub(crate) fn write_will(&mut self, key: SessionKey, had: bool, now: Instant) {
-        let Some(number) = self.stored(key) else {
-            return;
-        };
+    /// Writes a session's will down, if it is stored and has one.
+    pub(crate) fn write_will(&mut self, key: SessionKey, now: Instant) {
         let will = self.sessions.get(key).and_then(|session| session.will());
-        let operation = match will {
-            Some(will) => Operation::PutWill(Box::new(PutWill {
-                session: number,
+        if let Some((session, will)) = self.stored(key).zip(will) {
+            let put = PutWill {
+                session,
                 message: Arc::new(will.message_at(now).to_message()),
                 expiry_s: will.expiry_s(),
                 delay_s: will.delay_s(),
-            })),
-            None if had => Operation::DropWill { session: number },
-            None => return,
-        };
-        self.journal.push(operation);
+            };
+            self.journal.push(Operation::PutWill(Box::new(put)));
+        }
     }
 
     /// Writes a delayed message down, if anything is stored.

@@ -127,6 +127,9 @@ impl Clients {
             return false;
         }
         connection.line = None;
+        if let Some(session) = connection.session {
+            self.note(session, crate::troubles::Cause::PublishRefused, None);
+        }
         for id in ids {
             self.counters.store_refused += 1;
             self.count_acknowledged(key, 1);

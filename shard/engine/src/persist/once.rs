@@ -30,12 +30,11 @@ pub(crate) struct Once {
 
 impl Engine {
     /// Publishes a message that is stored under `record`, which is removed when everybody has it.
-    pub(crate) fn publish_kept(&mut self, message: Arc<Message>, record: DelayedKey) {
+    pub(crate) fn publish_kept(&mut self, message: Arc<Message>, record: DelayedKey) -> ItemKey {
         let DelayedKey { due, number } = record;
         let gone = vec![Operation::DropDelayed { due, number }];
         if message.qos() != Qos::ExactlyOnce {
-            self.backlog.push(message, gone);
-            return;
+            return self.backlog.push(message, gone);
         }
         let receipts = Vec::new();
         let key = self
@@ -49,6 +48,7 @@ impl Engine {
             // What this shard stores for it is on the disk after the message itself, or with it.
             self.backlog.make_ready(key);
         }
+        key
     }
 
     /// Other shards and nodes may have it on the disk before this one has: then the next run would not know

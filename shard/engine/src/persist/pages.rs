@@ -239,10 +239,9 @@ impl Engine {
     /// The shared subscription of a session with this hash, if it is still subscribed.
     fn group_of(&self, key: SessionKey, hash: u64) -> Option<u32> {
         let session = self.clients.sessions.get(key)?;
-        let ids = session.subscriptions.as_slice().iter();
-        let mut groups = ids.filter_map(|bits| SubscriptionId::from_bits(*bits).group());
-        let group = groups.find(|group| self.index.group(*group).hash() == hash)?;
-        Some(group.to_bits())
+        let group = self.index.group_by_hash(hash)?;
+        let id = SubscriptionId::from(group).to_bits();
+        session.subscriptions.contains(id).then(|| group.to_bits())
     }
 }
 

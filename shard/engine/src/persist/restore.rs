@@ -10,9 +10,10 @@ use wire_message::{FilterTarget, Instant, PublisherId, ShardId, TopicFilter};
 use super::heads::from_record;
 use crate::connection::{SessionKey, UNARMED};
 use crate::engine::Engine;
-use crate::entry::Interested;
+use crate::entry::{Interested, Retaining};
 use crate::output::Outputs;
 use crate::session::Session;
+use crate::will::RECORD_DUE;
 
 /// What a restored session means for the owner of a filter; for [`Engine::restore_for`].
 #[derive(Clone, Debug)]
@@ -125,7 +126,7 @@ impl Engine {
     fn end_restored(&mut self, session: Number, will: Option<&Will>, now: Instant) {
         self.clients.counters.session_terminated += 1;
         if let Some(will) = will {
-            self.publish_will_of(Some(session), will, now);
+            self.publish_will_of(Some(session), will, Retaining::RecoveredWill, now);
         }
         self.clients
             .journal
@@ -213,6 +214,10 @@ impl Engine {
 
     /// Takes a delayed message of an earlier run back, on any one shard.
     pub fn restore_delayed(&mut self, stored: StoredDelayed, now: Instant) {
+        if stored.key.due == RECORD_DUE {
+            self.recover_will(&stored, now);
+            return;
+        }
         let due = self.clients.journal.clock().instant(stored.key.due);
         self.keep_delayed(due.max(now), stored.message, Some(stored.key));
     }

@@ -75,6 +75,28 @@ impl Engine {
         }
     }
 
+    /// Refuses a message that exceeds `limit`. A 3.x client would take an acknowledgement for
+    /// success, so it is disconnected instead.
+    pub(super) fn refuse_over_limit(
+        &mut self,
+        key: ConnectionKey,
+        publish: &Publish<'_>,
+        limit: &'static str,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        if let Some((session, _)) = self.clients.session_of(key) {
+            let topic = publish.topic.map(TopicRef::as_str);
+            self.clients.note_limit(session, limit, topic);
+        }
+        let reason = ReasonCode::QuotaExceeded;
+        if publish.qos == Qos::AtMostOnce || self.is_v5(key) {
+            return self.refuse_publish(key, publish, reason, out);
+        }
+        self.clients.counters.messages_dropped += 1;
+        self.disconnect_over_limit(key, reason, limit, now, out)
+    }
+
     /// Sends PUBACK or PUBREC, as the quality of service demands, when `waits` allows.
     ///
     /// # Specification

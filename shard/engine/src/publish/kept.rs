@@ -7,7 +7,7 @@ use wire_mqtt::{Publish, ReasonCode};
 use crate::connection::SessionKey;
 use crate::delayed::DelayError;
 use crate::engine::Engine;
-use crate::entry::Entry;
+use crate::entry::{Entry, NotRetained, Retaining};
 use crate::hold::Wait;
 use crate::key::ConnectionKey;
 use crate::output::Outputs;
@@ -15,9 +15,11 @@ use crate::parcel::Parcel;
 use crate::persist::Waits;
 use crate::receive::Step;
 use crate::requests::Request;
+use crate::retained::Excess;
+use crate::troubles::limit;
 
 impl Engine {
-    /// Takes a PUBLISH for later, if its topic says so.
+    /// Takes a PUBLISH for later, if its topic says so, and refuses one that is too large to retain.
     pub(super) fn publish_later(
         &mut self,
         key: ConnectionKey,
@@ -27,18 +29,34 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Option<Step> {
+        let size_max = self.clients.settings.retained.payload_bytes_max as usize;
+        if publish.retain && publish.payload.len() > size_max {
+            // Known now, whether the message is retained at once or after a delay.
+            self.count_excess(Excess::TooLarge);
+            return Some(self.refuse_unretained(key, publish, NotRetained::TooLarge, now, out));
+        }
         let before = self.clients.journal.operations();
         self.clients.journal.begin();
-        let reason = match self.delay(message, now) {
+        match self.delay(message, now) {
             Ok(false) => return None,
-            Ok(true) => ReasonCode::Success,
-            Err(DelayError::Full) => ReasonCode::QuotaExceeded,
-            Err(DelayError::Topic) => ReasonCode::TopicNameInvalid,
-        };
-        if reason.is_error() {
-            let clients = &mut self.clients;
-            clients.deny_topic(session, publish, message.topic, reason, out);
-            return Some(self.refuse_publish(key, publish, reason, out));
+            Ok(true) => {}
+            Err(DelayError::Full) => {
+                return Some(self.refuse_over_limit(
+                    key,
+                    publish,
+                    limit::DELAYED_MESSAGES,
+                    now,
+                    out,
+                ));
+            }
+            Err(error @ (DelayError::TooLong | DelayError::Topic)) => {
+                let (clients, reason) = (&mut self.clients, ReasonCode::TopicNameInvalid);
+                if error == DelayError::TooLong {
+                    clients.note_limit(session, limit::DELAY, Some(message.topic.as_str()));
+                }
+                clients.deny_topic(session, publish, message.topic, reason, out);
+                return Some(self.refuse_publish(key, publish, reason, out));
+            }
         }
         let taking = self.taking(session, publish, now);
         if let Some(taking) = &taking {
@@ -48,44 +66,68 @@ impl Engine {
         if let Some(taking) = &taking {
             self.note_exchange(session, taking, &waits);
         }
-        self.acknowledge(key, publish, reason, waits, out);
+        self.acknowledge(key, publish, ReasonCode::Success, waits, out);
         Some(Step::Done)
     }
 
-    /// Has the topic's owner retain the message; what must be durable for that, or `None` if it is
-    /// under way.
+    /// Has the topic's owner retain the message, and returns what must be durable for that.
+    ///
+    /// # Errors
+    ///
+    /// What became of the packet if it is held or refused.
     pub(super) fn retain(
         &mut self,
         key: ConnectionKey,
+        publish: &Publish<'_>,
         parcel: &mut Parcel<'_>,
         now: Instant,
         out: &mut Outputs,
-    ) -> Option<Waits> {
-        let connection = self.clients.connections.get_mut(key)?;
+    ) -> Result<Waits, Step> {
+        let connection = self.clients.connections.get(key).ok_or(Step::Gone)?;
         let hold = connection.hold.as_ref();
         if let Some(waits) = hold.and_then(|hold| hold.stored.clone()) {
-            return Some(waits);
+            return Ok(waits);
+        }
+        if let Some(why) = hold.and_then(|hold| hold.not_retained) {
+            return Err(self.refuse_unretained(key, publish, why, now, out));
         }
         let topic = TopicKey::new(parcel.message().topic, self.place.seed);
         let owner = topic.owner(self.place.shards);
         let message = parcel.owned().clone();
         if owner == self.place.shard {
             let before = self.clients.journal.operations();
-            self.store_retained(&message, now);
+            if let Err(why) = self.store_retained(&message, Retaining::Client, now, out) {
+                return Err(self.refuse_unretained(key, publish, why, now, out));
+            }
             let waits = self.clients.waits_since(before);
             // It must not be stored again if the packet is held.
-            let connection = self.clients.connections.get_mut(key)?;
+            let connection = self.clients.connections.get_mut(key).ok_or(Step::Gone)?;
             connection.hold_mut().stored = Some(waits.clone());
-            return Some(waits);
+            return Ok(waits);
         }
         if self.links.is_behind(owner) {
-            self.hold_for_store(key, now);
-            return None;
+            return Err(self.hold_for_store(key, now));
         }
         let id = self.requests.insert(Request::Store(key));
-        self.links
-            .push(owner, Entry::RetainedStore(id, message), out);
+        let entry = Entry::RetainedStore(id, message, Retaining::Client);
+        self.links.push(owner, entry, out);
         self.hold(key, Wait::Stored);
-        None
+        Err(Step::Held)
+    }
+
+    fn refuse_unretained(
+        &mut self,
+        key: ConnectionKey,
+        publish: &Publish<'_>,
+        why: NotRetained,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let limit = if why == NotRetained::TooLarge {
+            limit::RETAINED_PAYLOAD
+        } else {
+            limit::RETAINED_TOTAL
+        };
+        self.refuse_over_limit(key, publish, limit, now, out)
     }
 }

@@ -211,7 +211,7 @@ impl Engine {
         }
         // It may have something else in that place by now.
         lost.retain(|(thing, wish)| self.wish_for(key, *thing, now).as_ref() == Some(wish));
-        self.take_away(key, &lost, now, out);
+        self.take_away(key, &lost, out);
         if is_open {
             self.unjudged.silent.push((key, asked.since));
             self.arm_unjudged(now + SILENCE);

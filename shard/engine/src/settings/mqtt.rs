@@ -33,7 +33,7 @@ pub struct MqttSettings {
     pub queue: QueueLimits,
     /// Silence allowed, in hundredths of the keep alive: 150 by the standard.
     pub keep_alive_percent: u32,
-    /// Time from accept to a whole CONNECT. Over: closed.
+    /// Time from accept to a whole CONNECT, and between two parts of a later packet. Over: closed.
     pub connect_timeout: Duration,
     /// Levels of a topic or filter. More: 0x90 or 0x8F.
     pub topic_levels_max: u16,

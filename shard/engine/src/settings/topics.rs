@@ -6,15 +6,15 @@ use regex::Regex;
 use shard_topics::{RetainHandling, Strategy, Subscription};
 use wire_message::{Qos, TopicFilter};
 
-/// Retained messages; the limits are those of one shard, which holds its share of the topics. A topic whose last
-/// message was above one of them has none.
+/// Retained messages; the limits are those of one shard, which holds its share of the topics. A PUBLISH that
+/// exceeds one of them is refused, and its topic keeps its value.
 #[derive(Clone, Debug)]
 pub struct RetainedSettings {
-    /// Topics at the most. A further one is not retained, counted; the publish itself goes on.
+    /// Topics at the most. A further one is refused with 0x97, and counted.
     pub messages_max: usize,
     /// Bytes at the most. Beyond: as with `messages_max`.
     pub bytes_max: usize,
-    /// Bytes of a payload worth retaining. More: not retained, counted.
+    /// Bytes of a payload worth retaining. More: as with `messages_max`.
     pub payload_bytes_max: u32,
     /// Life of a retained message without an expiry of its own, seconds.
     pub expiry_default_s: Option<u32>,
@@ -29,7 +29,7 @@ impl Default for RetainedSettings {
         Self {
             messages_max: usize::MAX,
             bytes_max: usize::MAX,
-            payload_bytes_max: 1 << 20,
+            payload_bytes_max: u32::MAX,
             expiry_default_s: None,
             sweep_interval: Duration::from_mins(1),
             clear_is_silent: false,

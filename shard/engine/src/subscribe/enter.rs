@@ -1,6 +1,6 @@
 //! Entering checked subscriptions, and SUBACK when their owners know them.
 
-use shard_topics::{Presence, RetainHandling, SessionIndex, Subscription};
+use shard_topics::{Presence, RetainHandling, SessionIndex, Subscription, SubscriptionId};
 use wire_message::{FilterTarget, Instant, Qos, TopicFilter};
 use wire_mqtt::{Packet, ReasonCode, ReasonCodes, ReasonProperties, Suback};
 
@@ -16,6 +16,7 @@ use crate::hold::Wait;
 use crate::output::Outputs;
 use crate::requests::Request;
 use crate::tenant::Seat;
+use crate::troubles::limit;
 
 impl Engine {
     /// Whether an exclusive right was given.
@@ -36,6 +37,17 @@ impl Engine {
     /// Tells operators of a client that has as many subscriptions as it may.
     fn tell_full(&mut self, session: SessionKey, text: &str, qos: Qos, out: &mut Outputs) {
         let clients = &mut self.clients;
+        let own_max = clients.mqtt_of(session).subscriptions_max as usize;
+        let has = clients
+            .sessions
+            .get(session)
+            .map(|it| it.subscriptions.len());
+        let limit = if has >= Some(own_max) {
+            limit::SUBSCRIPTIONS
+        } else {
+            limit::SUBSCRIPTIONS_TOGETHER
+        };
+        clients.note_limit(session, limit, Some(text));
         let filter = clients.visible(session, text).into();
         let act = Act::Wish(Wish::Subscribe { filter, qos });
         let why = (Hindrance::Limit, ReasonCode::QuotaExceeded);
@@ -109,7 +121,7 @@ impl Engine {
             if let Some(progress) = self.subscribing.get_mut(key) {
                 progress.awaited += awaited;
             }
-            self.count_subscription(target);
+            self.count_subscription(target, subscribed.id);
         }
         if wants_retained && let Some(progress) = self.subscribing.get_mut(key) {
             progress.items[place].feed = Some(subscribed.id);
@@ -136,7 +148,11 @@ impl Engine {
         }
     }
 
-    fn count_subscription(&mut self, target: FilterTarget<'_>) {
+    /// Counts a new subscription. A new member of a group also gets what waits for absent ones.
+    fn count_subscription(&mut self, target: FilterTarget<'_>, id: SubscriptionId) {
+        if let Some(group) = id.group() {
+            self.pull_group_backlog(group);
+        }
         self.clients.counters.client_subscribe += 1;
         self.count_restored(target);
     }

@@ -36,6 +36,7 @@ impl Engine {
             session,
             packet_id: None,
             items: Vec::new(),
+            started: 0,
             awaited: 1,
             is_told: false,
         });

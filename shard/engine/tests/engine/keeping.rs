@@ -289,10 +289,10 @@ fn each_node_keeps_its_own_limits() {
     assert_eq!(refused, (1, 2), "and none is sent again at once");
     // What the small node does not keep is not lost for others.
     assert_eq!(nodes.retained(0).len(), 5);
-    // Nor does what it publishes beyond its limits stay where it was before.
+    // What it refuses changes nothing anywhere.
     let small = nodes.publisher(1);
     nodes.retain(1, small, "a", "far too large");
-    assert_eq!(nodes.count_retained(0), 4);
+    assert_eq!(nodes.count_retained(0), 5);
 }
 
 #[test]

@@ -255,7 +255,7 @@ fn a_full_queue_drops_by_its_policy_and_counts() {
 }
 
 #[test]
-fn v5_3_3_1_5_a_message_too_large_to_be_retained_leaves_no_older_one_behind() {
+fn v5_3_3_1_5_a_message_too_large_to_be_retained_is_refused_and_the_older_one_stays() {
     for (payload_bytes_max, bytes_max) in [(10, usize::MAX), (1_000, 150)] {
         let mut broker = with(|settings| {
             settings.retained.payload_bytes_max = payload_bytes_max;
@@ -265,7 +265,7 @@ fn v5_3_3_1_5_a_message_too_large_to_be_retained_leaves_no_older_one_behind() {
         broker.retain(publisher, "r", "old");
         assert_eq!(broker.engines[0].gauges().retained, 1);
         broker.retain(publisher, "r", &"x".repeat(200));
-        assert_eq!(broker.engines[0].gauges().retained, 0);
+        assert_eq!(broker.engines[0].gauges().retained, 1);
         let counters = broker.engines[0].counters();
         let counted = (
             counters.messages_retained,

@@ -12,24 +12,8 @@ use wire_mqtt::{Connect, Disconnect, Packet, ReasonCode, Version};
 
 use super::harness::{Broker, Client};
 use super::nodes::Nodes;
+use super::real_clients::troubles;
 use super::rights::{change, forbidding};
-
-fn troubles(broker: &mut Broker, client: &str) -> Vec<Trouble> {
-    let home = broker.home(client);
-    let question = QuestionId(1);
-    let inquiry = Inquiry::Troubles(client.into());
-    let input = ControlInput::Inquire { question, inquiry };
-    broker.input(home, Input::Control(Box::new(input)));
-    let found = broker.control.pop();
-    let Some(ControlOutput::Found {
-        finding: Finding::Troubles(troubles),
-        ..
-    }) = found
-    else {
-        unreachable!("an inquiry is answered at once: {found:?}")
-    };
-    troubles
-}
 
 /// Causes, topics and how often, the newest first.
 fn short(broker: &mut Broker, client: &str) -> Vec<(Cause, String, u64)> {

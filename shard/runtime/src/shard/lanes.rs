@@ -77,6 +77,9 @@ impl Shard {
         };
         io.readable = found || ending.flatten().is_some();
         if state.scratch.plain.is_empty() {
+            if found {
+                self.engine.bytes_arrived(connection, state.now);
+            }
             self.come_back(connection);
         } else if io.unread.is_some() {
             self.feed_unread(connection, Source::Layers);

@@ -21,6 +21,9 @@ impl Shard {
         let state = &mut self.state;
         if let Some(transport) = state.transports.get_mut(connection) {
             let passed = transport.receive(&mut state.buffer[..bytes], &mut state.scratch);
+            if transport.has_partial_record() {
+                self.engine.bytes_arrived(connection, state.now);
+            }
             self.passed(connection, passed);
         }
     }
@@ -159,6 +162,10 @@ impl Shard {
     /// Ends a connection whose layers are done with its peer.
     pub(super) fn layers_over(&mut self, connection: ConnectionKey) {
         let transport = self.state.transports.get_mut(connection);
+        if transport.as_ref().is_some_and(|it| it.is_frame_too_large()) {
+            let limit = "the listener's `websocket.max_frame_size`, or `mqtt.max_packet_size`";
+            self.engine.transport_over_limit(connection, limit);
+        }
         if transport.is_some_and(|transport| transport.is_denied()) {
             debug!(
                 code = "client_address_denied",

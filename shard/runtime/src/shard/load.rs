@@ -3,6 +3,7 @@
 use tracing::{info, warn};
 
 use super::Shard;
+use crate::limits::PAUSE_MIN;
 
 impl Shard {
     /// Begins a turn. What the last one took is how long clients waited to be looked at, and the engine makes of it whether
@@ -12,6 +13,9 @@ impl Shard {
         let end = self.state.rested_from.take().unwrap_or(now);
         let (busy, idle) = (end.since(self.state.now), now.since(end));
         self.state.now = now;
+        if busy + idle > PAUSE_MIN {
+            self.engine.paused(busy + idle, now);
+        }
         self.state.unfinished = false;
         let turns = self.mailbox.turns();
         turns.count_turn(busy);

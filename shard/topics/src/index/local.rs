@@ -20,6 +20,7 @@ pub(super) enum Local {
 #[derive(Debug, Default)]
 pub(super) struct Many {
     plain: Subscribers,
+    /// Sorted.
     groups: Vec<GroupId>,
 }
 
@@ -104,11 +105,17 @@ impl Local {
     }
 
     pub(super) fn add_group(&mut self, group: GroupId) {
-        self.many().groups.push(group);
+        let groups = &mut self.many().groups;
+        if let Err(place) = groups.binary_search(&group) {
+            groups.insert(place, group);
+        }
     }
 
     pub(super) fn remove_group(&mut self, group: GroupId) {
-        self.many().groups.retain(|other| *other != group);
+        let groups = &mut self.many().groups;
+        if let Ok(place) = groups.binary_search(&group) {
+            groups.remove(place);
+        }
         self.shrink();
     }
 

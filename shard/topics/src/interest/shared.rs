@@ -1,5 +1,7 @@
 //! The shared subscriptions on one filter.
 
+use std::collections::BTreeMap;
+
 use cluster_link::interest::Members;
 use wire_message::ShardId;
 
@@ -8,28 +10,29 @@ use crate::{GroupRoute, GroupShard};
 
 /// The groups of a filter, each with its members by shard.
 #[derive(Debug, Default)]
-pub(super) struct SharedSet(Vec<SharedGroup>);
+pub(super) struct SharedSet(BTreeMap<Box<str>, SharedGroup>);
 
 #[derive(Debug)]
 struct SharedGroup {
-    name: Box<str>,
     hash: u64,
     shards: Vec<GroupShard>,
 }
 
 impl SharedSet {
-    pub(super) const fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// The names of the groups, with their members on all shards.
     pub(super) fn groups(&self) -> impl Iterator<Item = (&str, Members)> {
-        self.0.iter().map(|group| (&*group.name, group.members()))
+        self.0
+            .iter()
+            .map(|(name, group)| (&**name, group.members()))
     }
 
     /// The members of a group on all shards.
     pub(super) fn members(&self, name: &str) -> Members {
-        let group = self.0.iter().find(|group| &*group.name == name);
+        let group = self.0.get(name);
         group.map_or(Members::default(), SharedGroup::members)
     }
 
@@ -41,16 +44,12 @@ impl SharedSet {
         shard: ShardId,
         presence: Presence,
     ) -> bool {
-        let known = self.0.iter().position(|group| &*group.name == name);
-        let place = known.unwrap_or_else(|| {
-            self.0.push(SharedGroup {
-                name: name.into(),
-                hash,
-                shards: Vec::new(),
-            });
-            self.0.len() - 1
+        let group = self.0.entry(name.into()).or_insert_with(|| SharedGroup {
+            hash,
+            shards: Vec::new(),
         });
-        let shards = &mut self.0[place].shards;
+        let shards = &mut group.shards;
+        let is_first = shards.is_empty();
         let place = shards.binary_search_by_key(&shard, |other| other.shard);
         let place = place.unwrap_or_else(|place| {
             shards.insert(
@@ -64,14 +63,13 @@ impl SharedSet {
             place
         });
         *count(&mut shards[place], presence) += 1;
-        known.is_none()
+        is_first
     }
 
     /// Takes a member out; true if it was the group's last.
     pub(super) fn leave(&mut self, name: &str, shard: ShardId, presence: Presence) -> bool {
-        let place = self.0.iter().position(|group| &*group.name == name);
-        let place = place.expect("a member leaves the group it joined");
-        let shards = &mut self.0[place].shards;
+        let group = self.0.get_mut(name);
+        let shards = &mut group.expect("a member leaves the group it joined").shards;
         let at = shards.binary_search_by_key(&shard, |other| other.shard);
         let at = at.expect("a member leaves from the shard it joined from");
         let count = count(&mut shards[at], presence);
@@ -83,15 +81,15 @@ impl SharedSet {
         }
         let is_last = shards.is_empty();
         if is_last {
-            self.0.swap_remove(place);
+            self.0.remove(name);
         }
         is_last
     }
 
     /// The groups as routes carry them.
     pub(super) fn routes<'a>(&'a self, filter: &'a str) -> impl Iterator<Item = GroupRoute> + 'a {
-        self.0.iter().map(move |group| GroupRoute {
-            group: group.name.clone(),
+        self.0.iter().map(move |(name, group)| GroupRoute {
+            group: name.clone(),
             filter: filter.into(),
             hash: group.hash,
             shards: group.shards.clone().into_boxed_slice(),

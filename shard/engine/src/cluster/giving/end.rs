@@ -39,12 +39,13 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let Some(session) = self.clients.sessions.get_mut(key) else {
+        let Some(session) = self.clients.sessions.get(key) else {
             return;
         };
         let client = self.clients.seed.hash(session.client.as_str().as_bytes());
-        session.take_will();
-        if let Some(connection) = session.connection {
+        let connection = session.connection;
+        self.clients.discard_will(key);
+        if let Some(connection) = connection {
             let reason = ReasonCode::SessionTakenOver;
             self.clients.send_disconnect(connection, reason, None, out);
             out.actions.push(Output::Close {

@@ -17,6 +17,7 @@ fn replicas(shard: usize, shards: usize) -> Replicas {
         ends: BTreeSet::new(),
         sums: Vec::new(),
         latest: 0,
+        restored_until: Instant::ZERO,
         news: BTreeSet::new(),
         repairs: Repairs::default(),
         lookups: None,

@@ -114,6 +114,7 @@ impl Engine {
         let Some(replicas) = self.cluster.replicas.as_deref_mut() else {
             return;
         };
+        replicas.restored_until = replicas.restored_until.max(message.received_at());
         let place = replicas.place_of(message.topic());
         let is_removal = message.payload().is_empty();
         if message.expiry().is_past(now) {
@@ -135,6 +136,12 @@ impl Engine {
             is_refused: false,
         };
         replicas.put(place, replica);
+    }
+
+    /// Retained messages received after this time were written while this node was down, or since.
+    /// `None` without a cluster.
+    pub(crate) fn replicas_restored_until(&self) -> Option<Instant> {
+        Some(self.cluster.replicas.as_deref()?.restored_until)
     }
 
     /// Forgets topics that have had no message for long, within a budget; how many.

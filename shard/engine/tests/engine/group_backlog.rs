@@ -1,0 +1,119 @@
+//! A member of a shared subscription that connects gets what waits for the absent members.
+
+use std::num::NonZeroU16;
+use std::time::Duration;
+
+use shard_engine::Settings;
+use wire_message::Qos;
+use wire_mqtt::{Connect, Packet, Version};
+
+use super::harness::{Broker, Client};
+
+const GROUP: &str = "$share/workers/jobs";
+const MEMBERS: [&str; 3] = ["first", "second", "third"];
+
+fn member(name: &str) -> Connect<'_> {
+    let mut connect = Connect::new(Version::V5, name);
+    connect.clean_start = false;
+    connect.properties.session_expiry_interval_s = Some(3_600);
+    connect
+}
+
+/// Messages `0..count` wait for a group whose members are all absent.
+fn with_backlog(shards: usize, count: usize) -> Broker {
+    let mut broker = Broker::with(Settings::default(), shards);
+    for name in MEMBERS {
+        let client = broker.connect(&member(name));
+        broker.subscribe(client, GROUP, Qos::AtLeastOnce);
+        broker.subscribe(client, name, Qos::AtLeastOnce);
+        broker.lose(client);
+    }
+    let source = broker.client(Version::V5, "source");
+    broker.publish(source, "second", "private", Qos::AtLeastOnce);
+    for number in 0..count {
+        broker.publish(source, "jobs", &number.to_string(), Qos::AtLeastOnce);
+    }
+    broker
+}
+
+/// Receives and acknowledges until nothing more comes; the payloads, sorted as numbers.
+fn drain(broker: &mut Broker, client: Client) -> Vec<String> {
+    let mut payloads = Vec::new();
+    loop {
+        broker.pass(Duration::from_millis(200));
+        let mut ids = Vec::new();
+        broker.take_with(client, |packet| {
+            if let Packet::Publish(publish) = packet {
+                ids.extend(publish.packet_id);
+                payloads.push(String::from_utf8_lossy(publish.payload).into_owned());
+            }
+        });
+        if ids.is_empty() {
+            payloads.sort_by_key(|it| it.parse::<usize>().ok());
+            return payloads;
+        }
+        for id in ids {
+            broker.puback(client, id.value());
+        }
+    }
+}
+
+fn numbers(count: usize) -> Vec<String> {
+    (0..count).map(|it| it.to_string()).collect()
+}
+
+#[test]
+fn a_member_that_returns_gets_all_that_waits_for_the_group() {
+    for shards in [1, 3] {
+        let mut broker = with_backlog(shards, 900);
+        let first = broker.connect(&member("first"));
+        assert_eq!(drain(&mut broker, first), numbers(900));
+        let queued = broker.engines.iter().map(|it| it.gauges().queued_messages);
+        assert_eq!(queued.sum::<u64>(), 1);
+        let second = broker.connect(&member("second"));
+        assert_eq!(drain(&mut broker, second), ["private"]);
+    }
+}
+
+#[test]
+fn a_new_member_gets_it_only_as_fast_as_it_acknowledges() {
+    let mut broker = with_backlog(2, 900);
+    let mut connect = Connect::new(Version::V5, "new");
+    connect.properties.receive_maximum = NonZeroU16::new(10);
+    let new = broker.connect(&connect);
+    broker.subscribe(new, GROUP, Qos::AtLeastOnce);
+    broker.pass(Duration::from_secs(1));
+    assert!((1..=300).contains(&broker.count(|it| it.delivery_redispatched)));
+    assert_eq!(drain(&mut broker, new), numbers(900));
+}
+
+#[test]
+fn an_unacknowledged_qos_2_delivery_stays_with_its_member() {
+    let mut broker = Broker::with(Settings::default(), 2);
+    let [first, second] = ["first", "second"].map(|it| broker.connect(&member(it)));
+    for client in [first, second] {
+        broker.subscribe(client, GROUP, Qos::ExactlyOnce);
+    }
+    broker.lose(first);
+    let source = broker.client(Version::V5, "source");
+    broker.publish(source, "jobs", "sent", Qos::ExactlyOnce);
+    broker.lose(second);
+    // Whichever member this one waits for, the first gets it.
+    let source = broker.client(Version::V5, "source");
+    broker.publish(source, "jobs", "unsent", Qos::ExactlyOnce);
+    let first = broker.connect(&member("first"));
+    broker.pass(Duration::from_secs(1));
+    assert_eq!(broker.take_payloads(first), ["unsent"]);
+    let second = broker.connect(&member("second"));
+    assert_eq!(broker.take_payloads(second), ["sent"]);
+}
+
+#[test]
+fn it_also_gets_what_waited_before_a_restart() {
+    let mut broker = with_backlog(2, 30);
+    if let Some(store) = broker.store.take() {
+        broker = Broker::stored(Settings::default(), 3, store.crash());
+    }
+    let first = broker.connect(&member("first"));
+    assert_eq!(drain(&mut broker, first), numbers(30));
+}

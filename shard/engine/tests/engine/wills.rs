@@ -1,0 +1,165 @@
+//! Wills of sessions that are not stored, across a crash and between nodes.
+
+use std::time::Duration;
+
+use wire_message::Qos;
+use wire_mqtt::{Connect, Disconnect, Packet, ReasonCode, Version};
+
+use super::harness::Broker;
+use super::nodes::Nodes;
+use super::real_clients::{retained, with_will};
+use super::stored::{restarted, stored};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn device(retain: bool) -> Connect<'static> {
+    with_will(&Connect::new(Version::V5, "device"), "state", retain)
+}
+
+/// Has everything synced that was written so far.
+fn sync(broker: &mut Broker) {
+    let client = broker.client(Version::V5, "sync");
+    broker.send(client, &retained("sync", "x"));
+}
+
+fn crashed(mut broker: Broker) -> Broker {
+    sync(&mut broker);
+    let mut broker = restarted(broker, 2);
+    broker.pass(SECOND);
+    broker
+}
+
+#[test]
+fn a_retained_will_of_a_clean_session_is_published_once_after_a_crash() {
+    for qos in [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce] {
+        let mut broker = stored(2);
+        let mut connect = device(true);
+        if let Some(will) = &mut connect.will {
+            will.qos = qos;
+        }
+        let client = broker.connect(&connect);
+        broker.send(client, &retained("state", "online"));
+        let mut broker = crashed(broker);
+        assert_eq!(broker.retained_on("state"), ["offline"]);
+        let other = broker.client(Version::V5, "other");
+        broker.send(other, &retained("state", "repaired"));
+        assert_eq!(crashed(broker).retained_on("state"), ["repaired"]);
+    }
+}
+
+#[test]
+fn a_will_that_was_withdrawn_or_published_does_not_come_after_a_crash() {
+    for says_goodbye in [true, false] {
+        let mut broker = stored(2);
+        let client = broker.connect(&device(true));
+        if says_goodbye {
+            let goodbye = Disconnect::new(ReasonCode::Success);
+            broker.send(client, &Packet::Disconnect(goodbye));
+        } else {
+            broker.lose(client);
+        }
+        let other = broker.client(Version::V5, "other");
+        broker.send(other, &retained("state", "later"));
+        assert_eq!(crashed(broker).retained_on("state"), ["later"]);
+    }
+}
+
+#[test]
+fn a_recovered_will_expires_from_its_publication() {
+    let mut broker = stored(2);
+    broker.pass(Duration::from_hours(1));
+    let mut connect = device(true);
+    if let Some(will) = &mut connect.will {
+        will.properties.expiry_interval_s = Some(10);
+    }
+    broker.connect(&connect);
+    let mut broker = crashed(broker);
+    assert_eq!(broker.retained_on("state"), ["offline"]);
+    broker.pass(10 * SECOND);
+    assert!(broker.retained_on("state").is_empty());
+}
+
+#[test]
+fn connack_does_not_wait_for_the_write_of_a_will() {
+    let mut broker = stored(1);
+    broker.store_rests = true;
+    broker.connect(&device(false));
+    assert_eq!(broker.count(|it| it.store_operations), 0);
+    let client = broker.connect(&device(true));
+    assert!(broker.take(client)[0].starts_with("Connack"));
+    assert_eq!(broker.count(|it| it.store_operations), 1);
+}
+
+#[test]
+fn a_will_that_is_stuck_holds_the_next_connection_for_a_bounded_time() {
+    let mut broker = stored(2);
+    let watcher = (0..)
+        .map(|it| format!("watcher{it}"))
+        .take(100)
+        .find(|it| broker.home(it) != broker.home("device"));
+    let watcher = broker.client(Version::V5, &watcher.expect("some id lives there"));
+    broker.subscribe(watcher, "state", Qos::AtMostOnce);
+    broker.connect(&device(false));
+    let client = broker.open(broker.home("device"));
+    broker.set_room(0);
+    broker.send(client, &Packet::Connect(device(false)));
+    broker.send(client, &Packet::Pingreq);
+    assert_eq!(broker.take(client).len(), 1, "only CONNACK");
+    broker.pass(Duration::from_mins(1));
+    assert_eq!(broker.take(client), ["Pingresp"]);
+}
+
+#[test]
+fn in_a_cluster_any_will_comes_when_its_node_is_back() {
+    let mut nodes = Nodes::new(&[2, 2]);
+    let (watcher, _) = nodes.resume(1, "watcher");
+    nodes.subscribe(1, watcher, "state", Qos::AtLeastOnce);
+    nodes.connect(0, &device(false));
+    let publisher = nodes.publisher(0);
+    nodes.brokers[0].send(publisher, &retained("sync", "x"));
+    nodes.restart(0);
+    nodes.pass(3 * SECOND);
+    assert_eq!(nodes.receive(1, watcher), ["offline"]);
+}
+
+#[test]
+fn a_recovered_will_does_not_replace_what_its_client_retained_elsewhere() {
+    for (is_back, expected) in [(true, "online again"), (false, "offline")] {
+        let mut nodes = Nodes::new(&[2, 2]);
+        let (client, _) = nodes.connect(0, &device(true));
+        nodes.brokers[0].send(client, &retained("state", "online"));
+        nodes.pass(SECOND);
+        nodes.cut(0, 1, true);
+        nodes.pass(SECOND);
+        if is_back {
+            let (client, _) = nodes.connect(1, &device(true));
+            nodes.brokers[1].send(client, &retained("state", "online again"));
+        }
+        nodes.start_again(0);
+        nodes.cut(0, 1, false);
+        nodes.meet();
+        nodes.pass(5 * SECOND);
+        for node in 0..2 {
+            let (late, _) = nodes.resume(node, &format!("late{node}"));
+            nodes.brokers[node].send_subscribe(late, &["state"]);
+            nodes.pass(SECOND);
+            assert_eq!(nodes.brokers[node].take_payloads(late), [expected]);
+        }
+    }
+}
+
+#[test]
+fn a_will_precedes_what_its_client_sends_to_another_node() {
+    let mut nodes = Nodes::new(&[2, 2]);
+    let (watcher, _) = nodes.resume(1, "watcher");
+    nodes.subscribe(1, watcher, "state", Qos::AtLeastOnce);
+    nodes.connect(0, &device(true));
+    let client = nodes.brokers[1].connect(&device(true));
+    nodes.brokers[1].send(client, &retained("state", "online"));
+    nodes.pass(SECOND);
+    assert_eq!(nodes.receive(1, watcher), ["offline", "online"]);
+    let (late, _) = nodes.resume(0, "late");
+    nodes.brokers[0].send_subscribe(late, &["state"]);
+    nodes.pass(SECOND);
+    assert_eq!(nodes.brokers[0].take_payloads(late), ["online"]);
+}
