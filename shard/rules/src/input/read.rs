@@ -1,0 +1,153 @@
+//! The value of a column of an event.
+
+use core::net::SocketAddr;
+
+use super::sample::sample;
+use super::{Column, Column as C, Connection, Event, Message, properties};
+use crate::context::Context;
+use crate::error::Result;
+use crate::{Value, json};
+
+/// The value of `column`; undefined if the event does not have it.
+pub(crate) fn read<'a>(cx: &Context<'a>, column: Column) -> Result<Value<'a>> {
+    if !cx.event.kind().has(column) {
+        return Ok(Value::Undefined);
+    }
+    let Event::Simulated { kind, columns } = *cx.event else {
+        return of_event(cx, cx.event, column);
+    };
+    match json::parse(cx, columns)?.member(cx, column.name().as_bytes())? {
+        Some(given) => given.decode(cx),
+        None => of_event(cx, &sample(kind), column),
+    }
+}
+
+fn of_event<'a>(cx: &Context<'a>, event: &Event<'a>, column: Column) -> Result<Value<'a>> {
+    let now_ns = cx.environment.now_ns;
+    Ok(match (column, *event) {
+        (C::Event, Event::Source { source, .. }) => cx.format(format_args!("$bridges/{source}"))?,
+        (C::Event, _) => event.kind().name().into(),
+        (C::Node, _) => cx.environment.node.into(),
+        (C::Metadata, _) => cx.map([("rule_id", cx.rule_id.into())])?,
+        (C::Timestamp | C::DisconnectedAt, _) => (now_ns / 1_000_000).into(),
+        (C::DeactivatedAt, _) => (now_ns / 1000).into(),
+        (C::Clientid, _) => event.client().map(|client| client.id).into(),
+        (C::Username, _) => event.client().and_then(|client| client.username).into(),
+        (C::Peername, _) => address(cx, event.client().and_then(|client| client.peer), true)?,
+        (C::Peerhost, _) => address(cx, event.client().and_then(|client| client.peer), false)?,
+        (C::ClientAttrs, _) => {
+            let attributes = event.client().into_iter().flat_map(|one| one.attributes);
+            cx.map(attributes.map(|&(name, value)| (name, value.into())))?
+        }
+        (C::FromClientid, _) => event.delivery().map(|one| one.publisher.id).into(),
+        (C::FromUsername, _) => event.delivery().map(|one| one.publisher.username).into(),
+        (C::PubackProps, Event::Acked { properties, .. }) => properties::ack(cx, properties)?,
+        (C::DisconnProps, Event::Disconnected { properties, .. }) => {
+            properties::disconnect(cx, properties)?
+        }
+        (C::SubProps, Event::Subscribed { properties, .. }) => {
+            properties::subscribe(cx, properties)?
+        }
+        (C::UnsubProps, Event::Unsubscribed { properties, .. }) => {
+            properties::map(cx, &[], properties.iter())?
+        }
+        (C::Qos, Event::Subscribed { qos, .. } | Event::Unsubscribed { qos, .. }) => {
+            qos.bits().into()
+        }
+        (C::IsSuperuser, Event::Authentication { is_superuser, .. }) => is_superuser.into(),
+        (C::IsAnonymous, Event::Authentication { is_anonymous, .. }) => is_anonymous.into(),
+        (_, Event::AlarmActivated(alarm) | Event::AlarmDeactivated(alarm)) => match column {
+            C::Name => alarm.name.into(),
+            C::Message => alarm.message.into(),
+            C::Details => json::parse(cx, alarm.details.as_bytes())?.decode(cx)?,
+            C::ActivatedAt => alarm.activated_at_us.into(),
+            _ => Value::Undefined,
+        },
+        _ => match (text(event, column), event.message(), event.connection()) {
+            (None, Some(message), _) => of_message(cx, message, column)?,
+            (None, _, Some(connection)) => of_connection(cx, connection, column)?,
+            (text, ..) => text.into(),
+        },
+    })
+}
+
+/// The columns that are text in a field of the event itself.
+const fn text<'a>(event: &Event<'a>, column: Column) -> Option<&'a str> {
+    Some(match (column, *event) {
+        (
+            C::Reason,
+            Event::Dropped { reason, .. }
+            | Event::DeliveryDropped { reason, .. }
+            | Event::Disconnected { reason, .. },
+        ) => reason,
+        (
+            C::ReasonCode,
+            Event::Connack { reason_code, .. } | Event::Authentication { reason_code, .. },
+        ) => reason_code,
+        (
+            C::Topic,
+            Event::Subscribed { topic, .. }
+            | Event::Unsubscribed { topic, .. }
+            | Event::Authorization { topic, .. },
+        ) => topic,
+        (C::Action, Event::Authorization { action, .. }) => action,
+        (C::AuthzSource, Event::Authorization { authz_source, .. }) => authz_source,
+        (C::Result, Event::Authorization { result, .. }) => result,
+        (C::Validation, Event::ValidationFailed { validation, .. }) => validation,
+        (C::Transformation, Event::TransformationFailed { transformation, .. }) => transformation,
+        (C::Server, Event::Source { server, .. }) => server,
+        _ => return None,
+    })
+}
+
+fn of_message<'a>(cx: &Context<'a>, message: &Message<'a>, column: Column) -> Result<Value<'a>> {
+    Ok(match column {
+        C::Payload => message.payload.into(),
+        C::Topic => message.topic.into(),
+        C::Qos => message.qos.bits().into(),
+        C::Id => cx.format(format_args!("{:032X}", message.id))?,
+        C::Retain => message.retain.into(),
+        C::Dup => message.dup.into(),
+        C::Flags => cx.map([
+            ("dup", message.dup.into()),
+            ("retain", message.retain.into()),
+        ])?,
+        C::PubProps => properties::publish(cx, message)?,
+        C::PublishReceivedAt | C::MessageReceivedAt => message.received_at_ms.into(),
+        _ => Value::Undefined,
+    })
+}
+
+fn of_connection<'a>(
+    cx: &Context<'a>,
+    connection: &Connection<'a>,
+    column: Column,
+) -> Result<Value<'a>> {
+    Ok(match column {
+        C::Sockname => address(cx, connection.local, true)?,
+        C::ProtoName => connection.protocol_name.into(),
+        C::ProtoVer => connection.protocol_version.into(),
+        C::Keepalive => connection.keep_alive_s.into(),
+        C::CleanStart => connection.clean_start.into(),
+        C::ExpiryInterval => connection.session_expiry_s.into(),
+        C::ReceiveMaximum => connection.receive_maximum.into(),
+        C::IsBridge => connection.is_bridge.into(),
+        C::Mountpoint => connection.mountpoint.into(),
+        C::ConnectedAt => connection.connected_at_ms.into(),
+        C::ConnProps => properties::connect(cx, connection.properties)?,
+        _ => Value::Undefined,
+    })
+}
+
+/// `ip` or `ip:port`. As in EMQX, an IPv6 address has no brackets.
+fn address<'a>(
+    cx: &Context<'a>,
+    address: Option<SocketAddr>,
+    with_port: bool,
+) -> Result<Value<'a>> {
+    match address.map(|address| (address.ip().to_canonical(), address.port())) {
+        Some((ip, port)) if with_port => cx.format(format_args!("{ip}:{port}")),
+        Some((ip, _)) => cx.format(format_args!("{ip}")),
+        None => Ok(Value::Undefined),
+    }
+}

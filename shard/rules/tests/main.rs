@@ -1,0 +1,13 @@
+//! The integration tests of this crate, linked into one program.
+
+#![cfg(test)]
+
+mod bounds;
+mod corpus;
+mod events;
+mod fixture;
+mod properties;
+mod reference;
+mod sharing;
+mod statements;
+mod templates;
