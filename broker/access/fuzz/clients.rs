@@ -25,6 +25,7 @@ static CHAIN: LazyLock<Chain> = LazyLock::new(|| {
         acl_claim: "acl".into(),
         is_required: false,
         disconnect_after_expire: true,
+        nbf_leeway: core::time::Duration::ZERO,
     };
     let kept = |hash| scram_password(hash, b"another secret", b"0123456789abcdef");
     let users = format!(

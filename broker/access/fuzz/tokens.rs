@@ -25,6 +25,7 @@ static CHAIN: LazyLock<Chain> = LazyLock::new(|| {
         acl_claim: "acl".into(),
         is_required: false,
         disconnect_after_expire: true,
+        nbf_leeway: core::time::Duration::ZERO,
     };
     Chain::from_iter([Authenticator::Tokens(Tokens::new(key, settings))])
 });
@@ -57,7 +58,7 @@ pub fn tokens(claims: &[u8]) {
     assert_eq!(said["sub"], "alice", "it is about the client");
     assert_eq!(grant.superuser, said["is_superuser"] == Value::Bool(true));
     assert!(grant.expires_at.is_none_or(|at| at > NOW));
-    assert_eq!(grant.rules.is_some(), said.get("acl").is_some());
+    assert_eq!(grant.rules.is_some(), !said["acl"].is_null());
     let Some(rules) = &grant.rules else { return };
     let who = Who {
         client: "c",

@@ -26,7 +26,7 @@ pub use question::{QuestionError, QuestionTemplate, Request};
 pub use record::{HashForm, ReplyError, Row};
 pub use redis::{RedisRequest, RedisTemplate};
 pub(crate) use reply::grant;
-pub use reply::{Answer, read_answer};
+pub use reply::{Answer, StoredUser, read_answer};
 pub use request::{HttpRequest, Method, RequestError, RequestForm, RequestTemplate};
 pub use sql::{Dialect, SqlRequest, SqlTemplate};
 pub use template::{Facts, Purpose, TemplateError};
@@ -103,7 +103,8 @@ impl Inquiry {
             Some(Answer::Allow(grant)) => Outcome::Allow(Grant { is_user, ..grant }),
             Some(Answer::Deny) => Outcome::Deny(Refusal::UNKNOWN),
             Some(Answer::User(user)) => {
-                let is = |it| (moment.compare)(&user.password, it);
+                let mut stored = core::iter::once(&user.password).chain(&user.alternatives);
+                let is = |given| stored.any(|stored| (moment.compare)(stored, given));
                 let is_right = guest.password.is_some_and(is);
                 if !is_right {
                     return Outcome::Deny(Refusal::UNKNOWN);

@@ -40,7 +40,7 @@ pub use backend::{
     Answer, Attributes, BackendId, Breaker, Comparison, Dialect, Facts, HashForm, HttpRequest,
     Inquiry, LdapFilter, LdapForm, LdapRequest, LdapTemplate, Method, MongoRequest, MongoTemplate,
     Purpose, QuestionError, QuestionTemplate, RedisRequest, RedisTemplate, ReplyError, Request,
-    RequestError, RequestForm, RequestTemplate, Row, Silence, SqlRequest, SqlTemplate,
+    RequestError, RequestForm, RequestTemplate, Row, Silence, SqlRequest, SqlTemplate, StoredUser,
     TemplateError, read_answer,
 };
 pub use bans::{BannedBy, Bans, Barred};

@@ -6,12 +6,14 @@
 //! | `$scrypt$..`, `$pbkdf2-sha256$..`, `$pbkdf2-sha512$..` | the same form with other functions |
 //! | `$2a$..`, `$2b$..`, `$2y$..` | bcrypt |
 //! | `$6$<salt>$<hash>`, `$7$<iterations>$<salt>$<hash>` | as in Mosquitto's password files |
+//! | `$5$[rounds=<n>$]<salt>$<hash>`, the same with `$6$` | SHA-crypt of crypt(3) |
 //! | `$sha256$<prefix, suffix or none>$<salt>$<hex>`, the same with `sha512`, `sha1`, `md5` | salted digests of other brokers |
 //! | `$pbkdf2$<sha1, sha256, sha384 or sha512>$<iterations>$<salt>$<hex>` | PBKDF2, as other brokers keep it |
 //! | `SCRAM-SHA-256$..`, `SCRAM-SHA-512$..` | SCRAM, as `PostgreSQL` has it: see `scram.rs` |
 //! | `{SSHA}..`, `{SSHA256}..` and others in braces | as in LDAP directories: see `password/directory.rs` |
 //! | `$plain$<password>` | the password itself |
 
+mod crypt;
 mod directory;
 mod memory;
 mod new;
@@ -79,9 +81,21 @@ fn parts<const COUNT: usize>(text: &str) -> Option<[&str; COUNT]> {
     Some(found)
 }
 
+/// The same where the last two parts are a salt, which may contain dollar signs, and a digest.
+fn salted_parts<const COUNT: usize>(text: &str) -> Option<[&str; COUNT]> {
+    let mut found: [&str; COUNT] = parts(text)?;
+    let [.., salt, digest] = &mut found[..] else {
+        return None;
+    };
+    let tail = &text[text.len() - digest.len() - 1 - salt.len()..];
+    (*salt, *digest) = tail.rsplit_once('$')?;
+    Some(found)
+}
+
 /// The functions, by how a text begins.
 enum Kind<'a> {
     Bcrypt,
+    Crypt,
     Digest([&'a str; 4]),
     Phc(Box<PasswordHash>),
     Pbkdf2 {
@@ -123,6 +137,8 @@ impl<'a> Kind<'a> {
                 let valid = text.parse::<bcrypt::HashParts>().is_ok();
                 valid.then_some(Self::Bcrypt).ok_or(HashError::Damaged)
             }
+            "5" | "6" if crypt::is_hash(text) => Ok(Self::Crypt),
+            "5" => Err(HashError::Damaged),
             "6" => {
                 let [_, salt, hash] = parts(text).ok_or(HashError::Damaged)?;
                 let (salt, hash) = (decode(salt)?, whole(decode(hash)?)?);
@@ -147,18 +163,7 @@ impl<'a> Kind<'a> {
                     .filter(|plain| !plain.is_empty());
                 plain.map(Self::Plain).ok_or(HashError::Damaged)
             }
-            "md5" | "sha1" | "sha256" | "sha512" => {
-                let parts: [&str; 4] = parts(text).ok_or(HashError::Damaged)?;
-                let [name, position, salt, hash] = parts;
-                let known = matches!(position, "prefix" | "suffix")
-                    || position == "none" && salt.is_empty();
-                let length = digest_of(name, &[]).len() * 2;
-                let is_hex =
-                    hash.len() == length && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
-                (known && is_hex)
-                    .then_some(Self::Digest(parts))
-                    .ok_or(HashError::Damaged)
-            }
+            "md5" | "sha1" | "sha256" | "sha512" => Self::digest(text).ok_or(HashError::Damaged),
             "argon2d" | "argon2i" | "argon2id" | "pbkdf2-sha256" | "pbkdf2-sha512" | "scrypt" => {
                 let hash = PasswordHash::new(text).map_err(|_| HashError::Damaged)?;
                 let bytes = hash.hash.as_ref().map_or(0, |hash| hash.as_ref().len());
@@ -170,9 +175,20 @@ impl<'a> Kind<'a> {
         }
     }
 
+    /// A salted digest in hexadecimal.
+    fn digest(text: &'a str) -> Option<Self> {
+        let parts: [&str; 4] = salted_parts(text)?;
+        let [name, position, salt, hash] = parts;
+        let known =
+            matches!(position, "prefix" | "suffix") || position == "none" && salt.is_empty();
+        let length = digest_of(name, &[]).len() * 2;
+        let is_hex = hash.len() == length && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
+        (known && is_hex).then_some(Self::Digest(parts))
+    }
+
     /// One of which nothing but the digits was kept.
     fn bare_pbkdf2(text: &str) -> Option<Self> {
-        let [_, function, rounds, salt, digits] = parts(text)?;
+        let [_, function, rounds, salt, digits] = salted_parts(text)?;
         let function = match function {
             "sha1" => ring_pbkdf2::PBKDF2_HMAC_SHA1,
             "sha256" => ring_pbkdf2::PBKDF2_HMAC_SHA256,
@@ -192,6 +208,7 @@ impl<'a> Kind<'a> {
     fn is(&self, text: &str, password: &[u8]) -> bool {
         match self {
             Self::Bcrypt => bcrypt::verify(password, text).unwrap_or(false),
+            Self::Crypt => crypt::verify(text, password),
             Self::Digest([name, position, salt, hash]) => {
                 let salt = salt.as_bytes();
                 let both = if *position == "suffix" {
@@ -295,7 +312,7 @@ impl Password {
     #[must_use]
     pub fn is_slow(&self) -> bool {
         let fast = ["$plain$", "$md5$", "$sha", "$6$", "{"];
-        !fast.iter().any(|prefix| self.0.starts_with(prefix))
+        !fast.iter().any(|prefix| self.0.starts_with(prefix)) || crypt::is_hash(&self.0)
     }
 
     /// Whether `password` is the one. Takes as long as its function wants: milliseconds.

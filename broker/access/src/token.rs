@@ -1,10 +1,12 @@
 //! JSON Web Tokens that say who a client is, RFC 7519 and 7515.
 //!
 //! The key decides which algorithms are taken; what a token says about that is only compared. A claim
-//! of the wrong kind is a wrong claim, never a missing one.
+//! of the wrong type is invalid, never missing; `null` is missing.
 
 mod key;
 mod set;
+
+use core::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -37,6 +39,27 @@ pub struct TokenSettings {
     pub is_required: bool,
     /// Whether the client has to go when its token expires.
     pub disconnect_after_expire: bool,
+    /// How far `nbf` may be in the future, to allow for clock skew.
+    pub nbf_leeway: Duration,
+}
+
+/// Why a token with a valid signature is refused. Holds no value from the token.
+#[derive(Debug, thiserror::Error)]
+enum ClaimError<'a> {
+    #[error("the token has expired (`exp`)")]
+    Expired,
+    #[error("the token is not valid yet (`nbf`)")]
+    Early,
+    #[error("the token's claim `{0}` is invalid")]
+    Invalid(&'a str),
+    #[error("the token's claim `{0}` does not match `verify_claims`")]
+    Mismatch(&'a str),
+}
+
+impl<'a> From<&'a str> for ClaimError<'a> {
+    fn from(claim: &'a str) -> Self {
+        Self::Invalid(claim)
+    }
 }
 
 /// Which keys prove tokens.
@@ -160,7 +183,13 @@ impl Tokens {
         };
         let grant = self.grant(&claims, guest, now);
         progress.claims = Some(claims);
-        Ok(grant.map_or(Outcome::Deny(Refusal::OUTDATED), Outcome::Allow))
+        Ok(match grant {
+            Ok(grant) => Outcome::Allow(grant),
+            Err(error) => {
+                progress.cause = Some(error.to_string().into());
+                Outcome::Deny(Refusal::OUTDATED)
+            }
+        })
     }
 
     fn grant(
@@ -168,30 +197,32 @@ impl Tokens {
         claims: &Map<String, Value>,
         guest: &Guest<'_>,
         now: UnixMillis,
-    ) -> Option<Grant> {
+    ) -> Result<Grant, ClaimError<'_>> {
         let claims = Claims::new(claims);
         let expires_at = claims.time("exp")?;
-        let begins_at = claims.time("nbf")?;
-        if expires_at.is_some_and(|at| at <= now) || begins_at.is_some_and(|at| at > now) {
-            return None;
+        if expires_at.is_some_and(|at| at <= now) {
+            return Err(ClaimError::Expired);
         }
-        let holds = |(name, text): &(Box<str>, Box<str>)| {
-            let wanted = guest.fill(text);
-            wanted.is_some() && claims.text(name) == wanted
-        };
-        if !self.settings.claims.iter().all(holds) {
-            return None;
+        let ahead_ms = claims
+            .time("nbf")?
+            .map_or(0, |at| at.0.saturating_sub(now.0));
+        if Duration::from_millis(ahead_ms) > self.settings.nbf_leeway {
+            return Err(ClaimError::Early);
         }
-        let username = self.settings.in_username.then(|| {
-            // The token itself is nobody's name, and a secret.
-            let subject = claims.text("sub").unwrap_or_default();
-            subject.into_boxed_str()
-        });
+        for (name, template) in &self.settings.claims {
+            let expected = guest.fill(template);
+            if !expected.is_some_and(|expected| claims.matches(name, &expected)) {
+                return Err(ClaimError::Mismatch(name));
+            }
+        }
+        // The token itself is nobody's name, and a secret.
+        let username = self.settings.in_username.then(|| claims.subject());
+        let username = username.transpose()?;
         let names_user = match &username {
             Some(username) => !username.is_empty(),
             None => self.settings.names_user(),
         };
-        Some(Grant {
+        Ok(Grant {
             is_user: names_user,
             username,
             superuser: claims.flag("is_superuser")?,

@@ -18,6 +18,7 @@ use wire_message::Seed;
 
 use crate::failure::Failure;
 use crate::figures::Tally;
+use crate::jwks::Jwks;
 use crate::line::Line;
 use crate::service::Service;
 
@@ -29,10 +30,6 @@ const WAITING_MAX: usize = 4096;
 /// Questions of those who can wait, and wait before they ask if there are as many: fewer than [`WAITING_MAX`], so that
 /// nothing is refused because many come at once.
 const PLACES_MAX: usize = 1024;
-
-/// How old keys are at the least that are fetched again because a token names another. Whoever sends tokens that name
-/// any key has them fetched no more often than that.
-const KEYS_AGE_MIN: Duration = Duration::from_secs(10);
 
 /// Time between two complaints about answers that can't be used: clients may be able to cause them.
 const COMPLAINT_INTERVAL: Duration = Duration::from_mins(1);
@@ -95,8 +92,8 @@ struct Desk {
     answers: Mutex<Recent<[u8; 32], (Instant, Answer)>>,
     /// How often they were forgotten: an answer that was on its way then is not remembered.
     clearances: AtomicU64,
-    /// The last keys that it has said, and to which question.
-    keys: Mutex<Option<([u8; 32], Answer)>>,
+    /// The keys that it publishes, if it is a JWKS endpoint.
+    keys: Mutex<Jwks>,
     breaker: Mutex<Breaker>,
     /// Held by the thread that looks whether somebody is there.
     checking: Mutex<()>,
@@ -119,7 +116,7 @@ impl Backend {
         let secret = secret.map_err(|_| io::Error::other("there is no randomness"))?;
         let seed = Seed(u64::from_ne_bytes(secret.expose()));
         let threads = settings.questions_max.get();
-        let lines = Line::all(&settings.service, threads)?;
+        let lines = Line::all(&settings.service, threads, settings.timeout)?;
         let desk = Arc::new(Desk {
             questions: Mutex::new(questions),
             complained: Mutex::default(),
@@ -231,7 +228,13 @@ impl Desk {
                 continue;
             }
             let clearances = self.clearances.load(Ordering::Relaxed);
-            let answer = self.answer(&question, &mut line);
+            let mut answer = self.answer(&question, &mut line);
+            if let (Request::Keys(_, is_refetch), Some(Answer::Keys(keys))) =
+                (&question.request, &mut answer)
+            {
+                let (name, fetched) = (&self.settings.name, Arc::clone(keys));
+                *keys = locked(&self.keys).update(name, key, fetched, *is_refetch);
+            }
             if let Some(answer) = &answer {
                 self.remember(key, answer, clearances);
             }
@@ -326,14 +329,12 @@ impl Desk {
     }
 
     fn remembered(&self, request: &Request, key: [u8; 32]) -> Option<Answer> {
-        let lasts = if matches!(request, Request::Keys(_, true)) {
-            self.settings.cache_ttl.min(KEYS_AGE_MIN)
-        } else {
-            self.settings.cache_ttl
-        };
+        if matches!(request, Request::Keys(_, true)) && locked(&self.keys).may_refetch() {
+            return None;
+        }
         let mut answers = locked(&self.answers);
         let (since, answer) = answers.find(key)?;
-        (since.elapsed() < lasts).then(|| answer.clone())
+        (since.elapsed() < self.settings.cache_ttl).then(|| answer.clone())
     }
 
     /// Keys that were good before are better than none.
@@ -341,16 +342,11 @@ impl Desk {
         if !matches!(request, Request::Keys(..)) {
             return None;
         }
-        let keys = locked(&self.keys);
-        let (_, answer) = keys.as_ref().filter(|(asked, _)| *asked == key)?;
-        Some(answer.clone())
+        locked(&self.keys).known(key).map(Answer::Keys)
     }
 
     /// `clearances`: as many as there were when it was asked.
     fn remember(&self, key: [u8; 32], answer: &Answer, clearances: u64) {
-        if matches!(answer, Answer::Keys(_)) {
-            *locked(&self.keys) = Some((key, answer.clone()));
-        }
         let lasts = match answer {
             Answer::Allow(grant) | Answer::Kept(_, grant) => grant.expires_at.is_none(),
             Answer::Keys(_) | Answer::Rules(_) | Answer::User(_) => true,

@@ -1,11 +1,14 @@
 //! A question over HTTP.
 
 use core::time::Duration;
+use std::io::ErrorKind;
 use std::sync::Arc;
+use std::time::Instant;
 
 use broker_access::{Answer, HttpRequest, KeySet, Request, read_answer};
+use ureq::http::Response;
 use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
-use ureq::{Agent, Error};
+use ureq::{Agent, Body, Error};
 
 use crate::failure::Failure;
 use crate::line::unfit;
@@ -13,6 +16,14 @@ use crate::trust::{Identity, Trust};
 
 /// Longest body that is read, bytes. More: it is no answer.
 const BODY_BYTES_MAX: u64 = 64 << 10;
+
+/// How a connection fails that the server has closed.
+const CLOSED: [ErrorKind; 4] = [
+    ErrorKind::BrokenPipe,
+    ErrorKind::ConnectionAborted,
+    ErrorKind::ConnectionReset,
+    ErrorKind::UnexpectedEof,
+];
 
 /// An HTTP client that believes servers whom `trust` certifies, and keeps so many connections. It follows nobody elsewhere
 /// and takes errors for answers.
@@ -89,35 +100,53 @@ impl Client {
         if let Some(form) = form.filter(|_| status == 200) {
             return Ok(form.read(&body)?);
         }
-        read_answer(status, &body).ok_or(match status {
+        read_answer(status, &body)?.ok_or(match status {
             408 | 429 | 502..=504 => Failure::Away(status),
             _ => Failure::Response(status),
         })
     }
 
-    /// The status of the response and its body.
+    /// The status and body of the response. A server may close an idle connection just as it is reused (RFC 9112 section 9.3.1),
+    /// so a request that finds its connection closed is sent once more, on a new one.
     fn send(&self, request: &HttpRequest, timeout: Duration) -> Result<(u16, Vec<u8>), Failure> {
-        let response = match &request.body {
+        let begun = Instant::now();
+        let mut response = match self.call(request, timeout, self.0.config().max_idle_age()) {
+            Err(Error::Io(error)) if CLOSED.contains(&error.kind()) => {
+                let left = timeout.saturating_sub(begun.elapsed());
+                self.call(request, left, Duration::ZERO)
+            }
+            other => other,
+        }?;
+        let status = response.status().as_u16();
+        let body = response.body_mut().with_config().limit(BODY_BYTES_MAX);
+        Ok((status, body.read_to_vec()?))
+    }
+
+    /// Sends a request, on a pooled connection if one has been idle for less than `idle_max`.
+    fn call(
+        &self,
+        request: &HttpRequest,
+        timeout: Duration,
+        idle_max: Duration,
+    ) -> Result<Response<Body>, Error> {
+        match &request.body {
             None => {
                 let mut get = self.0.get(&request.url);
                 for (name, value) in &request.headers {
                     get = get.header(&**name, value.as_bytes());
                 }
-                get.config().timeout_global(Some(timeout)).build().call()
+                let get = get.config().timeout_global(Some(timeout));
+                get.max_idle_age(idle_max).build().call()
             }
             Some(body) => {
                 let mut post = self.0.post(&request.url);
                 for (name, value) in &request.headers {
                     post = post.header(&**name, value.as_bytes());
                 }
-                let post = post.config().timeout_global(Some(timeout)).build();
-                post.send(body)
+                let post = post.config().timeout_global(Some(timeout));
+                post.max_idle_age(idle_max).build().send(body)
             }
-        };
-        let mut response = response?;
-        let status = response.status().as_u16();
-        let body = response.body_mut().with_config().limit(BODY_BYTES_MAX);
-        Ok((status, body.read_to_vec()?))
+        }
     }
 }
 

@@ -19,6 +19,7 @@ mod backends;
 mod failure;
 mod figures;
 mod http;
+mod jwks;
 mod ldap;
 mod line;
 mod mongodb;
@@ -32,5 +33,7 @@ mod trust;
 pub use backend::{Backend, BackendFigures, BackendSettings, Place, Question, Then};
 pub use backends::Backends;
 pub use http::agent;
-pub use service::{LdapServer, Login, MongoServers, Secrecy, Server, Service, Site};
+pub use service::{
+    LdapServer, Login, MongoServers, RedisServers, RedisTopology, Secrecy, Server, Service, Site,
+};
 pub use trust::{Trust, TrustError};

@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 use std::io;
+use std::sync::Arc;
 
 use broker_access::{Answer, Request};
 use tokio::runtime::{self, Runtime};
@@ -54,7 +55,7 @@ pub(crate) struct Kept<D: Driver> {
 pub(crate) enum Line {
     Http(Client, String),
     Ldap(Kept<Ldap>),
-    MongoDb(Kept<MongoDb>),
+    MongoDb(Arc<MongoDb>),
     MySql(Kept<MySql>),
     PostgreSql(Kept<PostgreSql>),
     Redis(Kept<Redis>),
@@ -118,7 +119,11 @@ impl<D: Driver> Kept<D> {
 
 impl Line {
     /// A line to a service for each thread. Nothing is sent yet.
-    pub(crate) fn all(service: &Service, threads: usize) -> io::Result<Vec<Self>> {
+    pub(crate) fn all(
+        service: &Service,
+        threads: usize,
+        timeout: Duration,
+    ) -> io::Result<Vec<Self>> {
         let each = |line: &dyn Fn() -> io::Result<Self>| (0..threads).map(|_| line()).collect();
         match service {
             Service::Http(Site { root, trust }) => {
@@ -128,13 +133,23 @@ impl Line {
             }
             Service::Ldap(server) => each(&|| Ok(Self::Ldap(Kept::new(Ldap::new(server)?)?))),
             Service::MongoDb(servers) => {
-                each(&|| Ok(Self::MongoDb(Kept::new(MongoDb::new(servers)?)?)))
+                // The driver has a connection pool.
+                let shared = Arc::new(MongoDb::new(servers, threads, timeout));
+                each(&|| Ok(Self::MongoDb(Arc::clone(&shared))))
             }
-            Service::MySql(server) => each(&|| Ok(Self::MySql(Kept::new(MySql::new(server))?))),
+            Service::MySql {
+                server,
+                verify_hostname,
+            } => each(&|| {
+                Ok(Self::MySql(Kept::new(MySql::new(
+                    server,
+                    *verify_hostname,
+                ))?))
+            }),
             Service::PostgreSql(server) => {
                 each(&|| Ok(Self::PostgreSql(Kept::new(PostgreSql::new(server)?)?)))
             }
-            Service::Redis(server) => each(&|| Ok(Self::Redis(Kept::new(Redis::new(server)?)?))),
+            Service::Redis(servers) => each(&|| Ok(Self::Redis(Kept::new(Redis::new(servers))?))),
         }
     }
 
@@ -143,7 +158,7 @@ impl Line {
         match self {
             Self::Http(client, _) => client.ask(request, timeout),
             Self::Ldap(kept) => kept.ask(request, timeout),
-            Self::MongoDb(kept) => kept.ask(request, timeout),
+            Self::MongoDb(shared) => shared.ask(request, timeout),
             Self::MySql(kept) => kept.ask(request, timeout),
             Self::PostgreSql(kept) => kept.ask(request, timeout),
             Self::Redis(kept) => kept.ask(request, timeout),
@@ -156,7 +171,7 @@ impl Line {
             Self::Http(_, root) if root.is_empty() => Ok(()),
             Self::Http(client, root) => client.check(root, timeout),
             Self::Ldap(kept) => kept.check(timeout),
-            Self::MongoDb(kept) => kept.check(timeout),
+            Self::MongoDb(shared) => shared.check(timeout),
             Self::MySql(kept) => kept.check(timeout),
             Self::PostgreSql(kept) => kept.check(timeout),
             Self::Redis(kept) => kept.check(timeout),

@@ -3,18 +3,27 @@
 use core::time::Duration;
 
 use broker_access::{Answer, Request, Row};
+use mysql_async::consts::ColumnType;
 use mysql_async::prelude::Queryable as _;
-use mysql_async::{ClientIdentity, Conn, Error, Opts, OptsBuilder, Params, SslOpts, Value};
+use mysql_async::{ClientIdentity, Column, Conn, Error, Opts, OptsBuilder, Params, SslOpts, Value};
 
 use crate::failure::Failure;
 use crate::line::{Driver, unfit};
 use crate::service::Server;
 use crate::trust;
 
+/// Error codes that mean "try again later": a Galera node that is not ready, shutdown, lock wait timeout, deadlock, query
+/// interrupted, statement must be prepared again, connection killed.
+const TRANSIENT: [u16; 7] = [1047, 1053, 1205, 1213, 1317, 1615, 1927];
+
+/// `mysql_async` 0.37 skips the host name check by looking for this word in the text of the error, where rustls no longer
+/// writes it. rustls does quote the expected name in that error, and in no other, so the word is passed as that name.
+const NAME_MISMATCH: &str = "NotValidForName";
+
 pub(crate) struct MySql(Opts);
 
 impl MySql {
-    pub(crate) fn new(server: &Server) -> Self {
+    pub(crate) fn new(server: &Server, verify_hostname: bool) -> Self {
         let (name, password) = server.login.parts();
         let database = Some(server.database.as_str()).filter(|name| !name.is_empty());
         let tls = server.trust.as_ref().map(|trust| {
@@ -29,6 +38,8 @@ impl MySql {
                 .with_client_identity(identity)
                 .with_root_certs(certificates.collect())
                 .with_disable_built_in_roots(true)
+                .with_danger_skip_domain_validation(!verify_hostname)
+                .with_danger_tls_hostname_override((!verify_hostname).then_some(NAME_MISMATCH))
         });
         let options = OptsBuilder::default()
             .ip_or_hostname(server.host.as_str())
@@ -80,7 +91,7 @@ impl Driver for MySql {
             let mut named = Row::new();
             for (column, value) in columns.iter().zip(row.unwrap()) {
                 let name = column.name_str();
-                named.extend(text(value, &name)?.map(|text| (name.into(), text)));
+                named.extend(text(value, column)?.map(|text| (name.into(), text)));
             }
             Ok::<_, Failure>(named)
         });
@@ -89,10 +100,15 @@ impl Driver for MySql {
 }
 
 /// A value as text; `None`: NULL.
-fn text(value: Value, column: &str) -> Result<Option<String>, Failure> {
-    let wrong = || Failure::Refused(format!("`{column}` is neither text nor a whole number"));
+fn text(value: Value, column: &Column) -> Result<Option<String>, Failure> {
+    let name = column.name_str();
+    let wrong = || Failure::Refused(format!("`{name}` is neither text nor a whole number"));
     Ok(Some(match value {
         Value::NULL => return Ok(None),
+        Value::Bytes(bytes) if column.column_type() == ColumnType::MYSQL_TYPE_BIT => {
+            let append = |number: u64, byte: &u8| number << 8 | u64::from(*byte);
+            bytes.iter().fold(0, append).to_string()
+        }
         Value::Bytes(bytes) => String::from_utf8(bytes).map_err(|_| wrong())?,
         Value::Int(number) => number.to_string(),
         Value::UInt(number) => number.to_string(),
@@ -112,8 +128,7 @@ fn text(value: Value, column: &str) -> Result<Option<String>, Failure> {
 )]
 fn failure(error: Error) -> Failure {
     match &error {
-        // 1053: it is going down. 1317, 1927: this connection was told to end.
-        Error::Server(said) if ![1053, 1317, 1927].contains(&said.code) => {
+        Error::Server(said) if !TRANSIENT.contains(&said.code) => {
             Failure::Refused(said.message.clone())
         }
         _ => Failure::on_the_way(&error),

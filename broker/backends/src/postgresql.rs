@@ -1,7 +1,6 @@
 //! Questions to `PostgreSQL`.
 
 mod cell;
-mod tls;
 
 use core::time::Duration;
 use std::io;
@@ -9,24 +8,32 @@ use std::sync::Arc;
 
 use broker_access::{Answer, Request, Row};
 use tokio_postgres::config::SslMode;
-use tokio_postgres::types::ToSql;
-use tokio_postgres::{Client, Config, Error, NoTls, Statement};
+use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::{Client, Config, Error, NoTls};
+use tokio_postgres_rustls::MakeRustlsConnect;
 
 use crate::failure::Failure;
 use crate::line::{Driver, unfit};
 use crate::service::Server;
 use cell::{Cell, Text};
-use tls::Tls;
+
+/// SQLSTATE codes and classes that say nothing about the client: connection errors (08), a failed login (28, 3D), a transaction
+/// rollback such as a conflict with recovery on a standby (40), a lack of resources (53), a lock timeout (55P03), shutdown or
+/// cancellation (57), and prepared statements that a connection pooler has mixed up (26000, 42P05).
+const TRANSIENT: [&str; 9] = [
+    "08", "26000", "28", "3D", "40", "42P05", "53", "55P03", "57",
+];
 
 pub(crate) struct PostgreSql {
     config: Config,
-    tls: Option<Tls>,
+    tls: Option<MakeRustlsConnect>,
 }
 
-/// A connection, and the statement that was asked over it last.
+/// A connection.
 pub(crate) struct Connection {
     client: Client,
-    prepared: Option<(Arc<str>, Statement)>,
+    /// Whether the driver has looked up the types of the result columns.
+    knows_types: bool,
 }
 
 impl PostgreSql {
@@ -47,7 +54,8 @@ impl PostgreSql {
             config.dbname(&server.database);
         }
         let tls = server.trust.as_ref().map(super::trust::Trust::client);
-        let tls = tls.transpose().map_err(io::Error::other)?.map(Tls::new);
+        let tls = tls.transpose().map_err(io::Error::other)?;
+        let tls = tls.map(|tls| MakeRustlsConnect::new(Arc::unwrap_or_clone(tls)));
         config.ssl_mode(match tls {
             Some(_) => SslMode::Require,
             None => SslMode::Disable,
@@ -74,8 +82,10 @@ impl Driver for PostgreSql {
                 client
             }
         };
-        let prepared = None;
-        Ok(Connection { client, prepared })
+        Ok(Connection {
+            client,
+            knows_types: false,
+        })
     }
 
     async fn greet(&self, connection: &mut Connection, _timeout: Duration) -> Result<(), Failure> {
@@ -92,23 +102,38 @@ impl Driver for PostgreSql {
         let Request::Sql(request) = request else {
             return Err(unfit());
         };
-        let Connection { client, prepared } = connection;
-        let known = prepared.take();
-        let known = known.filter(|(text, _)| *text == request.statement);
-        let statement = match known {
-            Some((_, statement)) => statement,
-            None => client.prepare(&request.statement).await.map_err(failure)?,
-        };
+        let client = &mut connection.client;
+        if !connection.knows_types {
+            // The driver would otherwise look up enums and `citext` in the middle of the first result, which stalls if that
+            // is long. The transaction keeps a pooler on one server connection meanwhile.
+            let transaction = client.transaction().await.map_err(failure)?;
+            drop(
+                transaction
+                    .prepare(&request.statement)
+                    .await
+                    .map_err(failure)?,
+            );
+            transaction.commit().await.map_err(failure)?;
+            connection.knows_types = true;
+        }
         let values = request.values.iter().map(|value| Text(value.as_deref()));
         let values: Vec<_> = values.collect();
-        let values = values.iter().map(|value| value as &(dyn ToSql + Sync));
+        // The server infers the types.
+        let values = values.iter();
+        let values = values.map(|value| (value as &(dyn ToSql + Sync), Type::UNKNOWN));
         let values: Vec<_> = values.collect();
-        let found = client.query(&statement, &values).await.map_err(failure)?;
-        *prepared = Some((Arc::clone(&request.statement), statement));
+        // An unnamed statement in one round trip works behind PgBouncer and survives schema changes.
+        let found = client.query_typed(&request.statement, &values).await;
+        let found = found.map_err(failure)?;
         let rows = found.iter().map(|row| {
             let mut named = Row::new();
             for (place, column) in row.columns().iter().enumerate() {
-                let Cell(value) = row.try_get(place).map_err(failure)?;
+                let Cell(value) = row.try_get(place).map_err(|_| {
+                    let (name, kind) = (column.name(), column.type_());
+                    Failure::Refused(format!(
+                        "column `{name}` has the unsupported type {kind}; cast it to text"
+                    ))
+                })?;
                 named.extend(value.map(|value| (column.name().into(), value)));
             }
             Ok::<_, Failure>(named)
@@ -123,24 +148,34 @@ impl Driver for PostgreSql {
 )]
 fn failure(error: Error) -> Failure {
     match error.as_db_error() {
-        // Class 57: it is going down, or was told to end this connection.
-        Some(said) if said.code().code().starts_with("57") => {
-            Failure::Transport(said.message().to_owned())
-        }
-        // Class 22: a value that it can't take, which may be a client's own.
-        Some(said) if said.code().code().starts_with("22") => {
-            Failure::Refused(format!("SQLSTATE {}", said.code().code()))
-        }
-        // Classes 28 and 3D: we can't log in, whoever is asked about.
-        Some(said)
-            if ["28", "3D", "53"]
-                .iter()
-                .any(|it| said.code().code().starts_with(it)) =>
-        {
-            Failure::Transport(said.message().to_owned())
-        }
-        Some(said) => Failure::Refused(said.message().to_owned()),
+        Some(said) => server_failure(said.code().code(), said.message()),
         None if error.is_closed() => Failure::Transport("the connection is closed".to_owned()),
         None => Failure::on_the_way(&error),
+    }
+}
+
+fn server_failure(code: &str, message: &str) -> Failure {
+    if TRANSIENT.iter().any(|prefix| code.starts_with(prefix)) {
+        Failure::Transport(message.to_owned())
+    } else if code.starts_with("22") {
+        // An invalid value. The message quotes it, and it may be a password.
+        Failure::Refused(format!("SQLSTATE {code}"))
+    } else {
+        Failure::Refused(message.to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn transient_errors_are_not_answers() {
+        for code in ["08006", "08P01", "26000", "40001", "42P05", "57P03"] {
+            assert!(!server_failure(code, "").is_answer(), "{code}");
+        }
+        for code in ["22P02", "42501", "42P01", "P0001"] {
+            assert!(server_failure(code, "").is_answer(), "{code}");
+        }
     }
 }

@@ -1,84 +1,57 @@
-//! Questions to Redis.
+//! Queries to Redis: a single server, a master behind Sentinel, or a cluster.
+
+mod connection;
 
 use core::time::Duration;
-use std::io;
+use std::sync::Arc;
 
 use broker_access::{Answer, Request};
-use redis::{
-    Client, ClientTlsConfig, Connection, ConnectionAddr, ConnectionInfo, IntoConnectionInfo as _,
-    RedisConnectionInfo, RedisError, TlsCertificates, Value,
-};
+use redis::{ErrorKind, RedisError, Value};
 
 use crate::failure::Failure;
 use crate::line::{Driver, apart, unfit};
-use crate::service::Server;
+use crate::service::RedisServers;
+use crate::stream::broken;
 use crate::trust;
+use connection::Connection;
 
-pub(crate) struct Redis(Client);
+/// Error codes that mean "try again later".
+const TRANSIENT: [&str; 5] = ["BUSY", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "TRYAGAIN"];
+
+pub(crate) struct Redis(Arc<RedisServers>);
 
 impl Redis {
-    pub(crate) fn new(server: &Server) -> io::Result<Self> {
-        let (host, port) = (server.host.clone(), server.port);
-        let mut settings = RedisConnectionInfo::default().set_skip_set_lib_name();
-        let (name, password) = server.login.parts();
-        if let Some(name) = name {
-            settings = settings.set_username(name);
+    pub(crate) fn new(servers: &RedisServers) -> Self {
+        if servers.trust.is_some() {
+            trust::provide();
         }
-        if let Some(password) = password {
-            settings = settings.set_password(password);
-        }
-        if !server.database.is_empty() {
-            let number = server.database.parse();
-            let number = number.map_err(|_| io::Error::other("databases of Redis are numbers"))?;
-            settings = settings.set_db(number);
-        }
-        let info = |address: ConnectionAddr| -> redis::RedisResult<ConnectionInfo> {
-            Ok(address.into_connection_info()?.set_redis_settings(settings))
-        };
-        let client = match &server.trust {
-            None => info(ConnectionAddr::Tcp(host, port)).and_then(Client::open),
-            Some(trust) => {
-                trust::provide();
-                let address = ConnectionAddr::TcpTls {
-                    host,
-                    port,
-                    insecure: false,
-                    tls_params: None,
-                };
-                let certificates = TlsCertificates {
-                    client_tls: trust.identity.as_ref().map(|it| ClientTlsConfig {
-                        client_cert: it.chain.clone().into_bytes(),
-                        client_key: it.key.as_bytes().to_vec(),
-                    }),
-                    root_cert: Some(trust.pem().into_bytes()),
-                };
-                info(address).and_then(|info| Client::build_with_tls(info, certificates))
-            }
-        };
-        client.map(Self).map_err(io::Error::other)
+        Self(Arc::new(servers.clone()))
+    }
+
+    async fn query(
+        &self,
+        connection: &mut Option<Connection>,
+        command: redis::Cmd,
+        timeout: Duration,
+    ) -> Result<Value, Failure> {
+        let open = connection.take();
+        let mut open = open.ok_or_else(|| broken("the connection is closed"))?;
+        let servers = Arc::clone(&self.0);
+        let reply = apart(move || Ok((open.query(&servers, &command, timeout)?, open)));
+        let (reply, open) = reply.await?;
+        *connection = Some(open);
+        Ok(reply)
     }
 }
 
-/// It blocks, and has a limit for each wait but the look-up of names, and none for all of them.
+/// The crate blocks. It limits each wait except name lookups, but not their sum, so it runs on another thread.
 impl Driver for Redis {
-    /// None while somebody asks over it.
+    /// None while a command runs.
     type Connection = Option<Connection>;
 
     async fn connect(&self, timeout: Duration) -> Result<Option<Connection>, Failure> {
-        let client = self.0.clone();
-        let connected = apart(move || {
-            let connected = client.get_connection_with_timeout(timeout);
-            connected.map(Some).map_err(failure)
-        });
-        // Whoever is asked about, we can't log in.
-        connected.await.map_err(|error| match error {
-            Failure::Refused(why) => Failure::Transport(why),
-            other @ (Failure::Away(_)
-            | Failure::Reply(_)
-            | Failure::Response(_)
-            | Failure::Timeout
-            | Failure::Transport(_)) => other,
-        })
+        let servers = Arc::clone(&self.0);
+        apart(move || Connection::open(&servers, timeout).map(Some)).await
     }
 
     async fn greet(
@@ -86,16 +59,11 @@ impl Driver for Redis {
         connection: &mut Option<Connection>,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        let said = query(connection, redis::cmd("PING"), timeout).await;
-        // Also if the user may not even do that.
-        said.map(drop).or_else(|failure| match failure {
-            Failure::Refused(_) => Ok(()),
-            other @ (Failure::Away(_)
-            | Failure::Reply(_)
-            | Failure::Response(_)
-            | Failure::Timeout
-            | Failure::Transport(_)) => Err(other),
-        })
+        match self.query(connection, redis::cmd("PING"), timeout).await {
+            // The user may lack the permission for it.
+            Ok(_) | Err(Failure::Refused(_)) => Ok(()),
+            Err(failure) => Err(failure),
+        }
     }
 
     async fn ask(
@@ -111,31 +79,11 @@ impl Driver for Redis {
         for word in &request.words {
             command.arg(word);
         }
-        let reply = query(connection, command, timeout).await?;
+        let reply = self.query(connection, command, timeout).await?;
         let mut values = Vec::new();
         flatten(reply, &mut values)?;
         Ok(request.read(values)?)
     }
-}
-
-/// What is said to a command.
-async fn query(
-    connection: &mut Option<Connection>,
-    command: redis::Cmd,
-    timeout: Duration,
-) -> Result<Value, Failure> {
-    let Some(mut open) = connection.take() else {
-        return Err(Failure::Transport("the connection is closed".to_owned()));
-    };
-    let reply = apart(move || {
-        let limits = open.set_read_timeout(Some(timeout));
-        let limits = limits.and_then(|()| open.set_write_timeout(Some(timeout)));
-        let reply = limits.and_then(|()| command.query::<Value>(&mut open));
-        reply.map(|reply| (reply, open)).map_err(failure)
-    });
-    let (reply, open) = reply.await?;
-    *connection = Some(open);
-    Ok(reply)
 }
 
 /// The values of a reply in their order, however it is nested.
@@ -168,16 +116,43 @@ fn flatten(value: Value, values: &mut Vec<Option<String>>) -> Result<(), Failure
     Ok(())
 }
 
-#[expect(
-    clippy::needless_pass_by_value,
-    reason = "what results are mapped with"
-)]
-fn failure(error: RedisError) -> Failure {
-    if error.is_timeout() {
-        Failure::Timeout
-    } else if error.is_io_error() || error.is_connection_dropped() {
-        Failure::on_the_way(&error)
-    } else {
-        Failure::Refused(error.to_string())
+impl From<RedisError> for Failure {
+    fn from(error: RedisError) -> Self {
+        // A cluster has no node for the slot, or none that can be reached.
+        let is_unroutable = [ErrorKind::Client, ErrorKind::ClusterConnectionNotFound];
+        let is_transient = is_unroutable.contains(&error.kind())
+            || error.code().is_some_and(|code| TRANSIENT.contains(&code));
+        if error.is_timeout() {
+            Self::Timeout
+        } else if is_transient || error.is_io_error() || error.is_connection_dropped() {
+            Self::on_the_way(&error)
+        } else if error.redirect_node().is_some() {
+            let why = "the key is on another cluster node, which needs `redis_type = cluster`";
+            Self::Refused(why.to_owned())
+        } else {
+            Self::Refused(error.to_string())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn transient_errors_are_not_answers() {
+        for (code, is_answer) in [
+            ("BUSY", false),
+            ("CLUSTERDOWN", false),
+            ("LOADING", false),
+            ("MASTERDOWN", false),
+            ("TRYAGAIN", false),
+            ("NOPERM", true),
+            ("WRONGTYPE", true),
+        ] {
+            let reply = redis::parse_redis_value(format!("-{code} why\r\n").as_bytes());
+            let error = reply.and_then(Value::extract_error).expect_err(code);
+            assert_eq!(Failure::from(error).is_answer(), is_answer, "{code}");
+        }
     }
 }

@@ -16,11 +16,16 @@ pub enum Service {
     /// `MongoDB`.
     MongoDb(MongoServers),
     /// `MySQL` or `MariaDB`.
-    MySql(Server),
+    MySql {
+        /// Where it is.
+        server: Server,
+        /// Whether its certificate must name its host. The certificate chain is verified either way.
+        verify_hostname: bool,
+    },
     /// `PostgreSQL`.
     PostgreSql(Server),
     /// Redis, or who speaks like it.
-    Redis(Server),
+    Redis(RedisServers),
 }
 
 /// A server that is asked over HTTP.
@@ -41,16 +46,47 @@ pub struct Server {
     pub port: u16,
     /// As whom to log in.
     pub login: Login,
-    /// Its name there; the number of a Redis database. Empty: that which the server gives us.
+    /// Its name there. Empty: that which the server gives us.
     pub database: String,
     /// Who may certify it; `None`: without TLS.
     pub trust: Option<Trust>,
 }
 
+/// A Redis deployment.
+#[derive(Clone, Debug)]
+pub struct RedisServers {
+    /// Hosts and ports: of the only server, of the sentinels, or of some nodes of the cluster.
+    pub places: Vec<(String, u16)>,
+    /// Which of these they are.
+    pub topology: RedisTopology,
+    /// Credentials for the servers that hold the data.
+    pub login: Login,
+    /// Database number.
+    pub database: i64,
+    /// TLS settings for all servers, sentinels included; `None`: no TLS.
+    pub trust: Option<Trust>,
+}
+
+/// How a Redis deployment is organised.
+#[derive(Clone, Debug)]
+pub enum RedisTopology {
+    /// One server.
+    Single,
+    /// A master whose address sentinels know.
+    Sentinel {
+        /// The name under which they monitor it.
+        master: String,
+        /// Credentials for the sentinels.
+        login: Login,
+    },
+    /// Redis Cluster.
+    Cluster,
+}
+
 /// Servers of `MongoDB` that hold the same.
 #[derive(Clone, Debug)]
 pub struct MongoServers {
-    /// Names or addresses, and ports. Those that are there say who leads.
+    /// Hosts and ports. A single one is used directly; several are seeds from which the driver discovers the others.
     pub places: Vec<(String, u16)>,
     /// As whom to log in. No name: as nobody.
     pub login: Login,

@@ -110,7 +110,9 @@ impl Trust {
     /// For TLS that others do, as text.
     pub(crate) fn pem(&self) -> String {
         let certificates = self.authorities.iter().map(|certificate| {
-            let text = STANDARD.encode(certificate);
+            // Lines of 64 characters, RFC 7468 section 2.
+            let lines = certificate.chunks(48).map(|line| STANDARD.encode(line));
+            let text = lines.collect::<Vec<_>>().join("\n");
             format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n")
         });
         certificates.collect()

@@ -188,6 +188,41 @@ fn questions_arrive_as_they_are_and_answers_are_understood() {
     assert_eq!((figures.answered, figures.failed), (3, 6));
 }
 
+/// The server closes each connection when its second request arrives.
+#[test]
+fn a_request_on_a_closed_connection_is_repeated_once() {
+    let closing = |answered: usize| {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let requests = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&requests);
+        std::thread::spawn(move || {
+            for stream in listener.incoming() {
+                let stream = stream.unwrap();
+                let (socket, counted) = (stream.try_clone().unwrap(), Arc::clone(&counted));
+                let served = AtomicUsize::new(0);
+                converse(Box::new(stream), &move |_: &str| {
+                    counted.fetch_add(1, Ordering::Relaxed);
+                    if served.fetch_add(1, Ordering::Relaxed) == answered {
+                        socket.shutdown(std::net::Shutdown::Both).unwrap();
+                    }
+                    Some(response(ALLOW))
+                });
+            }
+        });
+        (format!("http://{address}/"), requests)
+    };
+    let backend = Backend::open(settings()).unwrap();
+    let (url, requests) = closing(1);
+    for body in [None, Some("{}"), None] {
+        assert_eq!(answer(&backend, url.clone(), body), "allow");
+    }
+    assert_eq!(requests.load(Ordering::Relaxed), 5);
+    let (url, requests) = closing(0);
+    assert_eq!(answer(&backend, url, None), "none");
+    assert_eq!(requests.load(Ordering::Relaxed), 2);
+}
+
 /// More than a URL may be long, and more often than a server may be silent.
 #[test]
 fn a_question_that_can_not_be_sent_is_no_silence() {

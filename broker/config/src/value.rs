@@ -30,7 +30,7 @@ pub use byte_count::ByteCount;
 pub use choice::{
     AnonymousClients, CertificateName, DenyAction, Durability, HashFunction, HttpMethod,
     LdapMethod, LogFormat, LogLevel, MacFunction, Mechanism, MqttVersion, Overlapping,
-    PasswordBackend, Permission, PskFormat, QueueOverflow, RewriteAction, SaltPosition,
+    PasswordBackend, Permission, PskFormat, QueueOverflow, RedisType, RewriteAction, SaltPosition,
     SharedStrategy, Silence, SlowTime, SourceType, StatsdForm, SubscribeWait, TicketKeys,
     TlsVersion, TokenPlace, UserIdType, Verdict, Verify, WhenStopped,
 };

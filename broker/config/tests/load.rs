@@ -22,7 +22,7 @@ fn file(folder: &str, name: &str, text: &str) -> PathBuf {
     path
 }
 
-fn read(folder: &str, text: &str) -> Result<Loaded, LoadError> {
+pub(super) fn read(folder: &str, text: &str) -> Result<Loaded, LoadError> {
     load(Some(&file(folder, "skein.conf", text)), [])
 }
 
@@ -36,7 +36,7 @@ fn variables(pairs: &[(&str, &str)]) -> Result<Loaded, LoadError> {
 }
 
 /// The mistakes without the folder of the file.
-fn mistakes(result: Result<Loaded, LoadError>) -> Vec<String> {
+pub(super) fn mistakes(result: Result<Loaded, LoadError>) -> Vec<String> {
     let findings = result.expect_err("refused").findings;
     let short = |text: String| match text.find("skein.conf") {
         Some(start) => text[start..].to_owned(),

@@ -2,6 +2,7 @@
 
 mod any_text;
 mod corpus;
+mod databases;
 mod load;
 mod reference;
 mod settings;

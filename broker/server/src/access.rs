@@ -23,7 +23,7 @@ use broker_config::value::{
 };
 use broker_config::{AuthenticationConfig, Config};
 use broker_control::{Judges, Managed, Roll, Tenants};
-use tracing::info;
+use tracing::{info, warn};
 use wire_message::Seed;
 
 pub(crate) use backends::trust;
@@ -295,7 +295,15 @@ fn tokens(config: &AuthenticationConfig, place: &mut Place<'_>) -> anyhow::Resul
         acl_claim: config.acl_claim_name.as_str().into(),
         is_required: config.on_missing_jwt == Silence::Deny,
         disconnect_after_expire: config.disconnect_after_expire,
+        nbf_leeway: config.nbf_leeway.0,
     };
+    if !config.verify_claims.0.contains_key("aud") {
+        warn!(
+            code = "jwt_audience_unchecked",
+            authenticator = place.path,
+            "Tokens for any audience are accepted"
+        );
+    }
     if !config.endpoint.is_empty() {
         let lasts = config.refresh_interval.0;
         let (backend, request) = place.keys(&config.endpoint, &config.http, lasts)?;

@@ -5,14 +5,19 @@ mod filter;
 use std::sync::Arc;
 
 use serde_json::Value;
+use shard_engine::Grant;
 
 use super::QuestionError;
-use super::record::{Exactly, HashForm, Reading, ReplyError, Row, allowance, rules};
-use super::reply::Answer;
+use super::record::{ReplyError, Row, allowance, deny_first};
+use super::reply::{Answer, StoredUser};
 use super::template::{Fact, Facts, Part, Purpose, Template};
-use crate::record::rules_of_records;
+use crate::password::Password;
+use crate::record::{rules_of_records, truth};
 
 pub use filter::{Comparison, LdapFilter};
+
+/// Maximum number of password values in an entry: a wrong password is compared with each. More: the client is refused.
+const PASSWORDS_MAX: usize = 8;
 
 /// How a search is written.
 #[derive(Clone, Debug, Default)]
@@ -199,32 +204,50 @@ impl LdapRequest {
             ];
             for (name, action) in lists {
                 for topic in values(name) {
-                    all.push(allowance(topic, action)?);
+                    all.push(vec![allowance(topic, action)?]);
                 }
             }
-            for text in values(&it.rules) {
+            let mut texts: Vec<_> = values(&it.rules).collect();
+            texts.sort_unstable();
+            for text in texts {
                 let value: Value = serde_json::from_str(text)
                     .map_err(|error| ReplyError::Rule(error.to_string()))?;
                 let several = value.as_array().map(Vec::as_slice);
                 let several = several.unwrap_or(core::slice::from_ref(&value));
-                all.extend(rules_of_records(several).map_err(ReplyError::Rule)?);
+                all.push(rules_of_records(several).map_err(ReplyError::Rule)?);
             }
-            return rules(all);
+            return deny_first(all);
         }
         let superuser = values(&it.superuser).next().unwrap_or_default();
-        let mut row: Row = vec![("is_superuser".into(), superuser.to_owned())];
-        let is_proved = self.password.is_some();
-        if !is_proved {
-            let hash = values(&it.password).next().ok_or(ReplyError::HashMissing)?;
-            row.push(("password_hash".into(), hash.to_owned()));
+        let superuser = truth(superuser).ok_or_else(|| ReplyError::Truth(superuser.to_owned()))?;
+        if self.password.is_some() {
+            return Ok(Answer::Allow(Grant {
+                superuser,
+                ..Grant::default()
+            }));
         }
-        // Without a scheme it is the password itself, RFC 4519 section 2.41.
-        let form = HashForm {
-            function: Some("plain"),
-            ..HashForm::default()
-        };
-        Reading::User(form, is_proved).read(&[row], &Exactly::default())
+        user(values(&it.password).collect(), superuser).map(Answer::User)
     }
+}
+
+/// A user with these values of the password attribute. Values in an unsupported scheme are skipped if there are others.
+fn user(values: Vec<&str>, superuser: bool) -> Result<StoredUser, ReplyError> {
+    if values.len() > PASSWORDS_MAX {
+        return Err(ReplyError::Many);
+    }
+    let (mut passwords, mut problem) = (Vec::new(), ReplyError::HashMissing);
+    for value in values {
+        match Password::of_directory(value) {
+            Ok(password) => passwords.push(password),
+            Err(error) => problem = error.into(),
+        }
+    }
+    let mut passwords = passwords.into_iter();
+    Ok(StoredUser {
+        password: passwords.next().ok_or(problem)?,
+        alternatives: passwords.collect(),
+        superuser,
+    })
 }
 
 /// All values of an attribute, whose name has no case.
@@ -239,6 +262,7 @@ fn values<'a>(entry: &'a Row, wanted: &'a str) -> impl Iterator<Item = &'a str> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rule::Effect;
 
     fn form(binds: bool) -> LdapForm {
         LdapForm {
@@ -328,14 +352,66 @@ mod tests {
         }
     }
 
+    fn entry(pairs: &[(&str, &str)]) -> Row {
+        let pairs = pairs.iter();
+        pairs
+            .map(|(name, value)| ((*name).into(), (*value).to_owned()))
+            .collect()
+    }
+
+    /// Reads alice's entry with these attributes.
+    fn read(purpose: Purpose, pairs: &[(&str, &str)]) -> Result<Answer, ReplyError> {
+        let request = template(false, purpose).fill(&facts(Some("alice"), Some("x")));
+        let entry = entry(&[&[("uid", "alice")], pairs].concat());
+        request.expect("it can be asked").read(&entry)
+    }
+
+    #[test]
+    fn every_usable_password_of_an_entry_counts() {
+        let read = |passwords: &[&str]| {
+            let pairs: Vec<_> = passwords.iter().map(|it| ("userPassword", *it)).collect();
+            read(Purpose::Authentication, &pairs)
+        };
+        let Ok(Answer::User(user)) = read(&["{SASL}alice@example", "old", "$new"]) else {
+            panic!("this is a user");
+        };
+        assert!(user.password.is(b"old"));
+        assert!(matches!(&user.alternatives[..], [other] if other.is(b"$new")));
+        let unknown = read(&["{SASL}alice@example"]).err();
+        assert!(
+            matches!(unknown, Some(ReplyError::Hash(_))),
+            "an unknown scheme is not a plain password"
+        );
+        let many = read(&["x"; PASSWORDS_MAX + 1]).err();
+        assert_eq!(many, Some(ReplyError::Many));
+    }
+
+    #[test]
+    fn deny_rules_come_first_and_a_list_keeps_its_order() {
+        let allow = r#"{"permission": "allow", "action": "all", "topic": "a"}"#;
+        let deny = r#"{"permission": "deny", "action": "all", "topic": "b"}"#;
+        let list = format!("[{allow}, {deny}]");
+        let mut pairs = [
+            ("pub", "#"),
+            ("rule", allow),
+            ("rule", &list),
+            ("rule", deny),
+        ];
+        for _ in 0..pairs.len() {
+            pairs.rotate_left(1);
+            let Ok(Answer::Rules(rules)) = read(Purpose::Authorization, &pairs) else {
+                panic!("these are rules");
+            };
+            let denies = rules.rules().iter().map(|it| it.effect == Effect::Deny);
+            assert_eq!(
+                denies.collect::<Vec<_>>(),
+                [true, false, true, false, false]
+            );
+        }
+    }
+
     #[test]
     fn an_entry_is_a_user_or_has_rules() {
-        let entry = |pairs: &[(&str, &str)]| -> Row {
-            let pairs = pairs.iter();
-            pairs
-                .map(|(name, value)| ((*name).into(), (*value).to_owned()))
-                .collect()
-        };
         let facts = facts(Some("alice"), Some("x"));
         let compared = template(false, Purpose::Authentication).fill(&facts);
         let compared = compared.expect("it can be asked");

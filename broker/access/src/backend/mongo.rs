@@ -8,7 +8,7 @@ use super::QuestionError;
 use super::record::{Exactly, HashForm, Reading, ReplyError, Row};
 use super::reply::Answer;
 use super::template::{Fact, Facts, Purpose, Template};
-use crate::claims::RULES_MAX;
+use crate::claims::{RULES_MAX, text};
 
 /// Operators below which a text is a value. Others take it for code, an expression or the name of a field.
 const COMPARISONS: [&str; 14] = [
@@ -272,15 +272,6 @@ fn row(document: &Map<String, Value>) -> Result<Row, ReplyError> {
         row.push((name.as_str().into(), text));
     }
     Ok(row)
-}
-
-fn text(value: &Value) -> Option<String> {
-    match value {
-        Value::Bool(flag) => Some(flag.to_string()),
-        Value::Number(number) => Some(number.to_string()),
-        Value::String(text) => Some(text.clone()),
-        Value::Array(_) | Value::Null | Value::Object(_) => None,
-    }
 }
 
 #[cfg(test)]

@@ -3,12 +3,11 @@
 use serde_json::{Map, Value};
 use shard_engine::Grant;
 
-use super::reply::Answer;
+use super::reply::{Answer, StoredUser};
 use crate::claims::own_rules;
 use crate::password::{HashError, Password, speaks};
 use crate::record::{record_of_texts, rule_of_record, truth};
-use crate::rule::Rule;
-use crate::users::User;
+use crate::rule::{Effect, Rule};
 
 /// Names and values; what is not there is left out.
 pub type Row = Vec<(Box<str>, String)>;
@@ -76,7 +75,7 @@ pub enum ReplyError {
     #[error("`{0}` means nothing here")]
     Column(String),
     /// It is not there, or is something else than it should be.
-    #[error("`{0}` is missing, or is not as it should be")]
+    #[error("`{0}` is missing or invalid")]
     Field(&'static str),
     /// See [`HashError`].
     #[error("the password of a user: {0}")]
@@ -95,9 +94,6 @@ pub enum ReplyError {
         "an entry does not show the name of its user; `username_attribute` says where that stands"
     )]
     NameMissing,
-    /// What a user gets besides.
-    #[error("`is_superuser`, `acl`, `client_attrs` or `expire_at` is not as it should be")]
-    Rights,
     /// It is no rule.
     #[error("a rule is none: {0}")]
     Rule(String),
@@ -115,7 +111,10 @@ impl HashForm {
     pub(crate) fn password(self, hash: &str, salt: &str) -> Result<Password, HashError> {
         let speaks = speaks(hash);
         match (self.function, self.salt) {
-            (Some("plain"), _) if !speaks => Password::new(&format!("$plain${hash}")),
+            // A plain password may begin like a hash.
+            (Some("plain"), _) => {
+                Password::new(hash).or_else(|_| Password::new(&format!("$plain${hash}")))
+            }
             (Some("pbkdf2"), _) if !speaks => {
                 let (function, rounds) = self.rounds;
                 Password::new(&format!("$pbkdf2${function}${rounds}${salt}${hash}"))
@@ -175,8 +174,9 @@ fn user(row: &Row, whom: &Exactly, form: HashForm, is_proved: bool) -> Result<An
     match hash {
         Some(hash) => {
             let password = form.password(hash, salt)?;
-            Ok(Answer::User(User {
+            Ok(Answer::User(StoredUser {
                 password,
+                alternatives: Vec::new(),
                 superuser,
             }))
         }
@@ -189,11 +189,22 @@ fn user(row: &Row, whom: &Exactly, form: HashForm, is_proved: bool) -> Result<An
 }
 
 /// Several rules, in their order; none: others may know some.
-pub(super) fn rules(rules: Vec<Rule>) -> Result<Answer, ReplyError> {
+fn rules(rules: Vec<Rule>) -> Result<Answer, ReplyError> {
     if rules.is_empty() {
         return Ok(Answer::Ignore);
     }
     own_rules(rules).map(Answer::Rules).ok_or(ReplyError::Many)
+}
+
+/// Rules from a source without an order: a Redis hash or LDAP attributes. Each group is one stored value and keeps its inner
+/// order. Groups that only deny come first and those that only allow last, so the result does not depend on the server's order
+/// as long as the caller sorts the groups that do both.
+pub(super) fn deny_first(mut groups: Vec<Vec<Rule>>) -> Result<Answer, ReplyError> {
+    groups.sort_by_key(|group| {
+        let has = |effect| group.iter().any(|rule| rule.effect == effect);
+        (has(Effect::Allow), !has(Effect::Deny))
+    });
+    rules(groups.into_iter().flatten().collect())
 }
 
 /// A row as a rule. It may show the names that were asked for.

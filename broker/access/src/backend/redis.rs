@@ -1,7 +1,7 @@
 //! Commands for Redis. What a client calls itself stays within its word.
 
 use super::QuestionError;
-use super::record::{Exactly, HashForm, Reading, ReplyError, Row, allowance, rules};
+use super::record::{Exactly, HashForm, Reading, ReplyError, Row, allowance, deny_first};
 use super::reply::Answer;
 use super::template::{Fact, Facts, Purpose, Template};
 
@@ -119,8 +119,9 @@ impl RedisRequest {
                 Reading::User(self.hash, false).read(&[row], &Exactly::default())
             }
             Purpose::Authorization => {
-                let all = row.iter().map(|(topic, text)| allowance(topic, text));
-                rules(all.collect::<Result<_, _>>()?)
+                let all = row.iter();
+                let all = all.map(|(topic, text)| allowance(topic, text).map(|rule| vec![rule]));
+                deny_first(all.collect::<Result<_, _>>()?)
             }
         }
     }
@@ -171,6 +172,22 @@ mod tests {
         ] {
             let template = RedisTemplate::new(text, purpose, HashForm::default());
             assert!(template.is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn deny_rules_come_first_in_any_hash_order() {
+        let allow = ["#", "all"];
+        let deny = ["secret/#", r#"{"permission": "deny", "action": "all"}"#];
+        for pairs in [[allow, deny], [deny, allow]] {
+            let values = pairs.as_flattened().iter();
+            let values = values.map(|text| Some((*text).to_owned())).collect();
+            let read = request("HGETALL acl:${username}", Purpose::Authorization).read(values);
+            let Ok(Answer::Rules(rules)) = read else {
+                panic!("these are rules");
+            };
+            let effects: Vec<_> = rules.rules().iter().map(|rule| rule.effect).collect();
+            assert_eq!(effects, [Effect::Deny, Effect::Allow]);
         }
     }
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use serde_json::{Map, Value};
 use shard_engine::Grant;
 
+use super::record::ReplyError;
 use crate::claims::Claims;
 use crate::password::Password;
 use crate::rules::RuleSet;
 use crate::token::KeySet;
-use crate::users::User;
 
 /// What somebody outside says.
 #[derive(Clone, Debug)]
@@ -30,40 +30,55 @@ pub enum Answer {
     /// leads to nobody else.
     Unusable,
     /// The client is this user if it knows the password.
-    User(User),
+    User(StoredUser),
 }
 
-/// Understands an HTTP response: `{"result": "allow", "is_superuser": false, "expire_at": 1999999999, "acl": [...]}`
-/// with code 200, where all but `result` may be missing. 204 allows, 4xx is no opinion, unless the question was too
-/// long: its client has made it so. `None`: it is none that could be used.
-#[must_use]
-pub fn read_answer(status: u16, body: &[u8]) -> Option<Answer> {
-    match status {
+/// A user as a database or a directory stores it.
+#[derive(Clone, Debug)]
+pub struct StoredUser {
+    /// Its password.
+    pub password: Password,
+    /// Other passwords that are accepted too: an LDAP entry can have several.
+    pub alternatives: Vec<Password>,
+    /// Whether it is exempt from all rules.
+    pub superuser: bool,
+}
+
+/// Interprets an HTTP response: `{"result": "allow", "is_superuser": false, "expire_at": 1999999999, "acl": [...]}`
+/// with status 200, where only `result` is required. 204 allows. 4xx is no opinion, unless the request was too
+/// long, which the client can cause. `None`: the status carries no answer.
+///
+/// # Errors
+///
+/// [`ReplyError::Field`] names the field of a 200 response that is missing or invalid.
+pub fn read_answer(status: u16, body: &[u8]) -> Result<Option<Answer>, ReplyError> {
+    Ok(match status {
         200 => {
-            let fields: Map<String, Value> = serde_json::from_slice(body).ok()?;
-            match fields.get("result")?.as_str()? {
-                "allow" => grant(&fields).map(Answer::Allow),
-                "deny" => Some(Answer::Deny),
-                "ignore" => Some(Answer::Ignore),
-                _ => None,
-            }
+            let fields: Map<String, Value> = serde_json::from_slice(body).unwrap_or_default();
+            Some(match fields.get("result").and_then(Value::as_str) {
+                Some("allow") => Answer::Allow(grant(&fields).map_err(ReplyError::Field)?),
+                Some("deny") => Answer::Deny,
+                Some("ignore") => Answer::Ignore,
+                _ => return Err(ReplyError::Field("result")),
+            })
         }
         204 => Some(Answer::Allow(Grant::default())),
         408 | 429 => None,
         413 | 414 | 431 => Some(Answer::Unusable),
         400..=499 => Some(Answer::Ignore),
         _ => None,
-    }
+    })
 }
 
-/// What comes with a yes; `None`: something is not as it should be.
-pub(crate) fn grant(fields: &Map<String, Value>) -> Option<Grant> {
+/// What a response grants, or the name of an invalid field.
+pub(crate) fn grant(fields: &Map<String, Value>) -> Result<Grant, &'static str> {
     let claims = Claims::new(fields);
-    Some(Grant {
+    Ok(Grant {
         superuser: claims.flag("is_superuser")?,
         rules: claims.rules("acl")?,
         attributes: claims.attributes()?,
-        expires_at: claims.time("expire_at")?,
+        // Go writes an unset integer as 0.
+        expires_at: claims.time("expire_at")?.filter(|at| at.0 != 0),
         client_id: claims.client_id("clientid_override")?,
         ..Grant::default()
     })
@@ -116,7 +131,7 @@ mod tests {
             (500, r#"{"result": "allow"}"#, "none"),
             (503, "", "none"),
         ] {
-            let found = match read_answer(status, body.as_bytes()) {
+            let found = match read_answer(status, body.as_bytes()).unwrap_or_default() {
                 Some(Answer::Allow(_)) => "allow",
                 Some(Answer::Deny) => "deny",
                 Some(Answer::Ignore) => "ignore",
@@ -132,7 +147,7 @@ mod tests {
     fn a_client_may_get_another_id() {
         for (id, expected) in [("\"d\"", Some("d")), ("\"\"", None), ("null", None)] {
             let body = format!(r#"{{"result": "allow", "clientid_override": {id}}}"#);
-            let Some(Answer::Allow(grant)) = read_answer(200, body.as_bytes()) else {
+            let Ok(Some(Answer::Allow(grant))) = read_answer(200, body.as_bytes()) else {
                 panic!("it allows");
             };
             assert_eq!(grant.client_id.as_deref(), expected);
@@ -140,10 +155,42 @@ mod tests {
     }
 
     #[test]
+    fn empty_fields_count_as_absent() {
+        for fields in [
+            r#""acl": null, "expire_at": null, "client_attrs": null, "is_superuser": null"#,
+            r#""expire_at": 0, "client_attrs": {"tenant": null}"#,
+        ] {
+            let body = format!(r#"{{"result": "allow", {fields}}}"#);
+            let Ok(Some(Answer::Allow(grant))) = read_answer(200, body.as_bytes()) else {
+                panic!("{fields} allows");
+            };
+            assert!(!grant.superuser && grant.rules.is_none() && grant.expires_at.is_none());
+            assert_eq!(grant.attributes.iter().count(), 0);
+        }
+    }
+
+    #[test]
+    fn an_invalid_field_is_named() {
+        for name in [
+            "acl",
+            "client_attrs",
+            "clientid_override",
+            "expire_at",
+            "is_superuser",
+        ] {
+            let body = format!(r#"{{"result": "allow", "{name}": [7]}}"#);
+            let error = read_answer(200, body.as_bytes()).err();
+            assert_eq!(error, Some(ReplyError::Field(name)));
+        }
+        let error = read_answer(200, b"<html>").err();
+        assert_eq!(error, Some(ReplyError::Field("result")));
+    }
+
+    #[test]
     fn rights_come_with_the_answer() {
         let body = br#"{"result": "allow", "is_superuser": true, "expire_at": 7,
             "acl": [{"permission": "allow", "action": "publish", "topic": "a"}]}"#;
-        let Some(Answer::Allow(grant)) = read_answer(200, body) else {
+        let Ok(Some(Answer::Allow(grant))) = read_answer(200, body) else {
             panic!("it allows");
         };
         assert!(grant.superuser && grant.rules.is_some());

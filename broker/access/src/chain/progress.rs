@@ -21,6 +21,8 @@ pub struct Progress {
     pub(crate) has_looked_again: bool,
     /// What the token says by which the client may connect.
     pub(crate) claims: Option<Map<String, Value>>,
+    /// Why the current authenticator refused the client, if it says.
+    pub(crate) cause: Option<Box<str>>,
 }
 
 impl Progress {
@@ -42,6 +44,12 @@ impl Progress {
         self.unsure.extend(is_unsure.then_some(self.place));
         self.place += 1;
         self.has_looked_again = false;
+    }
+
+    /// Why the authenticator refused the client, for the audit log. Only JWT authenticators say.
+    #[must_use]
+    pub fn cause(&self) -> Option<&str> {
+        self.cause.as_deref()
     }
 
     /// Whether somebody was silent who may know more.

@@ -3,13 +3,23 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::{HashError, digest_of};
+use super::{HashError, Password, digest_of};
 
 /// A digest, and the salt that was behind the password.
 pub(super) struct Salted {
     pub(super) name: &'static str,
     pub(super) digest: Vec<u8>,
     pub(super) salt: Vec<u8>,
+}
+
+impl Password {
+    /// Reads a value of `userPassword`. One without a scheme that is not a hash is the password itself, RFC 4519 section 2.41.
+    pub(crate) fn of_directory(text: &str) -> Result<Self, HashError> {
+        match Self::new(text) {
+            Err(_) if scheme(text).is_none() => Self::new(&format!("$plain${text}")),
+            read => read,
+        }
+    }
 }
 
 /// The scheme and what follows it.
@@ -25,8 +35,9 @@ pub(super) fn unwrapped(text: &str) -> &str {
     let begins = |prefixes: &[&str]| prefixes.iter().any(|prefix| rest.starts_with(prefix));
     let speaks = match &*scheme.to_ascii_uppercase() {
         "ARGON2" => begins(&["$argon2"]),
-        // Other functions of crypt(3) look like something else of ours.
-        "BCRYPT" | "CRYPT" => begins(&["$2a$", "$2b$", "$2y$"]),
+        "BCRYPT" => begins(&["$2a$", "$2b$", "$2y$"]),
+        // The `$7$` of crypt(3) is scrypt, not Mosquitto's PBKDF2.
+        "CRYPT" => begins(&["$2a$", "$2b$", "$2y$", "$5$", "$6$"]),
         _ => false,
     };
     if speaks { rest } else { text }

@@ -5,7 +5,7 @@ use super::*;
 const PASSWORD: &[u8] = b"correct horse";
 
 /// Made with Python's hashlib, crypt and cryptography.
-const HASHES: [&str; 22] = [
+const HASHES: [&str; 25] = [
     "$argon2id$v=19$m=64,t=2,p=1$MDEyMzQ1Njc4OWFiY2RlZg$dPtrHTEawLtMiR9+/XloAkXZ+EtyrY+bvmHIbiufhk0",
     "$scrypt$ln=4,r=8,p=1$MDEyMzQ1Njc4OWFiY2RlZg$OAkZqUBelG6VIYdTJfYSENL5OmZRxMa3GwXn5oFliTg",
     "$pbkdf2-sha256$i=1000,l=32$MDEyMzQ1Njc4OWFiY2RlZg$cBg8D2DungRB9k76szThf5ehfyBz991ay6PT8Srwk4M",
@@ -28,6 +28,9 @@ const HASHES: [&str; 22] = [
     "SCRAM-SHA-256$4096:MDEyMzQ1Njc4OWFiY2RlZg==$tSgetjYW5SQlNzIxJAKMryuDGH8Snw5oWcj1eOW0ZyI=:bbZ1dJMgYYaKKR1fU1oGHkWJzi9OQY4yU8Fuksa1t70=",
     "SCRAM-SHA-512$4096:MDEyMzQ1Njc4OWFiY2RlZg==$nRsMU6tbbBvv06ltWFRFSddKpGQEVhaK+IEWSsn+jb7G1XaYtDiE2vgIKc8a8GcjjiSEDE8LvWKrHwUsns4lYg==:Dl3PjxsTjBZnfxZ8vHs5U7V4sF7YhoQhlhY2k//MdhVn5KZ7cTH5duiqRrpFqCYUAQZXPpKi2oASc4PdaLQT4Q==",
     "{CRYPT}$2b$04$abcdefghijklmnopqrstuujydOTSfIH/d5oUHpsygqV5X9xJLQc6e",
+    "$6$NaCl./0123456789$KkRyqJ4Hiw44cdMhM0KrPlCFurEFl/TQ44Mi8lzmNYj/KyYqqRIuij49kLCRMoIj/E.Ydk2affV5DO6TNFaMv1",
+    "{CRYPT}$6$rounds=1000$NaCl$Tab4BLWeaCxHHEtpUxb4F4wjfA.8gjB.4u2ODpwn4RyRfBn.jZh3A/IjpEV9h2mstwWo3XSLqH0W4bIfDlpVM.",
+    "$5$rounds=1000$NaCl$PTiIl.scC5EyEuT1k998BN/Z3uX38du2Ia8YsjO7nIB",
 ];
 
 #[test]
@@ -59,8 +62,8 @@ fn what_we_make_is_argon2id_and_opens() {
 fn functions_that_are_slow_on_purpose_are_known() {
     let kept = HASHES.map(|hash| Password::new(hash).expect("valid"));
     let slow = kept.iter().filter(|password| password.is_slow()).count();
-    // Argon2, scrypt, PBKDF2 five times, bcrypt twice and SCRAM twice.
-    assert_eq!(slow, 11);
+    // Argon2, scrypt, PBKDF2 five times, bcrypt twice, SCRAM twice and SHA-crypt three times.
+    assert_eq!(slow, 14);
     assert!(Password::decoy().is_slow());
 }
 
@@ -86,7 +89,9 @@ fn what_is_no_hash_is_refused() {
         ("$6$x", HashError::Damaged),
         ("{SSHA}AAAA", HashError::Damaged),
         ("{SSHA}?", HashError::Damaged),
-        ("{CRYPT}$6$rounds=5000$salt$hash", HashError::Kind),
+        ("{CRYPT}$6$rounds=5000$salt$hash", HashError::Damaged),
+        ("{CRYPT}$1$salt$hash", HashError::Kind),
+        ("$5$salt$hash", HashError::Damaged),
         ("{NONE}x", HashError::Kind),
         ("SCRAM-SHA-256$4096:AAAA$AAAA:AAAA", HashError::Damaged),
         ("$7$0$AAAA$AAAA", HashError::Damaged),

@@ -60,14 +60,14 @@ impl ScramForm {
             server_key,
         };
         let password = Password::new(&verifier.to_string())?;
-        let grant = grant(&fields).ok_or(ReplyError::Rights)?;
+        let grant = grant(&fields).map_err(ReplyError::Field)?;
         // Who proves himself in steps keeps the id that he came with.
         let client_id = None;
         Ok(Answer::Kept(password, Grant { client_id, ..grant }))
     }
 
     fn iterations(self, fields: &Map<String, Value>) -> Result<NonZeroU32, ReplyError> {
-        let Some(told) = fields.get("iterations") else {
+        let Some(told) = fields.get("iterations").filter(|it| !it.is_null()) else {
             return Ok(self.iterations);
         };
         let told = told.as_u64().and_then(|told| u32::try_from(told).ok());
@@ -123,8 +123,8 @@ mod tests {
             (json!({"server_key": "1b".repeat(64)}), "`server_key` is"),
             (json!({"iterations": 0}), "`iterations` is"),
             (json!({"iterations": 10_000_001}), "`iterations` is"),
-            (json!({"is_superuser": "yes"}), "`is_superuser`, "),
-            (json!({"acl": "all"}), "`is_superuser`, "),
+            (json!({"is_superuser": "yes"}), "`is_superuser` is"),
+            (json!({"acl": "all"}), "`acl` is"),
         ] {
             let problem = read(&change).expect_err(told);
             assert!(problem.starts_with(told), "{change}: {problem}");

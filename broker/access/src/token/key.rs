@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use ring::hmac;
 use ring::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
-use x509_cert::der::asn1::ObjectIdentifier;
+use x509_cert::der::asn1::{ObjectIdentifier, UintRef};
 use x509_cert::der::{Decode as _, Document};
 use x509_cert::spki::SubjectPublicKeyInfoRef;
 use zeroize::Zeroizing;
@@ -47,6 +47,9 @@ pub enum KeyError {
     /// Guessed in no time.
     #[error("is shorter than 32 bytes")]
     Short,
+    /// No signature can be verified with an RSA key of this size.
+    #[error("is an RSA key of {0} bits; 2048 to 8192 are supported")]
+    RsaSize(usize),
 }
 
 /// Shortest secret for HMAC, bytes: RFC 7518 section 3.2.
@@ -80,15 +83,7 @@ impl TokenKey {
     ///
     /// [`KeyError::Base64`] and [`KeyError::Short`].
     pub fn encoded_secret(text: &str) -> Result<Self, KeyError> {
-        let letters = text.chars().filter(|letter| !letter.is_whitespace());
-        let letters = letters.map(|letter| match letter {
-            '-' => '+',
-            '_' => '/',
-            other => other,
-        });
-        let letters = Zeroizing::new(letters.collect::<String>());
-        let bytes = STANDARD_NO_PAD.decode(letters.trim_end_matches('='));
-        let bytes = Zeroizing::new(bytes.map_err(|_| KeyError::Base64)?);
+        let bytes = Zeroizing::new(decode(text).ok_or(KeyError::Base64)?);
         Self::secret(&bytes)
     }
 
@@ -96,7 +91,7 @@ impl TokenKey {
     ///
     /// # Errors
     ///
-    /// [`KeyError::Form`] and [`KeyError::Kind`].
+    /// [`KeyError::Form`], [`KeyError::Kind`] and [`KeyError::RsaSize`].
     pub fn public(pem: &str) -> Result<Self, KeyError> {
         let (label, document) = Document::from_pem(pem.trim()).map_err(|_| KeyError::Form)?;
         if label != "PUBLIC KEY" {
@@ -116,18 +111,22 @@ impl TokenKey {
         } else {
             return Err(KeyError::Kind);
         };
-        Ok(Self {
-            algorithm,
-            bytes: Zeroizing::new(info.subject_public_key.raw_bytes().to_vec()),
-        })
+        Self::of(algorithm, info.subject_public_key.raw_bytes().to_vec())
     }
 
     /// A public key in the form that its algorithm has.
-    pub(super) fn of(algorithm: Algorithm, bytes: Vec<u8>) -> Self {
-        Self {
-            algorithm,
-            bytes: Zeroizing::new(bytes),
+    pub(super) fn of(algorithm: Algorithm, bytes: Vec<u8>) -> Result<Self, KeyError> {
+        if algorithm == Algorithm::Rsa {
+            // Modulus and exponent, RFC 8017 appendix A.1.1.
+            let numbers = Vec::<UintRef<'_>>::from_der(&bytes).unwrap_or_default();
+            let modulus = numbers.first().ok_or(KeyError::Form)?;
+            let bits = modulus.as_bytes().len() * 8;
+            if !(2048..=8192).contains(&bits) {
+                return Err(KeyError::RsaSize(bits));
+            }
         }
+        let bytes = Zeroizing::new(bytes);
+        Ok(Self { algorithm, bytes })
     }
 
     /// What it proves tokens with.
@@ -164,6 +163,18 @@ impl TokenKey {
             .verify(signed, signature)
             .is_ok()
     }
+}
+
+/// Decodes base64 of either alphabet, with or without padding and white space.
+pub(super) fn decode(text: &str) -> Option<Vec<u8>> {
+    let letters = text.chars().filter(|letter| !letter.is_whitespace());
+    let letters = letters.map(|letter| match letter {
+        '-' => '+',
+        '_' => '/',
+        other => other,
+    });
+    let letters = Zeroizing::new(letters.collect::<String>());
+    STANDARD_NO_PAD.decode(letters.trim_end_matches('=')).ok()
 }
 
 /// Never shows the secret.

@@ -1,17 +1,18 @@
 //! Keys as those who make tokens publish them, RFC 7517.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Map, Value};
 
-use super::key::{Algorithm, TokenKey};
+use super::key::{Algorithm, KeyError, TokenKey, decode};
 
 /// Keys in a set at the most: a token that names none is tried with each. More: it is no set.
 const KEYS_MAX: usize = 64;
 
 /// All keys of somebody who makes tokens.
 #[derive(Debug, Default)]
-pub struct KeySet(Vec<PublishedKey>);
+pub struct KeySet {
+    keys: Vec<PublishedKey>,
+    skipped: Vec<String>,
+}
 
 #[derive(Debug)]
 struct PublishedKey {
@@ -28,24 +29,49 @@ impl KeySet {
     pub fn parse(json: &[u8]) -> Option<Self> {
         let set: Map<String, Value> = serde_json::from_slice(json).ok()?;
         let keys = set.get("keys")?.as_array()?;
-        (keys.len() <= KEYS_MAX).then(|| Self(keys.iter().filter_map(published).collect()))
+        if keys.len() > KEYS_MAX {
+            return None;
+        }
+        let mut set = Self::default();
+        for (index, value) in keys.iter().enumerate() {
+            let text = |name: &str| value.get(name).and_then(Value::as_str);
+            if text("use").is_some_and(|purpose| purpose != "sig") {
+                continue;
+            }
+            match public_key(value) {
+                Ok(key) => set.keys.push(PublishedKey {
+                    id: text("kid").map(Into::into),
+                    algorithm: text("alg").map(Into::into),
+                    key,
+                }),
+                Err(KeyError::Form) => set.skipped.push(format!("keys[{index}] is malformed")),
+                Err(error) => set.skipped.push(format!("keys[{index}] {error}")),
+            }
+        }
+        Some(set)
+    }
+
+    /// The signing keys that were left out, each with the cause.
+    #[must_use]
+    pub fn skipped(&self) -> &[String] {
+        &self.skipped
     }
 
     /// How many there are.
     #[must_use]
     pub const fn len(&self) -> usize {
-        self.0.len()
+        self.keys.len()
     }
 
     /// Whether there is none.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.keys.is_empty()
     }
 
     /// Whether one of them is the one that a token names. One that names none can't be missed.
     pub(super) fn has(&self, id: Option<&str>) -> bool {
-        id.is_none() || self.0.iter().any(|key| key.id.as_deref() == id)
+        id.is_none() || self.keys.iter().any(|key| key.id.as_deref() == id)
     }
 
     /// Whether one of them proves what was signed; the one of that name if there is a name.
@@ -64,40 +90,34 @@ impl KeySet {
                     .as_deref()
                     .is_none_or(|only| only == algorithm)
         };
-        let mut keys = self.0.iter().filter(fits);
+        let mut keys = self.keys.iter().filter(fits);
         keys.any(|key| key.key.proves(algorithm, signed, signature))
     }
 }
 
-fn published(value: &Value) -> Option<PublishedKey> {
-    let text = |name: &str| value.get(name)?.as_str();
-    let bytes = |name: &str| URL_SAFE_NO_PAD.decode(text(name)?).ok();
-    if text("use").is_some_and(|purpose| purpose != "sig") {
-        return None;
-    }
-    let point = |length: usize| {
-        let (x, y) = (bytes("x")?, bytes("y")?);
-        // Uncompressed, SEC 1 section 2.3.3.
-        (x.len() == length && y.len() == length).then(|| [&[4][..], &x, &y].concat())
+fn public_key(value: &Value) -> Result<TokenKey, KeyError> {
+    let text = |name: &str| value.get(name).and_then(Value::as_str);
+    // RFC 7518 demands base64url without padding, which not every issuer writes.
+    let bytes = |name: &str| text(name).and_then(decode).ok_or(KeyError::Form);
+    let sized = |name: &str, length: usize| {
+        let bytes = Some(bytes(name)?).filter(|bytes| bytes.len() == length);
+        bytes.ok_or(KeyError::Form)
     };
-    let (algorithm, key) = match (text("kty")?, text("crv")) {
-        ("RSA", _) => {
+    // Uncompressed, SEC 1 section 2.3.3.
+    let point = |length| -> Result<_, KeyError> {
+        Ok([vec![4], sized("x", length)?, sized("y", length)?].concat())
+    };
+    let (algorithm, key) = match (text("kty"), text("crv")) {
+        (Some("RSA"), _) => {
             let parts = [integer(&bytes("n")?), integer(&bytes("e")?)];
             (Algorithm::Rsa, der(0x30, &parts.concat()))
         }
-        ("EC", Some("P-256")) => (Algorithm::EcdsaP256, point(32)?),
-        ("EC", Some("P-384")) => (Algorithm::EcdsaP384, point(48)?),
-        ("OKP", Some("Ed25519")) => {
-            let key = bytes("x").filter(|key| key.len() == 32)?;
-            (Algorithm::Ed25519, key)
-        }
-        _ => return None,
+        (Some("EC"), Some("P-256")) => (Algorithm::EcdsaP256, point(32)?),
+        (Some("EC"), Some("P-384")) => (Algorithm::EcdsaP384, point(48)?),
+        (Some("OKP"), Some("Ed25519")) => (Algorithm::Ed25519, sized("x", 32)?),
+        _ => return Err(KeyError::Kind),
     };
-    Some(PublishedKey {
-        id: text("kid").map(Into::into),
-        algorithm: text("alg").map(Into::into),
-        key: TokenKey::of(algorithm, key),
-    })
+    TokenKey::of(algorithm, key)
 }
 
 /// A number that is not negative, X.690 section 8.3.

@@ -1,5 +1,7 @@
 //! Tokens of other software, and what must not pass for one.
 
+mod providers;
+
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -23,6 +25,7 @@ fn settings() -> TokenSettings {
         acl_claim: "acl".into(),
         is_required: false,
         disconnect_after_expire: true,
+        nbf_leeway: Duration::ZERO,
     }
 }
 
@@ -137,7 +140,7 @@ fn times_hold_and_a_time_that_is_none_is_refused() {
         (json!({"exp": 1000.5}), Some(Some(UnixMillis(1_000_500)))),
         (json!({"exp": 1000}), None),
         (json!({"exp": "1001"}), None),
-        (json!({"exp": null}), None),
+        (json!({"exp": null}), Some(None)),
         (json!({"exp": -1}), None),
         (json!({"nbf": 1000}), Some(None)),
         (json!({"nbf": 1001}), None),

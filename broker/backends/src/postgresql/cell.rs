@@ -1,6 +1,7 @@
 //! Values on their way to and from `PostgreSQL`, as text.
 
 use core::error::Error;
+use core::net::IpAddr;
 
 use bytes::BytesMut;
 use tokio_postgres::types::{Format, FromSql, IsNull, Kind, ToSql, Type, to_sql_checked};
@@ -39,7 +40,12 @@ impl<'a> FromSql<'a> for Cell {
             Type::INT2 => i16::from_sql(kind, raw)?.to_string(),
             Type::INT4 => i32::from_sql(kind, raw)?.to_string(),
             Type::INT8 => i64::from_sql(kind, raw)?.to_string(),
-            _ => core::str::from_utf8(raw)?.to_owned(),
+            // `char(n)` pads with spaces.
+            Type::BPCHAR => core::str::from_utf8(raw)?.trim_end_matches(' ').to_owned(),
+            Type::CIDR | Type::INET => network(raw).ok_or("malformed address")?,
+            Type::UUID => uuid(u128::from_be_bytes(raw.try_into()?)),
+            _ if is_text(kind) => core::str::from_utf8(raw)?.to_owned(),
+            _ => return Err("unsupported type".into()),
         };
         Ok(Self(Some(text)))
     }
@@ -48,19 +54,35 @@ impl<'a> FromSql<'a> for Cell {
         Ok(Self(None))
     }
 
-    fn accepts(kind: &Type) -> bool {
-        let known = [
-            Type::BOOL,
-            Type::INT2,
-            Type::INT4,
-            Type::INT8,
-            Type::TEXT,
-            Type::VARCHAR,
-            Type::BPCHAR,
-            Type::NAME,
-            Type::UNKNOWN,
-        ];
-        // Types of the operator's own, as `CREATE TYPE action AS ENUM (...)` and `citext`.
-        known.contains(kind) || matches!(kind.kind(), Kind::Enum(_)) || kind.name() == "citext"
+    /// NULL is accepted in a column of any type.
+    fn accepts(_: &Type) -> bool {
+        true
     }
+}
+
+fn is_text(kind: &Type) -> bool {
+    [Type::TEXT, Type::VARCHAR, Type::NAME, Type::UNKNOWN].contains(kind)
+        || matches!(kind.kind(), Kind::Enum(_))
+        || kind.name() == "citext"
+}
+
+/// The binary form is: family, prefix length, whether it is `cidr`, address length, address.
+fn network(raw: &[u8]) -> Option<String> {
+    let (&[_, prefix, _, _], bytes) = raw.split_first_chunk::<4>()?;
+    let address = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+    let address = address.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+    let address = address.ok()?;
+    Some(if usize::from(prefix) == bytes.len() * 8 {
+        address.to_string()
+    } else {
+        format!("{address}/{prefix}")
+    })
+}
+
+fn uuid(number: u128) -> String {
+    let mut text = format!("{number:032x}");
+    for at in [20, 16, 12, 8] {
+        text.insert(at, '-');
+    }
+    text
 }

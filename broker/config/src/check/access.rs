@@ -3,7 +3,7 @@
 use wire_message::FilterRef;
 
 use super::Findings;
-use crate::value::{Mechanism, PasswordBackend, SourceType, TokenPlace};
+use crate::value::{Mechanism, PasswordBackend, RedisType, SourceType, TokenPlace};
 use crate::{AuthenticationConfig, Config, DatabaseConfig, HttpConfig, LdapConfig};
 
 /// What stands in a claim for something of the client's.
@@ -16,6 +16,8 @@ pub(super) fn check(config: &Config, findings: &mut Findings<'_>) {
             authenticator(&path, authentication, findings);
             let (http, ldap) = (&authentication.http, &authentication.ldap);
             identities(&path, (http, &authentication.database, ldap), findings);
+            let is_mysql = authentication.backend == PasswordBackend::MySql;
+            database(&path, &authentication.database, is_mysql, findings);
             if !authentication.bootstrap_file.is_empty()
                 && authentication.backend != PasswordBackend::BuiltInDatabase
             {
@@ -52,12 +54,31 @@ pub(super) fn check(config: &Config, findings: &mut Findings<'_>) {
             findings.add(&format!("{path}.{key}"), "is required");
         }
         if source.enable {
+            let is_mysql = source.r#type == SourceType::MySql;
+            database(&path, &source.database, is_mysql, findings);
             identities(
                 &path,
                 (&source.http, &source.database, &source.ldap),
                 findings,
             );
         }
+    }
+}
+
+/// Keys of `database` that depend on each other.
+fn database(path: &str, config: &DatabaseConfig, is_mysql: bool, findings: &mut Findings<'_>) {
+    let mut add = |key: &str, problem| findings.add(&format!("{path}.database.{key}"), problem);
+    let is_sentinel = config.redis_type == RedisType::Sentinel;
+    if is_sentinel && config.sentinel.is_empty() {
+        add("sentinel", "is required with `redis_type = sentinel`");
+    } else if !is_sentinel && !config.sentinel.is_empty() {
+        add("sentinel", "needs `redis_type = sentinel`");
+    }
+    if !config.verify_hostname && !is_mysql {
+        add("verify_hostname", "can be `false` only for MySQL");
+    } else if !config.verify_hostname && config.cacertfile.is_empty() {
+        // Anybody can get a certificate from a public CA.
+        add("cacertfile", "is required with `verify_hostname = false`");
     }
 }
 

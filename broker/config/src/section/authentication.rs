@@ -54,8 +54,11 @@ section! {
         /// What becomes of a client that brings no token: the next entry is asked (`ignore`), or it may not connect (`deny`).
         on_missing_jwt: Silence = "ignore" => AtReload,
         /// Claims that a token must have, and their values, in which `${clientid}` and `${username}` stand
-        /// for the client's, and nothing else stands for anything: `{sub = "${username}"}`.
+        /// for the client's, and nothing else stands for anything: `{sub = "${username}", aud = mqtt}`. If a token's `aud` is a list, one
+        /// member must match. Without `aud` here, tokens for any audience are accepted.
         verify_claims: Pairs = "" => AtReload,
+        /// How far a token's `nbf` may be in the future, to allow for clock skew.
+        nbf_leeway: Interval = "30s" => AtReload; in "0s..10m",
         /// The claim that holds rules for the client.
         acl_claim_name: String = "acl" => AtReload,
         /// Whether a client has to go when its token expires.

@@ -1,13 +1,13 @@
 //! Databases that know clients.
 
 use crate::field::section;
-use crate::value::{Filter, HashFunction, MacFunction, SaltPosition};
+use crate::value::{Filter, HashFunction, MacFunction, RedisType, SaltPosition};
 
 section! {
     /// A database: `PostgreSQL`, `MySQL`, `MariaDB`, `MongoDB` or Redis.
     pub struct DatabaseConfig {
-        /// Its name or address, with a port if that is not the usual one: `"db.example.org:5433"`, `"[::1]:6379"`. The members of a replica set
-        /// of `MongoDB` stand there with commas between them: `"db1.example.org,db2.example.org:27018"`.
+        /// Host name or address, with an optional port: `"db.example.org:5433"`, `"[::1]:6379"`. For a `MongoDB` replica set, Redis Sentinel
+        /// or Redis Cluster, a comma-separated list: `"db1.example.org,db2.example.org:27018"`.
         server: String = "127.0.0.1" => AtReload,
         /// The database there; for Redis its number. Empty: that which the server takes then; for `MongoDB` `mqtt`.
         name: String = "" => AtReload,
@@ -17,6 +17,14 @@ section! {
         password_file: String = "" => AtReload,
         /// For `MongoDB`: the database that knows this user.
         auth_source: String = "admin" => AtReload,
+        /// For Redis: whether `server` names one server, sentinels, or nodes of a cluster.
+        redis_type: RedisType = "single" => AtReload,
+        /// Name of the master that the sentinels monitor. Required with `redis_type = sentinel`.
+        sentinel: String = "" => AtReload,
+        /// User name for the sentinels. Empty: their default user.
+        sentinel_username: String = "" => AtReload,
+        /// File with the password for the sentinels. Empty: they need none.
+        sentinel_password_file: String = "" => AtReload,
         /// What it is asked, in SQL or as a command of Redis. `${username}`, `${clientid}` and `${peerhost}` stand for the client's, as
         /// values that can't be anything else. Empty: for a user in `mqtt_user`, and for rules in `mqtt_acl`.
         query: String = "" => AtReload,
@@ -27,8 +35,11 @@ section! {
         filter: Filter = r#"{"username":"${username}"}"# => AtReload,
         /// Whether to speak TLS with it.
         ssl: bool = "false" => AtReload,
-        /// Certificates (PEM) of those who may certify it. Empty: those that the machine trusts.
+        /// CA bundle (PEM) used to verify the server. Empty: the system's CAs. `MongoDB` trusts the system's CAs in addition.
         cacertfile: String = "" => AtReload,
+        /// Whether the server's certificate must name the host in `server`. Only `MySQL` supports `false`, which checks just that
+        /// `cacertfile` signed the certificate, like `VERIFY_CA`.
+        verify_hostname: bool = "true" => AtReload,
         /// The broker's certificate (PEM), for databases that want to know who asks. Empty: it has none.
         certfile: String = "" => AtReload,
         /// Its private key (PEM). Required with `certfile`.

@@ -47,6 +47,11 @@ macro_rules! choice {
     )*};
 }
 
+// Declared below the macro, which it uses.
+mod backend;
+
+pub use backend::{HttpMethod, LdapMethod, RedisType};
+
 choice! {
     /// Which clients need not say who they are.
     pub enum AnonymousClients {
@@ -120,22 +125,6 @@ choice! {
         Prefix = "prefix",
         /// Behind it.
         Suffix = "suffix",
-    }
-
-    /// Who checks a password that a directory knows.
-    pub enum LdapMethod {
-        /// The directory.
-        Bind = "bind",
-        /// The broker.
-        Hash = "hash",
-    }
-
-    /// How a server is asked.
-    pub enum HttpMethod {
-        /// With everything in the URL.
-        Get = "get",
-        /// With a body.
-        Post = "post",
     }
 
     /// Who has to know a subscription before its client is told that it holds.

@@ -186,7 +186,10 @@ pub(crate) fn refused(
     } else if progress.is_none() {
         "its user name or password is too long".to_owned()
     } else if let Some(name) = progress.and_then(|it| judges.chain.name_at(it)) {
-        format!("`{name}` refuses it")
+        match progress.and_then(Progress::cause) {
+            Some(cause) => format!("`{name}` refuses it: {cause}"),
+            None => format!("`{name}` refuses it"),
+        }
     } else {
         "no entry of `authentication` knows it".to_owned()
     };

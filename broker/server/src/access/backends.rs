@@ -1,6 +1,7 @@
 //! Backends from the configuration.
 
 mod mongodb;
+mod redis;
 
 use core::num::{NonZeroU32, NonZeroUsize};
 use core::time::Duration;
@@ -204,30 +205,13 @@ impl Place<'_> {
             }
         };
         let question = question.map_err(|error| anyhow!("`{path}.database.query`: {error}"))?;
-        let usual_port = match kind {
-            Database::MySql => 3306,
-            Database::PostgreSql => 5432,
-            Database::Redis => 6379,
-        };
-        let (host, port) = host_and_port(&config.server, usual_port).ok_or_else(|| {
-            let server = &config.server;
-            anyhow!("`{path}.database.server`: {server} is no host with or without a port")
-        })?;
-        let server = Server {
-            host,
-            port,
-            login: login(
-                &format!("{path}.database"),
-                &config.username,
-                &config.password_file,
-            )?,
-            database: config.name.clone(),
-            trust: trust_in_database(path, config)?,
-        };
         let service = match kind {
-            Database::MySql => Service::MySql(server),
-            Database::PostgreSql => Service::PostgreSql(server),
-            Database::Redis => Service::Redis(server),
+            Database::MySql => Service::MySql {
+                server: sql_server(path, config, 3306)?,
+                verify_hostname: config.verify_hostname,
+            },
+            Database::PostgreSql => Service::PostgreSql(sql_server(path, config, 5432)?),
+            Database::Redis => Service::Redis(redis::servers(path, config)?),
         };
         self.open(question, service)
     }
@@ -276,6 +260,24 @@ impl Place<'_> {
     }
 }
 
+fn sql_server(path: &str, config: &DatabaseConfig, usual_port: u16) -> anyhow::Result<Server> {
+    let (host, port) = host_and_port(&config.server, usual_port).ok_or_else(|| {
+        let server = &config.server;
+        anyhow!("`{path}.database.server`: {server} is no host with or without a port")
+    })?;
+    Ok(Server {
+        host,
+        port,
+        login: login(
+            &format!("{path}.database"),
+            &config.username,
+            &config.password_file,
+        )?,
+        database: config.name.clone(),
+        trust: trust_in_database(path, config)?,
+    })
+}
+
 fn pairs(pairs: &Pairs) -> Vec<(String, String)> {
     let pairs = pairs.0.iter();
     pairs
@@ -317,16 +319,18 @@ pub(super) fn hash_form(config: &HashConfig) -> HashForm {
 }
 
 fn login(path: &str, name: &str, file: &str) -> anyhow::Result<Login> {
-    let password = match file {
-        "" => String::new(),
-        // Editors end the last line.
-        file => read(&format!("{path}.password_file"), file)?
-            .trim_end_matches(['\r', '\n'])
-            .to_owned(),
-    };
     Ok(Login {
         name: name.to_owned(),
-        password: password.into(),
+        password: password(&format!("{path}.password_file"), file)?.into(),
+    })
+}
+
+/// The password in the file that `key` names; empty if it names none.
+fn password(key: &str, file: &str) -> anyhow::Result<String> {
+    Ok(match file {
+        "" => String::new(),
+        // Editors end the last line.
+        file => read(key, file)?.trim_end_matches(['\r', '\n']).to_owned(),
     })
 }
 

@@ -148,6 +148,10 @@ class PostgreSql(Server):
     def place(self, tls):
         return super().place(tls) | {"name": "postgres"}
 
+    def execute(self, statements):
+        connection = f"host={HOST} port={self.port} user=skein dbname=postgres password='{SECRET}' sslmode=disable"
+        self.run(self.programs / "psql", "--no-psqlrc", connection, "--command", statements)
+
 
 class MySql(Server):
     kind = "mysql"
@@ -160,7 +164,8 @@ class MySql(Server):
         begin = "CREATE DATABASE IF NOT EXISTS mysql;\nUSE mysql;\nSET @auth_root_socket=NULL;\n"
         self.run("mariadbd", "--no-defaults", "--bootstrap", f"--datadir={self.folder}/data", input=begin + "\n".join(parts))
         user = f"CREATE USER skein@'%' IDENTIFIED BY {quoted(SECRET)}" + " REQUIRE X509" * self.strict
-        self.write("setup.sql", ";\n".join(["CREATE DATABASE IF NOT EXISTS mqtt CHARACTER SET utf8mb4", "USE mqtt", *tables(), user, "GRANT SELECT ON mqtt.* TO skein@'%'", ""]))
+        bits = ["CREATE TABLE bit_user (username TEXT, password_hash TEXT, is_superuser BIT(1))", "INSERT INTO bit_user SELECT username, password_hash, is_superuser FROM mqtt_user"]
+        self.write("setup.sql", ";\n".join(["CREATE DATABASE IF NOT EXISTS mqtt CHARACTER SET utf8mb4", "USE mqtt", *tables(), *bits, user, "GRANT SELECT ON mqtt.* TO skein@'%'", ""]))
         self.write("nothing.sql", "")
         self.setup = "setup.sql"
 
@@ -241,7 +246,7 @@ access to * by dn.exact="cn=skein,dc=example" read by * none
         for name, password in PASSWORDS.items():
             entry = f"dn: uid={name},dc=example\nobjectClass: inetOrgPerson\nobjectClass: mqttUser\nuid: {name}\ncn: {name}\nsn: {name}\nuserPassword: {password}\n"
             if name == "root":
-                entry += "isSuperuser: TRUE\n"
+                entry += "isSuperuser: TRUE\nuserPassword: $econd\n"
             if name == "alice":
                 entry += "mqttPubSubTopic: up/${clientid}/#\n"
             entries.append(entry)
@@ -299,6 +304,7 @@ class MongoDb(Server):
         # Its end will be sudden, so all has to be on the disk.
         with self.client(w=members, journal=True) as client:
             client.admin.command("createUser", "skein", pwd=SECRET, roles=[{"role": "read", "db": "mqtt"}], writeConcern={"w": members})
+            client.admin.command("createUser", "admin", pwd=SECRET, roles=["root"], writeConcern={"w": members})
             # Capitals mean nothing here to those who don't say otherwise.
             for name in ("mqtt_user", "mqtt_acl"):
                 client.mqtt.create_collection(name, collation={"locale": "en", "strength": 1})

@@ -1,13 +1,18 @@
 """Clients that databases and directories know, with real servers of each kind."""
 
+import datetime
+import signal
 import time
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import rsa
 
 import transports
 import wire
 from broker import HOST, until
-from databases import KINDS, PASSWORDS, MongoMember
+from databases import KINDS, PASSWORDS, SECRET, MongoMember, MySql, hashed
 
 pytestmark = pytest.mark.skein
 MALFORMED_PACKET, BAD_USER_NAME_OR_PASSWORD, NOT_AUTHORIZED, SERVER_UNAVAILABLE, SERVER_BUSY = 0x81, 0x86, 0x87, 0x88, 0x89
@@ -199,6 +204,7 @@ def test_one_of_several_servers_answers_whoever_is_gone(start):
 def test_a_directory_can_show_hashes(start, running):
     broker = start({"authentication": [running("ldap").authenticator(method="hash")]})
     assert code(broker, "alice") == 0 and code(broker, "alice", "x") == BAD_USER_NAME_OR_PASSWORD
+    assert code(broker, "root") == code(broker, "root", "$econd") == 0, "every value of userPassword counts"
 
 
 def test_a_question_that_makes_no_sense_is_told(start, running, idle):
@@ -209,3 +215,122 @@ def test_a_question_that_makes_no_sense_is_told(start, running, idle):
     idle.settings["authentication"] = [running("postgresql").authenticator(query="SELECT 1 WHERE u = 'x-${username}'")]
     ran = idle.cli("run", "--config", str(idle.config_file()))
     assert ran.returncode == 1 and "`authentication[0].database.query`: `${...}` stands within a text" in ran.stderr
+
+
+def may_publish(broker, user, *topics) -> list:
+    client = broker.client("c", user=user, password=PASSWORDS.get(user, PASSWORDS["alice"]).encode())
+    return [client.publish(topic, b"", 1).code != NOT_AUTHORIZED for topic in topics]
+
+
+def test_postgresql_column_types_never_skip_a_deny_rule(start, running, tmp_path):
+    server = running("postgresql")
+    server.execute(
+        """CREATE TYPE verdict AS ENUM ('allow', 'deny');
+        CREATE TABLE typed_acl (permission verdict, action char(12), topic text, ipaddr inet, network cidr, since timestamp);
+        INSERT INTO typed_acl VALUES ('deny', 'publish', 'all', NULL, NULL, NULL), ('deny', 'publish', 'here', '127.0.0.1', '127.0.0.0/8', now()),
+            ('deny', 'publish', 'there', '2001:db8::1/64', '192.0.2.0/24', NULL);
+        INSERT INTO typed_acl SELECT 'allow', 'all', repeat('x', 2000) || n FROM generate_series(1, 200) AS n"""
+    )
+    (tmp_path / "acl").write_text("allow all publish #\n")
+
+    def broker_with(column):
+        source = server.source(query=f"SELECT permission, action, topic, {column} AS ipaddr FROM typed_acl") | {"questions": {"no_answer": "ignore"}}
+        return start({"authentication": [server.authenticator()], "authorization.sources": [source, {"path": str(tmp_path / "acl")}]})
+
+    for column in ("ipaddr", "network"):
+        assert may_publish(broker_with(column), "bob", "all", "here", "there") == [False, False, True]
+    broker = broker_with("since")
+    message = "column `ipaddr` has the unsupported type timestamp"
+    broker.expect_log(message)
+    assert may_publish(broker, "bob", *(f"t{number}" for number in range(6))) == [False] * 6
+    assert broker.metrics()['skein_backend_up{backend="authorization.sources[0]"}'] == 1
+    until(lambda: message in broker.log(), "the log names the column")
+
+
+def test_postgresql_names_can_be_padded_or_uuids(start, running):
+    server, device = running("postgresql"), "0a1b2c3d-0000-4000-8000-00000000000f"
+    server.execute(f"CREATE TABLE typed_user AS SELECT 'alice'::char(16) AS username, '{device}'::uuid AS clientid, '{hashed('alice')}'::char(200) AS password_hash")
+    for column in ("username", "clientid"):
+        broker = start({"authentication": [server.authenticator(query=f"SELECT {column}, password_hash FROM typed_user WHERE {column} = ${{{column}}}")]})
+        assert code(broker, "alice", client=device) == 0
+        assert code(broker, "alice ", client=device.upper()) == BAD_USER_NAME_OR_PASSWORD
+
+
+def test_postgresql_keeps_no_prepared_statement(start, running):
+    """PgBouncer in transaction mode would lose it, and a schema change would invalidate it."""
+    server = running("postgresql")
+    server.execute("CREATE TABLE changing_user AS SELECT username, password_hash FROM mqtt_user")
+    query = "SELECT username, password_hash FROM changing_user WHERE username = ${username} AND NOT EXISTS (SELECT FROM pg_prepared_statements)"
+    broker = start({"authentication": [server.authenticator(query=query) | {"questions": {"pool_size": 1}}]})
+    assert code(broker, "alice") == 0
+    server.execute("ALTER TABLE changing_user ALTER COLUMN password_hash TYPE varchar(200)")
+    assert code(broker, "alice") == 0
+
+
+def test_mysql_flags_can_be_bits(start, running):
+    server = running("mysql")
+    known = server.authenticator(query="SELECT username, password_hash, is_superuser FROM bit_user WHERE username = ${username}")
+    broker = start({"authentication": [known], "authorization.sources": [server.source()]})
+    assert may_publish(broker, "root", "a") + may_publish(broker, "bob", "a") == [True, False]
+
+
+class SelfCertifiedMySql(MySql):
+    """Has certificates like those that MySQL generates: a CA of its own, and no host name."""
+
+    def prepare(self):
+        keys = {name: rsa.generate_private_key(65537, 2048) for name in ("ca", "server")}
+        names = {name: x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, f"MySQL_Server_Auto_Generated_{name}")]) for name in keys}
+        now, day = datetime.datetime.now(datetime.UTC), datetime.timedelta(days=1)
+        for serial, (name, key) in enumerate(keys.items(), 1):
+            builder = x509.CertificateBuilder(names["ca"], names[name], key.public_key(), serial, now - day, now + day)
+            builder = builder.add_extension(x509.BasicConstraints(name == "ca", None), critical=True)
+            self.write(f"{name}.pem", builder.sign(keys["ca"], hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode())
+        self.write("server.key", keys["server"].private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()).decode())
+        super().prepare()
+
+
+@pytest.fixture
+def self_certified():
+    server = SelfCertifiedMySql()
+    yield server
+    server.remove()
+
+
+def test_mysql_can_be_verified_by_its_ca_alone(self_certified, start):
+    own, other = str(self_certified.folder / "ca.pem"), str(transports.certificates() / "ca.pem")
+    for cacertfile, verify_hostname, expected in [(own, False, 0), (own, True, SERVER_UNAVAILABLE), (other, False, SERVER_UNAVAILABLE)]:
+        broker = start({"authentication": [self_certified.authenticator(True, cacertfile=cacertfile, verify_hostname=verify_hostname)]})
+        broker.expect_log("A backend does not answer")
+        assert code(broker, "alice") == expected
+
+
+def test_mongodb_views_work(start, running):
+    server = running("mongodb")
+    with server.client(username="admin", password=SECRET) as client:
+        client.mqtt.accounts.insert_one({"login": "alice", "secret": hashed("alice")})
+        client.mqtt.create_collection("user_view", viewOn="accounts", pipeline=[{"$project": {"username": "$login", "password_hash": "$secret"}}])
+        client.mqtt.create_collection("acl_view", viewOn="mqtt_acl", pipeline=[])
+    broker = start({"authentication": [server.authenticator(collection="user_view")], "authorization.sources": [server.source(collection="acl_view")]})
+    assert may_publish(broker, "alice", "up/c/x", "up/c/secret") == [True, False]
+
+
+def test_mongodb_uses_an_index_with_the_simple_collation(start, running):
+    """The collection has a case-insensitive collation; the index is the one from the guide."""
+    server = running("mongodb")
+    with server.client(username="admin", password=SECRET) as client:
+        client.mqtt.mqtt_user.create_index("username", name="exact", collation={"locale": "simple"})
+        assert code(start({"authentication": [server.authenticator()]}), "alice") == 0
+        uses = {index["name"]: index["accesses"]["ops"] for index in client.mqtt.mqtt_user.aggregate([{"$indexStats": {}}])}
+    assert uses["exact"] >= 1
+
+
+def test_mongodb_recovers_after_it_hung(start, running):
+    server = running("mongodb")
+    broker = start({"authentication": [server.authenticator() | {"questions": {"pool_size": 1}}]})
+    assert code(broker, "alice") == 0
+    server.process.send_signal(signal.SIGSTOP)
+    try:
+        assert code(broker, "alice") == SERVER_UNAVAILABLE
+    finally:
+        server.process.send_signal(signal.SIGCONT)
+    assert code(broker, "bob") == 0, "the late answer about alice is not taken for his"

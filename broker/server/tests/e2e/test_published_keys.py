@@ -2,6 +2,7 @@
 
 import base64
 import json
+import time
 
 import pytest
 from cryptography.hazmat.primitives import hashes, serialization
@@ -11,9 +12,11 @@ from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 import wire
 from backends import Http
 from broker import until
+from test_api import api
 
 pytestmark = pytest.mark.skein
 BAD_USER_NAME_OR_PASSWORD, SERVER_UNAVAILABLE = 0x86, 0x88
+ANY_AUDIENCE = "Tokens for any audience are accepted"
 
 
 def encode(data) -> str:
@@ -54,6 +57,8 @@ def test_keys_are_fetched_and_kept(start):
     try:
         broker = start({"authentication": [known]})
         broker.expect_log("A backend does not answer")
+        broker.expect_log(ANY_AUDIENCE)
+        assert ANY_AUDIENCE in broker.log()
         for number in range(5):
             broker.client(f"c{number}", user="alice", password=issuer.token(sub="alice"))
         broker.dial().connect("d", code=BAD_USER_NAME_OR_PASSWORD, user="bob", password=issuer.token(sub="alice"))
@@ -75,6 +80,7 @@ def test_keys_change_while_the_broker_runs(start):
     known = {"mechanism": "jwt", "endpoint": server.url("/keys"), "verify_claims": {"sub": "${username}"}}
     # Who comes again and again with a token that is not known yet does not guess.
     broker = start({"authentication": [known], "authentication_settings.wrong_passwords.delay": "0s"})
+    broker.expect_log(ANY_AUDIENCE)
 
     def code(token) -> int:
         client = broker.dial()
@@ -86,11 +92,11 @@ def test_keys_change_while_the_broker_runs(start):
         assert code(first) == 0
         issuer.change("second")
         second = issuer.token(sub="alice")
-        # Keys are five minutes old at the most, but a new one is looked for as soon as they are ten seconds old.
-        until(lambda: code(second) == 0, "the new key is fetched", 20, pause=0.2)
+        assert code(second) == 0, "the new key is fetched at once"
         assert code(first) == 0, "it is published still"
         del issuer.keys["first"]
         issuer.change("third")
+        # Unknown keys cause a fetch at most every ten seconds.
         until(lambda: code(issuer.token(sub="alice")) == 0, "the third key is fetched", 20, pause=0.2)
         assert code(second) == 0
         assert code(first) == BAD_USER_NAME_OR_PASSWORD, "its key is withdrawn"
@@ -103,8 +109,38 @@ def test_without_keys_nobody_is_known(start):
     server = Http(lambda _: 500)
     try:
         broker = start({"authentication": [{"mechanism": "jwt", "endpoint": server.url()}]})
+        broker.expect_log(ANY_AUDIENCE)
         issuer = Issuer()
         issuer.change("first")
         broker.dial().connect("c", code=SERVER_UNAVAILABLE, user="alice", password=issuer.token(sub="alice"))
     finally:
         server.stop()
+
+
+def test_an_empty_key_set_does_not_replace_the_keys(start):
+    issuer, stranger = Issuer(), Issuer()
+    issuer.change("first")
+    stranger.change("unknown")
+    sets = [{"keys": []}, issuer.published()]
+    server = Http(lambda _: sets.pop())
+    try:
+        broker = start({"authentication": [{"mechanism": "jwt", "endpoint": server.url(), "verify_claims": {"aud": "mqtt"}}]})
+        broker.expect_log("the set has no signing keys")
+        broker.client("c", user="alice", password=issuer.token(aud="mqtt"))
+        broker.dial().connect("d", code=BAD_USER_NAME_OR_PASSWORD, user="bob", password=stranger.token(aud="mqtt"))
+        assert not sets, "the unknown key has caused a fetch"
+        broker.client("e", user="alice", password=issuer.token(aud="mqtt"))
+        until(lambda: "the set has no signing keys" in broker.log(), "the log warns")
+    finally:
+        server.stop()
+
+
+def test_the_audit_log_names_the_claim_that_refuses_a_token(start, tmp_path):
+    issuer = Issuer()
+    issuer.change("first")
+    (tmp_path / "key.pem").write_text(issuer.public())
+    broker = start({"authentication": [{"mechanism": "jwt", "public_key_file": str(tmp_path / "key.pem"), "verify_claims": {"aud": "mqtt"}}]})
+    broker.client("c", user="alice", password=issuer.token(aud=["account", "mqtt"], nbf=time.time() + 10, acl=None))
+    broker.dial().connect("d", code=BAD_USER_NAME_OR_PASSWORD, user="alice", password=issuer.token(aud=["payroll"]))
+    (denial,) = until(lambda: api(broker, "GET", "/audit?kind=denial")[1]["data"], "the denial is recorded")
+    assert denial["reason"] == "`authentication[0]` refuses it: the token's claim `aud` does not match `verify_claims`"

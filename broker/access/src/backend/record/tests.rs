@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::claims::RULES_MAX;
-use crate::rule::Effect;
 
 fn row(pairs: &[(&str, &str)]) -> Row {
     let pairs = pairs.iter();
@@ -154,4 +153,35 @@ fn who_is_found_by_his_password_needs_no_hash() {
     let other = [row(&[("email", "x")])];
     let read = Reading::User(HashForm::default(), true).read(&other, &alice());
     assert_eq!(read.err(), Some(ReplyError::Column("email".to_owned())));
+}
+
+#[test]
+fn salts_and_plain_passwords_may_contain_dollar_signs() {
+    let form = |function| HashForm {
+        function: Some(function),
+        rounds: ("sha256", 7),
+        salt: "prefix",
+        ..HashForm::default()
+    };
+    // Made with Python's hashlib.
+    for (function, hash, password) in [
+        (
+            "sha256",
+            "685792cb25e859df3d8f2ea5b1ed28292756d85f47bcb26df550c712835c9a7b",
+            "open",
+        ),
+        (
+            "pbkdf2",
+            "b0b600da5ba70333bcfc755bbc11c4efa80cfe598e906ec46512a5117222194a",
+            "open",
+        ),
+        ("plain", "$ecret", "$ecret"),
+        ("plain", "$6$x", "$6$x"),
+        ("plain", "{a}b", "{a}b"),
+        ("plain", "SCRAM-1", "SCRAM-1"),
+    ] {
+        let stored = form(function).password(hash, "$a$b$").expect(hash);
+        assert!(stored.is(password.as_bytes()), "{hash}");
+        assert!(!stored.is(b"shut"), "{hash}");
+    }
 }

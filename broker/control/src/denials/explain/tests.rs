@@ -185,6 +185,7 @@ fn a_token_in_place_of_a_name_is_told_to_nobody() {
         acl_claim: "acl".into(),
         is_required: false,
         disconnect_after_expire: true,
+        nbf_leeway: core::time::Duration::ZERO,
     };
     let key = TokenKey::secret(&[7; 32]).expect("long enough");
     let tokens = Authenticator::Tokens(Tokens::new(key, settings));

@@ -1,0 +1,47 @@
+//! Redis from the configuration.
+
+use anyhow::{anyhow, bail};
+use broker_backends::{Login, RedisServers, RedisTopology};
+use broker_config::DatabaseConfig;
+use broker_config::value::RedisType;
+
+use super::{login, password, trust_in_database};
+use crate::access::addresses::hosts_and_ports;
+
+/// The deployment that the authenticator or source at `path` uses.
+pub(super) fn servers(path: &str, config: &DatabaseConfig) -> anyhow::Result<RedisServers> {
+    let section = format!("{path}.database");
+    let (topology, usual_port) = match config.redis_type {
+        RedisType::Cluster => (RedisTopology::Cluster, 6379),
+        RedisType::Sentinel => {
+            let key = format!("{section}.sentinel_password_file");
+            let login = Login {
+                name: config.sentinel_username.clone(),
+                password: password(&key, &config.sentinel_password_file)?.into(),
+            };
+            let master = config.sentinel.clone();
+            (RedisTopology::Sentinel { master, login }, 26379)
+        }
+        RedisType::Single => (RedisTopology::Single, 6379),
+    };
+    let server = &config.server;
+    let places = hosts_and_ports(server, usual_port).ok_or_else(|| {
+        anyhow!("`{section}.server`: {server} is not a list of hosts with optional ports")
+    })?;
+    if places.len() > 1 && config.redis_type == RedisType::Single {
+        bail!("`{section}.server`: several servers need `redis_type = sentinel` or `cluster`");
+    }
+    let database = match config.name.as_str() {
+        "" => 0,
+        name => name
+            .parse()
+            .map_err(|_| anyhow!("`{section}.name`: a Redis database is a number, not `{name}`"))?,
+    };
+    Ok(RedisServers {
+        places,
+        topology,
+        login: login(&section, &config.username, &config.password_file)?,
+        database,
+        trust: trust_in_database(path, config)?,
+    })
+}
