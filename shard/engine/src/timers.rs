@@ -81,7 +81,7 @@ impl Engine {
         }
         connection.armed = UNARMED;
         let in_grace = now < self.grace_until;
-        let is_refused = !in_grace && connection_refused(connection, now);
+        let is_refused = !in_grace && connection.check_store_wait(now);
         let paced = connection.session.filter(|_| connection.is_paced());
         let waiting = connection.hold.as_ref().and_then(|hold| hold.waiting);
         if let Some(wait @ (Wait::Rate(until) | Wait::Will(until))) = waiting
@@ -110,6 +110,7 @@ impl Engine {
                 self.clients.counters.client_connect_timeout += 1;
                 self.close(key, now, out);
             }
+            Some((_, Overdue::Load)) => self.refuse_unloaded(key, now, out),
             Some((_, Overdue::KeepAlive)) => {
                 self.clients.counters.client_keep_alive_timeout += 1;
                 self.disconnect(key, ReasonCode::KeepAliveTimeout, now, out);
@@ -148,6 +149,9 @@ impl Engine {
         let connection = self.clients.connections.get(key)?;
         let settings = &self.clients.settings;
         if connection.session.is_none() {
+            if let Some(until) = self.load_deadline(connection, now) {
+                return Some((until, Overdue::Load));
+            }
             let due = connection.accepted_at + settings.zone(connection.zone).connect_timeout;
             // Who has sent a CONNECT and waits for what the broker says to it is not late.
             return Some(if connection.is_waiting() {
@@ -327,22 +331,14 @@ enum Overdue {
     Grant,
     /// Silence.
     KeepAlive,
+    /// Its session can't be read, because the store is full or behind.
+    Load,
     /// An incomplete packet makes no progress.
     Packet,
     /// A rate that may allow more by now, or a look whether a held connection is still held.
     Rate,
     /// The client takes nothing.
     Send,
-}
-
-/// Whether a connection's publish has waited for the store for as long as it may.
-fn connection_refused(connection: &mut Connection, now: Instant) -> bool {
-    let Some(hold) = connection.hold.as_mut() else {
-        return false;
-    };
-    let over = hold.waiting == Some(Wait::Store) && hold.until.is_some_and(|until| until <= now);
-    hold.refused |= over;
-    over
 }
 
 /// How often an overdue connection is looked at after a pause of the process.

@@ -63,7 +63,7 @@ impl Engine {
             None => return Err(Step::Held),
         };
         if self.must_load(session) {
-            self.hold(key, Wait::Loaded);
+            self.hold_for_load(key, now);
             self.load(session, key, now, out);
             return Err(Step::Held);
         }

@@ -5,6 +5,7 @@ use wire_mqtt::{Packet, ReasonCode};
 
 use super::{Packet as Waiting, Waits};
 use crate::clients::Clients;
+use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::hold::Wait;
 use crate::key::ConnectionKey;
@@ -24,6 +25,29 @@ impl Engine {
             self.clients.arm_connection(key, until);
         }
         Step::Held
+    }
+
+    /// Holds a CONNECT until its session is read. Reads queue behind writes, so a full store bounds this wait too.
+    pub(crate) fn hold_for_load(&mut self, key: ConnectionKey, now: Instant) {
+        self.hold(key, Wait::Loaded);
+        let until = now + self.clients.settings.store_wait_max;
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.hold_mut().until = Some(until);
+            self.clients.arm_connection(key, until);
+        }
+    }
+
+    /// When a CONNECT that waits for its session is refused. A store that keeps up is waited for longer.
+    pub(crate) fn load_deadline(&self, connection: &Connection, now: Instant) -> Option<Instant> {
+        let hold = connection.hold.as_deref()?;
+        let until = hold.until.filter(|_| hold.waiting == Some(Wait::Loaded))?;
+        (now < until || self.clients.journal.is_congested()).then_some(until)
+    }
+
+    /// Refuses a CONNECT whose session could not be read in time.
+    pub(crate) fn refuse_unloaded(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
+        self.clients.counters.store_refused += 1;
+        self.refuse_connect(key, ReasonCode::QuotaExceeded, None, now, out);
     }
 
     /// Whether a publish has waited for the store for as long as it may.
@@ -73,6 +97,19 @@ impl Engine {
             return Some(self.disconnect(key, ReasonCode::QuotaExceeded, now, out));
         }
         Some(self.hold_for_store(key, now))
+    }
+}
+
+impl Connection {
+    /// Whether its publish has waited for the store for as long as it may; it is then marked as refused.
+    pub(crate) fn check_store_wait(&mut self, now: Instant) -> bool {
+        let Some(hold) = self.hold.as_mut() else {
+            return false;
+        };
+        let over =
+            hold.waiting == Some(Wait::Store) && hold.until.is_some_and(|until| until <= now);
+        hold.refused |= over;
+        over
     }
 }
 

@@ -260,6 +260,32 @@ fn a_publish_while_the_store_can_not_write_is_held_then_refused_and_others_go_on
 }
 
 #[test]
+fn a_returning_session_is_refused_in_time_by_a_full_store_and_keeps_its_queue() {
+    let mut broker = Broker::stored(waiting(), 1, Disk::new());
+    let (subscriber, _) = resume(&mut broker, "s");
+    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
+    broker.lose(subscriber);
+    let publisher = broker.client(Version::V5, "p");
+    broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
+    broker.input(0, Input::Store(Event::State(StoreState::Full)));
+    broker.store_rests = true;
+    let client = broker.connect(&persistent(Version::V5, "s"));
+    broker.pass(std::time::Duration::from_secs(4));
+    assert_eq!(broker.take(client), Vec::<String>::new());
+    broker.pass(std::time::Duration::from_millis(1500));
+    let packets = broker.take(client);
+    assert!(packets[0].starts_with("Connack"), "{packets:?}");
+    assert!(packets[0].contains("QuotaExceeded"), "{packets:?}");
+    assert!(broker.is_closed(client));
+    broker.store_rests = false;
+    broker.input(0, Input::Store(Event::State(StoreState::Healthy)));
+    broker.settle();
+    let (client, is_present) = resume(&mut broker, "s");
+    assert!(is_present);
+    assert_eq!(payloads(&mut broker, client), ["1"]);
+}
+
+#[test]
 fn a_store_that_can_not_write_is_given_nothing_for_those_who_are_away_or_for_later() {
     let mut broker = Broker::stored(waiting(), 1, Disk::new());
     let (subscriber, _) = resume(&mut broker, "s");
