@@ -17,7 +17,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpListener;
 use tokio::task::AbortHandle;
 
-/// Connections at the same time: half of the open files that are kept back from clients of the broker. Full: the oldest
+/// Connections at the same time; they use descriptors that are reserved from clients of the broker. Full: the oldest
 /// is ended, so that clients that say nothing keep nobody out.
 const CONNECTIONS_MAX: usize = 128;
 

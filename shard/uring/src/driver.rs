@@ -57,6 +57,8 @@ pub struct Driver {
     ring: Ring,
     slots: Slots,
     listeners: Vec<Option<Listener>>,
+    /// Whether reserved descriptors are so near that listeners accept only a few connections per turn.
+    accepts_singly: bool,
     datagrams: DatagramSockets,
     pool: Pool,
     /// Indices of sockets with something to flush, each once.
@@ -86,6 +88,7 @@ impl Driver {
             ring,
             slots: Slots::new(),
             listeners: Vec::new(),
+            accepts_singly: settings.first_reserved_descriptor <= crate::limits::ACCEPT_HEADROOM,
             datagrams: DatagramSockets::default(),
             pool: Pool::new(settings.pooled_bytes_max),
             dirty: Vec::new(),

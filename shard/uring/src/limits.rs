@@ -74,3 +74,13 @@ const _: () = assert!(PIECES_PER_SEND_MAX <= 1024, "IOV_MAX of Linux");
 
 /// Open files for which the kernel's table has room from the start, 8 bytes each. Full: it doubles, which takes some milliseconds.
 pub(crate) const OPEN_FILES_AT_ONCE: u64 = 256 * 1024;
+
+/// Free descriptors below the reserved ones that multishot accepts need: the kernel accepts a whole backlog before the
+/// driver sees any of it. Full: the driver switches to single accepts for good.
+pub(crate) const ACCEPT_HEADROOM: u32 = 8192;
+
+/// Single accepts in flight for each listener. Full: connections wait in the backlog for the next turn.
+pub(crate) const SINGLE_ACCEPTS: u32 = 8;
+
+/// Descriptors that a server reserves for its store, backends and API. Full: the rest are for connections.
+pub(crate) const DESCRIPTOR_RESERVE_MAX: u64 = 1024;

@@ -8,7 +8,7 @@ use nix::sys::eventfd::EventFd;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::close;
 
-use crate::limits::{LOCK_TRIAL_BYTES_MAX, OPEN_FILES_AT_ONCE};
+use crate::limits::{DESCRIPTOR_RESERVE_MAX, LOCK_TRIAL_BYTES_MAX, OPEN_FILES_AT_ONCE};
 
 /// Descriptors kept back for listeners, rings, logs and files.
 const DESCRIPTORS_RESERVED: u64 = 256;
@@ -154,6 +154,18 @@ pub struct OpenFiles {
     pub limit: u64,
     /// Connections that fit below it.
     pub connections: u64,
+}
+
+impl OpenFiles {
+    /// What is left for connections when a third of the limit, and at most 1,024, is reserved for files and other sockets.
+    #[must_use]
+    pub fn with_reserve(self) -> Self {
+        let connections = self.limit - (self.limit / 3).min(DESCRIPTOR_RESERVE_MAX);
+        Self {
+            connections,
+            ..self
+        }
+    }
 }
 
 /// Raises the limit on open files as far as this process may, and says how many connections it allows. Has room made for many

@@ -35,6 +35,9 @@ pub struct DriverSettings {
     pub send_path: SendPath,
     /// How this driver wakes others.
     pub wake_path: WakePath,
+    /// The first descriptor number that is reserved for other uses than connections, see
+    /// [`crate::Driver::is_reserved`].
+    pub first_reserved_descriptor: u32,
 }
 
 impl Default for DriverSettings {
@@ -45,6 +48,7 @@ impl Default for DriverSettings {
             pooled_bytes_max: 4 << 20,
             send_path: SendPath::Either,
             wake_path: WakePath::EventDescriptor,
+            first_reserved_descriptor: u32::MAX,
         }
     }
 }

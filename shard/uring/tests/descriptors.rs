@@ -7,6 +7,7 @@
 #![allow(clippy::disallowed_methods, reason = "tests drive real sockets")]
 
 use std::net::TcpStream;
+use std::time::Duration;
 
 use crate::harness::{LOOPBACK, turn_until};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -39,4 +40,38 @@ fn a_listener_without_descriptors_rests_until_it_is_armed_again() {
         accepted > 0
     });
     drop(clients);
+}
+
+#[test]
+fn a_burst_of_connections_takes_only_a_few_reserved_descriptors() {
+    // The first switches from multishot accepts at its first connection; the second never uses them.
+    for (first_reserved_descriptor, is_reserved) in [(8193, false), (1, true)] {
+        let mut driver = Driver::new(DriverSettings {
+            first_reserved_descriptor,
+            ..DriverSettings::default()
+        })
+        .unwrap();
+        let (_, address) = driver.listen(&ListenerSettings::new(LOOPBACK)).unwrap();
+        for burst in [1, 100] {
+            let _clients: Vec<_> = (0..burst)
+                .map(|_| TcpStream::connect(address).unwrap())
+                .collect();
+            let mut accepted = 0;
+            while accepted < burst {
+                let mut events = Vec::new();
+                driver
+                    .submit_and_wait(Some(Duration::from_secs(10)))
+                    .unwrap();
+                driver.reap(&mut events);
+                assert!(events.len() <= 8, "{} at once", events.len());
+                for event in events {
+                    let Event::Accepted { socket, .. } = event else {
+                        panic!("{event:?}");
+                    };
+                    assert_eq!(driver.is_reserved(&socket), is_reserved);
+                    accepted += 1;
+                }
+            }
+        }
+    }
 }

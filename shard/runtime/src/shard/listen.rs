@@ -3,10 +3,12 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
+use std::time::Duration;
 
 use shard_engine::{ListenerId, Refused};
 use shard_uring::{Driver, ListenerKey, peer_address};
 use tracing::{debug, error, warn};
+use wire_message::Instant;
 
 use super::Shard;
 use crate::listening::SocketSettings;
@@ -18,6 +20,9 @@ use crate::unix_socket::peer_process;
 /// Where clients of Unix sockets are.
 const HERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
+/// Time between two warnings of a shard about the limit on open files.
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
+
 /// The listeners of a shard: the engine's numbers on one side, the driver's keys on the other.
 #[derive(Debug, Default)]
 pub(crate) struct Listening {
@@ -27,6 +32,8 @@ pub(crate) struct Listening {
     open: Vec<Option<ListenerKey>>,
     /// Whose each socket is or was, in the order of the driver's keys.
     owners: Vec<ListenerId>,
+    /// When the next warning about the limit on open files may be logged.
+    warn_from: Option<Instant>,
 }
 
 impl Listening {
@@ -36,6 +43,7 @@ impl Listening {
             transports: transports.to_vec(),
             open: vec![None; transports.len()],
             owners: Vec::new(),
+            warn_from: None,
         }
     }
 
@@ -84,6 +92,23 @@ impl Shard {
             Err(_) => return,
         };
         let listener = self.listening.owners[listener.index()];
+        if self.driver.is_reserved(&socket) {
+            drop(socket);
+            if self
+                .listening
+                .warn_from
+                .is_none_or(|from| from <= self.state.now)
+            {
+                self.listening.warn_from = Some(self.state.now + WARNING_INTERVAL);
+                warn!(
+                    code = "open_files_exhausted",
+                    shard = self.id.0,
+                    "Connections are refused: the limit on open files is reached"
+                );
+            }
+            self.tell_refused(listener, peer, Refused::Connections);
+            return;
+        }
         let settings = Arc::clone(self.listening.transport(listener));
         if settings.denies(peer.ip()) {
             debug!(code = "address_denied", shard = self.id.0, listener = listener.0, %peer, "Connection denied by its address");

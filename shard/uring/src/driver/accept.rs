@@ -3,18 +3,21 @@
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::ptr::null_mut;
 
 use io_uring::opcode;
 use io_uring::types::{CancelBuilder, Fd};
 
 use super::Driver;
+use crate::limits::{ACCEPT_HEADROOM, SINGLE_ACCEPTS};
 use crate::ring::Completion;
 use crate::token::{Operation, Token};
 use crate::{Event, ListenerKey, ListenerSettings};
 
 pub(super) struct Listener {
     descriptor: OwnedFd,
-    armed: bool,
+    /// Accept operations in flight.
+    armed: u32,
 }
 
 impl Driver {
@@ -37,7 +40,7 @@ impl Driver {
         let index = u32::try_from(self.listeners.len()).expect("listeners are numbered by u32");
         self.listeners.push(Some(Listener {
             descriptor,
-            armed: false,
+            armed: 0,
         }));
         self.arm_listener(index as usize);
         ListenerKey(index)
@@ -54,16 +57,46 @@ impl Driver {
         let Some(Some(listener)) = self.listeners.get_mut(index) else {
             return;
         };
-        if listener.armed {
-            return;
-        }
-        listener.armed = true;
+        let wanted = if self.accepts_singly {
+            SINGLE_ACCEPTS
+        } else {
+            1
+        };
+        let armed = core::mem::replace(&mut listener.armed, wanted);
         let descriptor = Fd(listener.descriptor.as_raw_fd());
-        let entry = opcode::AcceptMulti::new(descriptor)
-            .flags(libc::SOCK_CLOEXEC)
-            .build();
         let index = u32::try_from(index).expect("listeners are numbered by u32");
-        self.push_plain(entry, Token::new(Operation::Accept, index, 0));
+        for _ in armed..wanted {
+            let entry = if self.accepts_singly {
+                let accept = opcode::Accept::new(descriptor, null_mut(), null_mut());
+                accept.flags(libc::SOCK_CLOEXEC).build()
+            } else {
+                opcode::AcceptMulti::new(descriptor)
+                    .flags(libc::SOCK_CLOEXEC)
+                    .build()
+            };
+            self.push_plain(entry, Token::new(Operation::Accept, index, 0));
+        }
+    }
+
+    /// Whether an accepted socket has a reserved descriptor, and must be closed at once. The kernel hands out the lowest
+    /// free number, so this is the case exactly when all others are in use, by whichever thread.
+    #[must_use]
+    pub fn is_reserved(&self, socket: &OwnedFd) -> bool {
+        socket.as_raw_fd().unsigned_abs() >= self.settings.first_reserved_descriptor
+    }
+
+    /// Replaces multishot accepts, which could use up the reserve in one burst.
+    fn accept_singly(&mut self) {
+        self.accepts_singly = true;
+        for index in (0..).take(self.listeners.len()) {
+            self.cancel_accepts(index);
+        }
+    }
+
+    fn cancel_accepts(&mut self, index: u32) {
+        let token = Token::new(Operation::Accept, index, 0);
+        let cancel = opcode::AsyncCancel2::new(CancelBuilder::user_data(token.encode()).all());
+        self.push_plain(cancel.build(), Token::new(Operation::Cancel, index, 0));
     }
 
     /// Changes the options of a listener, and of connections that it takes from now on: see
@@ -91,9 +124,7 @@ impl Driver {
         else {
             return;
         };
-        let token = Token::new(Operation::Accept, listener.0, 0);
-        let cancel = opcode::AsyncCancel2::new(CancelBuilder::user_data(token.encode()).all());
-        self.push_plain(cancel.build(), Token::new(Operation::Cancel, listener.0, 0));
+        self.cancel_accepts(listener.0);
         // The accept operation holds the socket open until its cancellation, so submit that first.
         _ = self.submit();
         drop(closed);
@@ -111,15 +142,25 @@ impl Driver {
             // SAFETY: a successful ACCEPT gives a new descriptor that nobody else owns.
             unsafe { OwnedFd::from_raw_fd(completion.result) }
         });
+        let reach = completion.result.unsigned_abs() + ACCEPT_HEADROOM;
+        if accepted.is_some()
+            && !self.accepts_singly
+            && reach >= self.settings.first_reserved_descriptor
+        {
+            self.accept_singly();
+        }
         let Some(Some(listener)) = self.listeners.get_mut(index as usize) else {
             return;
         };
-        listener.armed &= completion.more;
+        listener.armed -= u32::from(!completion.more);
         let listener = ListenerKey(index);
         match (accepted, -completion.result) {
             (Some(socket), _) => self.events.push(Event::Accepted { listener, socket }),
-            // The peer gave up before it was accepted: its business.
-            (None, libc::ECONNABORTED | libc::EINTR | libc::EAGAIN | libc::EPROTO) => {}
+            // The peer gave up before it was accepted: its business. Or a multishot accept was cancelled.
+            (
+                None,
+                libc::ECONNABORTED | libc::ECANCELED | libc::EINTR | libc::EAGAIN | libc::EPROTO,
+            ) => {}
             (None, errno) => {
                 let error = io::Error::from_raw_os_error(errno);
                 self.events.push(Event::AcceptFailed { listener, error });
