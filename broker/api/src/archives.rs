@@ -94,7 +94,7 @@ impl From<ArchiveError> for Problem {
     }
 }
 
-/// Write all that is stored into one file of the data folder: sessions with what waits for them, retained and delayed messages
+/// Write all that is stored into one file of the data folder: sessions, messages, users, rules, bans and configuration changes
 ///
 /// The broker goes on meanwhile. There are 10 archives at the most, and one takes at the most half of the room on the disk.
 #[utoipa::path(post, path = "/data/export", tag = "Archives", responses((status = 200, body = ArchiveView)))]

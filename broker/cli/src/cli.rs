@@ -303,10 +303,20 @@ pub enum DataCommand {
         /// The archive
         #[arg(long, value_name = "FILE")]
         from: PathBuf,
-        /// Sessions and retained messages that are there make place for those of the archive; without
-        /// this, one of the same client or topic is an error
+        /// Replace sessions, retained messages, users, rules, bans and files with those of the archive. Without
+        /// this, a session or retained message that exists is an error, and the others are kept
         #[arg(long)]
         replace: bool,
+    },
+    /// Save all that is readable into a new data directory, leaving the original unchanged; exit code 1 if data was
+    /// lost, 2 if nothing was written
+    Repair {
+        /// Where.
+        #[command(flatten)]
+        folder: DataFolder,
+        /// The new data directory, which must not exist yet
+        #[arg(long, value_name = "FOLDER")]
+        to: PathBuf,
     },
 }
 

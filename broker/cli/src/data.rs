@@ -5,6 +5,7 @@ mod check;
 mod checkpoint;
 mod export;
 mod import;
+mod repair;
 
 use std::error::Error;
 use std::io::{self, Write};
@@ -18,8 +19,12 @@ use self::check::data_check;
 use self::checkpoint::data_checkpoint;
 use self::export::data_export;
 use self::import::data_import;
+use self::repair::data_repair;
 use crate::broker::outcome;
 use crate::{DataCommand, DataFolder, Outcome};
+
+/// The advice that follows a report of damage.
+const REPAIR: &str = "`skein data repair` saves all that is readable into a new data directory";
 
 /// Does what was asked for and says what came of it to `out`; why something can't be done to
 /// `errors`, or with `--json` to `out` as well. `environment` is that of the broker's configuration.
@@ -49,6 +54,7 @@ pub fn data(
             from,
             replace,
         } => (folder.json, data_import(folder, from, *replace, out)),
+        DataCommand::Repair { folder, to } => (folder.json, data_repair(folder, to, out)),
     };
     match done {
         Ok(outcome) => Ok(outcome),
@@ -106,6 +112,17 @@ impl DataFolder {
         } else {
             below
         }
+    }
+
+    /// The data directory; `None` for a copy of the store alone.
+    fn root(&self) -> Option<&Path> {
+        (self.store() != self.data_dir).then_some(&self.data_dir)
+    }
+
+    /// Damage in the databases beside the store, a sentence for each.
+    fn state_damage(&self) -> Result<Vec<String>, Undone> {
+        let damage = self.root().map_or(Ok(Vec::new()), store_rocks::check_state);
+        damage.map_err(|error| Undone::because(&error))
     }
 }
 

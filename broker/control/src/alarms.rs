@@ -6,6 +6,7 @@
 
 mod book;
 mod conditions;
+mod damage;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -19,6 +20,7 @@ use tracing::{info, warn};
 
 use self::book::Book;
 use self::conditions::conditions;
+use self::damage::Damage;
 use crate::gate::locked;
 use crate::managed::write_private;
 use crate::process::{self, MachineFigures};
@@ -40,6 +42,7 @@ pub(crate) struct Alarms {
     certificates: Mutex<Vec<(Box<str>, SystemTime)>>,
     /// The machine at the last look.
     machine: Mutex<MachineFigures>,
+    damage: Damage,
     file: Option<PathBuf>,
     /// Held while the file is written, so that the last change holds.
     writing: Arc<Mutex<()>>,
@@ -56,6 +59,7 @@ impl Alarms {
             book: Arc::new(Mutex::new(book)),
             certificates: Mutex::default(),
             machine: Mutex::default(),
+            damage: Damage::read(folder),
             file,
             writing: Arc::default(),
             start: Instant::now(),
@@ -77,7 +81,8 @@ impl Alarms {
         let machines = (mem::replace(&mut *locked(&self.machine), machine), machine);
         let now = look.now.now.duration_since(SystemTime::UNIX_EPOCH);
         let now = u64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
-        let conditions = conditions(look, machines, &certificates, limits);
+        let mut conditions = conditions(look, machines, &certificates, limits);
+        conditions.extend(self.damage.condition());
         let news = locked(&self.book).judge(conditions, UnixMillis(now), self.start.elapsed());
         if !news.is_empty() {
             self.keep();

@@ -113,7 +113,7 @@ impl Archives {
         }
     }
 
-    fn data_dir(&self) -> Result<&Path, ArchiveError> {
+    pub(crate) fn data_dir(&self) -> Result<&Path, ArchiveError> {
         self.data_dir.as_deref().ok_or(ArchiveError::NoStore)
     }
 
@@ -222,11 +222,11 @@ impl Archives {
     }
 }
 
-/// Writes an archive of the store in `work` beside it, and says where.
+/// Writes an archive of the copy of a data directory in `work`, and says where.
 fn write(work: &Path, room: u64) -> Result<PathBuf, String> {
     let database = Database::open_to_read(&work.join("store"), Options::default());
     let database = database.map_err(|error| whole_reason(&error))?;
-    let path = work.join("archive");
+    let path = work.join(".archive");
     let mut options = OpenOptions::new();
     let file = options.write(true).create_new(true).mode(0o600).open(&path);
     let file = file.map_err(|error| error.to_string())?;
@@ -237,7 +237,7 @@ fn write(work: &Path, room: u64) -> Result<PathBuf, String> {
             left: room,
         },
     );
-    let exported = database.export(&mut to);
+    let exported = database.export_with_state(work, &mut to);
     let exported = exported.map_err(|error| whole_reason(&error))?;
     file.sync_all().map_err(|error| error.to_string())?;
     if exported.damaged > 0 {
@@ -263,33 +263,36 @@ fn archive(path: &Path) -> io::Result<Archive> {
 }
 
 /// Reads in the archive that an operator has chosen while the broker ran, if there is one: all of it or nothing, and once. To be
-/// called before the store in `data_dir` is opened; takes its time.
-pub fn read_chosen_archive(data_dir: &Path) {
+/// called before the store in `data_dir` is opened; takes its time. True if files there may have changed.
+#[must_use]
+pub fn read_chosen_archive(data_dir: &Path) -> bool {
     let path = data_dir.join(CHOSEN);
     let file = match File::open(&path) {
         Ok(file) => file,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return false,
         Err(error) => {
             error!(code = "archive_unreadable", %error, "The archive that was to be read in can't be opened");
-            return;
+            return false;
         }
     };
     info!(code = "archive_begun", "An archive is being read in");
-    let (store, mut archive) = (
-        data_dir.join("store"),
-        BufReader::with_capacity(1 << 20, file),
-    );
+    let mut archive = BufReader::with_capacity(1 << 20, file);
     let existing = Existing::Replace;
-    match store_rocks::import(&store, Options::default(), &mut archive, existing) {
-        Ok(imported) => {
+    match store_rocks::restore(data_dir, Options::default(), &mut archive, existing) {
+        Ok((imported, state)) => {
             let (records, replaced) = (imported.records.iter().sum::<u64>(), imported.replaced);
             info!(
                 code = "archive_read",
-                records, replaced, "An archive is read in"
+                records, replaced, state = ?state.restored, "An archive is read in"
             );
         }
         // Another process is the broker; the next start after it reads the archive in.
-        Err(ImportError::Open(OpenError::InUse { .. })) => return,
+        Err(ImportError::Open(OpenError::InUse { .. })) => return false,
+        // The archive stays, so that the next start completes it.
+        Err(ImportError::State(error)) => {
+            error!(code = "archive_partly_read", %error, "Sessions and messages of an archive are restored, but not all other state");
+            return true;
+        }
         Err(error) => {
             let reason = whole_reason(&error);
             error!(
@@ -301,6 +304,7 @@ pub fn read_chosen_archive(data_dir: &Path) {
     if let Err(error) = fs::remove_file(&path) {
         error!(code = "archive_not_removed", %error, "The next start will read the same archive in");
     }
+    true
 }
 
 #[cfg(test)]
@@ -350,7 +354,7 @@ mod tests {
         archives.delete("a.skein").expect("it is there");
         assert!(names(&archives).is_empty());
         assert!(matches!(read(0, 8), Err(ArchiveError::Missing)));
-        read_chosen_archive(folder.path());
+        assert!(read_chosen_archive(folder.path()));
         let store = Database::open_to_read(&folder.path().join("store"), OPTIONS);
         assert!(store.is_ok(), "{store:?}");
         assert!(

@@ -1,7 +1,8 @@
 //! Copies of the running store that an operator asks for by name.
 
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
 use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, TryLockError};
 
@@ -103,7 +104,9 @@ impl Checkpoints {
             let max = self.max;
             return Err(CheckpointError::TooMany { max, folder });
         }
-        let made = fs::create_dir(&unfinished).map_err(failed).and_then(|()| {
+        // Password hashes and secrets will be in it.
+        let created = DirBuilder::new().mode(0o700).create(&unfinished);
+        let made = created.map_err(failed).and_then(|()| {
             // The broker's own data folder has its store under this name.
             let records = copy(&unfinished.join("store")).map_err(CheckpointError::Failed)?;
             let bytes = bytes(&unfinished).map_err(failed)?;

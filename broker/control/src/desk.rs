@@ -54,6 +54,10 @@ impl Desk {
         self.0.takes_clients()
     }
 
+    pub(crate) fn has_store_failed(&self) -> bool {
+        self.0.has_store_failed()
+    }
+
     /// The shards, in order.
     pub fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
         self.0.shard_ids()

@@ -2,7 +2,7 @@
 //!
 //! | request | answer |
 //! | --- | --- |
-//! | `GET /status` | the state as text, `?format=json` as JSON; 503 while the broker is not ready, or gives its clients away. To those without a key nothing else |
+//! | `GET /status` | the state as text, `?format=json` as JSON; 503 while the broker is not ready or gives its clients away, and after the store has failed. To those without a key nothing else |
 //! | `GET /metrics` | all figures as Prometheus text, or in its binary form for who accepts that |
 //! | `GET /cluster` | the nodes of the cluster as text, `?format=json` as JSON; 404 if the broker is alone |
 //! | `GET /log/level` | the log level in force |
@@ -76,6 +76,8 @@ async fn status_page(
         StatusCode::SERVICE_UNAVAILABLE
     };
     let (kind, body) = match (wants_json(query), snapshot) {
+        (true, None) if desk.has_store_failed() => ("application/json", status::json_failed()),
+        (false, None) if desk.has_store_failed() => (TEXT, status::text_failed()),
         (true, Some(snapshot)) => ("application/json", status::json(&snapshot)),
         (true, None) => ("application/json", status::json_for_all(is_ready)),
         (false, Some(snapshot)) => (TEXT, status::text(&snapshot)),

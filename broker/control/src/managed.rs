@@ -53,12 +53,16 @@ impl Managed {
     ///
     /// If a file can't be read, or is not as it was written; if another process has the folder.
     pub fn open(folder: &Path) -> io::Result<Self> {
-        Ok(Self {
+        let managed = Self {
             users: Arc::new(former::users(folder)?),
             bans: Arc::new(former::bans(folder)?),
             rules: Arc::new(ManagedRules::open(&folder.join("rules"))?),
             secret: Secret::open(&folder.join("secret"))?,
-        })
+        };
+        for register in managed.registers()? {
+            register.finish_restore()?;
+        }
+        Ok(managed)
     }
 
     /// What nodes have alike. The place of each says which it is; new ones come at the end.

@@ -53,6 +53,16 @@ pub fn text_for_all(is_ready: bool) -> String {
     line("status", &if is_ready { "running" } else { "not ready" })
 }
 
+/// What anybody may know after the store has failed.
+pub(crate) fn text_failed() -> String {
+    text_for_all(false) + &line("store", &"failed")
+}
+
+/// The same as a JSON object.
+pub(crate) fn json_failed() -> String {
+    format!("{:#}\n", json!({ "ready": false, "store": "failed" }))
+}
+
 fn line(name: &str, value: &dyn core::fmt::Display) -> String {
     format!("{name:<13}{value}\n")
 }

@@ -45,20 +45,30 @@ use crate::{
 /// sentence goes there instead.
 pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
     let file = arguments.config.as_deref();
-    let loaded = broker_config::load_in_force(file, environment());
-    let loaded = loaded.map_err(|error| anyhow!("the configuration is refused\n{error}"))?;
+    let load = || {
+        let loaded = broker_config::load_in_force(file, environment());
+        loaded.map_err(|error| anyhow!("the configuration is refused\n{error}"))
+    };
+    let loaded = load()?;
     let config = &loaded.config;
-    let cores = cores::assign(&config.node, &shard_runtime::available_cores())?;
+    let mut cores = cores::assign(&config.node, &shard_runtime::available_cores())?;
     data_dir::prepare(&config.node.data_dir)?;
     // The last records are sent when this function ends.
     let (tap, _last_records) = telemetry::log_tap(config)?.unzip();
     let data_dir = Path::new(&config.node.data_dir);
     let (log_levels, _last_lines) = logging::start(&config.log, data_dir, tap)?;
-    broker_control::read_chosen_archive(data_dir);
+    // An archive brings its configuration changes along.
+    let restored = broker_control::read_chosen_archive(data_dir)
+        .then(load)
+        .transpose()?;
+    if let Some(restored) = &restored {
+        cores = cores::assign(&restored.config.node, &shard_runtime::available_cores())?;
+    }
+    let loaded = restored.as_ref().unwrap_or(&loaded);
     // The first thread keeps all processors of the process: whoever asks for them looks there.
     let ended = std::thread::scope(|scope| {
         let control = Builder::new().name("control".to_owned());
-        let control = control.spawn_scoped(scope, || turn_on(&loaded, file, cores, log_levels));
+        let control = control.spawn_scoped(scope, || turn_on(loaded, file, cores, log_levels));
         let control = control.context("start the control thread")?;
         control.join().unwrap_or_else(|panic| resume_unwind(panic))
     });

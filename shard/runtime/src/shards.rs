@@ -35,7 +35,8 @@ use crate::transport::TransportSettings;
 
 /// Why a store can't be used that hashes client ids and topics unlike the other nodes.
 const FOREIGN_STORE: &str = "the store was not made in this cluster; a node begins with an empty folder, or with \
-                             the one that it had there";
+                             the one that it had there. To bring sessions along, use `skein data export` and \
+                             `skein data import` into an empty folder";
 
 /// What a process's shards are started with.
 #[derive(Clone, Debug)]
@@ -93,7 +94,11 @@ impl Shards {
             return Err(StartError::ShardCount(count));
         }
         probe()?;
-        let open_files = raise_open_files()?;
+        let open_files = raise_open_files()?.with_reserve();
+        let driver = DriverSettings {
+            first_reserved_descriptor: u32::try_from(open_files.connections).unwrap_or(u32::MAX),
+            ..settings.driver
+        };
         raise_memory_lock(LOCKED_BYTES_PER_SHARD * count as u64)?;
         // A port that is taken is found before a large store is read; but nobody comes in before.
         for listener in &settings.listeners {
@@ -124,7 +129,7 @@ impl Shards {
                 engine,
                 share,
                 transports: Arc::clone(&transports),
-                driver: settings.driver,
+                driver,
                 grace: settings.grace,
                 clock,
                 ending: Arc::clone(&ending),
@@ -241,7 +246,7 @@ fn engines(
     let fresh = shared.map_or_else(|| entropy().map(Seed), Ok)?;
     let store = settings.store.as_ref();
     let store = store
-        .map(|settings| store::open(settings, fresh))
+        .map(|settings| store::open(settings, fresh, shared))
         .transpose()?;
     let seed = store.as_ref().map_or(fresh, OpenStore::seed);
     if shared.is_some_and(|shared| shared != seed) {

@@ -3,10 +3,11 @@
 use store_model::{Damage, Family, FormatError, Stored};
 use thiserror::Error;
 
+use crate::attachment::{ENTRY, FILE};
 use crate::encode::END;
-use crate::header::{FAMILIES, sum, take};
+use crate::header::{FAMILIES, RECORDS_ONLY, sum, take};
 use crate::limits::FRAME_BYTES_MAX;
-use crate::{ARCHIVE, HEADER_BYTES, Header};
+use crate::{ARCHIVE, Attachment, HEADER_BYTES, Header};
 
 /// Why an archive is not read on. What was read before it is as it was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -53,6 +54,12 @@ pub enum ArchiveError {
         /// Which.
         frame: u64,
     },
+    /// The path of an attachment is not UTF-8.
+    #[error("frame {frame} has a path that is not UTF-8")]
+    Path {
+        /// Which.
+        frame: u64,
+    },
     /// It is of a store whose format is not one of this program's.
     #[error(transparent)]
     Store(#[from] FormatError),
@@ -71,7 +78,7 @@ pub enum ArchiveError {
         tag: u8,
     },
     /// A program of another version wrote it.
-    #[error("archive has version {version}, this program reads {ARCHIVE}")]
+    #[error("archive has version {version}, this program reads up to {ARCHIVE}")]
     Version {
         /// The version found.
         version: u32,
@@ -81,6 +88,8 @@ pub enum ArchiveError {
 /// What a frame holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item<'a> {
+    /// A piece of the broker's other state.
+    Attachment(Attachment<'a>),
     /// The end: all is there.
     End,
     /// A record.
@@ -100,6 +109,7 @@ pub enum Item<'a> {
 /// end has come.
 #[derive(Debug)]
 pub struct Decoder {
+    version: u32,
     sum: u32,
     frame: u64,
     records: [u64; Family::ALL.len()],
@@ -115,8 +125,9 @@ impl Decoder {
     ///
     /// [`ArchiveError`].
     pub fn new(header: &[u8; HEADER_BYTES]) -> Result<(Self, Header), ArchiveError> {
-        let (header, sum) = Header::decode(header)?;
+        let (header, version, sum) = Header::decode(header)?;
         let decoder = Self {
+            version,
             sum,
             frame: 0,
             records: [0; Family::ALL.len()],
@@ -167,6 +178,9 @@ impl Decoder {
         let ([tag], rest) = take::<1>(content)?;
         if tag == END {
             return self.end(rest).map(|()| Item::End);
+        }
+        if matches!(tag, ENTRY | FILE) && self.version > RECORDS_ONLY {
+            return Attachment::decode(tag, rest, frame).map(Item::Attachment);
         }
         let unknown = ArchiveError::Unknown { frame, tag };
         let place = FAMILIES.iter().position(|family| family.tag() == tag);

@@ -2,8 +2,8 @@
 
 use store_model::Family;
 
-use crate::Header;
-use crate::header::FAMILIES;
+use crate::header::{FAMILIES, RECORDS_ONLY};
+use crate::{Attachment, Header};
 
 /// The tag of the frame that ends an archive; no family's.
 pub(crate) const END: u8 = 0xff;
@@ -17,10 +17,14 @@ pub struct Encoder {
 }
 
 impl Encoder {
-    /// Begins an archive: appends the header.
+    /// Begins an archive without attachments: appends the header.
     #[must_use]
     pub fn new(header: Header, out: &mut Vec<u8>) -> Self {
-        let bytes = header.to_bytes();
+        Self::of_version(RECORDS_ONLY, header, out)
+    }
+
+    pub(crate) fn of_version(version: u32, header: Header, out: &mut Vec<u8>) -> Self {
+        let bytes = header.to_bytes(version);
         out.extend_from_slice(&bytes);
         Self {
             sum: crate::header::sum(0, &bytes),
@@ -43,6 +47,10 @@ impl Encoder {
             out.extend_from_slice(key);
             out.extend_from_slice(value);
         });
+    }
+
+    pub(crate) fn attachment(&mut self, attachment: Attachment<'_>, out: &mut Vec<u8>) {
+        self.frame(attachment.tag(), out, |out| attachment.write(out));
     }
 
     /// Ends the archive: appends how many records of each family there are.

@@ -12,7 +12,7 @@ use wire_message::Seed;
 
 use crate::header::FAMILIES;
 use crate::limits::KNOWN_BODIES_MAX;
-use crate::{Encoder, Header};
+use crate::{ARCHIVE, Attachment, Encoder, Header};
 
 /// Why an archive was not finished. The store was only read.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -54,9 +54,39 @@ pub fn export<S: Source, W>(
     source: &S,
     write: &mut dyn FnMut(&[u8]) -> Result<(), W>,
 ) -> Result<Exported, ExportError<S::Error, W>> {
-    let header = header(source)?;
+    let mut buffer = Vec::new();
+    let encoder = Encoder::new(header(source)?, &mut buffer);
+    records(source, encoder, buffer, Exported::default(), write)
+}
+
+/// Like [`export`], with the attachments that `attachments` passes to its argument in front of the records.
+///
+/// # Errors
+///
+/// [`ExportError`]; an error of `attachments` is [`ExportError::Write`].
+pub fn export_with<S: Source, W>(
+    source: &S,
+    attachments: impl FnOnce(&mut dyn FnMut(Attachment<'_>) -> Result<(), W>) -> Result<(), W>,
+    write: &mut dyn FnMut(&[u8]) -> Result<(), W>,
+) -> Result<Exported, ExportError<S::Error, W>> {
     let (mut buffer, mut exported) = (Vec::new(), Exported::default());
-    let mut encoder = Encoder::new(header, &mut buffer);
+    let mut encoder = Encoder::of_version(ARCHIVE, header(source)?, &mut buffer);
+    let attached = attachments(&mut |attachment| {
+        encoder.attachment(attachment, &mut buffer);
+        hand_over(&mut buffer, &mut exported, write)
+    });
+    attached.map_err(ExportError::Write)?;
+    records(source, encoder, buffer, exported, write)
+}
+
+/// Writes the records and the end of an archive that has been begun.
+fn records<S: Source, W>(
+    source: &S,
+    mut encoder: Encoder,
+    mut buffer: Vec<u8>,
+    mut exported: Exported,
+    write: &mut dyn FnMut(&[u8]) -> Result<(), W>,
+) -> Result<Exported, ExportError<S::Error, W>> {
     let mut choice = Choice::new(source);
     for family in FAMILIES {
         let (mut unread, mut unwritten) = (None, None);

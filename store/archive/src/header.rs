@@ -5,8 +5,11 @@ use wire_message::Seed;
 
 use crate::ArchiveError;
 
-/// The version of archives that this program writes; it reads no others.
-pub const ARCHIVE: u32 = 1;
+/// The latest version of archives, which has attachments. This program reads it and all earlier ones.
+pub const ARCHIVE: u32 = 2;
+
+/// The version of archives that hold only the records of the store.
+pub(crate) const RECORDS_ONLY: u32 = 1;
 
 /// The first bytes of every archive.
 const MAGIC: [u8; 8] = *b"SKEINARC";
@@ -36,11 +39,11 @@ pub struct Header {
 
 impl Header {
     /// The bytes.
-    pub(crate) fn to_bytes(self) -> [u8; HEADER_BYTES] {
+    pub(crate) fn to_bytes(self, version: u32) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
         let parts = MAGIC
             .into_iter()
-            .chain(ARCHIVE.to_be_bytes())
+            .chain(version.to_be_bytes())
             .chain(FORMAT.to_be_bytes())
             .chain(self.seed.0.to_be_bytes())
             .chain(self.next.0.to_be_bytes());
@@ -55,15 +58,15 @@ impl Header {
         bytes
     }
 
-    /// Reads a header and its sum.
-    pub(crate) fn decode(bytes: &[u8; HEADER_BYTES]) -> Result<(Self, u32), ArchiveError> {
+    /// Reads a header, the version of the archive, and the sum.
+    pub(crate) fn decode(bytes: &[u8; HEADER_BYTES]) -> Result<(Self, u32, u32), ArchiveError> {
         let (magic, rest) = take::<8>(bytes)?;
         if magic != MAGIC {
             return Err(ArchiveError::Magic);
         }
         let (version, rest) = take::<4>(rest)?;
         let version = u32::from_be_bytes(version);
-        if version != ARCHIVE {
+        if !(RECORDS_ONLY..=ARCHIVE).contains(&version) {
             return Err(ArchiveError::Version { version });
         }
         let (format, rest) = take::<4>(rest)?;
@@ -79,7 +82,7 @@ impl Header {
             next: Number(u64::from_be_bytes(next)),
             seed: Seed(u64::from_be_bytes(seed)),
         };
-        Ok((header, sum))
+        Ok((header, version, sum))
     }
 }
 

@@ -11,6 +11,7 @@
 
 #![warn(clippy::indexing_slicing)]
 
+mod attachment;
 mod decode;
 mod encode;
 mod export;
@@ -18,8 +19,9 @@ mod header;
 pub mod limits;
 mod renumber;
 
+pub use attachment::Attachment;
 pub use decode::{ArchiveError, Decoder, Item};
 pub use encode::Encoder;
-pub use export::{ExportError, Exported, export};
+pub use export::{ExportError, Exported, export, export_with};
 pub use header::{ARCHIVE, FAMILIES, HEADER_BYTES, Header};
 pub use renumber::renumber;

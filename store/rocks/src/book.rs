@@ -2,9 +2,13 @@
 //!
 //! Apart from the store and its threads: nothing here delays a shard. However long the list, memory has one bound.
 
-use std::fs::{self, Permissions};
+mod backup;
+
+use std::fs::{self, File, Permissions, TryLockError};
+use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBRecoveryMode, Direction, IteratorMode,
@@ -13,11 +17,11 @@ use rocksdb::{
 use store_model::Visit;
 use thiserror::Error;
 
+pub(crate) use self::backup::Loader;
+use crate::{open_files, wal};
+
 /// Bytes of one memory table. Full: it is written out, while the next is filled.
 const TABLE_BYTES: usize = 4 << 20;
-
-/// Files that are kept open. Full: the one not used for longest is closed.
-const OPEN_FILES_MAX: i32 = 64;
 
 /// What is said of a folder that another process has locked.
 const IN_USE: &str = "it is in use by another process";
@@ -35,8 +39,10 @@ pub type Entry<'a> = (&'a [u8], Option<&'a [u8]>);
 
 /// Keys in their order, with a text for each. Any number of threads may use it.
 pub struct Book {
-    rocks: DB,
+    // Closed before the lock is released.
+    rocks: Arc<DB>,
     folder: PathBuf,
+    _lock: File,
 }
 
 impl std::fmt::Debug for Book {
@@ -61,16 +67,21 @@ impl Book {
         let made = fs::create_dir_all(folder);
         let closed = made.and_then(|()| fs::set_permissions(folder, Permissions::from_mode(0o700)));
         closed.map_err(|error| failed(error.to_string()))?;
+        let lock = lock(folder).map_err(|error| failed(error.to_string()))?;
+        wal::salvage(folder).map_err(|error| failed(error.to_string()))?;
         let rocks = DB::open(&options(cache_bytes), folder).map_err(|error| {
             let reason = error.into_string();
             // The database has no kind of its own for it.
             let is_locked = reason.contains("lock file");
             failed(if is_locked { IN_USE.to_owned() } else { reason })
         });
-        Ok(Self {
-            rocks: rocks?,
+        let book = Self {
+            rocks: Arc::new(rocks?),
             folder: folder.into(),
-        })
+            _lock: lock,
+        };
+        book.register().map_err(|error| failed(error.to_string()))?;
+        Ok(book)
     }
 
     /// What is known of a key.
@@ -129,6 +140,16 @@ impl Book {
     }
 }
 
+/// Locks a book's folder. The database's own lock comes too late for work on its logs, and readers don't take it.
+fn lock(folder: &Path) -> io::Result<File> {
+    let file = File::open(folder)?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::WouldBlock) => Err(io::Error::other(IN_USE)),
+        Err(TryLockError::Error(error)) => Err(error),
+    }
+}
+
 fn options(cache_bytes: usize) -> Options {
     let mut tables = BlockBasedOptions::default();
     tables.set_block_cache(&Cache::new_lru_cache(cache_bytes));
@@ -147,7 +168,7 @@ fn options(cache_bytes: usize) -> Options {
     options.set_level_compaction_dynamic_level_bytes(true);
     // The log ends at the first change that is not whole, as a loss of power leaves it.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
-    options.set_max_open_files(OPEN_FILES_MAX);
+    options.set_max_open_files(open_files::of_others());
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(1 << 20);
     options.set_stats_dump_period_sec(0);

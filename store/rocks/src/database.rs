@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -48,6 +48,8 @@ pub struct Database {
     opened_at: Instant,
     /// When there was room on the device, milliseconds after it was opened; 0: not looked yet.
     pub(crate) room_seen_ms: AtomicU64,
+    /// Whether something is in the log that is not synced.
+    pub(crate) has_unsynced: AtomicBool,
     _lock: Option<File>,
 }
 
@@ -68,6 +70,7 @@ impl Database {
             damaged_blocks: AtomicU64::new(0),
             opened_at: Instant::now(),
             room_seen_ms: AtomicU64::new(0),
+            has_unsynced: AtomicBool::new(false),
             _lock: lock,
         }
     }

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use rocksdb::WriteOptions;
+use rocksdb::{WriteBatch, WriteOptions};
 use thiserror::Error;
 
 use crate::limits::ROOM_LASTS;
+use crate::wal::AFTER_UNSYNCED;
 use crate::{Database, Group};
 
 /// Why a group or a sync did not succeed, in the words of the database.
@@ -55,6 +56,8 @@ impl Disk for Arc<Database> {
 
     fn sync(&mut self) -> Result<(), DiskError> {
         let synced = self.rocks().flush_wal(true);
+        self.has_unsynced
+            .fetch_and(synced.is_err(), Ordering::Relaxed);
         synced.map_err(|error| {
             let text = error.into_string();
             self.note_damage(&text);
@@ -75,10 +78,25 @@ impl Database {
         self.write_group(group, WriteSync::Later)
     }
 
-    fn write_group(&self, group: &Group<'_>, sync: WriteSync) -> Result<(), DiskError> {
+    /// Every write goes through here, so that the log shows which batches follow unsynced ones.
+    pub(crate) fn write_batch(
+        &self,
+        mut batch: WriteBatch,
+        sync: WriteSync,
+    ) -> Result<(), rocksdb::Error> {
+        if self.has_unsynced.load(Ordering::Relaxed) {
+            batch.put_log_data(AFTER_UNSYNCED);
+        }
         let mut options = WriteOptions::default();
         options.set_sync(sync == WriteSync::Now);
-        let written = self.rocks().write_opt(group.to_batch(), &options);
+        let written = self.rocks().write_opt(batch, &options);
+        let has_unsynced = sync == WriteSync::Later || written.is_err();
+        self.has_unsynced.store(has_unsynced, Ordering::Relaxed);
+        written
+    }
+
+    fn write_group(&self, group: &Group<'_>, sync: WriteSync) -> Result<(), DiskError> {
+        let written = self.write_batch(group.to_batch(), sync);
         written.map_err(|error| {
             let text = error.into_string();
             self.note_damage(&text);

@@ -6,11 +6,10 @@ use rocksdb::{
 };
 use store_model::{Family, Holders};
 
-use crate::Options;
 use crate::limits::{
-    LOG_BYTES_MAX, LOGS_KEPT, MEMORY_TABLES_MAX, OPEN_FILES_MAX, TABLE_BYTES_UNSYNCED,
-    UNMERGED_TABLES_MAX,
+    LOG_BYTES_MAX, LOGS_KEPT, MEMORY_TABLES_MAX, TABLE_BYTES_UNSYNCED, UNMERGED_TABLES_MAX,
 };
+use crate::{Options, open_files};
 
 /// The name of the merge operator, which the database stores: it is part of the format.
 const ADD_HOLDERS: &str = "skein.add-holders";
@@ -32,7 +31,8 @@ fn database_options() -> DbOptions {
     let mut options = DbOptions::default();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
-    // The log ends at the first group that is cut or changed, as a loss of power leaves it.
+    // The log ends at the first group that is cut or changed, as a loss of power leaves it. Damage further in is
+    // removed before the database is opened, see `wal.rs`.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     options.set_max_total_wal_size(LOG_BYTES_MAX);
     // A log that is written in the place of an old one keeps its size, so that a sync is less work for the file system.
@@ -41,7 +41,7 @@ fn database_options() -> DbOptions {
     options.set_atomic_flush(true);
     // Tables go to the disk while they are written: all at once, syncs of the log would wait for them.
     options.set_bytes_per_sync(TABLE_BYTES_UNSYNCED);
-    options.set_max_open_files(OPEN_FILES_MAX);
+    options.set_max_open_files(open_files::of_store());
     options.set_max_background_jobs(2);
     // One thread writes.
     options.set_allow_concurrent_memtable_write(false);

@@ -14,15 +14,21 @@ use wire_message::ShardId;
 use self::merge::Merge;
 use self::read::Archive;
 use crate::checkpoint::sync_folder;
+use crate::data_dir::STORE;
+use crate::data_dir::attachments::{RestoredState, Staging};
 use crate::limits::IMPORT_GROUP_BYTES;
-use crate::open::{RECORDS, lock, stored_format};
+use crate::open::{RECORDS, lock, salvage_log, stored_format};
+use crate::reseed::{is_imported, mark_imported};
 use crate::view::View;
 use crate::{Database, DiskError, Group, OpenError, Opened, Options, ReadError, swap};
 
 /// Where the new records are made, beside the old ones.
 const WORK: &str = "records.import";
 
-/// Why nothing was imported. The folder's records are what they were.
+/// Where attachments are unpacked, beside the records.
+const STAGING: &str = "state.import";
+
+/// Why an import failed. Nothing has changed, except after [`ImportError::State`].
 #[derive(Debug, Error)]
 pub enum ImportError {
     /// The archive is not whole, or none.
@@ -52,6 +58,11 @@ pub enum ImportError {
     /// The store can't be read.
     #[error(transparent)]
     Read(#[from] ReadError),
+    /// The store has been imported, but not all other state.
+    #[error(
+        "sessions and messages are imported, but not all other state; repeat the import with `--replace`"
+    )]
+    State(#[source] io::Error),
     /// A topic of the archive has a retained message already.
     #[error("topic {topic:?} has a retained message already")]
     Topic {
@@ -102,7 +113,7 @@ pub struct Imported {
 /// that these hold, checked, and take their place in one step.
 ///
 /// An empty store gets the archive's numbers and seed. In another one every number of the archive is
-/// raised above all that are there.
+/// raised above all that are there. Attachments are skipped: see [`restore`].
 ///
 /// # Errors
 ///
@@ -113,31 +124,70 @@ pub fn import(
     archive: &mut dyn Read,
     existing: Existing,
 ) -> Result<Imported, ImportError> {
+    import_all(folder, None, options, archive, existing).map(|(imported, _)| imported)
+}
+
+/// Like [`import`] into the store of `data_dir`, and then restores the archive's other state there. Books are merged by
+/// key. `existing` also says whether a file or key that is there stays.
+///
+/// # Errors
+///
+/// [`ImportError`].
+pub fn restore(
+    data_dir: &Path,
+    options: Options,
+    archive: &mut dyn Read,
+    existing: Existing,
+) -> Result<(Imported, RestoredState), ImportError> {
+    import_all(
+        &data_dir.join(STORE),
+        Some(data_dir),
+        options,
+        archive,
+        existing,
+    )
+}
+
+fn import_all(
+    folder: &Path,
+    data_dir: Option<&Path>,
+    options: Options,
+    archive: &mut dyn Read,
+    existing: Existing,
+) -> Result<(Imported, RestoredState), ImportError> {
     // First of all: what is no archive leaves no trace.
     let (mut archive, header) = Archive::open(archive)?;
     let lock = lock(folder)?;
     let (records, work) = (folder.join(RECORDS), folder.join(WORK));
-    clear(&work)?;
+    let staged = folder.join(STAGING);
+    clear(&work).and_then(|()| clear(&staged))?;
+    salvage_log(folder)?;
     let is_new = stored_format(folder, &records)?.is_none();
     if !is_new {
         let (old, _) = Database::open_records(folder, records.clone(), options, header.seed, None)?;
         old.copy_records(&work).map_err(DiskError::Failed)?;
     }
-    let made = fill(
-        folder,
-        work.clone(),
-        options,
-        (&mut archive, header),
-        existing,
-    );
-    let made = made.and_then(|imported| {
-        let taken = swap::take_place(&work, &records, is_new).and_then(|()| sync_folder(folder));
+    let mut staging = Staging::new(staged.clone());
+    let source = (&mut archive, header, &mut staging);
+    let made = fill(folder, work.clone(), options, source, existing).and_then(|imported| {
+        // Only an empty store keeps the archive's numbers, and it takes the archive's seed with them.
+        let has_archive_seed = imported.added == 0 || is_imported(&records);
+        let marked = if has_archive_seed {
+            mark_imported(&work)
+        } else {
+            Ok(())
+        };
+        let taken = marked.and_then(|()| swap::take_place(&work, &records, is_new));
+        let taken = taken.and_then(|()| sync_folder(folder));
         let verb = "put the new records in place";
         taken.map_err(|error| ImportError::File { verb, error })?;
-        Ok(imported)
+        let state = data_dir.map(|data_dir| staging.apply(data_dir, existing));
+        let state = state.transpose().map_err(ImportError::State)?;
+        Ok((imported, state.unwrap_or_default()))
     });
+    drop(staging);
     // What failed, or the old records.
-    let cleared = clear(&work);
+    let cleared = clear(&work).and(clear(&staged));
     drop(lock);
     let imported = made?;
     cleared?;
@@ -151,7 +201,7 @@ pub fn import(
 /// [`ImportError::Archive`], and [`ImportError::File`] if it can't be read.
 pub fn verify(archive: &mut dyn Read) -> Result<(), ImportError> {
     let (mut archive, _) = Archive::open(archive)?;
-    while let Item::Record { .. } = archive.frame()? {}
+    while archive.frame()? != Item::End {}
     archive.finish()
 }
 
@@ -165,27 +215,33 @@ fn fill(
     folder: &Path,
     work: PathBuf,
     options: Options,
-    (archive, header): (&mut Archive<'_>, Header),
+    (archive, header, staging): (&mut Archive<'_>, Header, &mut Staging),
     existing: Existing,
 ) -> Result<Imported, ImportError> {
     let opened = Database::open_records(folder, work, options, header.seed, None)?;
     let (database, opened) = opened;
     let mut group = database.group();
     let mut merge = begin(&database, opened, header, existing, &mut group)?;
-    while let Item::Record {
-        family,
-        key,
-        stored,
-        value,
-    } = archive.frame()?
-    {
-        merge.record((family, key, value), &stored, &mut group)?;
+    let verb = "unpack the files of the archive";
+    let unpacking = |error| ImportError::File { verb, error };
+    loop {
+        match archive.frame()? {
+            Item::Attachment(attachment) => staging.add(attachment).map_err(unpacking)?,
+            Item::End => break,
+            Item::Record {
+                family,
+                key,
+                stored,
+                value,
+            } => merge.record((family, key, value), &stored, &mut group)?,
+        }
         if group.size_bytes() >= IMPORT_GROUP_BYTES {
             database.write_later(&group)?;
             group = database.group();
         }
     }
     archive.finish()?;
+    staging.finish().map_err(unpacking)?;
     let imported = merge.finish(&mut group);
     database.write_now(&group)?;
     let check = database.check().check;

@@ -25,7 +25,10 @@ pub const TELL_RETRY: Duration = Duration::from_millis(2);
 /// How long upkeep rests after the disk could not be read. Full: it is tried again.
 pub const UPKEEP_REST: Duration = Duration::from_mins(1);
 
-/// Files that the database keeps open. Full: the one not used for longest is closed.
+/// Folders nested in a data directory that is backed up. Full: the backup fails and names the folder.
+pub const STATE_DEPTH_MAX: usize = 16;
+
+/// Files that the database keeps open; fewer under a low limit of the process. Full: the one not used for longest is closed.
 pub const OPEN_FILES_MAX: i32 = 512;
 
 /// Bytes of write-ahead logs. Full: the memory table that holds the oldest of them is written out.

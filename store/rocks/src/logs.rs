@@ -5,11 +5,11 @@
 
 use std::time::Instant;
 
-use rocksdb::{Error, FlushOptions, WriteBatch, WriteOptions};
+use rocksdb::{Error, FlushOptions, WriteBatch};
 use store_model::{Family, MetaKey, format_bytes};
 
-use crate::Database;
 use crate::limits::{LOG_PIECE_TIME_MAX, LOG_READY_BYTES, LOGS_KEPT};
+use crate::{Database, WriteSync};
 
 /// Bytes written at a time.
 const PIECE: usize = 1 << 20;
@@ -63,9 +63,7 @@ impl Database {
         batch.put_log_data(vec![0xff; PIECE]);
         // A log is given up when what it says is in tables, so it must say something.
         batch.put_cf(family, MetaKey::Format.as_bytes(), format_bytes());
-        let mut options = WriteOptions::default();
-        options.set_sync(true);
-        self.rocks().write_opt(batch, &options)?;
+        self.write_batch(batch, WriteSync::Now)?;
         if last {
             // The log is given up some time later. Whoever sends something meanwhile is not to wait for that.
             let mut options = FlushOptions::default();

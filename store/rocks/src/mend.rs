@@ -73,7 +73,13 @@ pub(crate) fn mend(folder: &Path, options: Options) -> Result<(), OpenError> {
     cleared
 }
 
-fn copy(folder: &Path, from: &Path, to: &Path, options: Options) -> Result<(), OpenError> {
+/// Copies every record of the database at `from` into a new one at `to`.
+pub(crate) fn copy(
+    folder: &Path,
+    from: &Path,
+    to: &Path,
+    options: Options,
+) -> Result<(), OpenError> {
     let old = Database::open_records_to_read(folder, from, options, None)?;
     let new = Database::open_tables(folder, to.into(), options, None)?;
     let mut group = new.group();

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use rocksdb::{DB, Options as DbOptions};
+use rocksdb::{DB, ErrorKind, Options as DbOptions};
 use store_model::{
     Family, FormatError, MetaKey, Number, Sink, Source, Stored, check_format, format_bytes,
 };
@@ -17,7 +17,7 @@ use crate::families::layout;
 use crate::format::bring_up;
 use crate::mend::mend;
 use crate::view::View;
-use crate::{Database, DiskError, Options, ReadError};
+use crate::{Database, DiskError, Options, ReadError, open_files, wal};
 
 /// The lock, beside the records.
 const LOCK: &str = "lock";
@@ -28,10 +28,21 @@ pub(crate) const RECORDS: &str = "records";
 /// The file without which the database has no content.
 const CURRENT: &str = "CURRENT";
 
+/// The advice in errors about damage.
+const REPAIR: &str = "`skein data repair` saves what is readable";
+
 /// Why a folder is not opened. No record has changed; the database may have brought its own files
 /// into order only before [`OpenError::Database`] and [`OpenError::Meta`].
 #[derive(Debug, Error)]
 pub enum OpenError {
+    /// A file of the database is damaged or missing.
+    #[error("store in {} is damaged: {reason}; {REPAIR}", folder.display())]
+    Damaged {
+        /// Which.
+        folder: PathBuf,
+        /// In the words of the database.
+        reason: String,
+    },
     /// The database says no.
     #[error("open store in {}: {reason}", folder.display())]
     Database {
@@ -53,7 +64,7 @@ pub enum OpenError {
     #[error(transparent)]
     Format(#[from] FormatError),
     /// Files of records are there, and what says which of them count is not.
-    #[error("store in {} has lost its file {CURRENT}", folder.display())]
+    #[error("store in {} has lost its file {CURRENT}; {REPAIR}", folder.display())]
     Incomplete {
         /// Which.
         folder: PathBuf,
@@ -65,7 +76,7 @@ pub enum OpenError {
         folder: PathBuf,
     },
     /// A record without which nothing can be read is damaged or missing.
-    #[error("record {key:?} of the store itself is damaged or missing")]
+    #[error("record {key:?} of the store itself is damaged or missing; {REPAIR}")]
     Meta {
         /// Which.
         key: MetaKey,
@@ -99,13 +110,15 @@ impl Database {
     ///
     /// The format is read before anything is written. After a crash, what was logged and not yet in
     /// tables is read again, up to the first group that is not whole: at most
-    /// [`LOG_BYTES_MAX`](crate::limits::LOG_BYTES_MAX) and a group.
+    /// [`LOG_BYTES_MAX`](crate::limits::LOG_BYTES_MAX) and a group. Damage in the middle of the log costs the groups that it
+    /// hits, and is [reported](crate::damage_reports).
     ///
     /// # Errors
     ///
     /// [`OpenError`].
     pub fn open(folder: &Path, options: Options, seed: Seed) -> Result<(Self, Opened), OpenError> {
         let lock = lock(folder)?;
+        salvage_log(folder)?;
         mend(folder, options)?;
         Self::open_records(folder, folder.join(RECORDS), options, seed, Some(lock))
     }
@@ -177,16 +190,25 @@ impl Database {
         options: Options,
         lock: Option<File>,
     ) -> Result<Self, OpenError> {
-        let (all, families) = layout(&options);
+        let (mut all, families) = layout(&options);
+        all.set_max_open_files(open_files::of_others());
         let rocks = DB::open_cf_descriptors_read_only(&all, path, families, false);
         let rocks = rocks.map_err(|error| database_error(folder, &error))?;
         Ok(Self::new(rocks, path.into(), options, lock))
     }
 }
 
+/// Salvages the log of the store in a locked folder, if it is damaged.
+pub(crate) fn salvage_log(folder: &Path) -> Result<(), OpenError> {
+    wal::salvage(&folder.join(RECORDS)).map_err(|error| OpenError::Folder {
+        folder: folder.into(),
+        error,
+    })
+}
+
 /// Takes the folder for this process without writing to it. A folder without a lock, as of a copy, is
 /// nobody's.
-fn lock_to_read(folder: &Path) -> Result<Option<File>, OpenError> {
+pub(crate) fn lock_to_read(folder: &Path) -> Result<Option<File>, OpenError> {
     match File::open(folder.join(LOCK)) {
         Ok(file) => try_lock(folder, file).map(Some),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -336,13 +358,15 @@ fn meta(view: &View<'_>, folder: &Path, key: MetaKey) -> Result<u64, OpenError> 
 }
 
 fn database_error(folder: &Path, error: &rocksdb::Error) -> OpenError {
-    OpenError::Database {
-        folder: folder.into(),
-        reason: error.to_string(),
+    let (folder, reason) = (folder.into(), error.to_string());
+    if error.kind() == ErrorKind::Corruption || reason.contains("No such file") {
+        OpenError::Damaged { folder, reason }
+    } else {
+        OpenError::Database { folder, reason }
     }
 }
 
-fn unreadable(folder: &Path, error: &ReadError) -> OpenError {
+pub(crate) fn unreadable(folder: &Path, error: &ReadError) -> OpenError {
     OpenError::Database {
         folder: folder.into(),
         reason: error.to_string(),

@@ -163,6 +163,15 @@ impl Store {
         stats.clone()
     }
 
+    /// The state, without waiting for the disk.
+    #[must_use]
+    pub fn state(&self) -> StoreState {
+        self.stats
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .state
+    }
+
     /// Makes a copy of everything written so far in the new folder `to`, while the store runs; see
     /// [`Database::checkpoint`]. For the thread that controls, not for shards: it takes its time.
     ///

@@ -6,19 +6,20 @@ use serde_json::json;
 use store_model::{Family, Finding};
 use store_rocks::{Checked, Options, check};
 
-use super::{Undone, records_json, write_records};
+use super::{REPAIR, Undone, records_json, write_records};
 use crate::{DataFolder, Outcome};
 
 /// Says how many records there are and what is wrong with them.
 pub(super) fn data_check(folder: &DataFolder, out: &mut dyn Write) -> Result<Outcome, Undone> {
     let store = folder.store();
-    let checked = check(&store, Options::default()).map_err(|error| Undone::because(&error))?;
+    let mut checked = check(&store, Options::default()).map_err(|error| Undone::because(&error))?;
+    checked.damaged_files.extend(folder.state_damage()?);
     if folder.json {
         writeln!(out, "{:#}", checked_json(&checked))?;
     } else {
         write_lines(&checked, out)?;
         let folder = store.display();
-        match checked.check.wrong + checked.damaged_blocks {
+        match checked.check.wrong + checked.damaged_blocks + checked.damaged_files.len() as u64 {
             0 => writeln!(out, "{folder}: sound")?,
             count => writeln!(out, "{folder}: {count} findings")?,
         }
@@ -42,6 +43,7 @@ fn checked_json(checked: &Checked) -> serde_json::Value {
         "records": records_json(|family| check.records_of(family)),
         "wrong": check.wrong,
         "damaged_blocks": checked.damaged_blocks,
+        "damaged_files": checked.damaged_files,
         "findings": check.findings.iter().map(finding).collect::<Vec<_>>(),
     })
 }
@@ -61,6 +63,12 @@ fn write_lines(checked: &Checked, out: &mut dyn Write) -> Result<(), Undone> {
     if checked.damaged_blocks > 0 {
         let count = checked.damaged_blocks;
         writeln!(out, "{count} reads met a damaged block of a table")?;
+    }
+    for damage in &checked.damaged_files {
+        writeln!(out, "{damage}")?;
+    }
+    if !checked.is_sound() {
+        writeln!(out, "{REPAIR}")?;
     }
     Ok(())
 }

@@ -7,9 +7,9 @@ use std::path::Path;
 use serde_json::json;
 use store_archive::{Exported, FAMILIES};
 use store_model::Family;
-use store_rocks::{Database, Options};
+use store_rocks::{Database, Options, check_log};
 
-use super::{Undone, records_json, write_records};
+use super::{REPAIR, Undone, records_json, write_records};
 use crate::private::new_file;
 use crate::{DataFolder, Outcome};
 
@@ -21,8 +21,11 @@ pub(super) fn data_export(
 ) -> Result<Outcome, Undone> {
     let database = Database::open_to_read(&folder.store(), Options::default());
     let database = database.map_err(|error| Undone::because(&error))?;
+    let log = check_log(&folder.store()).map_err(|error| Undone::because(&error))?;
+    let mut damaged_files = folder.state_damage()?;
+    damaged_files.extend(log.map(|damage| damage.to_string()));
     let file = new_file(to).map_err(|error| Undone::file("make", to, &error))?;
-    let written = write(&database, &file);
+    let written = write(&database, folder.root(), &file);
     if written.is_err() {
         // Half an archive is of no use; whoever reads the first error learns more than from a second.
         _ = fs::remove_file(to);
@@ -34,6 +37,7 @@ pub(super) fn data_export(
             "bytes": exported.bytes,
             "records": records_json(records),
             "damaged": exported.damaged,
+            "damaged_files": damaged_files,
             "ended": exported.ended,
         });
         writeln!(out, "{said:#}")?;
@@ -44,9 +48,12 @@ pub(super) fn data_export(
             out,
             "left out: {damaged} damaged, {ended} of sessions that ended"
         )?;
+        for damage in &damaged_files {
+            writeln!(out, "{damage}, but not in this archive; {REPAIR}")?;
+        }
         writeln!(out, "{}: {} bytes", to.display(), exported.bytes)?;
     }
-    Ok(if exported.damaged == 0 {
+    Ok(if exported.damaged == 0 && damaged_files.is_empty() {
         Outcome::Done
     } else {
         Outcome::Refused
@@ -54,9 +61,12 @@ pub(super) fn data_export(
 }
 
 /// The archive is on the disk when this returns.
-fn write(database: &Database, file: &File) -> Result<Exported, Undone> {
+fn write(database: &Database, data_dir: Option<&Path>, file: &File) -> Result<Exported, Undone> {
     let mut buffered = BufWriter::with_capacity(1 << 20, file);
-    let exported = database.export(&mut buffered);
+    let exported = match data_dir {
+        Some(data_dir) => database.export_with_state(data_dir, &mut buffered),
+        None => database.export(&mut buffered),
+    };
     let exported = exported.map_err(|error| Undone::because(&error))?;
     let synced = file.sync_all();
     synced.map_err(|error| Undone::Unable(format!("sync the archive: {error}")))?;

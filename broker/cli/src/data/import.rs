@@ -7,7 +7,7 @@ use std::path::Path;
 use serde_json::json;
 use store_archive::FAMILIES;
 use store_model::Family;
-use store_rocks::{Existing, Options, import};
+use store_rocks::{Existing, Options, RestoredState, import, restore};
 
 use super::{Undone, records_json, write_records};
 use crate::{DataFolder, Outcome};
@@ -27,8 +27,14 @@ pub(super) fn data_import(
         Existing::Keep
     };
     let store = folder.store();
-    let imported = import(&store, Options::default(), &mut archive, existing);
-    let imported = imported.map_err(|error| Undone::because(&error))?;
+    let options = Options::default();
+    let imported = match folder.root() {
+        Some(data_dir) => restore(data_dir, options, &mut archive, existing),
+        None => {
+            import(&store, options, &mut archive, existing).map(|it| (it, RestoredState::default()))
+        }
+    };
+    let (imported, state) = imported.map_err(|error| Undone::because(&error))?;
     let records = |family: Family| imported.records[usize::from(family.tag())];
     if folder.json {
         let said = json!({
@@ -36,10 +42,18 @@ pub(super) fn data_import(
             "replaced": imported.replaced,
             "receipts_left_out": imported.receipts_left_out,
             "numbers_raised_by": imported.added,
+            "restored": state.restored,
+            "kept": state.kept,
         });
         writeln!(out, "{said:#}")?;
     } else {
         write_records(records, FAMILIES, out)?;
+        if !state.restored.is_empty() {
+            writeln!(out, "restored: {}", state.restored.join(", "))?;
+        }
+        if !state.kept.is_empty() {
+            writeln!(out, "kept, without --replace: {}", state.kept.join(", "))?;
+        }
         writeln!(
             out,
             "{}: {} made place, {} receipts left out",

@@ -1,6 +1,7 @@
 //! What all parts of the control side ask for.
 
 use std::io;
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::SystemTime;
@@ -8,7 +9,7 @@ use std::time::SystemTime;
 use broker_access::{HashForm, Succession};
 use broker_backends::{Backend, BackendFigures, Backends};
 use shard_engine::{Access, Gauges, Inquiry};
-use shard_runtime::StoreFigures;
+use shard_runtime::{StoreFigures, StoreWatch};
 use tokio::sync::watch;
 use wire_message::ShardId;
 
@@ -67,9 +68,15 @@ impl Shared {
     }
 
     /// Whether clients are to come here. Not while this node gives them away: whoever distributes them is to send them
-    /// elsewhere.
+    /// elsewhere. Nor after the store has failed.
     pub(crate) fn takes_clients(&self) -> bool {
-        self.is_ready() && !self.cluster.get().is_some_and(Cluster::is_evacuating)
+        self.is_ready()
+            && !self.cluster.get().is_some_and(Cluster::is_evacuating)
+            && !self.has_store_failed()
+    }
+
+    pub(crate) fn has_store_failed(&self) -> bool {
+        self.store.as_ref().is_some_and(StoreWatch::has_failed)
     }
 
     /// Has the figures of these shown from now on.
@@ -194,24 +201,28 @@ impl Shared {
         figures.await.ok().flatten()
     }
 
-    /// Copies the store under a name; takes its time.
+    /// Copies the store and all other state under a name; takes its time.
     pub(crate) fn checkpoint(&self, name: &str) -> Result<Checkpoint, CheckpointError> {
         let store = self.store.as_ref().ok_or(CheckpointError::NoStore)?;
-        self.checkpoints.make(name, |to| {
-            let copied = store.checkpoint(to);
-            copied.map_err(|error| error.to_string())
-        })
+        self.checkpoints.make(name, |to| self.copy_data(store, to))
     }
 
-    /// Writes the store into one file; takes its time. Half of the room that it would not miss is left at the least.
+    /// Writes the same into one file; takes its time. Half of the room that it would not miss is left at the least.
     pub(crate) fn make_archive(&self, name: &str) -> Result<Archive, ArchiveError> {
         let store = self.store.as_ref().ok_or(ArchiveError::NoStore)?;
         let space = store.figures().and_then(|figures| figures.space);
         let room = space.map_or(0, |it| it.free_bytes.saturating_sub(it.reserve_bytes) / 2);
-        self.archives.make(name, room, |to| {
-            let copied = store.checkpoint(to).map(drop);
-            copied.map_err(|error| error.to_string())
-        })
+        self.archives
+            .make(name, room, |to| self.copy_data(store, to).map(drop))
+    }
+
+    /// Copies the store into the new folder `to`, and the rest of the data directory beside that.
+    fn copy_data(&self, store: &StoreWatch, to: &Path) -> Result<u64, String> {
+        let records = store.checkpoint(to).map_err(|error| error.to_string())?;
+        if let (Ok(data_dir), Some(copy)) = (self.archives.data_dir(), to.parent()) {
+            store_rocks::copy_state(data_dir, copy).map_err(|error| error.to_string())?;
+        }
+        Ok(records)
     }
 
     pub(crate) fn hub(&self) -> &HubHandle {

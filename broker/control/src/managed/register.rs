@@ -65,12 +65,16 @@ struct Clock {
 
 impl Register {
     /// Opens the book in a folder; there may be none. What an earlier version has written down gets stamps, as the oldest there is.
+    /// So does a book that was restored from a backup: it starts a new feed, and changes that other nodes know win.
     ///
     /// # Errors
     ///
     /// If it can't be read, or another process has it.
     pub(crate) fn open(folder: &Path, cache_bytes: usize) -> io::Result<Self> {
         let book = Book::open(folder, cache_bytes).map_err(io::Error::other)?;
+        if book.is_restored() {
+            forget_replication(&book)?;
+        }
         let head = book.find(&[HEAD]).map_err(io::Error::other)?;
         let is_new = head.is_none();
         let clock = match head {
@@ -94,17 +98,29 @@ impl Register {
         Ok(register)
     }
 
+    /// See [`Book::is_restored`].
+    pub(crate) fn is_restored(&self) -> bool {
+        self.book.is_restored()
+    }
+
+    /// See [`Book::finish_restore`].
+    pub(crate) fn finish_restore(&self) -> io::Result<()> {
+        self.book.finish_restore()
+    }
+
     /// Gives everything its first stamp.
     fn adopt(&self) -> io::Result<()> {
         let mut clock = self.changing();
         let mut after = Vec::new();
+        // A backup wins over what another node was seeded with.
+        let time = u64::from(self.is_restored());
         loop {
             let mut changes = Vec::new();
             self.walk(&after, &mut |key, text| {
                 changes.push(Change {
                     key: key.to_vec(),
                     text: Some(text.to_vec()),
-                    time: 0,
+                    time,
                     mark: mark(Some(text)),
                 });
                 if changes.len() == ADOPTED_AT_ONCE {
@@ -299,6 +315,29 @@ impl Register {
 
     fn changing(&self) -> MutexGuard<'_, Clock> {
         locked(&self.clock)
+    }
+}
+
+/// Removes everything that stands beside the texts.
+fn forget_replication(book: &Book) -> io::Result<()> {
+    let mut after = vec![GONE];
+    loop {
+        let mut keys = Vec::new();
+        let mut visit = |key: &[u8], _: &[u8]| {
+            keys.push(key.to_vec());
+            if keys.len() == ADOPTED_AT_ONCE {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        };
+        book.walk(&after, &mut visit).map_err(io::Error::other)?;
+        let Some(last) = keys.last() else {
+            return Ok(());
+        };
+        after.clone_from(last);
+        let removals = keys.iter().map(|key| (&key[..], None));
+        book.change(removals).map_err(io::Error::other)?;
     }
 }
 

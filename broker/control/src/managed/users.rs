@@ -58,10 +58,10 @@ impl ManagedUsers {
     pub(super) fn open(folder: &Path) -> io::Result<Self> {
         let register = Register::open(folder, CACHE_BYTES)?;
         let head = register.find(b"")?;
-        let count = match head {
+        let mut count = match &head {
             None => 0,
             Some(head) => {
-                let text = core::str::from_utf8(&head).ok();
+                let text = core::str::from_utf8(head).ok();
                 let numbers = text.and_then(|text| text.split_once(' '));
                 let count = numbers.and_then(|(format, count)| {
                     let count = count.parse().ok();
@@ -71,6 +71,14 @@ impl ManagedUsers {
                 count.ok_or_else(|| io::Error::other(wrong()))?
             }
         };
+        if head.is_some() && register.is_restored() {
+            count = 0;
+            register.walk(b"", &mut |_, _| {
+                count += 1;
+                ControlFlow::Continue(())
+            })?;
+            register.change([], &mut |_| self::head(count, 0, &mut 0))?;
+        }
         Ok(Self {
             register: Some(register),
             count: Mutex::new(count),

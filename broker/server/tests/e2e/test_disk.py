@@ -1,6 +1,9 @@
 """A disk that is slow or breaks: nothing is acknowledged that is not on it, and what needs no disk goes on."""
 
+import json
+import shutil
 import time
+import urllib.error
 
 import pytest
 
@@ -63,6 +66,11 @@ def test_a_disk_that_breaks(broker):
         acknowledged += 1
         assert acknowledged < 200, "the disk does not break"
     until(lambda: broker.metrics()['skein_store_state{state="failed"}'] == 1, "the store has failed")
+    for key in ("", None):
+        with pytest.raises(urllib.error.HTTPError) as refusal:
+            broker.ask("GET", "/status?format=json", key=key)
+        status = json.load(refusal.value)
+        assert (refusal.value.code, status["ready"], status["store"]) == (503, False, "failed")
     # Who needs no disk goes on.
     listener = broker.client("l")
     listener.subscribe(("live", 1))
@@ -72,3 +80,18 @@ def test_a_disk_that_breaks(broker):
     again(broker, True)
     client = broker.client("s", **kept(wire.V5))
     assert client.payloads(acknowledged) == [str(number).encode() for number in range(acknowledged)]
+
+
+def test_a_full_store_answers_a_returning_session(broker):
+    if shutil.disk_usage(broker.folder).free >= 1 << 40:
+        pytest.skip("the largest reserve does not fill this disk")
+    client = broker.client("s", **kept(wire.V5))
+    client.subscribe(("a", 1))
+    client.disconnect()
+    broker.client("p").publish("a", "x", 1)
+    again(broker, False, {"store.wait_max": "200ms", "store.reserve_bytes": "1024GB"})
+    broker.expect_log("waits for room")
+    broker.client("new", code=0x97, **kept(wire.V5))
+    broker.client("s", code=0x97, **kept(wire.V5))
+    again(broker, True, {"store.reserve_bytes": 0})
+    assert broker.client("s", **kept(wire.V5)).payloads(1) == [b"x"]

@@ -301,6 +301,23 @@ def test_out_of_file_descriptors(idle):
     broker.stop()
 
 
+def test_connections_leave_descriptors_for_the_store_and_the_api(idle):
+    broker = limited(idle, 400).start()
+    inside = broker.client("inside")
+    for client in [broker.dial() for _ in range(400)]:
+        try:
+            client.send(wire.connect(wire.V5, ""))
+        except OSError:
+            pass
+    until(lambda: "open_files_exhausted" in broker.log(), "connections are refused")
+    # A checkpoint makes the store open a new log and new tables.
+    assert inside.publish("kept", "1", 1, retain=True).code < 0x80
+    broker.ask("PUT", "/store/checkpoints", "a", timeout=30)
+    assert inside.publish("kept", "2", 1, retain=True).code < 0x80
+    assert broker.metrics()['skein_store_state{state="healthy"}'] == 1
+    broker.stop()
+
+
 def test_no_cpu_while_idle(broker):
     """Two hundred silent clients with keep alive cost no processor time worth mention."""
     for number in range(200):

@@ -42,13 +42,17 @@ impl OpenStore {
     }
 }
 
-/// Opens the store, or makes one that is keyed by `seed`.
-pub(crate) fn open(settings: &StoreSettings, seed: Seed) -> Result<OpenStore, StartError> {
+/// Opens the store, or makes one that is keyed by `seed`. One that has just been imported takes the seed of the `cluster`.
+pub(crate) fn open(
+    settings: &StoreSettings,
+    seed: Seed,
+    cluster: Option<Seed>,
+) -> Result<OpenStore, StartError> {
     let options = Options {
         memory_bytes: settings.memory_bytes,
         reserve_bytes: settings.reserve_bytes,
     };
-    let opened = Database::open(&settings.folder, options, seed);
+    let opened = Database::open_to_serve(&settings.folder, options, seed, cluster);
     let (database, opened) = opened.map_err(|error| refused(settings, &error))?;
     let settings = Settings {
         sync_interval: settings.sync_interval,

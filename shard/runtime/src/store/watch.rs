@@ -4,6 +4,7 @@ use std::error::Error;
 use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
 
+use store_model::StoreState;
 use store_rocks::Store;
 
 use super::StoreFigures;
@@ -37,6 +38,13 @@ impl StoreWatch {
         let store = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let store = store.as_ref()?;
         Some(figures(&store.stats(), store.space().ok().as_ref()))
+    }
+
+    /// Whether the store has failed. Never waits for the disk.
+    #[must_use]
+    pub fn has_failed(&self) -> bool {
+        let store = self.0.try_read();
+        store.is_ok_and(|store| store.as_ref().map(Store::state) == Some(StoreState::Failed))
     }
 
     /// Copies everything that is stored by now into the new folder `to`, whose parent is there, while

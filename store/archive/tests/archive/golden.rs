@@ -1,5 +1,8 @@
-//! An archive of version 1, which every later program must read.
+//! An archive of each version, which every later program must read.
 
+use std::convert::Infallible;
+
+use store_archive::{Attachment, Item, export_with};
 use store_memory::Image;
 use store_model::{Family, Sink};
 
@@ -7,6 +10,8 @@ use crate::record::{archive, read, store};
 
 /// Each frame in hexadecimal, header first.
 const VERSION_1: &str = include_str!("version_1.txt");
+
+const VERSION_2: &str = include_str!("version_2.txt");
 
 fn unhex(line: &str) -> Vec<u8> {
     let digits: Vec<_> = line.chars().map(|digit| digit.to_digit(16)).collect();
@@ -24,7 +29,7 @@ fn an_archive_of_version_1_is_read() {
     let bytes: Vec<u8> = VERSION_1.lines().flat_map(unhex).collect();
     let mut records = Image::default();
     let (header, count) = read(&bytes, &mut |item| {
-        if let store_archive::Item::Record {
+        if let Item::Record {
             family, key, value, ..
         } = item
         {
@@ -43,4 +48,48 @@ fn an_archive_of_version_1_is_read() {
     assert_eq!(count, VERSION_1.lines().count() - 2);
     // This program writes the same; one that writes another version reads this one.
     assert_eq!(archive(&store), bytes);
+}
+
+#[test]
+fn an_archive_of_version_2_is_read_with_its_attachments() {
+    let attachments = [
+        Attachment::File {
+            path: "changes.json",
+            chunk: b"{}",
+        },
+        Attachment::Entry {
+            path: "users",
+            key: b"alice",
+            value: b":$plain$x",
+        },
+    ];
+    let bytes: Vec<u8> = VERSION_2.lines().flat_map(unhex).collect();
+    let mut expected = attachments.iter();
+    let (_, count) = read(&bytes, &mut |item| {
+        if let Item::Attachment(found) = item {
+            assert_eq!(Some(&found), expected.next());
+        }
+    })
+    .expect("it is whole");
+    assert_eq!(expected.next(), None);
+    assert_eq!(count, VERSION_1.lines().count() - 2 + attachments.len());
+    let mut written = Vec::new();
+    let exported = export_with(
+        &store(),
+        |attach| attachments.into_iter().try_for_each(attach),
+        &mut |more| {
+            written.extend_from_slice(more);
+            Ok::<(), Infallible>(())
+        },
+    );
+    assert_eq!(
+        exported.expect("an image can be read").bytes,
+        bytes.len() as u64
+    );
+    assert_eq!(written, bytes);
+    for at in 0..bytes.len() {
+        let mut changed = bytes.clone();
+        changed[at] ^= 1;
+        assert!(read(&changed, &mut |_| {}).is_err(), "byte {at}");
+    }
 }

@@ -173,7 +173,7 @@ pub(crate) fn read(
         match decoder.frame(frame)? {
             Item::End if behind.is_empty() => return Ok((header, records)),
             Item::End => return Err(ArchiveError::Trailing),
-            record @ Item::Record { .. } => show(record),
+            record @ (Item::Attachment(_) | Item::Record { .. }) => show(record),
         }
         (rest, records) = (behind, records + 1);
     }

@@ -1,14 +1,17 @@
 //! Logs that a loss of power has cut or changed.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use store_model::{EntryPlace, Family, Number, Operation};
-use store_rocks::Settings;
+use store_rocks::{LogDamage, Settings, check, check_log, damage_reports};
+use tempfile::TempDir;
 
 use crate::operations::enqueue;
 use crate::oracle::Oracle;
-use crate::rig::{batch, image, open, start, write};
+use crate::rig::{OPTIONS, batch, image, open, patient, start, stored, until, write};
 
 const GROUPS: u64 = 20;
 
@@ -30,7 +33,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// The log with the most in it.
-fn log(folder: &Path) -> PathBuf {
+pub(crate) fn log(folder: &Path) -> PathBuf {
     let files = fs::read_dir(folder.join("records")).expect("it is a folder");
     let paths = files.map(|file| file.expect("it can be listed").path());
     let logs = paths.filter(|path| path.extension().is_some_and(|end| end == "log"));
@@ -87,39 +90,137 @@ fn a_cut_log_ends_with_the_last_whole_group() {
     assert_eq!(last, 0);
 }
 
+/// Changes the bytes of the log in a copy of the store.
+fn changed(folder: &Path, change: impl FnOnce(&mut [u8])) -> TempDir {
+    let copied = tempfile::tempdir().expect("there is room");
+    copy(folder, copied.path());
+    let path = log(copied.path());
+    let mut bytes = fs::read(&path).expect("it can be read");
+    change(&mut bytes);
+    fs::write(&path, bytes).expect("there is room");
+    copied
+}
+
+/// The numbers of `1..=groups` that a start does not find in the queue.
+pub(crate) fn missing(folder: &Path, groups: u64) -> Vec<u64> {
+    let image = stored(folder);
+    let number =
+        |key: &[u8]| u64::from_be_bytes(*key.last_chunk().expect("a key ends with a number"));
+    let found: BTreeSet<_> = image
+        .prefixed(Family::Queue, &[])
+        .map(|(key, _)| number(key))
+        .collect();
+    (1..=groups)
+        .filter(|number| !found.contains(number))
+        .collect()
+}
+
+fn damage(folder: &Path) -> Option<LogDamage> {
+    check_log(folder).expect("the log can be read")
+}
+
 #[test]
-fn a_changed_byte_ends_the_log() {
+fn a_changed_byte_in_the_last_group_is_a_torn_tail() {
     let folder = tempfile::tempdir().expect("there is room");
     store(folder.path(), GROUPS);
-    let length = fs::metadata(log(folder.path())).expect("it is there").len();
-    for back in [3, 700] {
-        let copied = tempfile::tempdir().expect("there is room");
-        copy(folder.path(), copied.path());
-        let path = log(copied.path());
-        let mut bytes = fs::read(&path).expect("it can be read");
-        let at = usize::try_from(length - back).expect("a short log");
-        bytes[at] ^= 0x10;
-        fs::write(&path, bytes).expect("there is room");
-        let count = found(copied.path());
+    let copied = changed(folder.path(), |bytes| bytes[bytes.len() - 3] ^= 0x10);
+    assert_eq!(damage(copied.path()), None);
+    assert_eq!(found(copied.path()), GROUPS - 1);
+    assert_eq!(damage_reports(copied.path()), []);
+}
+
+#[test]
+fn every_changed_byte_before_the_last_group_is_found() {
+    let folder = tempfile::tempdir().expect("there is room");
+    store(folder.path(), 2);
+    let before_last = fs::metadata(log(folder.path())).expect("it is there").len();
+    let folder = tempfile::tempdir().expect("there is room");
+    store(folder.path(), 3);
+    let path = log(folder.path());
+    let bytes = fs::read(&path).expect("it can be read");
+    for at in 0..usize::try_from(before_last).expect("a short log") {
+        let mut changed = bytes.clone();
+        changed[at] ^= 0x10;
+        fs::write(&path, changed).expect("there is room");
+        let damage = damage(folder.path()).unwrap_or_else(|| panic!("byte {at}"));
         assert!(
-            count < GROUPS && (back > 3 || count == GROUPS - 1),
-            "{count}"
+            damage.offset <= at as u64 && damage.lost_writes > 0,
+            "byte {at}: {damage}"
         );
     }
 }
 
-/// The database reads its log in pieces of 32 KiB, of which a change costs the rest.
 #[test]
-fn what_is_behind_a_changed_byte_does_not_count_however_much_it_is() {
+fn a_changed_byte_costs_its_group_and_is_reported() {
     let folder = tempfile::tempdir().expect("there is room");
     store(folder.path(), 800);
-    let path = log(folder.path());
-    let mut bytes = fs::read(&path).expect("it can be read");
-    assert!(bytes.len() > 3 << 15, "{} bytes", bytes.len());
-    bytes[20_000] ^= 0x10;
-    fs::write(&path, bytes).expect("there is room");
-    let count = found(folder.path());
-    assert!((1..200).contains(&count), "{count}");
+    let copied = changed(folder.path(), |bytes| {
+        assert!(bytes.len() > 3 << 15, "{} bytes", bytes.len());
+        let key = 100_u64.to_be_bytes();
+        let at = bytes.windows(8).rposition(|bytes| bytes == key);
+        bytes[at.expect("it is in the log")] ^= 0x10;
+    });
+    let folder = copied.path();
+    let (path, damage) = (log(folder), damage(folder).expect("it is damaged"));
+    let original = fs::read(&path).expect("it can be read");
+    assert_eq!(damage.file, path);
+    assert!(
+        damage.lost_writes <= 2 && damage.later_writes >= 700,
+        "{damage}"
+    );
+    let checked = check(folder, OPTIONS).expect("it can be opened");
+    assert_eq!(checked.damaged_files, [damage.to_string()]);
+    assert_eq!(missing(folder, 800), [100]);
+    // The report outlasts further starts, and so does the log as it was.
+    assert_eq!(missing(folder, 800), [100]);
+    let kept = folder.join("records.damaged");
+    assert_eq!(damage_reports(folder), [(kept.clone(), damage.to_string())]);
+    let name = path.file_name().expect("a file has a name");
+    assert!(fs::read(kept.join(name)).expect("it is kept") == original);
+    assert_eq!(self::damage(folder), None);
+}
+
+/// Without the lengths, what looks like a record may be a client's payload: a start goes on at the next block of 32 KiB.
+#[test]
+fn a_zeroed_sector_costs_the_rest_of_its_block() {
+    let folder = tempfile::tempdir().expect("there is room");
+    store(folder.path(), 800);
+    let copied = changed(folder.path(), |bytes| bytes[20_480..24_576].fill(0));
+    let damage = damage(copied.path()).expect("it is damaged");
+    let missing = missing(copied.path(), 800);
+    let lost = missing.len() as u64;
+    assert!(
+        (20..120).contains(&lost) && missing[0] + lost - 1 == missing[missing.len() - 1],
+        "{missing:?}"
+    );
+    assert!(damage.lost_writes >= lost, "{damage}");
+}
+
+/// A power loss may keep later pages of the log and lose earlier ones, if none of them was synced.
+#[test]
+fn a_gap_among_unsynced_groups_is_a_torn_tail() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let settings = Settings {
+        sync_interval: Duration::from_hours(1),
+        ..Settings::default()
+    };
+    let (store, mut ports) = start(folder.path(), 1, settings);
+    for number in 1..=GROUPS {
+        let next = patient(number, vec![enqueue(number, &[7], 0)]);
+        ports[0].submit(next).expect("the ring has room");
+        until("it is written", || store.stats().groups == number);
+    }
+    let middle = fs::metadata(log(folder.path())).expect("it is there").len() / 2;
+    let middle = usize::try_from(middle).expect("a short log");
+    let unsynced = changed(folder.path(), |bytes| bytes[middle] ^= 0x10);
+    assert_eq!(damage(unsynced.path()), None);
+    assert!((1..GROUPS - 1).contains(&found(unsynced.path())));
+    // The first of these syncs them, and the second shows that.
+    for number in GROUPS + 1..=GROUPS + 2 {
+        write(&mut ports[0], number, vec![enqueue(number, &[7], 0)]);
+    }
+    let synced = changed(folder.path(), |bytes| bytes[middle] ^= 0x10);
+    assert!(damage(synced.path()).is_some());
 }
 
 /// Logs are written in the place of old ones, whose groups are still behind the end of the new.
@@ -149,6 +250,7 @@ fn what_an_old_log_held_does_not_come_back() {
     let killed = tempfile::tempdir().expect("there is room");
     copy(folder.path(), killed.path());
     drop((store, ports));
+    assert_eq!(damage(killed.path()), None);
     let (database, _) = open(killed.path());
     let image = image(&database);
     let found = image.prefixed(Family::Queue, &[]).map(|(key, _)| {

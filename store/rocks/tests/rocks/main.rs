@@ -8,6 +8,7 @@
 #[path = "../../../memory/tests/memory/answers.rs"]
 mod answers;
 mod archives;
+mod backups;
 mod books;
 mod checks;
 mod copies;
@@ -23,6 +24,7 @@ mod operations;
 mod oracle;
 mod readers;
 mod refusals;
+mod repairs;
 mod rig;
 mod samples;
 #[path = "../../../memory/tests/memory/script.rs"]

@@ -1,0 +1,41 @@
+//! The alarm about writes that a start found lost in a damaged write-ahead log.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::conditions::{Condition, State};
+
+/// Reports of lost writes, each with the folder that holds it. Deleting that folder acknowledges the loss.
+#[derive(Debug)]
+pub(super) struct Damage(Vec<(PathBuf, String)>);
+
+impl Damage {
+    /// Only opening a database finds such damage, so the reports are read once.
+    pub(super) fn read(data_dir: Option<&Path>) -> Self {
+        Self(
+            data_dir
+                .map(store_rocks::damage_reports)
+                .unwrap_or_default(),
+        )
+    }
+
+    /// `None` if every loss is acknowledged.
+    pub(super) fn condition(&self) -> Option<Condition> {
+        let open = self.0.iter().filter(|(folder, _)| folder.exists());
+        let sentence = |(folder, report): &(PathBuf, String)| {
+            format!(
+                "{report} and recovered; delete {} to clear this alarm",
+                folder.display()
+            )
+        };
+        let sentences: Vec<_> = open.map(sentence).collect();
+        (!sentences.is_empty()).then(|| Condition {
+            name: "store_damaged".into(),
+            state: State::Bad,
+            patience: Duration::ZERO,
+            message: sentences.join(". "),
+            details: BTreeMap::from([("incidents".into(), sentences.len() as u64)]),
+        })
+    }
+}

@@ -1,0 +1,204 @@
+//! The state in a broker's data directory beside the store: which of it a backup holds, and copies of it.
+//!
+//! A backup takes everything that [`is_excluded`] does not name, so a feature that keeps a file, a folder or a
+//! [`Book`] there needs no code for it. A file must be replaced by renaming, so that a copy is never half written.
+
+pub(crate) mod attachments;
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use crate::checkpoint::sync_folder;
+use crate::limits::STATE_DEPTH_MAX;
+use crate::{Book, wal};
+
+/// The store's folder in a data directory.
+pub(crate) const STORE: &str = "store";
+
+/// Names that say which node of a cluster this is. No second node may have the same.
+pub(crate) const IDENTITY: [&str; 3] = ["node", "nodes", "quic.reset"];
+
+/// The store, which is backed up by its records, and other backups.
+const STORES: [&str; 3] = [STORE, "archives", "checkpoints"];
+
+/// Diagnostics, caches, what every start writes anew, and what belongs to the file system.
+const LOCAL: [&str; 9] = [
+    "alarms.json",
+    "api.address",
+    "api.key",
+    "crl",
+    "history",
+    "log",
+    "lost+found",
+    "ocsp",
+    "traces",
+];
+
+/// Whether a name at the top of a data directory is left out of backups.
+fn is_excluded(name: &str) -> bool {
+    let is_local = |extension| ["log", "skein", wal::DAMAGED].contains(&extension);
+    [&IDENTITY[..], &STORES, &LOCAL]
+        .iter()
+        .any(|names| names.contains(&name))
+        || name.starts_with('.')
+        || name.split('.').skip(1).any(is_local)
+}
+
+/// Whether a backup may hold this path, relative to the data directory and with `/` between its parts.
+fn is_included(path: &str) -> bool {
+    let is_name = |part: &str| !["", ".", ".."].contains(&part);
+    // A file that is being written has the extension `new`.
+    let is_finished = path.rsplit_once('.').is_none_or(|(_, end)| end != "new");
+    is_finished && path.split('/').all(is_name) && !path.split('/').take(1).any(is_excluded)
+}
+
+/// A file or a book.
+#[derive(Debug)]
+pub(crate) struct Item {
+    /// Relative to the data directory.
+    pub(crate) path: String,
+    pub(crate) is_book: bool,
+}
+
+/// Everything that a backup of `data_dir` holds beside the store, sorted by path.
+pub(crate) fn items(data_dir: &Path) -> io::Result<Vec<Item>> {
+    let (mut items, mut folders) = (Vec::new(), vec![String::new()]);
+    while let Some(prefix) = folders.pop() {
+        let folder = data_dir.join(&prefix);
+        if prefix.matches('/').count() > STATE_DEPTH_MAX {
+            let why = format!("is nested deeper than {STATE_DEPTH_MAX} folders");
+            return Err(at(&folder, &io::Error::other(why)));
+        }
+        for entry in fs::read_dir(&folder).map_err(|error| at(&folder, &error))? {
+            let entry = entry?;
+            let name = entry.file_name().into_string();
+            let not_text = |_| at(&entry.path(), &io::Error::other("the name is not UTF-8"));
+            let path = format!("{prefix}{}", name.map_err(not_text)?);
+            if !is_included(&path) {
+                continue;
+            }
+            // A symbolic link is followed only to a book, which may live on another disk.
+            let (kind, is_book) = (entry.file_type()?, Book::is_in(&entry.path()));
+            if is_book || kind.is_file() {
+                items.push(Item { path, is_book });
+            } else if kind.is_dir() {
+                folders.push(path + "/");
+            }
+        }
+    }
+    items.sort_by(|one, other| one.path.cmp(&other.path));
+    Ok(items)
+}
+
+/// Copies all state but the store from `data_dir` into the existing folder `to`, while the broker in this process runs.
+/// Each file and each book is consistent in itself. The copy is on the disk when this returns.
+///
+/// # Errors
+///
+/// With the path that can't be read or written.
+pub fn copy_state(data_dir: &Path, to: &Path) -> io::Result<()> {
+    for item in items(data_dir)? {
+        let (source, target) = (data_dir.join(&item.path), to.join(&item.path));
+        let copied = with_parent(to, &target, || {
+            if item.is_book {
+                Book::snapshot(&source, &target)
+            } else {
+                copy_file(&source, &target)
+            }
+        });
+        match copied {
+            // The broker has deleted it meanwhile.
+            Err(_) if !source.exists() => {}
+            copied => copied.map_err(|error| at(&source, &error))?,
+        }
+    }
+    Ok(())
+}
+
+/// Reads every book in the data directory of a stopped broker and describes the damage in them. Writes nothing.
+///
+/// # Errors
+///
+/// If the directory can't be listed.
+pub fn check_state(data_dir: &Path) -> io::Result<Vec<String>> {
+    let books = items(data_dir)?.into_iter().filter(|item| item.is_book);
+    let damage = books.filter_map(|item| Book::check(&data_dir.join(item.path)).err());
+    Ok(damage.map(|error| error.to_string()).collect())
+}
+
+/// The folders in which starts have kept damaged write-ahead logs, each with the report of what was lost.
+#[must_use]
+pub fn damage_reports(data_dir: &Path) -> Vec<(PathBuf, String)> {
+    let list = |folder: &Path, extension: &str| {
+        let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+        let mut paths: Vec<_> = entries.map(|entry| entry.path()).collect();
+        paths.retain(|path| path.extension().is_some_and(|end| end == extension));
+        paths.sort();
+        paths
+    };
+    let folders = [data_dir.join(STORE), data_dir.into()];
+    let mut reports = Vec::new();
+    for folder in folders.iter().flat_map(|folder| list(folder, wal::DAMAGED)) {
+        for file in list(&folder, wal::REPORT) {
+            let text =
+                fs::read_to_string(&file).unwrap_or_else(|error| at(&file, &error).to_string());
+            reports.push((folder.clone(), text.trim_end().to_owned()));
+        }
+    }
+    reports
+}
+
+/// Creates the folders between `root` and `target`, calls `create`, and syncs them.
+pub(crate) fn with_parent(
+    root: &Path,
+    target: &Path,
+    create: impl FnOnce() -> io::Result<()>,
+) -> io::Result<()> {
+    target.parent().map_or(Ok(()), create_private)?;
+    create()?;
+    let folders = target.ancestors().skip(1);
+    folders
+        .take_while(|folder| folder.starts_with(root))
+        .try_for_each(sync_folder)
+}
+
+pub(crate) fn create_private(folder: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(folder)
+}
+
+/// Copies a file with its permissions, and syncs the copy.
+pub(crate) fn copy_file(from: &Path, to: &Path) -> io::Result<()> {
+    fs::copy(from, to)?;
+    File::open(to)?.sync_all()
+}
+
+/// Adds the path to an error.
+pub(crate) fn at(path: &Path, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_holds_no_path_that_is_local_or_leads_outside() {
+        for path in ["users", "changes.json", "plugins/log", "plugins/a.log.wasm"] {
+            assert!(is_included(path), "{path}");
+        }
+        let outside = ["", "/etc/passwd", "..", "../a", "a/../../b", "a//b", "./a"];
+        let local = [
+            "node",
+            "store/lock",
+            "api.key",
+            "import.skein",
+            "skein.log.1",
+            "a/b.new",
+        ];
+        for path in outside.into_iter().chain(local) {
+            assert!(!is_included(path), "{path}");
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Files and books of a data directory on their way into an archive and back.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use store_archive::Attachment;
+
+use super::{at, copy_file, create_private, is_included, items, with_parent};
+use crate::book::Loader;
+use crate::limits::IMPORT_GROUP_BYTES;
+use crate::{Book, Existing};
+
+/// Passes all state of a stopped broker's data directory, or of a copy, to `attach`.
+pub(crate) fn export(
+    data_dir: &Path,
+    attach: &mut dyn FnMut(Attachment<'_>) -> io::Result<()>,
+) -> io::Result<()> {
+    for item in items(data_dir)? {
+        let (path, source) = (item.path.as_str(), data_dir.join(&item.path));
+        if item.is_book {
+            let book = Book::open_to_read(&source).map_err(io::Error::other)?;
+            book.entries(&mut |key, value| attach(Attachment::Entry { path, key, value }))?;
+            continue;
+        }
+        let file = File::open(&source).map_err(|error| at(&source, &error))?;
+        let mut chunk = Vec::new();
+        loop {
+            chunk.clear();
+            let read = (&file)
+                .take(IMPORT_GROUP_BYTES as u64)
+                .read_to_end(&mut chunk);
+            read.map_err(|error| at(&source, &error))?;
+            attach(Attachment::File {
+                path,
+                chunk: &chunk,
+            })?;
+            if chunk.len() < IMPORT_GROUP_BYTES {
+                break;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Attachments of an archive, unpacked into a folder of their own until the archive is known to be intact.
+pub(crate) struct Staging {
+    folder: PathBuf,
+    /// The book that entries are being added to, with its path.
+    book: Option<(String, Loader)>,
+}
+
+/// What became of an archive's files and books.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RestoredState {
+    /// Files that were written and books that were merged, relative to the data directory.
+    pub restored: Vec<String>,
+    /// Files that exist with other content and were left as they are, under [`Existing::Keep`].
+    pub kept: Vec<String>,
+}
+
+impl Staging {
+    pub(crate) const fn new(folder: PathBuf) -> Self {
+        Self { folder, book: None }
+    }
+
+    pub(crate) fn add(&mut self, attachment: Attachment<'_>) -> io::Result<()> {
+        let (Attachment::Entry { path, .. } | Attachment::File { path, .. }) = attachment;
+        if !is_included(path) {
+            let why = format!("the archive holds the path {path:?}, which no backup may have");
+            return Err(io::Error::other(why));
+        }
+        match attachment {
+            Attachment::Entry { key, value, .. } => {
+                if self.book.as_ref().is_none_or(|(open, _)| open != path) {
+                    self.finish()?;
+                    let loader = Loader::open(&self.folder.join(path), Existing::Replace)?;
+                    self.book = Some((path.into(), loader));
+                }
+                let (_, loader) = self.book.as_mut().expect("it was opened above");
+                loader.put(key, value)
+            }
+            Attachment::File { chunk, .. } => {
+                let target = self.folder.join(path);
+                target.parent().map_or(Ok(()), create_private)?;
+                let mut options = OpenOptions::new();
+                options.create(true).append(true).mode(0o600);
+                options.open(target)?.write_all(chunk)
+            }
+        }
+    }
+
+    /// Closes the book that is being filled.
+    pub(crate) fn finish(&mut self) -> io::Result<()> {
+        self.book
+            .take()
+            .map_or(Ok(()), |(_, loader)| loader.finish())
+    }
+
+    /// Puts the files into `data_dir` and merges the books with those that are there. Safe to repeat.
+    pub(crate) fn apply(&self, data_dir: &Path, existing: Existing) -> io::Result<RestoredState> {
+        let mut state = RestoredState::default();
+        if !self.folder.exists() {
+            return Ok(state);
+        }
+        for item in items(&self.folder)? {
+            let (source, target) = (self.folder.join(&item.path), data_dir.join(&item.path));
+            if !item.is_book && existing == Existing::Keep && target.exists() {
+                if fs::read(&source)? != fs::read(&target)? {
+                    state.kept.push(item.path);
+                }
+                continue;
+            }
+            let applied = with_parent(data_dir, &target, || {
+                if item.is_book {
+                    let book = Book::open_to_read(&source).map_err(io::Error::other)?;
+                    let mut loader = Loader::open(&target, existing)?;
+                    book.entries(&mut |key, value| loader.put(key, value))?;
+                    return loader.finish();
+                }
+                let new = target.with_added_extension("new");
+                copy_file(&source, &new)?;
+                fs::rename(new, &target)
+            });
+            applied.map_err(|error| at(&target, &error))?;
+            state.restored.push(item.path);
+        }
+        Ok(state)
+    }
+}

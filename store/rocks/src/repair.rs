@@ -1,0 +1,229 @@
+//! A new data directory from everything that is readable in a damaged one.
+//!
+//! The tables are copied into a scratch database and every intact batch of the logs is replayed on top. An export and
+//! an import of that then drop the records that refer to lost ones, recount shared messages, and check the result.
+
+use std::fs::{self, File};
+use std::hash::{BuildHasher as _, RandomState};
+use std::io::{self, BufReader, BufWriter};
+use std::ops::ControlFlow;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use rocksdb::{DB, Options as DbOptions, WriteBatch};
+use store_archive::{ExportError, Exported};
+use store_model::{Family, FormatError, MetaKey, Sink, Source, Stored, check_format};
+use thiserror::Error;
+
+use crate::checkpoint::sync_folder;
+use crate::data_dir::{IDENTITY, Item, STORE, at, copy_file, create_private, items, with_parent};
+use crate::open::{RECORDS, lock_to_read};
+use crate::swap::clear;
+use crate::view::View;
+use crate::{
+    Book, Database, DiskError, Existing, ImportError, OpenError, Options, ReadError, import, mend,
+    wal,
+};
+
+/// Why there is no repaired copy. The original is unchanged, and nothing is left of the copy.
+#[derive(Debug, Error)]
+pub enum RepairError {
+    /// The target must be new.
+    #[error("{} already exists; a repair writes a new folder", .0.display())]
+    Exists(PathBuf),
+    /// The recovered records can't be written out.
+    #[error(transparent)]
+    Export(#[from] ExportError<ReadError, io::Error>),
+    /// A file can't be read or written.
+    #[error(transparent)]
+    File(#[from] io::Error),
+    /// The new store can't be built.
+    #[error(transparent)]
+    Import(#[from] ImportError),
+    /// There is no store, it is in use, or a newer version wrote it.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// The scratch database can't be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The scratch database can't be written.
+    #[error(transparent)]
+    Write(#[from] DiskError),
+}
+
+/// What a repair saved.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Repaired {
+    /// The records of the new store, and how many were left out as damaged.
+    pub saved: Exported,
+    /// Damaged and missing files, a sentence for each.
+    pub damage: Vec<String>,
+}
+
+/// Saves what is readable of the store in `store`, and of the other state in `data_dir`, into the new data directory `to`.
+/// The broker must be stopped. Only reads the originals.
+///
+/// # Errors
+///
+/// [`RepairError`].
+pub fn repair(
+    store: &Path,
+    data_dir: Option<&Path>,
+    to: &Path,
+    options: Options,
+) -> Result<Repaired, RepairError> {
+    let _lock = lock_to_read(store)?;
+    let records = store.join(RECORDS);
+    if !records.is_dir() {
+        let folder = store.into();
+        return Err(OpenError::Missing { folder }.into());
+    }
+    if to.symlink_metadata().is_ok() {
+        return Err(RepairError::Exists(to.into()));
+    }
+    // Listed first, because the target may be inside.
+    let state = data_dir.map(|folder| items(folder).map(|items| (folder, items)));
+    let state = state.transpose()?;
+    create_private(to).map_err(|error| at(to, &error))?;
+    let repaired = repair_store(&records, to, options).and_then(|mut repaired| {
+        if let Some((data_dir, items)) = state {
+            repair_state(data_dir, items, to, &mut repaired.damage)?;
+        }
+        sync_folder(to)?;
+        Ok(repaired)
+    });
+    if repaired.is_err() {
+        // The first error is the one to report.
+        _ = clear(to);
+    }
+    repaired
+}
+
+fn repair_state(
+    data_dir: &Path,
+    mut items: Vec<Item>,
+    to: &Path,
+    damage: &mut Vec<String>,
+) -> io::Result<()> {
+    // The copy replaces the original, so it is the same node.
+    let identity = IDENTITY.iter().filter(|name| data_dir.join(name).is_file());
+    items.extend(identity.map(|name| Item {
+        path: (*name).into(),
+        is_book: false,
+    }));
+    for item in items {
+        let (source, target) = (data_dir.join(&item.path), to.join(&item.path));
+        let copied = with_parent(to, &target, || {
+            if item.is_book {
+                Book::repair(&source, &target).map(|found| damage.extend(found))
+            } else {
+                copy_file(&source, &target)
+            }
+        });
+        copied.map_err(|error| at(&source, &error))?;
+    }
+    Ok(())
+}
+
+fn repair_store(records: &Path, to: &Path, options: Options) -> Result<Repaired, RepairError> {
+    let work = to.join(".repair");
+    let mut damage = Vec::from_iter(wal::scan(records)?.map(|damage| damage.to_string()));
+    let scratch = copy_tables(records, &work, options, &mut damage)?;
+    // A batch names column families by number, and every store creates them in the same order.
+    for log in wal::live_logs(records)? {
+        log.batches(&mut |batch| {
+            let written = scratch.rocks().write(WriteBatch::from_data(batch));
+            written.map_err(io::Error::other)
+        })?;
+    }
+    restore_meta(&scratch)?;
+    let archive = work.join("archive");
+    let saved = scratch.export(&mut BufWriter::new(File::create(&archive)?))?;
+    let scratch_path = scratch.path().to_owned();
+    drop(scratch);
+    clear(&scratch_path)?;
+    let mut archive = BufReader::new(File::open(archive)?);
+    import(&to.join(STORE), options, &mut archive, Existing::Keep)?;
+    clear(&work)?;
+    Ok(Repaired { saved, damage })
+}
+
+/// A new database in `work` with the content of all readable tables, which are only seen through symbolic links.
+fn copy_tables(
+    records: &Path,
+    work: &Path,
+    options: Options,
+    damage: &mut Vec<String>,
+) -> Result<Database, RepairError> {
+    let (links, scratch) = (work.join("links"), work.join("scratch"));
+    link_tables(records, &links, true)?;
+    if let Err(error) = mend::copy(work, &links, &scratch, options) {
+        let (OpenError::Damaged { reason, .. } | OpenError::Database { reason, .. }) = error else {
+            return Err(error.into());
+        };
+        damage.push(reason.replace(&links.display().to_string(), &records.display().to_string()));
+        // The manifest is unusable or names an unusable table: `RocksDB` builds one from the tables that it can read.
+        clear(work)?;
+        link_tables(records, &links, false)?;
+        DB::repair(&DbOptions::default(), &links).map_err(io::Error::other)?;
+        for entry in fs::read_dir(links.join("lost")).into_iter().flatten() {
+            if let Ok(table) = fs::read_link(entry?.path()) {
+                damage.push(format!(
+                    "table {} is unreadable and left out",
+                    table.display()
+                ));
+            }
+        }
+        // Adds the families that have no table.
+        drop(Database::open_tables(work, links.clone(), options, None)?);
+        mend::copy(work, &links, &scratch, options)?;
+    }
+    Ok(Database::open_tables(work, scratch, options, None)?)
+}
+
+fn link_tables(records: &Path, links: &Path, with_manifest: bool) -> io::Result<()> {
+    fs::create_dir_all(links)?;
+    for entry in fs::read_dir(records.canonicalize()?)? {
+        let entry = entry?;
+        let (name, path) = (entry.file_name(), entry.path());
+        let is_manifest = name == "CURRENT" || name.as_encoded_bytes().starts_with(b"MANIFEST-");
+        if path.extension().is_some_and(|end| end == "sst") || with_manifest && is_manifest {
+            symlink(path, links.join(name))?;
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the store's own records where they are lost or out of date.
+fn restore_meta(database: &Database) -> Result<(), RepairError> {
+    let format = View::of(database).value(Family::Meta, MetaKey::Format.as_bytes())?;
+    if let Some(Err(error @ FormatError::Newer { .. })) = format.map(|value| check_format(&value)) {
+        return Err(OpenError::from(error).into());
+    }
+    let (mut highest, mut seed) = (0, RandomState::new().hash_one(0));
+    for family in Family::ALL {
+        database.walk(family, &mut |key, value| {
+            let number = match Stored::decode(family, key, value) {
+                Ok(Stored::Seed(stored)) => {
+                    seed = stored;
+                    0
+                }
+                Ok(Stored::Body(number, _) | Stored::Next(number) | Stored::Session(number, _)) => {
+                    number.0
+                }
+                Ok(Stored::Delayed(place, _)) => place.number.0,
+                Ok(Stored::Entry(place, _)) => place.number.0,
+                Ok(Stored::Flight(_, flight)) => flight.rank.0,
+                Ok(Stored::Receipt(place, _)) if !place.origin.is_of_link() => place.origin.0,
+                _ => 0,
+            };
+            highest = number.max(highest);
+            ControlFlow::Continue(())
+        })?;
+    }
+    let mut group = database.group();
+    for (key, number) in [(MetaKey::Next, highest + 1), (MetaKey::Seed, seed)] {
+        group.put(Family::Meta, key.as_bytes(), &key.value(number));
+    }
+    Ok(database.write_now(&group)?)
+}

@@ -1,0 +1,88 @@
+//! Giving an imported store the hash seed of the cluster that it joins.
+
+use std::fs::{self, File};
+use std::io;
+use std::ops::ControlFlow;
+use std::path::Path;
+
+use store_model::{Family, MetaKey, Sink, Stored, StoredReceipt, is_taken_over};
+use wire_message::Seed;
+
+use crate::checkpoint::sync_folder;
+use crate::open::{failed, unreadable};
+use crate::{Database, Group, OpenError, Opened, Options};
+
+/// The file, among the records, that marks a store whose seed came from an archive and that no broker has used since.
+const MARK: &str = "IMPORTED";
+
+pub(crate) fn mark_imported(records: &Path) -> io::Result<()> {
+    File::create(records.join(MARK))?;
+    sync_folder(records)
+}
+
+pub(crate) fn is_imported(records: &Path) -> bool {
+    records.join(MARK).exists()
+}
+
+impl Database {
+    /// Like [`Self::open`], for a broker that is going to serve from the store. If the store has just been imported and
+    /// `cluster` is the seed that all nodes share, the store takes that seed. Otherwise it keeps its own for good.
+    ///
+    /// # Errors
+    ///
+    /// [`OpenError`].
+    pub fn open_to_serve(
+        folder: &Path,
+        options: Options,
+        seed: Seed,
+        cluster: Option<Seed>,
+    ) -> Result<(Self, Opened), OpenError> {
+        let (database, mut opened) = Self::open(folder, options, seed)?;
+        if !is_imported(database.path()) {
+            return Ok((database, opened));
+        }
+        if let Some(seed) = cluster.filter(|seed| *seed != opened.seed) {
+            database.reseed(folder, seed)?;
+            opened.seed = seed;
+        }
+        fs::remove_file(database.path().join(MARK)).map_err(|error| OpenError::Folder {
+            folder: folder.into(),
+            error,
+        })?;
+        Ok((database, opened))
+    }
+
+    /// Receipts of a QoS 2 message that only some shards stored name these by the old seed, and go.
+    fn reseed(&self, folder: &Path, seed: Seed) -> Result<(), OpenError> {
+        let (mut group, mut receipts) = (self.group(), Vec::<StoredReceipt>::new());
+        let walked = self.walk(Family::Receipts, &mut |key, value| {
+            if let Ok(Stored::Receipt(key, receipt)) = Stored::decode(Family::Receipts, key, value)
+            {
+                let message = receipts.first().map(|it| (it.key.origin, it.key.packet_id));
+                if message != Some((key.origin, key.packet_id)) {
+                    drop_if_partial(&mut receipts, &mut group);
+                }
+                receipts.push(StoredReceipt { key, receipt });
+            }
+            ControlFlow::Continue(())
+        });
+        walked.map_err(|error| unreadable(folder, &error))?;
+        drop_if_partial(&mut receipts, &mut group);
+        let key = MetaKey::Seed;
+        group.put(Family::Meta, key.as_bytes(), &key.value(seed.0));
+        self.write_now(&group)
+            .map_err(|error| failed(folder, error))
+    }
+}
+
+/// Empties `receipts`, which are those of one message.
+fn drop_if_partial(receipts: &mut Vec<StoredReceipt>, group: &mut Group<'_>) {
+    if !is_taken_over(receipts) {
+        for receipt in &*receipts {
+            let mut key = Vec::new();
+            receipt.key.write_to(&mut key);
+            group.delete(Family::Receipts, &key);
+        }
+    }
+    receipts.clear();
+}
