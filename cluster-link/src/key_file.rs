@@ -50,8 +50,8 @@ impl KeyFile {
     pub fn parse(text: &str) -> Result<Self, KeyFileError> {
         let (mut seed, mut sending, mut accepted) = (None, None, None);
         for (number, line) in (1..).zip(text.lines()) {
-            let line = line.trim();
-            if line.is_empty() || line.starts_with('#') {
+            let line = line.split('#').next().unwrap_or_default().trim();
+            if line.is_empty() {
                 continue;
             }
             let wrong = KeyFileError::Line(number);

@@ -27,7 +27,7 @@ pub fn templates(data: &[u8]) {
         }
     }
     let translated = [rules_of_emqx(rules), rules_of_mosquitto(rules)];
-    for rules in translated.into_iter().flatten() {
+    for rules in translated.into_iter().flatten().map(|it| it.rules) {
         assert!(parse_rules(&rules).is_ok(), "{rules}");
     }
 }

@@ -21,7 +21,7 @@ use wire_mqtt::ReasonCode;
 use x509_cert::der::DateTime;
 
 use crate::rule::Condition;
-use crate::syntax::{RuleError, parse_conditions};
+use crate::syntax::{RuleError, parse_conditions, without_comment};
 
 pub use by::BannedBy;
 
@@ -85,12 +85,8 @@ impl Bans {
     pub fn parse(text: &str, seed: Seed) -> Result<Self, Vec<RuleError>> {
         let mut bans = Self::new(seed);
         let mut errors = Vec::new();
-        for (line, text) in (1..).zip(text.lines()) {
-            let text = text.trim();
-            if text.is_empty() || text.starts_with('#') {
-                continue;
-            }
-            match ban(text) {
+        for (line, text) in wire_text::lines(text) {
+            match without_comment(text, ban) {
                 Ok(ban) => bans.push(ban),
                 Err(message) => errors.push(RuleError { line, message }),
             }

@@ -1,39 +1,72 @@
-//! Rules of other brokers in our words.
+//! Translates the ACL files of other brokers.
 
+mod differences;
 mod emqx;
 mod term;
 
 use crate::syntax::{RuleError, parse_rules};
+use differences::{ALLOW_BY_NAME, Origin};
 
 pub use emqx::rules_of_emqx;
 
+/// The ACL file of another broker in Skein's syntax.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Translation {
+    /// The rules, one per line.
+    pub rules: String,
+    /// Where they behave differently than the original, by the original's lines.
+    pub warnings: Vec<RuleError>,
+}
+
+impl Translation {
+    /// Checks the translation of one line, and warns of differences in meaning.
+    fn check(&mut self, line: usize, rules: &str, origin: Origin) -> Result<(), String> {
+        let rules = parse_rules(rules).map_err(|errors| {
+            let reasons = errors.iter().map(|error| error.message.as_str());
+            let reasons = reasons.collect::<Vec<_>>().join("; ");
+            format!("cannot be translated: {reasons}")
+        })?;
+        for warning in rules.iter().flat_map(|rule| differences::of(rule, origin)) {
+            self.warn(line, warning);
+        }
+        Ok(())
+    }
+
+    fn warn(&mut self, line: usize, message: &str) {
+        let is_per_file = message == ALLOW_BY_NAME;
+        let earlier = self.warnings.iter().rev();
+        let mut earlier = earlier.take_while(|it| is_per_file || it.line == line);
+        if !earlier.any(|it| it.message == message) {
+            let message = message.to_owned();
+            self.warnings.push(RuleError { line, message });
+        }
+    }
+}
+
 /// Translates an ACL file of Mosquitto (`acl_file`).
 ///
-/// There the rules of a user come before patterns, in both of them what denies comes before what allows
-/// whatever the order of the lines, and what nothing allows is denied. So do the rules that this makes, with
-/// `authorization.no_match = deny`. One thing is stricter: a subscription that would receive what is denied is
-/// refused, where Mosquitto drops single messages.
+/// Mosquitto evaluates a user's rules before patterns, in both groups `deny` before the rest whatever the order
+/// of the lines, and denies what no rule allows. So does the result, with `authorization.no_match = deny`.
 ///
 /// # Errors
 ///
 /// Every line that is not understood.
-pub fn rules_of_mosquitto(text: &str) -> Result<String, Vec<RuleError>> {
+pub fn rules_of_mosquitto(text: &str) -> Result<Translation, Vec<RuleError>> {
     // Of users and of patterns, denying and allowing.
     let mut rules = [const { String::new() }; 4];
-    let mut errors = Vec::new();
-    // Lines before the first user are for those who have no name.
+    let (mut translation, mut errors) = (Translation::default(), Vec::new());
+    // Lines before the first user are for clients without a user name.
     let mut whom = "anonymous".to_owned();
-    for (line, text) in (1..).zip(text.lines()) {
-        let text = text.trim();
-        if text.is_empty() || text.starts_with('#') {
-            continue;
-        }
+    for (line, text) in wire_text::lines(text) {
         let (word, rest) = split(text);
         let rule = match word {
             "user" if rest.is_empty() => Err("names nobody"),
             "user" => {
                 whom = format!("user {}", quote(rest));
                 continue;
+            }
+            "topic" | "pattern" if rest.contains("${") => {
+                Err("contains `${`, which is text in Mosquitto but a placeholder in Skein")
             }
             "topic" => translate(&whom, rest),
             "pattern" => {
@@ -42,8 +75,11 @@ pub fn rules_of_mosquitto(text: &str) -> Result<String, Vec<RuleError>> {
             }
             _ => Err("is neither `user`, `topic` nor `pattern`"),
         };
-        let rule = rule.map_err(ToOwned::to_owned);
-        match rule.and_then(checked) {
+        let rule = rule.map_err(ToOwned::to_owned).and_then(|rule| {
+            translation.check(line, &rule, Origin::Mosquitto)?;
+            Ok(rule)
+        });
+        match rule {
             Ok(rule) => {
                 let allows = usize::from(rule.starts_with("allow"));
                 rules[usize::from(word == "pattern") * 2 + allows].push_str(&rule);
@@ -54,22 +90,11 @@ pub fn rules_of_mosquitto(text: &str) -> Result<String, Vec<RuleError>> {
             }),
         }
     }
+    translation.rules = rules.concat();
     if errors.is_empty() {
-        Ok(rules.concat())
+        Ok(translation)
     } else {
         Err(errors)
-    }
-}
-
-/// Rules in our words, if they are any: what stands there may mean nothing here, such as a topic that is none.
-fn checked(rules: String) -> Result<String, String> {
-    match parse_rules(&rules) {
-        Ok(_) => Ok(rules),
-        Err(errors) => {
-            let reasons = errors.iter().map(|error| error.message.as_str());
-            let reasons = reasons.collect::<Vec<_>>().join("; ");
-            Err(format!("means nothing here: {reasons}"))
-        }
     }
 }
 
@@ -96,7 +121,7 @@ fn translate(whom: &str, rest: &str) -> Result<String, &'static str> {
 /// A text that stands for itself.
 pub(crate) fn quote(text: &str) -> String {
     let is_special = |character: char| character.is_whitespace() || [',', '"'].contains(&character);
-    let is_word = ["eq", "qos", "retain"].contains(&text);
+    let is_word = ["", "eq", "qos", "retain"].contains(&text);
     if !(is_word || text.starts_with('~') || text.contains(is_special)) {
         return text.to_owned();
     }
@@ -118,7 +143,7 @@ mod tests {
         let text = "# ours\ntopic read news\nuser roger\ntopic foo/bar\ntopic read $SYS/#\n\
                     topic deny foo/secret\nuser a b\ntopic write x, y\n\
                     pattern write clients/%c/%u/state\npattern deny foo/#\ntopic qos";
-        let rules = rules_of_mosquitto(text).expect("valid");
+        let rules = rules_of_mosquitto(text).expect("valid").rules;
         assert_eq!(
             rules,
             "deny user roger publish,subscribe foo/secret\n\
@@ -134,6 +159,24 @@ mod tests {
     }
 
     #[test]
+    fn differences_in_meaning_are_reported_by_line() {
+        let text = "pattern write a/%c\npattern read $SYS/#\nuser bob\ntopic read home/#\n\
+                    topic write b\ntopic deny c";
+        let warnings = rules_of_mosquitto(text).expect("valid").warnings;
+        let expected = [
+            "line 4: here and in all other rules, a user name counts only after",
+            "line 4: a subscription wider than this topic",
+            "line 6: this rule denies only authenticated users",
+            "line 6: a wildcard subscription that overlaps",
+        ];
+        assert_eq!(warnings.len(), expected.len(), "{warnings:?}");
+        for (warning, start) in warnings.iter().zip(expected) {
+            assert!(warning.to_string().starts_with(start), "{warning}");
+        }
+        assert!(rules_of_mosquitto("topic read a/${clientid}").is_err());
+    }
+
+    #[test]
     fn what_can_not_be_translated_is_told() {
         let errors =
             rules_of_mosquitto("user u\ntopic read\nwrite a\ntopic\ntopic a b\nuser\ntopic a#");
@@ -146,7 +189,7 @@ mod tests {
                 "line 4: `topic` names no topic",
                 "line 5: `topic a b` is for something else than read, write, readwrite or deny",
                 "line 6: `user` names nobody",
-                "line 7: `topic a#` means nothing here: the topic `a#` has a wildcard that does not fill a whole level, or levels after #",
+                "line 7: `topic a#` cannot be translated: the topic `a#` has a wildcard that does not fill a whole level, or levels after #",
             ]
         );
     }

@@ -49,9 +49,9 @@ pub use chain::{
     ScramServer, Step,
 };
 pub use expression::{Expression, ExpressionError};
-pub use import::{rules_of_emqx, rules_of_mosquitto};
+pub use import::{Translation, rules_of_emqx, rules_of_mosquitto};
 pub use names::{Names, NamesError};
-pub use newcomer::{Newcomer, NewcomersError, NewcomersFile, Secret};
+pub use newcomer::{Newcomer, NewcomersFile, Secret};
 pub use password::{HashError, HashMemory, Password, hash_password};
 pub use pattern::{Level, Pattern, PatternError, Placeholder};
 pub use penalties::{Attempt, Penalties, PenaltySettings};
@@ -61,6 +61,6 @@ pub use rulebook::{BookRule, RuleList, Rulebook, RulebookError, Whose};
 pub use rules::RuleSet;
 pub use scram::{ScramForm, ScramHash, scram_password};
 pub use syntax::{RuleError, parse_rules, rules_of_file};
-pub use table::{table_record, table_values};
+pub use table::{Cells, Column, Table, TableRow, table_record};
 pub use token::{Algorithm, KeyError, KeySet, TokenKey, TokenSettings, Tokens};
 pub use users::{User, UserKey, UserProblem, Users, UsersError, can_be_user};

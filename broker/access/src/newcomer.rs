@@ -10,7 +10,7 @@ use crate::backend::HashForm;
 use crate::password::{Password, speaks};
 use crate::users::{User, can_be_user};
 
-pub use file::{NewcomersError, NewcomersFile};
+pub use file::NewcomersFile;
 
 /// Somebody who is to become a user.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,6 +127,26 @@ impl Newcomer {
     #[must_use]
     pub const fn is_plain(&self) -> bool {
         matches!(self.secret, Secret::Plain(_))
+    }
+
+    /// Whether the hash is a bare digest, which does not say how it was made.
+    #[must_use]
+    pub fn has_bare_hash(&self) -> bool {
+        matches!(&self.secret, Secret::Hash(hash, _) if !speaks(hash))
+    }
+
+    /// How a bare digest was interpreted to make `user`, such as `sha256 with the salt as prefix`.
+    #[must_use]
+    pub fn assumed_hash(&self, user: &User) -> Option<String> {
+        let text = self.has_bare_hash().then(|| user.password.to_text())?;
+        let parts: Vec<_> = text.split('$').skip(1).take(3).collect();
+        Some(match parts[..] {
+            ["plain", ..] => "plain text".to_owned(),
+            ["pbkdf2", function, rounds] => format!("pbkdf2 with {function}, {rounds} iterations"),
+            [function, "none", _] => format!("{function} without a salt"),
+            [function, position, _] => format!("{function} with the salt as {position}"),
+            _ => return None,
+        })
     }
 
     /// The user that he becomes. `form` is how passwords were hashed whose hash does not say so, and how new ones are; `chance` is

@@ -20,7 +20,7 @@ use crate::names::Names;
 use crate::pattern::Pattern;
 use crate::rule::{Actions, Condition, Effect, Rule, RuleOrigin, network};
 
-/// What is wrong with a rule.
+/// An error or a warning about one line of a file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {message}")]
 pub struct RuleError {
@@ -32,6 +32,12 @@ pub struct RuleError {
 
 const WHOM: &str =
     "for whom? `all`, `anonymous`, `user`, `client`, `attribute`, `from`, `listener` or `zone`";
+
+const AMBIGUOUS: &str = "`#` could be a topic or start a comment here: move the comment to its own \
+    line, or separate topics with commas";
+
+/// Places in a line that are tried as the start of a comment. Later ones are not.
+const COMMENT_STARTS_MAX: usize = 8;
 
 /// Reads rules, in order. Empty lines and those that begin with `#` say nothing.
 ///
@@ -50,17 +56,15 @@ pub fn parse_rules(text: &str) -> Result<Vec<Rule>, Vec<RuleError>> {
 pub fn rules_of_file(file: &str, text: &str) -> Result<Vec<Rule>, Vec<RuleError>> {
     let file = Arc::<str>::from(file);
     let (mut rules, mut errors) = (Vec::new(), Vec::new());
-    for (line, text) in (1..).zip(text.lines()) {
-        let text = text.trim();
-        if text.is_empty() || text.starts_with('#') {
-            continue;
-        }
-        match Words::read(text).and_then(|mut words| rule(&mut words)) {
-            Ok(rule) => {
-                let (file, text) = (Arc::clone(&file), text.into());
-                let origin = Some(Box::new(RuleOrigin { file, line, text }));
-                rules.push(Rule { origin, ..rule });
-            }
+    for (line, text) in wire_text::lines(text) {
+        let parse = |text: &str| {
+            let rule = rule(&mut Words::read(text)?)?;
+            let (file, text) = (Arc::clone(&file), text.into());
+            let origin = Some(Box::new(RuleOrigin { file, line, text }));
+            Ok(Rule { origin, ..rule })
+        };
+        match without_comment(text, parse) {
+            Ok(rule) => rules.push(rule),
             Err(message) => errors.push(RuleError { line, message }),
         }
     }
@@ -69,6 +73,35 @@ pub fn rules_of_file(file: &str, text: &str) -> Result<Vec<Rule>, Vec<RuleError>
     } else {
         Err(errors)
     }
+}
+
+/// Parses a line that may end in a comment.
+///
+/// `#` is also a topic filter and may be part of a name. It starts a comment only if the line is
+/// invalid otherwise, and only where it cannot be meant as a topic.
+pub(crate) fn without_comment<T>(
+    line: &str,
+    parse: impl Fn(&str) -> Result<T, String>,
+) -> Result<T, String> {
+    let mut error = match parse(line) {
+        Ok(parsed) => return Ok(parsed),
+        Err(error) => error,
+    };
+    for at in wire_text::comment_starts(line).take(COMMENT_STARTS_MAX) {
+        let comment = line[at + 1..].trim_start();
+        // More likely the topic `#` after a forgotten comma.
+        if comment.is_empty() || comment.starts_with(',') {
+            continue;
+        }
+        let Ok(parsed) = parse(line[..at].trim_end()) else {
+            continue;
+        };
+        if parse(&line[..=at]).is_err() {
+            return Ok(parsed);
+        }
+        AMBIGUOUS.clone_into(&mut error);
+    }
+    Err(error)
 }
 
 /// Reads conditions without a rule, and one word after `last` if that follows.

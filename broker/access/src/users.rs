@@ -54,6 +54,11 @@ pub enum UserProblem {
     /// Two lines for one name.
     #[error("the user is there already")]
     Again,
+    /// ` #` in a plain password, which could also start a comment.
+    #[error(
+        "` #` after a plain password is ambiguous: move the comment to its own line, or write `name:\"$plain$password\"`"
+    )]
+    Comment,
     /// See [`HashError`].
     #[error("{0}")]
     Hash(#[from] HashError),
@@ -90,11 +95,7 @@ impl Users {
     pub fn parse(text: &str, seed: Seed) -> Result<Self, UsersError> {
         let mut users = Map::with_hasher(seed);
         let (mut decoy, mut examples) = (None, Vec::new());
-        for (line, text) in (1..).zip(text.lines()) {
-            let text = text.trim_end_matches('\r');
-            if text.trim().is_empty() || text.starts_with('#') {
-                continue;
-            }
+        for (line, text) in wire_text::lines(text) {
             let at = |problem| UsersError { line, problem };
             let (name, user) = User::parse(text).map_err(at)?;
             decoy.get_or_insert_with(|| user.password.clone());
@@ -174,13 +175,29 @@ impl User {
     ///
     /// # Errors
     ///
-    /// [`UserProblem::Name`], [`UserProblem::Quotes`] and [`UserProblem::Hash`].
+    /// Every [`UserProblem`] but [`UserProblem::Again`].
     pub fn parse(line: &str) -> Result<(Cow<'_, str>, Self), UserProblem> {
         let (name, text) = split(line).ok_or(UserProblem::Name)?;
         if name.is_empty() {
             return Err(UserProblem::Name);
         }
-        let user = Self::new(text).map_err(|error| {
+        let text = text.trim();
+        let comment = wire_text::comment_starts(text).next();
+        let user = if let Some((hash, rest)) = text.strip_prefix('"').and_then(unquoted) {
+            match wire_text::lines(rest).next() {
+                None => Self::new(&hash),
+                Some(_) => Err(HashError::Damaged),
+            }
+        } else if let Some(at) = comment {
+            if text.starts_with("$plain$") {
+                return Err(UserProblem::Comment);
+            }
+            // A salt may contain ` #`, too.
+            Self::new(text[..at].trim_end()).or_else(|_| Self::new(text))
+        } else {
+            Self::new(text)
+        };
+        let user = user.map_err(|error| {
             if error == HashError::Kind && text.contains(':') {
                 UserProblem::Quotes
             } else {
@@ -216,7 +233,10 @@ impl User {
     pub fn line(&self, name: &str) -> String {
         let is_plain = !name.contains(':')
             && !name.starts_with(|first: char| first.is_whitespace() || SIGNS.contains(&first));
-        let text = self.to_text();
+        let mut text = self.to_text();
+        if text.trim_end() != text || wire_text::comment_starts(&text).next().is_some() {
+            text = quoted(&text);
+        }
         if is_plain {
             format!("{name}:{text}")
         } else {
@@ -266,6 +286,22 @@ mod tests {
         let line = "a:$plain$x:superuser";
         let (name, user) = User::parse(line).expect("valid");
         assert_eq!(user.line(&name), line);
+    }
+
+    #[test]
+    fn spaces_and_comments_around_a_user_are_ignored() {
+        let hash = format!("$sha256$none$${}", "00".repeat(32));
+        let text = format!("  a:$plain$x \t\n  # note\nb: {hash}:superuser  # note: 1\n");
+        let users = Users::parse(&text, Seed(1)).expect("valid");
+        assert!(users.find("a").expect("there").password.is(b"x"));
+        assert!(users.find("b").expect("there").superuser);
+        let ambiguous = User::parse("a:$plain$x # note").err();
+        assert_eq!(ambiguous, Some(UserProblem::Comment));
+        for text in ["$plain$x ", "$plain$x # \"y\":superuser"] {
+            let user = User::new(text).expect("valid");
+            let line = user.line("a") + " # note";
+            assert_eq!(User::parse(&line), Ok(("a".into(), user)));
+        }
     }
 
     #[test]

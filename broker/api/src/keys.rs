@@ -65,6 +65,11 @@ pub enum KeyProblem {
     /// Two lines have the same name.
     #[error("another line has the same name")]
     Again,
+    /// ` #` in a plain secret, which could also start a comment.
+    #[error(
+        "` #` after a plain secret is ambiguous: move the comment to its own line, or add the role before it"
+    )]
+    Comment,
     /// The name is empty.
     #[error("a name stands before the first colon")]
     Name,
@@ -176,6 +181,20 @@ impl FromStr for KeyLine {
     }
 }
 
+/// A line without its trailing comment. Names and plain secrets may contain ` #` themselves.
+fn without_comment(line: &str) -> Result<&str, KeyProblem> {
+    let name = line.find(':').unwrap_or(line.len());
+    let Some(at) = wire_text::comment_starts(line).find(|at| *at > name) else {
+        return Ok(line);
+    };
+    let fields = &line[name + 1..at];
+    if fields.contains(':') || fields.starts_with(HASHED) {
+        Ok(line[..at].trim_end())
+    } else {
+        Err(KeyProblem::Comment)
+    }
+}
+
 /// When a key ends.
 fn end(text: &str) -> Result<UnixMillis, KeyProblem> {
     time::parse(text).ok_or(KeyProblem::Until)
@@ -223,12 +242,10 @@ impl Keys {
     /// The number of the first line that is no key, and why.
     pub fn parse(text: &str) -> Result<Self, (usize, KeyProblem)> {
         let mut keys = Self::default();
-        for (number, line) in (1..).zip(text.lines()) {
-            let line = line.trim();
-            if !line.is_empty() && !line.starts_with('#') {
-                let added = line.parse().and_then(|line| keys.add(line));
-                added.map_err(|problem| (number, problem))?;
-            }
+        for (number, line) in wire_text::lines(text) {
+            let key = without_comment(line).and_then(str::parse);
+            let added = key.and_then(|key| keys.add(key));
+            added.map_err(|problem| (number, problem))?;
         }
         Ok(keys)
     }

@@ -70,7 +70,7 @@ pub use guard::{ApiSettings, guard};
 pub use keys::{KeyLine, KeyProblem, KeyRing, Keys, Role};
 pub use problem::ErrorCode;
 pub use router::document;
-pub use rules::{OwnRules, RuleRecord};
+pub use rules::{OwnRules, RuleRecord, is_rules_table};
 pub use scopes::{Scope, Scopes};
 pub use time::text as time_text;
 pub use watch::packet_line;

@@ -20,6 +20,7 @@ use crate::listing::{NamesQuery, PageMeta, page_by_name};
 use crate::problem::{ErrorCode, Problem};
 use crate::users::work;
 
+pub use file::is_rules_table;
 pub use record::{OwnRules, RuleRecord};
 
 /// Clients or users whose rules come at once, at the most. More: refused.

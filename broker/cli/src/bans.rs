@@ -1,13 +1,12 @@
 //! `skein bans`: who may not connect to a running broker.
 
-use std::fs;
 use std::io::{self, Write};
-use std::path::Path;
 
-use broker_access::table_values;
+use broker_access::{BannedBy, Cells, Column, RuleError, Table};
 use serde_json::{Deserializer, Map, Value, json};
 
 use crate::broker::{Broker, Undone, encoded, outcome};
+use crate::import_file::ImportFile;
 use crate::{BansCommand, Outcome};
 
 const PATH: &str = "/api/v5/banned";
@@ -15,7 +14,14 @@ const PATH: &str = "/api/v5/banned";
 const BULK: &str = "/api/v5/banned/bulk";
 
 /// What a table can say of a ban.
-const COLUMNS: [&str; 6] = ["as", "who", "until", "reason", "by", "at"];
+const COLUMNS: [Column; 6] = [
+    Column::new("as", Cells::Keyword),
+    Column::new("who", Cells::Text),
+    Column::new("until", Cells::Trimmed),
+    Column::new("reason", Cells::Text),
+    Column::new("by", Cells::Text),
+    Column::new("at", Cells::Trimmed),
+];
 
 /// Does what was asked for.
 ///
@@ -48,7 +54,7 @@ pub fn bans(
         BansCommand::Import { file, broker } => {
             let json = broker.json;
             let broker = Broker::of(broker, environment);
-            broker.and_then(|broker| import(&broker, file, json, out))
+            broker.and_then(|broker| import(&broker, &ImportFile::read(file)?, json, out, errors))
         }
         BansCommand::List { broker } => {
             let json = broker.json;
@@ -59,11 +65,18 @@ pub fn bans(
     outcome(done, errors)
 }
 
-fn import(broker: &Broker, file: &Path, json: bool, out: &mut dyn Write) -> Result<(), Undone> {
-    let unable = |why: String| Undone::Unable(format!("{}: {why}", file.display()));
-    let text = fs::read_to_string(file).map_err(|error| unable(error.to_string()))?;
-    let bans = read(text.trim_start_matches('\u{feff}')).map_err(unable)?;
-    let said = broker.ask("POST", BULK, &Value::from(bans).to_string())?;
+fn import(
+    broker: &Broker,
+    file: &ImportFile<'_>,
+    json: bool,
+    out: &mut dyn Write,
+    errors: &mut dyn Write,
+) -> Result<(), Undone> {
+    let (bans, warnings) = read(&file.text).map_err(|why| Undone::Unable(file.message(why)))?;
+    file.check_count(bans.len(), "bans")?;
+    file.warn(warnings, errors)?;
+    let said = broker.ask("POST", BULK, &Value::from(bans).to_string());
+    let said = said.map_err(|undone| file.blame(undone))?;
     if json {
         return Ok(writeln!(out, "{said}")?);
     }
@@ -72,10 +85,10 @@ fn import(broker: &Broker, file: &Path, json: bool, out: &mut dyn Write) -> Resu
     Ok(writeln!(out, "{added} added")?)
 }
 
-/// The bans of a file: a table, a list of objects, or objects one behind the other.
-fn read(text: &str) -> Result<Vec<Value>, String> {
-    if !text.trim_start().starts_with(['[', '{']) {
-        return of_table(text);
+/// The bans of a file: a table, a list of objects, or objects one behind the other. With them, warnings.
+fn read(text: &str) -> Result<(Vec<Value>, Vec<RuleError>), String> {
+    if !text.trim().is_empty() && !text.trim_start().starts_with(['[', '{']) {
+        return of_table(text).map_err(|error| error.to_string());
     }
     let parts = Deserializer::from_str(text).into_iter::<Value>();
     let parts = parts.collect::<Result<Vec<_>, _>>();
@@ -88,51 +101,30 @@ fn read(text: &str) -> Result<Vec<Value>, String> {
         | Value::String(_)
         | Value::Object(_)) => vec![ban],
     });
-    Ok(bans.collect())
+    Ok((bans.collect(), Vec::new()))
 }
 
-/// Rows below the names of their columns. A value may have ends of lines in it, if it stands in quotes.
-fn of_table(text: &str) -> Result<Vec<Value>, String> {
-    let (mut columns, mut bans) = (None, Vec::new());
-    let (mut row, mut begin) = (String::new(), 1);
-    for (number, line) in (1..).zip(text.lines()) {
-        if row.is_empty() {
-            begin = number;
+fn of_table(text: &str) -> Result<(Vec<Value>, Vec<RuleError>), RuleError> {
+    let mut table = Table::open(text, &COLUMNS, &["as", "who"])?;
+    let bans = table.by_ref().map(|row| {
+        let row = row?;
+        let problem = if BannedBy::named(row.value("as")).is_none() {
+            let kinds = BannedBy::ALL.map(BannedBy::name).join(", ");
+            Some(format!("`as` must be one of {kinds}"))
         } else {
-            row.push('\n');
-        }
-        row += line;
-        if row.is_empty() || row.matches('"').count() % 2 == 1 {
-            continue;
-        }
-        let wrong = |why: &str| format!("line {begin}: {why}");
-        let values = table_values(&row);
-        let unquoted = "a value with a quote in it must stand in quotes";
-        let values = values.ok_or_else(|| wrong(unquoted))?;
-        row.clear();
-        let Some(columns) = &columns else {
-            let unknown = values.iter().find(|it| !COLUMNS.contains(&it.as_str()));
-            if let Some(name) = unknown {
-                let known = COLUMNS.join(", ");
-                return Err(wrong(&format!("the column `{name}` is none of {known}")));
-            }
-            columns = Some(values);
-            continue;
+            row.value("who")
+                .is_empty()
+                .then(|| "`who` is empty".to_owned())
         };
-        if values.len() != columns.len() {
-            let (values, columns) = (values.len(), columns.len());
-            return Err(wrong(&format!("{values} values for {columns} columns")));
+        if let Some(message) = problem {
+            let line = row.line;
+            return Err(RuleError { line, message });
         }
-        let fields = columns.iter().cloned().zip(values);
-        let fields = fields.filter(|(_, text)| !text.is_empty());
-        let fields = fields.map(|(name, text)| (name, Value::from(text)));
-        bans.push(Value::Object(fields.collect::<Map<_, _>>()));
-    }
-    if row.is_empty() {
-        Ok(bans)
-    } else {
-        Err(format!("line {begin}: a quote has no end"))
-    }
+        let fields = row.fields.into_iter().filter(|(_, text)| !text.is_empty());
+        let fields = fields.map(|(name, text)| (name.to_owned(), Value::from(text)));
+        Ok(Value::Object(fields.collect::<Map<_, _>>()))
+    });
+    Ok((bans.collect::<Result<_, _>>()?, table.into_warnings()))
 }
 
 fn list(broker: &Broker, json: bool, out: &mut dyn Write) -> Result<(), Undone> {
@@ -169,16 +161,21 @@ mod tests {
         let lines = format!("{}\n{}\n", bans[0], bans[1]);
         let list = Value::from(bans.to_vec()).to_string();
         for text in [table, &lines, &list] {
-            assert_eq!(read(text).as_deref(), Ok(&bans[..]), "{text}");
+            assert_eq!(read(text), Ok((bans.to_vec(), Vec::new())), "{text}");
         }
-        assert_eq!(read(""), Ok(Vec::new()));
+        assert_eq!(read(""), Ok((Vec::new(), Vec::new())));
     }
 
     #[test]
     fn mistakes_are_told_with_their_lines() {
         for (text, told) in [
-            ("as,name\n", "line 1: the column `name` is none of as, who"),
-            ("as,who\nclientid", "line 2: 1 values for 2 columns"),
+            ("as,name\n", "line 1: there is no column `who`"),
+            ("as,who\nemail,a", "line 2: `as` must be one of clientid"),
+            ("as,who\nclientid,", "line 2: `who` is empty"),
+            (
+                "as,who\nclientid",
+                "line 2: there are 1 values for 2 columns",
+            ),
             ("as,who\nclientid,\"c\n\n", "line 2: a quote has no end"),
             ("as,who\n\nclientid,c\"d\"", "line 3: a value with a quote"),
             ("[{]", "line 1 column 3"),

@@ -22,7 +22,7 @@ use self::tls::{BrokerTls, Known};
 use crate::{BrokerArguments, Outcome};
 
 /// The configuration of a broker that was installed from a package.
-const INSTALLED: &str = "/etc/skein/skein.conf";
+pub(crate) const INSTALLED: &str = "/etc/skein/skein.conf";
 
 /// The type of most bodies.
 pub(crate) const JSON: &str = "application/json";
@@ -126,7 +126,7 @@ impl Broker {
             (scheme.to_owned(), config.api.bind.0)
         });
         let address = format!("{scheme}://{at}");
-        let key = fs::read_to_string(file).map_err(|error| {
+        let key = broker_config::read_text(file).map_err(|error| {
             let file = file.display();
             format!("ask the broker at {address}: read its API key in {file}: {error}")
         })?;

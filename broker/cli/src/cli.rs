@@ -206,7 +206,7 @@ pub enum ClusterCommand {
 /// Looks at a configuration, or changes that of a running broker.
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// Name every mistake in FILE; exit code 1 if there is one
+    /// Check FILE and every file that it names, as `skein run` would; exit code 1 if there is a mistake
     Check {
         /// Configuration file
         file: PathBuf,

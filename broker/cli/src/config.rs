@@ -8,7 +8,7 @@ use crate::broker::{Broker, Query, Undone, outcome, report};
 use crate::config_diff::config_diff;
 use crate::config_reset::config_reset;
 use crate::config_show::show;
-use crate::{BrokerArguments, ConfigCommand, Outcome, config_check};
+use crate::{BrokerArguments, ConfigCommand, Outcome, StartCheck, config_check};
 
 /// Does what was asked for and says what came of it to `out`, or why it can't be done to `errors`. `environment` is
 /// that of the broker's configuration.
@@ -19,11 +19,12 @@ use crate::{BrokerArguments, ConfigCommand, Outcome, config_check};
 pub fn config(
     command: &ConfigCommand,
     environment: impl IntoIterator<Item = (String, String)>,
+    start_check: StartCheck,
     out: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> io::Result<Outcome> {
     let done = match command {
-        ConfigCommand::Check { file } => return config_check(file, environment, out),
+        ConfigCommand::Check { file } => return config_check(file, environment, start_check, out),
         ConfigCommand::Diff { broker } => match config_diff(broker, environment, out) {
             Ok(0) => Ok(()),
             Ok(_) => return Ok(Outcome::Refused),

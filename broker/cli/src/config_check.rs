@@ -3,28 +3,58 @@
 use std::io::{self, Write};
 use std::path::Path;
 
-use crate::Outcome;
+use broker_config::Config;
 
-/// Writes every mistake in `file` to `out`, one a line, or that there is none.
+use crate::Outcome;
+use crate::broker::INSTALLED;
+
+/// What is wrong with the files, addresses and processors that a configuration names.
+#[derive(Debug, Default)]
+pub struct StartProblems {
+    /// What would keep the broker from starting.
+    pub errors: Vec<String>,
+    /// What might not.
+    pub warnings: Vec<String>,
+}
+
+/// Looks for [`StartProblems`]. The server provides it, as it has the code that a start runs.
+pub type StartCheck = fn(&Config) -> StartProblems;
+
+/// Writes every mistake in `file` and in what it names to `out`, one a line, or that there is none.
 ///
-/// The variables of `environment` count, because they would when the broker runs.
+/// The variables of `environment` and the saved runtime changes count, as they would at a start.
+/// For the installed configuration, this moves to the working directory of the service.
 ///
 /// # Errors
 ///
-/// Only if `out` fails.
+/// If `out` fails, or that directory can't be entered.
 pub fn config_check(
     file: &Path,
     environment: impl IntoIterator<Item = (String, String)>,
+    start_check: StartCheck,
     out: &mut dyn Write,
 ) -> io::Result<Outcome> {
-    match broker_config::load(Some(file), environment) {
-        Ok(_) => {
-            writeln!(out, "{}: no mistakes", file.display())?;
-            Ok(Outcome::Done)
-        }
+    let is_installed = file == Path::new(INSTALLED) && file.exists();
+    if let Some(folder) = file.parent().filter(|_| is_installed) {
+        std::env::set_current_dir(folder)?;
+    }
+    let found = match broker_config::load_in_force(Some(file), environment) {
+        Ok(loaded) => start_check(&loaded.config),
         Err(error) => {
             writeln!(out, "{error}")?;
-            Ok(Outcome::Refused)
+            return Ok(Outcome::Refused);
         }
+    };
+    let file = file.display();
+    for warning in &found.warnings {
+        writeln!(out, "{file}: warning: {warning}")?;
     }
+    for error in &found.errors {
+        writeln!(out, "{file}: {error}")?;
+    }
+    if !found.errors.is_empty() {
+        return Ok(Outcome::Refused);
+    }
+    writeln!(out, "{file}: no mistakes")?;
+    Ok(Outcome::Done)
 }

@@ -17,6 +17,7 @@ mod config_show;
 mod data;
 mod describe;
 mod escape;
+mod import_file;
 mod keys;
 mod listeners;
 mod operate;
@@ -40,7 +41,7 @@ pub use cli::{
 pub use clients::{clients, subscriptions};
 pub use cluster::cluster;
 pub use config::config;
-pub use config_check::config_check;
+pub use config_check::{StartCheck, StartProblems, config_check};
 pub use config_show::config_show;
 pub use data::data;
 pub use describe::describe;

@@ -4,10 +4,13 @@ mod running;
 
 use std::io::{self, Read, Write};
 
-use broker_access::{rules_of_emqx, rules_of_mosquitto};
+use broker_access::{Translation, rules_of_emqx, rules_of_mosquitto};
 
 use crate::broker::outcome;
 use crate::{Outcome, RulesCommand, RulesOrigin};
+
+/// Bytes of another broker's ACL file. More: refused.
+const INPUT_BYTES_MAX: usize = 128 << 20;
 
 /// Does what was asked for.
 ///
@@ -25,16 +28,26 @@ pub fn rules(
         from: Some(from), ..
     } = command
     else {
-        return outcome(running::rules(command, environment, out), complaints);
+        return outcome(
+            running::rules(command, environment, out, complaints),
+            complaints,
+        );
     };
-    let mut text = String::new();
-    input.read_to_string(&mut text)?;
+    let text = broker_config::text_of(input, INPUT_BYTES_MAX)
+        .map_err(|error| io::Error::new(error.kind(), format!("standard input: {error}")))?;
     let translated = match from {
         RulesOrigin::Emqx => rules_of_emqx(&text),
         RulesOrigin::Mosquitto => rules_of_mosquitto(&text),
     };
     match translated {
-        Ok(rules) => {
+        Ok(Translation { rules, warnings }) => {
+            for warning in warnings {
+                writeln!(complaints, "skein: warning: {warning}")?;
+            }
+            if rules.is_empty() && !text.trim().is_empty() {
+                writeln!(complaints, "skein: no rules found in standard input")?;
+                return Ok(Outcome::Refused);
+            }
             out.write_all(rules.as_bytes())?;
             Ok(Outcome::Done)
         }
@@ -66,10 +79,17 @@ mod tests {
         };
         for (text, outcome, written, complained) in [
             (
-                "pattern read a/%u",
+                "\u{feff}# ours\rpattern read a/%u\r",
                 Outcome::Done,
                 "allow all subscribe a/${username}\n",
+                "skein: warning: line 2: a subscription wider than this topic (such as `#`) is refused, \
+                 where Mosquitto accepts it and delivers the permitted messages\n",
+            ),
+            (
+                "user bob",
+                Outcome::Refused,
                 "",
+                "skein: no rules found in standard input\n",
             ),
             (
                 "hello",

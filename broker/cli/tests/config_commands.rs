@@ -7,12 +7,18 @@
 
 use std::path::PathBuf;
 
-use broker_cli::{BrokerArguments, ConfigCommand, Outcome, config, config_check, config_show};
+use broker_cli::{
+    BrokerArguments, ConfigCommand, Outcome, StartProblems, config, config_check, config_show,
+};
 
 fn file(name: &str, text: &str) -> PathBuf {
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
     std::fs::write(&path, text).unwrap();
     path
+}
+
+fn nothing(_: &broker_config::Config) -> StartProblems {
+    StartProblems::default()
 }
 
 fn said(
@@ -29,7 +35,7 @@ fn check_names_every_mistake_and_fails() {
         "bad.conf",
         "mqtt.max_pakcet_size = 1\nmqtt.max_inflight = 0\n",
     );
-    let (outcome, text) = said(|out| config_check(&path, [], out));
+    let (outcome, text) = said(|out| config_check(&path, [], nothing, out));
     assert_eq!(outcome, Outcome::Refused);
     assert_eq!(text.lines().count(), 2, "{text}");
     assert!(
@@ -49,12 +55,12 @@ fn check_names_every_mistake_and_fails() {
 #[test]
 fn check_says_that_all_is_well() {
     let path = file("good.conf", "mqtt.max_inflight = 3\n");
-    let (outcome, text) = said(|out| config_check(&path, [], out));
+    let (outcome, text) = said(|out| config_check(&path, [], nothing, out));
     assert_eq!(outcome, Outcome::Done);
     assert!(text.ends_with("good.conf: no mistakes\n"), "{text}");
     let variables = [("SKEIN__MQTT__MAX_INFLIGHT".to_owned(), "x".to_owned())];
     assert_eq!(
-        said(|out| config_check(&path, variables, out)).0,
+        said(|out| config_check(&path, variables, nothing, out)).0,
         Outcome::Refused
     );
 }
@@ -83,7 +89,10 @@ fn show_gives_lines_that_can_be_read_again() {
         "{text}"
     );
     let again = file("shown_again.conf", &text);
-    assert_eq!(said(|out| config_check(&again, [], out)).0, Outcome::Done);
+    assert_eq!(
+        said(|out| config_check(&again, [], nothing, out)).0,
+        Outcome::Done
+    );
 }
 
 #[test]
@@ -123,7 +132,7 @@ fn a_change_is_taken_back_while_no_broker_runs() {
         };
         let data_dir = folder.path().display().to_string();
         let variable = ("SKEIN__NODE__DATA_DIR".to_owned(), data_dir);
-        said(|out| config(&command, [variable], out, &mut Vec::new()))
+        said(|out| config(&command, [variable], nothing, out, &mut Vec::new()))
     };
     let (outcome, text) = reset("node.cpus");
     assert_eq!(outcome, Outcome::Done);

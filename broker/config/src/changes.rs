@@ -10,7 +10,7 @@ use crate::check::segment;
 use crate::document::parse_value;
 use crate::environment::{merged, wrap};
 use crate::node::{Content, Node};
-use crate::{Finding, Origin};
+use crate::{Finding, KEYS_MAX, Origin, limits};
 
 /// The file in `node.data_dir` that they are kept in.
 pub const CHANGES_FILE: &str = "changes.json";
@@ -75,6 +75,12 @@ impl Changes {
 
     /// What they make of a configuration.
     pub(crate) fn tree(&self) -> Result<Node, Vec<Finding>> {
+        let sizes = self.0.iter().map(|(key, it)| key.len() + it.value.len());
+        if sizes.sum::<usize>() > limits::BYTES_MAX {
+            return Err(vec![Finding::new(&Origin::Default, limits::too_large())]);
+        }
+        limits::too_many(self.0.len(), KEYS_MAX, "changed keys")
+            .map_err(|why| vec![Finding::new(&Origin::Default, why)])?;
         merged(self.0.iter().map(|(key, Change { value, by, at })| {
             let origin = Origin::Change {
                 by: Arc::from(by.as_str()),
@@ -83,7 +89,7 @@ impl Changes {
             let segments = segments(key);
             let segments =
                 segments.ok_or_else(|| Finding::new(&origin, format!("`{key}` names no key")))?;
-            parse_value(value, &origin).map(|value| wrap(segments, value))
+            parse_value(value, &origin).and_then(|value| wrap(segments, value))
         }))
     }
 }

@@ -1,4 +1,4 @@
-//! HOCON text into a tree; the only file that names the parser.
+//! HOCON text into a tree; with `limits.rs` and `places.rs`, all that names the parser.
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "the enums are the parser's and may grow"
@@ -8,8 +8,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use hocon::{HoconError, HoconValue, ScalarType};
+use hocon::parser::{AstNode, parse_tokens};
+use hocon::resolver::{InternalResolveOptions, resolve};
+use hocon::{HoconValue, ScalarType};
 
+use crate::limits::{self, Survey};
 use crate::node::{Content, Form, Node, Scalar};
 use crate::places::{self, Places};
 use crate::{Finding, Origin};
@@ -20,6 +23,19 @@ pub(crate) struct Source {
     pub(crate) path: PathBuf,
     pub(crate) text: String,
 }
+
+/// Parts of the parser's messages, and advice to add to them.
+const HINTS: [(&str, &str); 3] = [
+    ("unexpected character", "put the value in double quotes"),
+    (
+        "unexpected token after key",
+        "write `key = value`; the settings of a mosquitto.conf must be rewritten with Skein's keys, see `skein config example`",
+    ),
+    (
+        "same-kind operands",
+        "is a value missing on the line above?",
+    ),
+];
 
 /// Reads the text of an included file; none if it is not there.
 pub(crate) type Reader<'a> = &'a dyn Fn(&Path) -> Option<String>;
@@ -33,31 +49,47 @@ pub(crate) fn parse(
     environment: &BTreeMap<String, String>,
     reader: Reader<'_>,
 ) -> Result<Node, Vec<Finding>> {
-    let file = |line| Origin::File {
+    let origin = Origin::File {
         path: Arc::new(source.path.clone()),
-        line,
+        line: None,
     };
-    let base = match source.path.parent() {
-        Some(base) if base != Path::new("") => base.to_owned(),
-        Some(_) | None => PathBuf::from("."),
-    };
-    let options = hocon::ParseOptions::defaults()
-        .with_base_dir(base)
-        .with_env(environment.clone().into_iter().collect());
-    let tree = hocon::parse_string_with_options(&source.text, options)
-        .map_err(|error| vec![explain(error, &file)])?;
+    let folder = source.path.parent().unwrap_or(Path::new(""));
+    let tree = resolved(&source.text, (&origin, folder), environment).map_err(|it| vec![it])?;
     let places = places::find(source, reader);
     if !places.findings.is_empty() {
         return Err(places.findings);
     }
-    let fields = tree.keys().into_iter().filter_map(|name| {
-        // The parser's own look-up takes paths; a top-level name is a path of one quoted segment.
-        let quoted = serde_json::Value::from(name).to_string();
-        Some((name.to_owned(), tree.get(&quoted)?.clone()))
-    });
-    let fields: BTreeMap<String, HoconValue> = fields.collect();
-    let mut path = Vec::new();
-    Ok(object(fields, &mut path, &places, &file(None)))
+    Ok(node(tree, &mut Vec::new(), &places, &origin))
+}
+
+/// The syntax tree of one text, which must be an object.
+pub(crate) fn syntax(text: &str, origin: &Origin) -> Result<AstNode, Finding> {
+    match hocon::tokenize(text).and_then(|tokens| parse_tokens(&tokens)) {
+        Ok(tree @ AstNode::Object { .. }) => Ok(tree),
+        Ok(_) => Err(Finding::new(
+            origin,
+            "expected keys and values, found a list",
+        )),
+        // The parser has a higher limit of its own.
+        Err(error) if error.message.contains("nests deeper") => {
+            Err(explain(&limits::too_deep(), origin, error.line))
+        }
+        Err(error) => {
+            let message = format!("{}, column {}", error.message, error.col);
+            Err(explain(&message, origin, error.line))
+        }
+    }
+}
+
+/// The value of a text, with includes and substitutions resolved.
+fn resolved(
+    text: &str,
+    (origin, folder): (&Origin, &Path),
+    environment: &BTreeMap<String, String>,
+) -> Result<HoconValue, Finding> {
+    let tree = Survey::parse(text, (origin, folder), environment)?;
+    let options = InternalResolveOptions::new(environment.clone().into_iter().collect());
+    resolve(tree, &options).map_err(|error| explain(&error.message, origin, error.line))
 }
 
 /// The tree of a value alone, as in an environment variable.
@@ -67,46 +99,31 @@ pub(crate) fn parse_value(text: &str, origin: &Origin) -> Result<Node, Finding> 
         content: Content::Scalar(Scalar::text(text)),
         origin: origin.clone(),
     };
+    if text.len() > limits::BYTES_MAX {
+        return Err(Finding::new(origin, limits::too_large()));
+    }
     // For HOCON a comment begins in the middle of each URL.
     if text.contains("://") && !is_quoted {
         return Ok(plain());
     }
     // On a line of its own, so that a comment in the value ends with it.
-    let options = hocon::ParseOptions::defaults().with_env(std::iter::empty().collect());
-    let tree = hocon::parse_string_with_options(&format!("value = {text}\n"), options);
-    match tree {
-        Ok(tree) => match tree.get("value") {
-            Some(found) if tree.keys().len() == 1 => Ok(node(
-                found.clone(),
-                &mut Vec::new(),
-                &Places::default(),
-                origin,
-            )),
-            Some(_) | None => Err(Finding::new(origin, "holds more than one value")),
-        },
+    let field = format!("value = {text}\n");
+    match resolved(&field, (origin, Path::new("")), &BTreeMap::new()) {
+        Ok(HoconValue::Object(fields)) if fields.len() == 1 && fields.contains_key("value") => {
+            let value = fields["value"].clone();
+            Ok(node(value, &mut Vec::new(), &Places::default(), origin))
+        }
+        Ok(_) => Err(Finding::new(origin, "holds more than one value")),
         // Text with signs that HOCON reserves, such as `skein@host`: nobody quotes in a shell.
         Err(_) if !is_quoted && !text.contains("${") => Ok(plain()),
-        Err(error) => Err(Finding::new(origin, message(error).1)),
+        Err(finding) => Err(finding),
     }
 }
 
-fn explain(error: HoconError, file: &dyn Fn(Option<usize>) -> Origin) -> Finding {
-    let (line, message) = message(error);
-    Finding::new(&file(line), message)
-}
-
-/// What the parser complains of, and the line if it knows.
-fn message(error: HoconError) -> (Option<usize>, String) {
-    let known = |line: usize| (line > 0).then_some(line);
-    match error {
-        HoconError::Parse(error) => (
-            known(error.line),
-            format!("{}, column {}", error.message, error.col),
-        ),
-        HoconError::Resolve(error) => (known(error.line), error.message),
-        HoconError::Config(error) => (None, error.message),
-        other => (None, other.to_string()),
-    }
+fn explain(message: &str, origin: &Origin, line: usize) -> Finding {
+    let hint = HINTS.iter().find(|(part, _)| message.contains(part));
+    let hint = hint.map_or_else(String::new, |(_, hint)| format!(": {hint}"));
+    Finding::new(&origin.at_line(line), format!("{message}{hint}"))
 }
 
 fn node(value: HoconValue, path: &mut Vec<String>, places: &Places, above: &Origin) -> Node {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::document::parse_value;
 use crate::node::Node;
-use crate::{Finding, Origin};
+use crate::{Finding, Origin, limits};
 
 /// What the names of overriding variables start with; two underscores divide keys, so that
 /// variables such as `SKEIN_TARGET_DIR` mean nothing here.
@@ -25,7 +25,7 @@ pub(crate) fn overrides(environment: &BTreeMap<String, String>) -> Result<Node, 
             let text = "names no key; write `SKEIN__SECTION__KEY`";
             return Err(Finding::new(&origin, text));
         }
-        parse_value(text, &origin).map(|value| wrap(segments, value))
+        parse_value(text, &origin).and_then(|value| wrap(segments, value))
     }))
 }
 
@@ -49,9 +49,12 @@ pub(crate) fn merged(
 }
 
 /// `value` below the objects that `segments` name.
-pub(crate) fn wrap(segments: Vec<String>, value: Node) -> Node {
+pub(crate) fn wrap(segments: Vec<String>, value: Node) -> Result<Node, Finding> {
     let origin = value.origin.clone();
-    segments.into_iter().rev().fold(value, |below, name| {
+    if segments.len() > limits::DEPTH_MAX {
+        return Err(Finding::new(&origin, limits::too_deep()));
+    }
+    Ok(segments.into_iter().rev().fold(value, |below, name| {
         Node::object(BTreeMap::from([(name, below)]), origin.clone())
-    })
+    }))
 }

@@ -25,7 +25,7 @@ impl Finding {
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.origin {
-            // Only a mistake in our own declarations could come from there.
+            // A mistake in our own declarations, or a limit on all changes together.
             Origin::Default => f.write_str(&self.message),
             Origin::Change { .. } | Origin::File { .. } | Origin::Variable { .. } => {
                 write!(f, "{}: {}", self.origin, self.message)

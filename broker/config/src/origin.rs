@@ -30,6 +30,19 @@ pub enum Origin {
     },
 }
 
+impl Origin {
+    /// The same origin with a line, if it is a file and `line` is not zero.
+    pub(crate) fn at_line(&self, line: usize) -> Self {
+        match self {
+            Self::File { path, .. } => Self::File {
+                path: Arc::clone(path),
+                line: (line > 0).then_some(line),
+            },
+            Self::Change { .. } | Self::Default | Self::Variable { .. } => self.clone(),
+        }
+    }
+}
+
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

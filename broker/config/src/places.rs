@@ -190,9 +190,16 @@ impl Walk<'_> {
 
     /// What a substitution or scalar puts at or below `path` has no place but that of `path`.
     fn forget_below(&mut self, path: &[String]) {
-        self.places
-            .keys
-            .retain(|key, _| key.len() <= path.len() || !key.starts_with(path));
+        let keys = &mut self.places.keys;
+        let after = keys.range(path.to_vec()..).map(|(key, _)| key);
+        let below = after.take_while(|key| key.starts_with(path));
+        let below: Vec<_> = below
+            .filter(|key| key.len() > path.len())
+            .cloned()
+            .collect();
+        for key in &below {
+            keys.remove(key);
+        }
     }
 
     /// The segments of a key: dots divide it outside quotes only.

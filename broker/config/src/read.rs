@@ -5,13 +5,46 @@
 )]
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
-use std::path::Path;
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::document::{self, Source};
 use crate::node::Node;
-use crate::{Changes, Finding, LoadError, Origin};
+use crate::{Changes, Finding, LoadError, Origin, limits};
+
+/// Bytes of a text file other than the configuration itself. More: refused.
+const TEXT_BYTES_MAX: usize = 1 << 30;
+
+/// Reads a text file of up to 1 GiB, in any encoding and with any line ends that
+/// [`wire_text::decode`] accepts.
+///
+/// # Errors
+///
+/// If it can't be read. If it is too large or not text, the kind is [`ErrorKind::InvalidData`].
+pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
+    text_of(File::open(path)?, TEXT_BYTES_MAX)
+}
+
+/// The same for a stream of up to `bytes_max` bytes.
+///
+/// # Errors
+///
+/// As [`read_text`].
+pub fn text_of(input: impl Read, bytes_max: usize) -> io::Result<String> {
+    let text = wire_text::decode(&bytes_of(input, bytes_max)?);
+    text.map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
+}
+
+fn bytes_of(input: impl Read, bytes_max: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if input.take(bytes_max as u64 + 1).read_to_end(&mut bytes)? > bytes_max {
+        let message = format!("it is larger than {bytes_max} bytes");
+        return Err(io::Error::new(ErrorKind::InvalidData, message));
+    }
+    Ok(bytes)
+}
 
 /// The changes that a broker has kept; none if there is no such file.
 pub(crate) fn changes(path: &Path) -> Result<Changes, LoadError> {
@@ -38,21 +71,37 @@ pub(crate) fn file(
     path: &Path,
     environment: &BTreeMap<String, String>,
 ) -> Result<Node, Vec<Finding>> {
-    let text = std::fs::read_to_string(path).map_err(|error| {
-        let origin = Origin::File {
-            path: Arc::new(path.to_owned()),
-            line: None,
-        };
-        vec![Finding::new(
-            &origin,
-            format!("the file can't be read: {error}"),
-        )]
-    })?;
-    let source = Source {
-        path: path.to_owned(),
-        text,
-    };
-    document::parse(&source, environment, &|path| {
-        std::fs::read_to_string(path).ok()
+    let (main, _) = source(path).map_err(|finding| vec![finding])?;
+    document::parse(&main, environment, &|path| {
+        source(path).ok().map(|(included, _)| included.text)
     })
+}
+
+/// One configuration file, and whether the HOCON parser could read it without decoding.
+pub(crate) fn source(path: &Path) -> Result<(Source, bool), Finding> {
+    let origin = Origin::File {
+        path: Arc::new(path.to_owned()),
+        line: None,
+    };
+    let bytes = File::open(path).and_then(|file| bytes_of(file, limits::BYTES_MAX));
+    let bytes =
+        bytes.map_err(|error| Finding::new(&origin, format!("the file can't be read: {error}")))?;
+    let text = wire_text::decode(&bytes);
+    let text = text.map_err(|error| Finding::new(&origin.at_line(error.line()), error.cause()))?;
+    let raw = core::str::from_utf8(&bytes);
+    let is_plain = raw.is_ok_and(|raw| !raw.replace("\r\n", "").contains('\r'));
+    let path = path.to_owned();
+    Ok((Source { path, text }, is_plain))
+}
+
+/// The existing files that an `include` stands for, in the order in which they are merged.
+pub(crate) fn included(named: &Path) -> Vec<PathBuf> {
+    let mut files = if named.extension().is_some() {
+        vec![named.to_owned()]
+    } else {
+        let extensions = ["properties", "json", "conf"];
+        extensions.map(|it| named.with_extension(it)).to_vec()
+    };
+    files.retain(|file| file.exists());
+    files
 }

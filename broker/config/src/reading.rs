@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::check::segment;
 use crate::node::{Content, Node};
-use crate::suggest::nearest;
+use crate::suggest::{TYPO_EDITS, namesake, nearest};
 use crate::value::{Value, literal};
 use crate::{Effective, Finding, Key, Origin};
 
@@ -113,13 +113,11 @@ impl Reading {
 
     /// The key that somebody who wrote `name` here had in mind: a sibling, or its namesake elsewhere.
     fn meant(&mut self, name: &str, names: &[&'static str]) -> Option<String> {
-        if let Some(sibling) = nearest(name, names.iter().copied()) {
-            return Some(self.at(sibling, |reading| reading.path()));
+        let sibling = nearest(name, names.iter().copied());
+        let is_typo = sibling.is_some_and(|(edits, _)| edits <= TYPO_EDITS);
+        if let Some(key) = namesake(name, &self.path, &self.known).filter(|_| !is_typo) {
+            return Some(key.to_owned());
         }
-        let suffix = format!(".{name}");
-        self.known
-            .iter()
-            .find(|key| key.path.ends_with(&suffix))
-            .map(|key| key.path.clone())
+        sibling.map(|(_, sibling)| self.at(sibling, |reading| reading.path()))
     }
 }

@@ -31,13 +31,32 @@ An environment variable overrides the file: `SKEIN__MQTT__MAX_PACKET_SIZE=16MB` 
 case, and the value is HOCON too; a value that is no HOCON, such as `skein@host`, is taken as text.
 
 `skein config check FILE` names every mistake with its file and line, and the key that was probably
-meant. `skein config show --config FILE` lists every value in force with where it came from: those of the
+meant. It then opens every file that the configuration uses and refuses what `skein run` would. Run it as
+the broker's user and in the broker's working directory; for `/etc/skein/skein.conf` it changes to `/etc/skein`.
+It does not check whether ports are free, the store (`skein data check` does), or the kernel's support for io_uring.
+`skein config show --config FILE` lists every value in force with where it came from: those of the
 running broker, or if none answers, those with which it would start.
 
 In a key, `<name>` is a name that you choose and `[]` is an item of a list. A substitution
 `${...}` sees the file, what it includes, and the environment, but not the defaults.
 A change takes effect when the broker starts, except where the description says otherwise, and except for
 [listeners](listeners.md#reload-listeners-without-a-restart), which follow a SIGHUP.
+
+## Configuration limits
+
+A file, an environment variable or a change through the API is refused beyond these limits:
+
+| what | limit |
+| --- | --- |
+| size of a file with its includes, of one variable, or of all API changes together | 1 MiB |
+| keys written in a file with its includes, or changed through the API | 5,000 |
+| nesting: parts of a key, including enclosing objects and lists | 10 |
+| included files | 100, nested 10 deep |
+| uses of `+=` | 100 |
+| substitutions | 1,000, in chains of at most 16, copying at most 4 MiB by a conservative estimate |
+
+Files may have [any common encoding and line ends](file-formats.md). Two kinds of included files must be UTF-8 with LF or
+CRLF line ends: `.properties` files, and files with substitutions that are included inside an object.
 ";
 
 /// `broker/docs/guide/configuration.md`: every key with type, default, range and meaning.

@@ -1,43 +1,54 @@
-//! The known name nearest to a mistyped one.
+//! The known key that an unknown one was probably meant to be.
 
-/// The candidate that takes the fewest edits (insert, delete, replace, swap neighbours) from `name`, if it is near.
+use crate::Key;
+
+/// Longest name for which a similar one is looked for, in bytes.
+const NAME_BYTES_MAX: usize = 64;
+
+/// Edits that are certainly a typing error.
+pub(crate) const TYPO_EDITS: usize = 2;
+
+/// The candidate that takes the fewest edits (insert, delete, replace, swap neighbours) from `name`,
+/// and their number.
 ///
-/// Near means at most one edit in three characters, so that an unrelated word is not proposed.
+/// At most one edit in three characters is allowed, so that an unrelated word is not proposed.
 pub(crate) fn nearest<'a>(
     name: &str,
     candidates: impl IntoIterator<Item = &'a str>,
-) -> Option<&'a str> {
+) -> Option<(usize, &'a str)> {
     let limit = name.chars().count().div_ceil(3);
     candidates
         .into_iter()
-        .map(|candidate| (distance(name, candidate), candidate))
+        .filter(|_| name.len() <= NAME_BYTES_MAX)
+        .map(|candidate| (strsim::osa_distance(name, candidate), candidate))
         .filter(|(edits, _)| *edits <= limit)
         .min()
-        .map(|(_, candidate)| candidate)
 }
 
-/// Optimal string alignment distance.
-fn distance(from: &str, to: &str) -> usize {
-    let from: Vec<char> = from.chars().collect();
-    let to: Vec<char> = to.chars().collect();
-    let mut rows = vec![vec![0; to.len() + 1]; from.len() + 1];
-    for (index, row) in rows.iter_mut().enumerate() {
-        row[0] = index;
+/// The key called `name` that is closest to `place`, the path at which `name` was written.
+///
+/// A key of another section is proposed only if its name leaves no doubt: it has several words,
+/// and exactly one key outside lists and named objects has it.
+pub(crate) fn namesake<'a>(name: &str, place: &[String], known: &'a [Key]) -> Option<&'a str> {
+    let suffix = format!(".{name}");
+    let paths = known.iter().map(|key| key.path.as_str());
+    let paths = paths.filter(|path| path.ends_with(&suffix));
+    let shared = |path: &str| {
+        let written = place.iter().filter(|part| !part.starts_with('['));
+        let parts = path.split('.').zip(written);
+        let parts = parts.take_while(|(part, written)| {
+            part.starts_with('<') || part.trim_end_matches("[]") == *written
+        });
+        parts.count()
+    };
+    // Of equals, the last is the maximum.
+    let closest = paths.clone().rev().max_by_key(|path| shared(path))?;
+    if place.is_empty() || shared(closest) > 0 {
+        return Some(closest);
     }
-    for (index, cell) in rows[0].iter_mut().enumerate() {
-        *cell = index;
-    }
-    for i in 1..=from.len() {
-        for j in 1..=to.len() {
-            let replace = rows[i - 1][j - 1] + usize::from(from[i - 1] != to[j - 1]);
-            let mut edits = replace.min(rows[i - 1][j] + 1).min(rows[i][j - 1] + 1);
-            if i > 1 && j > 1 && from[i - 1] == to[j - 2] && from[i - 2] == to[j - 1] {
-                edits = edits.min(rows[i - 2][j - 2] + 1);
-            }
-            rows[i][j] = edits;
-        }
-    }
-    rows[from.len()][to.len()]
+    let mut fixed = paths.filter(|path| !path.contains(['[', '<']));
+    let only = fixed.next().filter(|_| fixed.next().is_none());
+    only.filter(|_| name.contains('_'))
 }
 
 #[cfg(test)]
@@ -47,15 +58,19 @@ mod tests {
     #[test]
     fn the_nearest_name_wins() {
         let names = ["max_packet_size", "max_qos_allowed", "max_topic_levels"];
-        assert_eq!(nearest("max_pakcet_size", names), Some("max_packet_size"));
-        assert_eq!(nearest("max_topics_level", names), Some("max_topic_levels"));
+        assert_eq!(
+            nearest("max_pakcet_size", names),
+            Some((1, "max_packet_size"))
+        );
+        assert_eq!(
+            nearest("max_topics_level", names),
+            Some((2, "max_topic_levels"))
+        );
         assert_eq!(nearest("something_else", names), None);
     }
 
     #[test]
     fn a_swap_of_neighbours_is_one_edit() {
-        assert_eq!(distance("ab", "ba"), 1);
-        assert_eq!(distance("", "abc"), 3);
-        assert_eq!(distance("kitten", "sitting"), 3);
+        assert_eq!(nearest("ab", ["ba"]), Some((1, "ba")));
     }
 }

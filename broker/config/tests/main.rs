@@ -3,6 +3,7 @@
 mod any_text;
 mod corpus;
 mod databases;
+mod limits;
 mod load;
 mod reference;
 mod settings;

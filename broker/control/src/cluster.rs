@@ -46,7 +46,7 @@ use crate::judges::wall_time;
 pub use self::evacuation::{EvacuationError, EvacuationOrder, EvacuationState, EvacuationView};
 pub use self::join::{JoinError, Joined};
 pub use self::nodes::DepartureError;
-pub use self::seeds::Discovery;
+pub use self::seeds::{Discovery, read_seeds};
 pub use self::tls::{ClusterTls, TlsTrouble};
 pub use self::view::{ClusterView, MemberState, MemberView};
 

@@ -56,7 +56,7 @@ pub use checkpoints::{Checkpoint, CheckpointError, Checkpoints};
 pub use cluster::{
     Cluster, ClusterError, ClusterStart, ClusterTls, ClusterView, DepartureError, Discovery,
     EvacuationError, EvacuationOrder, EvacuationState, EvacuationView, JoinError, Joined,
-    MemberState, MemberView, TlsTrouble,
+    MemberState, MemberView, TlsTrouble, read_seeds,
 };
 pub use control::{Control, ControlSettings, StartError};
 pub use denials::DenialEvent;

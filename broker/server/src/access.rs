@@ -4,10 +4,10 @@ mod addresses;
 mod backends;
 mod basis;
 mod beginning;
+mod check;
 mod rights;
 
 use core::time::Duration;
-use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
@@ -30,6 +30,7 @@ pub(crate) use backends::trust;
 use backends::{Database, Place};
 pub(crate) use basis::agree;
 pub(crate) use beginning::begin;
+pub(crate) use check::problems;
 use rights::{asked_each_time, name_listeners, rules_of, sources};
 
 /// What decides about clients.
@@ -364,7 +365,7 @@ fn bans_of(config: &Config) -> anyhow::Result<Bans> {
 }
 
 fn read(key: &str, file: &str) -> anyhow::Result<String> {
-    let text = std::fs::read_to_string(Path::new(file));
+    let text = broker_config::read_text(file);
     text.with_context(|| format!("`{key}`: can't read {file}"))
 }
 

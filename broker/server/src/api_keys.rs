@@ -48,7 +48,7 @@ impl ApiKeys {
         let text = if file.is_empty() {
             String::new()
         } else {
-            let text = fs::read_to_string(file);
+            let text = broker_config::read_text(file);
             text.with_context(|| format!("`api.key_file`: can't read {file}"))?
         };
         let keys = Keys::parse(&format!("{}\n{text}", self.own));

@@ -13,6 +13,7 @@ mod access;
 mod allocator;
 mod api_keys;
 mod cluster;
+mod config_check;
 mod cores;
 mod data_dir;
 mod end;
@@ -73,7 +74,8 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
             &mut complaints,
         ),
         Command::Config(command) => {
-            broker_cli::config(&command, environment(), &mut out, &mut complaints)
+            let check = config_check::problems;
+            broker_cli::config(&command, environment(), check, &mut out, &mut complaints)
         }
         Command::Data(command) => {
             broker_cli::data(&command, environment(), &mut out, &mut complaints)

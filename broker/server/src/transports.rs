@@ -1,5 +1,6 @@
 //! What clients speak below MQTT, from the configuration, and certificates that are read again.
 
+mod check;
 mod fetched;
 mod secrets;
 #[cfg(test)]
@@ -21,6 +22,7 @@ use wire_framing::{Origins, WebSocketSettings};
 
 use crate::ocsp::Wanted;
 use crate::revocation_lists;
+pub(crate) use check::problems;
 use fetched::fetched_staples;
 use tls_settings::{password_file, peer_settings, tls_settings};
 

@@ -1,10 +1,12 @@
 //! Decodes text files as editors and spreadsheets save them.
 //!
-//! This crate knows encodings and line ends. It does no I/O, knows no file format, and never
+//! This crate knows encodings, line ends and `#` comments. It does no I/O and never
 //! guesses an encoding: bytes that are neither UTF-8 nor marked as UTF-16 are an error.
 //!
 //! Start with [`decode`].
 
 mod decode;
+mod lines;
 
 pub use decode::{DecodeError, decode};
+pub use lines::{comment_starts, lines};

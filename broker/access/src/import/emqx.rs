@@ -4,42 +4,60 @@
     reason = "whatever else a term is, it is not what belongs there"
 )]
 
+use super::differences::Origin;
 use super::term::{Term, terms};
-use super::{checked, quote, quote_pattern};
+use super::{Translation, quote, quote_pattern};
 use crate::pattern::Placeholder;
 use crate::syntax::RuleError;
 
+/// Rules that the `and` and `or` of one rule may expand to. More: refused.
+const ALTERNATIVES_MAX: usize = 1024;
+
+const SYNTAX: &str = "syntax error: expected an Erlang term that ends in `.`";
+const OLD_PLACEHOLDER: &str = "a level `%c` or `%u` is translated to a placeholder, as in EMQX 4; \
+    in EMQX 5 it is literal text";
+const PROFILE: &str = "Skein has no security profiles and assumes `hardened`: a rule for `legacy` \
+    is left out. To keep it, replace the condition with `all`";
+
+/// Warnings about the rule that is being translated.
+type Notes = Vec<&'static str>;
+
 /// Translates a file of rules (`acl.conf`): `{allow, {username, "a"}, subscribe, ["b/#"]}.`
 ///
-/// They stay in their order, and the first that fits decides there as well. One thing is stricter: a subscription that
-/// would receive what a rule denies is refused, where EMQX compares filters as if they were topics.
+/// The rules keep their order, and the first match decides in both brokers.
 ///
 /// # Errors
 ///
-/// Everything that is not understood, or that asks for what there is not.
-pub fn rules_of_emqx(text: &str) -> Result<String, Vec<RuleError>> {
+/// Every rule that is not understood or has no equivalent.
+pub fn rules_of_emqx(text: &str) -> Result<Translation, Vec<RuleError>> {
     let error = |line, message: &str| RuleError {
         line,
         message: message.to_owned(),
     };
-    let terms =
-        terms(text).map_err(|line| vec![error(line, "this is no term with a dot behind it")])?;
-    let (mut rules, mut errors) = (String::new(), Vec::new());
+    let terms = terms(text).map_err(|line| vec![error(line, SYNTAX)])?;
+    let (mut translation, mut errors) = (Translation::default(), Vec::new());
     for (line, term) in terms {
-        let lines = translate(&term).and_then(|lines| checked(lines.join("\n") + "\n"));
-        match lines {
-            Ok(lines) => rules.push_str(&lines),
+        let mut notes = Notes::new();
+        let rules = translate(&term, &mut notes).and_then(|rules| {
+            translation.check(line, &rules, Origin::Emqx)?;
+            Ok(rules)
+        });
+        match rules {
+            Ok(rules) => translation.rules.push_str(&rules),
             Err(problem) => errors.push(error(line, &problem)),
+        }
+        for note in notes {
+            translation.warn(line, note);
         }
     }
     if errors.is_empty() {
-        Ok(rules)
+        Ok(translation)
     } else {
         Err(errors)
     }
 }
 
-fn translate(rule: &Term) -> Result<Vec<String>, String> {
+fn translate(rule: &Term, notes: &mut Notes) -> Result<String, String> {
     let parts = match rule {
         Term::Tuple(parts) => &parts[..],
         _ => &[],
@@ -55,8 +73,10 @@ fn translate(rule: &Term) -> Result<Vec<String>, String> {
     let (actions, topics) = match rest {
         [] => (vec![String::new()], String::new()),
         [action] => (actions(action)?, String::new()),
+        [action, Term::Atom(all)] if all == "all" => (actions(action)?, String::new()),
         [action, Term::List(topics)] => {
-            let topics = topics.iter().map(topic).collect::<Result<Vec<_>, _>>()?;
+            let topics = topics.iter().map(|it| topic(it, notes));
+            let topics = topics.collect::<Result<Vec<_>, _>>()?;
             if topics.is_empty() {
                 return Err("a rule for no topic never fits".to_owned());
             }
@@ -65,23 +85,25 @@ fn translate(rule: &Term) -> Result<Vec<String>, String> {
         _ => return Err("behind the action stands a list of topics, and nothing more".to_owned()),
     };
     let mut lines = Vec::new();
-    for who in self::who(who)? {
+    for who in self::who(who, notes)? {
+        let who = if who.is_empty() { "all" } else { &who };
         for action in &actions {
             // Without an action nothing can follow.
-            lines.push(format!("{effect} {who}{action}{topics}"));
+            lines.push(format!("{effect} {who}{action}{topics}\n"));
         }
     }
-    Ok(lines)
+    Ok(lines.concat())
 }
 
-/// For whom, in our words; several if one of them is enough.
-fn who(term: &Term) -> Result<Vec<String>, String> {
+/// Alternatives of which one must hold. An empty one holds for every client.
+fn who(term: &Term, notes: &mut Notes) -> Result<Vec<String>, String> {
     let (kind, value) = match term {
-        Term::Atom(all) if all == "all" => return Ok(vec!["all".to_owned()]),
+        Term::Atom(all) if all == "all" => return Ok(vec![String::new()]),
         Term::Tuple(pair) => match &pair[..] {
             [Term::Atom(kind), value] => (kind.as_str(), value),
             [Term::Atom(kind), Term::Text(attribute), value] if kind == "client_attr" => {
-                return Ok(vec![format!("attribute {attribute} {}", name(value)?)]);
+                let (attribute, value) = (quote(attribute), name(value)?);
+                return Ok(vec![format!("attribute {attribute} {value}")]);
             }
             _ => return Err("for whom the rule is can't be understood".to_owned()),
         },
@@ -91,43 +113,60 @@ fn who(term: &Term) -> Result<Vec<String>, String> {
     match (kind, value) {
         ("user" | "username", value) => one("user", name(value)),
         ("client" | "clientid", value) => one("client", name(value)),
-        ("ipaddr", Term::Text(network)) => one("from", Ok(network.clone())),
+        ("ipaddr", Term::Text(network)) => one("from", Ok(quote(network))),
         ("ipaddrs", Term::List(networks)) => {
             let networks = networks.iter().map(|network| match network {
-                Term::Text(network) => Ok(network.as_str()),
+                Term::Text(network) => Ok(quote(network)),
                 _ => Err("an address is no text".to_owned()),
             });
             let networks = networks.collect::<Result<Vec<_>, _>>()?;
+            if networks.is_empty() {
+                return Ok(Vec::new());
+            }
             one("from", Ok(networks.join(",")))
         }
-        ("listener", Term::Text(listener)) => one("listener", Ok(quote(listener))),
+        ("listener", value) => one("listener", name(value)),
         ("zone", Term::Text(zone)) => one("listener", Ok(quote(&format!("zone:{zone}")))),
+        ("zone", value) => one("zone", name(value)),
+        ("security_profile", Term::Atom(profile))
+            if ["hardened", "legacy"].contains(&&**profile) =>
+        {
+            notes.push(PROFILE);
+            Ok(vec![String::new(); usize::from(profile == "hardened")])
+        }
         ("or", Term::List(several)) => {
-            let several = several.iter().map(who).collect::<Result<Vec<_>, _>>()?;
-            Ok(several.concat())
+            let mut ways = Vec::new();
+            for term in several {
+                ways.extend(who(term, notes)?);
+                check_alternatives(ways.len())?;
+            }
+            Ok(ways)
         }
         ("and", Term::List(several)) => {
             // Each way to fulfil the first with each way to fulfil the next.
             let mut ways = vec![String::new()];
             for term in several {
-                let more = who(term)?;
-                let more = more.iter().filter(|way| *way != "all");
-                let more: Vec<_> = more.collect();
-                if !more.is_empty() {
-                    let pairs = ways.iter().flat_map(|way| {
-                        let joined = more.iter().map(move |other| format!("{way} {other}"));
-                        joined.map(|joined| joined.trim_start().to_owned())
-                    });
-                    ways = pairs.collect();
-                }
-            }
-            if ways == [""] {
-                ways = vec!["all".to_owned()];
+                let more = who(term, notes)?;
+                check_alternatives(ways.len() * more.len())?;
+                let pairs = ways.iter().flat_map(|way| {
+                    let joined = more.iter().map(move |other| format!("{way} {other}"));
+                    joined.map(|joined| joined.trim().to_owned())
+                });
+                ways = pairs.collect();
             }
             Ok(ways)
         }
         _ => Err(format!("there are no rules here by `{kind}`")),
     }
+}
+
+fn check_alternatives(count: usize) -> Result<(), String> {
+    if count > ALTERNATIVES_MAX {
+        return Err(format!(
+            "`and` and `or` expand to more than {ALTERNATIVES_MAX} rules"
+        ));
+    }
+    Ok(())
 }
 
 /// A name, or an expression that may match any part of one.
@@ -207,19 +246,30 @@ fn levels(term: &Term) -> Result<String, String> {
     Ok(format!(" qos {}", levels.join(",")))
 }
 
-fn topic(term: &Term) -> Result<String, String> {
-    let (exactly, text) = match term {
-        Term::Text(text) => ("", text),
+fn topic(term: &Term, notes: &mut Notes) -> Result<String, String> {
+    let exactly = |text: &str| Ok(format!("eq {}", quote(text)));
+    let text = match term {
+        Term::Text(text) => text,
         Term::Tuple(pair) => match &pair[..] {
-            [Term::Atom(eq), Term::Text(text)] if eq == "eq" => ("eq ", text),
+            [Term::Atom(eq), Term::Text(text)] if eq == "eq" => return exactly(text),
             _ => return Err("a topic is neither a text nor `{eq, \"...\"}`".to_owned()),
         },
         _ => return Err("a topic is neither a text nor `{eq, \"...\"}`".to_owned()),
     };
-    // As it was written before version 5.
-    let text = text
-        .replace("%c", "${clientid}")
-        .replace("%u", "${username}");
+    if let Some(text) = text.strip_prefix("eq ") {
+        return exactly(text);
+    }
+    // No version of EMQX replaces these inside a level.
+    let levels = text.split('/').map(|level| match level {
+        "%c" => "${clientid}",
+        "%u" => "${username}",
+        level => level,
+    });
+    let translated = levels.collect::<Vec<_>>().join("/");
+    if translated != *text {
+        notes.push(OLD_PLACEHOLDER);
+    }
+    let text = translated;
     let mut places = text.split("${").skip(1);
     let unknown = places.find_map(|place| {
         let name = place.split_once('}').map(|(name, _)| name);
@@ -228,7 +278,7 @@ fn topic(term: &Term) -> Result<String, String> {
     });
     match unknown {
         Some(name) => Err(format!("`${{{name}}}` stands for nothing in our rules")),
-        None => Ok(format!("{exactly}{}", quote(&text))),
+        None => Ok(quote(&text)),
     }
 }
 
@@ -251,7 +301,7 @@ mod tests {
 {allow, {client_attr, "role", "admin"}, all, ["${client_attrs.tenant}/#", "${zone}/${cert_common_name}"]}.
 {allow, all}.
 "##;
-        let rules = rules_of_emqx(text).expect("valid");
+        let rules = rules_of_emqx(text).expect("valid").rules;
         let expected = r#"allow user ~"dashboard" subscribe $SYS/#
 allow from 127.0.0.1 publish,subscribe $SYS/#, #
 deny all subscribe $SYS/#, eq #, eq +/#
@@ -267,6 +317,97 @@ allow all
 "#;
         assert_eq!(rules, expected);
         assert_eq!(parse_rules(&rules).expect("our words").len(), 12);
+    }
+
+    /// A rule, its translation, and part of its warning.
+    const RULES: &[(&str, &str, &str)] = &[
+        (
+            r#"deny, all, subscribe, ["eq a/#"]"#,
+            "deny all subscribe eq a/#",
+            "",
+        ),
+        (
+            r#"deny, all, publish, [{eq, "%c"}]"#,
+            "deny all publish eq %c",
+            "",
+        ),
+        (
+            r#"allow, all, publish, ["50%cpu"]"#,
+            "allow all publish 50%cpu",
+            "",
+        ),
+        (
+            r#"allow, all, publish, ["a/%c"]"#,
+            "allow all publish a/${clientid}",
+            "EMQX 4",
+        ),
+        ("allow, all, publish, all", "allow all publish", ""),
+        (
+            r#"allow, {client, ""}, publish"#,
+            r#"allow client "" publish"#,
+            "",
+        ),
+        (r#"allow, {zone, {re, "^s$"}}"#, r#"allow zone ~"s""#, ""),
+        (
+            r#"deny, {'and', [{client, "a"}, {'or', [all, {client, "b"}]}]}"#,
+            "deny client a\ndeny client a client b",
+            "",
+        ),
+        ("allow, {'and', [all, {'or', []}]}", "", ""),
+        ("allow, {security_profile, legacy}", "", "left out"),
+        (
+            "deny, {security_profile, hardened}",
+            "deny all",
+            "assumes `hardened`",
+        ),
+        (
+            r#"deny, {user, "a"}"#,
+            "deny user a",
+            "only authenticated users",
+        ),
+        (
+            r#"deny, all, subscribe, ["a/#"]"#,
+            "deny all subscribe a/#",
+            "overlaps",
+        ),
+        (
+            r#"deny, all, subscribe, ["$SYS/#"]"#,
+            "deny all subscribe $SYS/#",
+            "",
+        ),
+        (
+            r#"allow, all, subscribe, ["a/+"]"#,
+            "allow all subscribe a/+",
+            "last `+`",
+        ),
+        (
+            r#"deny, all, publish, ["${zone}"]"#,
+            "deny all publish ${zone}",
+            "no usable value",
+        ),
+    ];
+
+    #[test]
+    fn a_rule_keeps_its_meaning_or_gets_a_warning() {
+        for &(rule, translated, warning) in RULES {
+            let Translation { rules, warnings } =
+                rules_of_emqx(&format!("\n{{{rule}}}.")).expect(rule);
+            assert_eq!(rules.trim_end(), translated);
+            assert_eq!(warnings.len(), usize::from(!warning.is_empty()), "{rule}");
+            let is_expected = |it: &RuleError| it.line == 2 && it.message.contains(warning);
+            assert!(warnings.iter().all(is_expected), "{warnings:?}");
+        }
+    }
+
+    #[test]
+    fn the_expansion_of_a_rule_is_bounded() {
+        let either = [r#"{'or', [{user, "a"}, {user, "b"}]}"#; 40].join(", ");
+        let errors = rules_of_emqx(&format!("{{allow, {{'and', [{either}]}}}}."));
+        assert!(
+            errors.expect_err("too many")[0]
+                .message
+                .contains("more than 1024")
+        );
     }
 
     #[test]

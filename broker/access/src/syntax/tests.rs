@@ -39,11 +39,33 @@ fn rules_are_read() {
     assert!(rules[6].who.is_empty() && rules[6].topics.is_empty());
 }
 
+#[test]
+fn a_line_may_end_in_a_comment() {
+    for line in [
+        "allow all",
+        "allow user #a",
+        "deny all subscribe #",
+        "deny all subscribe a/#, eq #",
+        "allow user \"a # b\"",
+    ] {
+        for comment in [" # note", "\t#it's \"open, # too"] {
+            let rules = parse_rules(&format!("{line}{comment}")).expect(line);
+            let origin = rules[0].origin.as_deref().expect("it was written");
+            assert_eq!(&*origin.text, line);
+        }
+    }
+}
+
 /// Lines, and what is said of them.
 const WRONG: &[(&str, &str)] = &[
     ("permit all", "a rule begins with `allow` or `deny`"),
     ("\"allow\" all", "a rule begins with `allow` or `deny`"),
     ("allow", WHOM),
+    ("allow all subscribe # note", AMBIGUOUS),
+    (
+        "deny all subscribe a #",
+        "between topics stands a comma; quote topics with spaces",
+    ),
     ("allow bob", WHOM),
     ("allow user", "something is missing after `user`"),
     ("allow user a,", "something is missing after a comma"),

@@ -125,3 +125,12 @@ fn what_is_no_key_is_refused() {
         assert_eq!(made.err(), Some(KeyProblem::Name), "{name}");
     }
 }
+
+#[test]
+fn a_line_may_end_in_a_comment_unless_that_could_be_the_secret() {
+    let keys = Keys::parse("ops:se#cret:viewer  # until: May\n").expect("valid");
+    let opened = keys.open("ops", "se#cret", UnixMillis(0)).expect("opens");
+    assert_eq!(opened.role, Role::Viewer);
+    let ambiguous = Keys::parse("\nops:secret # note").map(drop);
+    assert_eq!(ambiguous, Err((2, KeyProblem::Comment)));
+}

@@ -2,8 +2,10 @@
 
 use std::vec;
 
-use broker_access::{BookRule, Rulebook, RulebookError, Whose, table_record, table_values};
-use serde::Deserialize;
+use broker_access::{
+    BookRule, Cells, Column, Rulebook, RulebookError, Table, TableRow, Whose, table_record,
+};
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -17,23 +19,23 @@ const MISTAKES_MAX: usize = 10;
 const PART_BYTES: usize = 256 << 10;
 
 /// What a table can say. The first two say whose rule it is: everybody's if both are empty.
-const COLUMNS: [&str; 12] = [
-    "clientid",
-    "username",
-    "permission",
-    "action",
-    "topic",
-    "qos",
-    "retain",
-    "clientid_re",
-    "username_re",
-    "ipaddr",
-    "zone_re",
-    "listener_re",
+const COLUMNS: [Column; 12] = [
+    Column::new("clientid", Cells::Text).or(&["client"]),
+    Column::new("username", Cells::Text).or(&["user", "user_id"]),
+    Column::new("permission", Cells::Keyword),
+    Column::new("action", Cells::Keyword),
+    Column::new("topic", Cells::Text),
+    Column::new("qos", Cells::Trimmed),
+    Column::new("retain", Cells::Keyword),
+    Column::new("clientid_re", Cells::Text),
+    Column::new("username_re", Cells::Text),
+    Column::new("ipaddr", Cells::Trimmed).or(&["ipaddress", "peerhost"]),
+    Column::new("zone_re", Cells::Text),
+    Column::new("listener_re", Cells::Text),
 ];
 
-/// What is wrong with a line that is none of a table.
-const QUOTE: &str = "a quote has no end, or more text around it";
+const NULL_OWNER: &str = "`username` or `clientid` is null: name the owner, or leave the field out \
+    if the rules are for all clients";
 
 /// Those without which there is no rule.
 const REQUIRED: [&str; 3] = ["permission", "action", "topic"];
@@ -57,33 +59,49 @@ struct Reading {
     weight: usize,
     /// Each with its line.
     mistakes: Vec<String>,
+    warnings: Vec<String>,
 }
 
 /// A client, a user, or all, with rules that nobody has looked at.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Entry<'a> {
-    username: Option<String>,
-    clientid: Option<String>,
+    #[serde(default, deserialize_with = "present")]
+    username: Option<Name>,
+    #[serde(default, deserialize_with = "present")]
+    clientid: Option<Name>,
     #[serde(borrow)]
     rules: Vec<&'a RawValue>,
 }
 
-/// Whose rules a file has, in its order. Somebody may be there several times.
+/// The value of a field that may be `null`.
+type Name = Option<String>;
+
+/// Tells a field that is `null` from one that is absent.
+fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Name>, D::Error> {
+    Name::deserialize(from).map(Some)
+}
+
+/// Whether decoded text is a table of rules.
+#[must_use]
+pub fn is_rules_table(text: &str) -> bool {
+    Table::has_header(text, &COLUMNS)
+}
+
+/// Whose rules a file has, in its order, and warnings with their lines. An owner may be there several times.
 ///
 /// # Errors
 ///
 /// The first mistakes, each with its line and what is wrong there.
-pub(super) fn read(form: FileForm, text: &str) -> Result<Vec<OwnRules>, String> {
-    // Some programs begin what they write with this.
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+pub(super) fn read(form: FileForm, bytes: &[u8]) -> Result<(Vec<OwnRules>, Vec<String>), String> {
+    let text = wire_text::decode(bytes).map_err(|error| error.to_string())?;
     let mut reading = Reading::default();
     match form {
-        FileForm::Csv => reading.table(text),
-        FileForm::Json => reading.json(text),
+        FileForm::Csv => reading.table(&text),
+        FileForm::Json => reading.json(&text),
     }
     if reading.mistakes.is_empty() {
-        Ok(reading.lists)
+        Ok((reading.lists, reading.warnings))
     } else {
         Err(reading.mistakes.join("; "))
     }
@@ -91,25 +109,39 @@ pub(super) fn read(form: FileForm, text: &str) -> Result<Vec<OwnRules>, String> 
 
 impl Reading {
     fn table(&mut self, text: &str) {
-        let lines = (1..).zip(text.lines());
-        let mut lines = lines.filter(|(_, line)| !line.trim().is_empty());
-        let (number, head) = lines.next().unwrap_or((1, ""));
-        let columns = match columns(head) {
-            Ok(columns) => columns,
-            Err(why) => return self.note(number, &why),
+        let mut table = match Table::open(text, &COLUMNS, &REQUIRED) {
+            Ok(table) => table,
+            Err(error) => return self.note(error.line, &error.message),
         };
-        for (number, line) in lines {
-            if self.is_over() {
-                break;
+        // With one such column only, an empty cell is more likely a missing name.
+        let has_one_owner = table.has("clientid") != table.has("username");
+        while !self.is_over()
+            && let Some(row) = table.next()
+        {
+            let row = match row {
+                Ok(row) => row,
+                Err(error) => {
+                    self.note(error.line, &error.message);
+                    continue;
+                }
+            };
+            if has_one_owner && row.value("clientid").is_empty() && row.value("username").is_empty()
+            {
+                table.warn(
+                    row.line,
+                    "the name is empty, so this rule is for all clients",
+                );
             }
-            match row(&columns, line) {
+            match rule(&row) {
                 Ok((own, weight)) => {
                     self.lists.push(own);
-                    self.weigh(weight, || number);
+                    self.weigh(weight, || row.line);
                 }
-                Err(why) => self.note(number, &why),
+                Err(why) => self.note(row.line, &why),
             }
         }
+        let warnings = table.into_warnings();
+        self.warnings = warnings.iter().map(ToString::to_string).collect();
     }
 
     fn json(&mut self, text: &str) {
@@ -131,7 +163,13 @@ impl Reading {
             match serde_json::from_str::<Entry<'_>>(entry.get()) {
                 Ok(read) => {
                     let rules = self.rules(text, &read.rules);
-                    match OwnRules::of(read.username, read.clientid, rules) {
+                    let own = match (read.username, read.clientid) {
+                        (Some(None), None | Some(None)) | (None, Some(None)) => {
+                            Err(NULL_OWNER.to_owned())
+                        }
+                        (user, client) => OwnRules::of(user.flatten(), client.flatten(), rules),
+                    };
+                    match own {
                         Ok(own) => self.lists.push(own),
                         Err(why) => self.note(line_of(text, entry), &why),
                     }
@@ -181,44 +219,13 @@ impl Reading {
     }
 }
 
-/// The names in the first line of a table.
-fn columns(head: &str) -> Result<Vec<String>, String> {
-    let columns = table_values(head).ok_or(QUOTE)?;
-    let is_known = |column: &String| COLUMNS.contains(&column.as_str());
-    if let Some(unknown) = columns.iter().find(|column| !is_known(column)) {
-        let all = COLUMNS.join(",");
-        return Err(format!("`{unknown}` is no column; there are {all}"));
-    }
-    for column in COLUMNS {
-        let count = columns.iter().filter(|name| *name == column).count();
-        if count > 1 {
-            return Err(format!("`{column}` stands there twice"));
-        }
-        if count == 0 && REQUIRED.contains(&column) {
-            return Err(format!("there is no column `{column}`"));
-        }
-    }
-    Ok(columns)
-}
-
 /// A rule with whose it is, and its weight.
-fn row(columns: &[String], line: &str) -> Result<(OwnRules, usize), String> {
-    let values = table_values(line).ok_or(QUOTE)?;
-    if values.len() != columns.len() {
-        let (found, wanted) = (values.len(), columns.len());
-        return Err(format!("there are {found} values for {wanted} columns"));
-    }
-    let fields = columns.iter().map(String::as_str);
-    let fields = fields.zip(values.iter().map(String::as_str));
-    let is_owner = |name: &str| COLUMNS[..2].contains(&name);
-    let owner = |wanted: &str| {
-        let mut owners = fields.clone().filter(|(_, text)| !text.is_empty());
-        owners
-            .find(|(name, _)| *name == wanted)
-            .map(|(_, text)| text.to_owned())
-    };
-    let rule = BookRule::of_texts(fields.clone().filter(|(name, _)| !is_owner(name)))?;
+fn rule(row: &TableRow) -> Result<(OwnRules, usize), String> {
+    let fields = row.fields.iter().map(|(name, text)| (*name, text.as_str()));
+    let rule =
+        BookRule::of_texts(fields.filter(|(name, _)| !["clientid", "username"].contains(name)))?;
     let weight = rule.weight();
+    let owner = |column| Some(row.value(column).to_owned()).filter(|name| !name.is_empty());
     let own = OwnRules::of(owner("username"), owner("clientid"), vec![rule])?;
     Ok((own, weight))
 }
@@ -254,7 +261,7 @@ impl RulesFile {
         let mut names: Vec<(Whose, Box<str>)> = names.collect();
         names.sort_unstable();
         let (before, end) = match form {
-            FileForm::Csv => (COLUMNS.join(",") + "\n", ""),
+            FileForm::Csv => (COLUMNS.map(|it| it.name).join(",") + "\n", ""),
             FileForm::Json => ("[\n".to_owned(), "\n]\n"),
         };
         Self {
@@ -297,7 +304,7 @@ impl RulesFile {
 /// A rule as a line of a table.
 fn line(whose: Whose, name: &str, rule: &BookRule) -> String {
     let record = serde_json::to_value(RuleRecord::from(rule)).unwrap_or_default();
-    let values = COLUMNS.map(|column| match (column, whose) {
+    let values = COLUMNS.map(|Column { name: column, .. }| match (column, whose) {
         ("clientid", Whose::Client) | ("username", Whose::User) => name.to_owned(),
         _ => text(&record[column]),
     });

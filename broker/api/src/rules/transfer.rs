@@ -1,7 +1,7 @@
 //! All rules in one file, out of the broker and into it.
 
 use axum::Json;
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::{FromRequest, Request, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
@@ -54,12 +54,16 @@ pub(crate) struct ImportedRules {
     added: usize,
     /// Rules that go
     removed: usize,
+    /// What was ignored or may be unintended, each with its line
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    warnings: Vec<String>,
 }
 
 /// A file in the body of a request. Whom it names is remembered with the change that it is for.
 pub(crate) struct SentFile {
     form: FileForm,
-    text: String,
+    bytes: Bytes,
     subjects: Subjects,
 }
 
@@ -79,27 +83,30 @@ impl<S: Send + Sync> FromRequest<S> for SentFile {
             }
         };
         let subjects = request.extensions().get().cloned().unwrap_or_default();
-        let text = String::from_request(request, state).await;
-        let text = text.map_err(|rejection| unread(rejection.status(), rejection.body_text()))?;
+        let bytes = Bytes::from_request(request, state).await;
+        let bytes = bytes.map_err(|rejection| unread(rejection.status(), rejection.body_text()))?;
         Ok(Self {
             form,
-            text,
+            bytes,
             subjects,
         })
     }
 }
 
 impl SentFile {
-    /// What it says, and how many rules that are.
-    fn read(self) -> Result<(Vec<RuleList>, usize), Problem> {
-        let lists = read(self.form, &self.text).map_err(Problem::bad_request)?;
+    /// What it says, how many rules that are, and warnings.
+    fn read(self) -> Result<(Vec<RuleList>, usize, Vec<String>), Problem> {
+        let (lists, warnings) = read(self.form, &self.bytes).map_err(Problem::bad_request)?;
+        if self.form == FileForm::Csv && lists.is_empty() {
+            return Err(Problem::bad_request("no rules found below the header"));
+        }
         let lists = ManyRules(lists);
         self.subjects.note(&lists);
         let lists = lists.0.into_iter().map(OwnRules::into_list);
         let lists = lists.collect::<Result<Vec<_>, _>>();
         let lists = lists.map_err(Problem::bad_request)?;
         let total = lists.iter().map(|(_, _, rules)| rules.len()).sum();
-        Ok((lists, total))
+        Ok((lists, total, warnings))
     }
 }
 
@@ -141,7 +148,7 @@ pub(crate) async fn import_rules(
     file: SentFile,
 ) -> Result<Json<ImportedRules>, Problem> {
     let rules = rules(&desk).await?;
-    let (lists, total) = work(move || file.read()).await?;
+    let (lists, total, warnings) = work(move || file.read()).await?;
     let known = query.existing.map_or(Known::Replace, Known::from);
     let change = RulesChange::Set(lists, known);
     let difference = if query.dry_run {
@@ -153,5 +160,6 @@ pub(crate) async fn import_rules(
         total,
         added: difference.added,
         removed: difference.removed,
+        warnings,
     }))
 }

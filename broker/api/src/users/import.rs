@@ -1,16 +1,18 @@
 //! Many users at once, as they are exported here and by other brokers.
 
+use std::collections::BTreeSet;
+
 use axum::Json;
 use axum::extract::State;
-use broker_access::{Newcomer, Secret};
+use broker_access::{HashForm, Newcomer, Secret};
 use broker_control::{Desk, UserChange};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use super::{unkept, user, users, work};
 use crate::audit::{About, Names};
-use crate::input::{Body, Named};
+use crate::input::{Body, Named, Parameters};
 use crate::problem::Problem;
 
 /// Users of an import at the most. More: refused.
@@ -59,15 +61,71 @@ impl About for ImportedUser {
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Imported {
     total: usize,
+    /// How bare digests were interpreted, such as `sha256 with the salt as prefix`
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    assumed_hashes: Vec<String>,
+}
+
+/// How bare digests were made.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct DigestQuery {
+    /// Hash function of bare digests; default: that of `password_hash_algorithm`, or `sha256`
+    #[param(inline)]
+    hash_function: Option<DigestFunction>,
+    /// Position of the salt in bare digests; default: that of `password_hash_algorithm`
+    #[param(inline)]
+    salt_position: Option<SaltPosition>,
+}
+
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum DigestFunction {
+    Md5,
+    Sha1,
+    Sha256,
+    Sha512,
+}
+
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum SaltPosition {
+    Disable,
+    Prefix,
+    Suffix,
+}
+
+impl DigestQuery {
+    /// The configured form, with what the request overrides.
+    fn over(&self, form: HashForm) -> HashForm {
+        let function = self.hash_function.map(|function| match function {
+            DigestFunction::Md5 => "md5",
+            DigestFunction::Sha1 => "sha1",
+            DigestFunction::Sha256 => "sha256",
+            DigestFunction::Sha512 => "sha512",
+        });
+        let salt = self.salt_position.map_or(form.salt, |it| match it {
+            SaltPosition::Disable => "none",
+            SaltPosition::Prefix => "prefix",
+            SaltPosition::Suffix => "suffix",
+        });
+        HashForm {
+            function: function.or(form.function),
+            salt,
+            ..form
+        }
+    }
 }
 
 /// Take over users, all or none
 ///
 /// Those who are there already are replaced. With hashes there may be 10000 at once, with passwords that take time to hash 100.
-#[utoipa::path(post, path = "/authentication/{id}/import_users", tag = "Users", params(("id" = String, Path,)), request_body = [ImportedUser], responses((status = 200, body = Imported)))]
+#[utoipa::path(post, path = "/authentication/{id}/import_users", tag = "Users", params(("id" = String, Path,), DigestQuery), request_body = [ImportedUser], responses((status = 200, body = Imported)))]
 pub(crate) async fn import_users(
     State(desk): State<Desk>,
     Named(id): Named,
+    Parameters(digests): Parameters<DigestQuery>,
     Body(records): Body<Vec<ImportedUser>>,
 ) -> Result<Json<Imported>, Problem> {
     let (users, form) = users(&desk, &id).await?;
@@ -87,16 +145,24 @@ pub(crate) async fn import_users(
     } else {
         None
     };
-    work(move || {
+    let assumed_hashes = work(move || {
         // Also if nobody waits for the answer any more, the next one does not begin before.
         let _turn = turn;
+        let mut assumed = BTreeSet::new();
         let changes = records.iter().map(|record| {
-            let user = user(&record.read()?, form)?;
+            let newcomer = record.read()?;
+            let is_bare = newcomer.has_bare_hash();
+            let user = user(&newcomer, if is_bare { digests.over(form) } else { form })?;
+            assumed.extend(newcomer.assumed_hash(&user));
             Ok::<_, Problem>(UserChange::Set(record.user_id.as_str().into(), user))
         });
         let kept = users.change(&changes.collect::<Result<Vec<_>, _>>()?);
-        kept.map_err(|error| unkept(&error))
+        kept.map_err(|error| unkept(&error))?;
+        Ok(Vec::from_iter(assumed))
     })
     .await?;
-    Ok(Json(Imported { total }))
+    Ok(Json(Imported {
+        total,
+        assumed_hashes,
+    }))
 }

@@ -53,7 +53,8 @@ pub enum RulesCommand {
         /// The file
         #[arg(required_unless_present = "from", conflicts_with = "from")]
         file: Option<PathBuf>,
-        /// Read the rules of another broker from standard input, and write them in our words; exit code 1 if one is not understood
+        /// Translate the ACL file of another broker from standard input, with a warning for each rule whose meaning differs; exit
+        /// code 1 if one is not understood
         #[arg(long, value_enum)]
         from: Option<RulesOrigin>,
         /// Change nothing, and say how many rules would be others

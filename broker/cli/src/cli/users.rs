@@ -51,12 +51,17 @@ pub enum UsersCommand {
         #[arg(long, value_enum, default_value = "argon2id")]
         hash: PasswordHash,
     },
-    /// Have a running broker take over users: lines as `hash` writes them, a table that begins with
-    /// `user_id,password_hash,salt,is_superuser` or `user_id,password,is_superuser`, or JSON objects with these fields, one
-    /// behind the other or in a list
+    /// Import users into a running broker: lines as `hash` writes them, a CSV table with the columns
+    /// `user_id,password_hash,salt,is_superuser` or `user_id,password,is_superuser`, or JSON objects with these fields
     Import {
         /// The file
         file: PathBuf,
+        /// Hash function of bare digests; default: the broker's `password_hash_algorithm`, or sha256
+        #[arg(long, value_parser = ["md5", "sha1", "sha256", "sha512"])]
+        hash_function: Option<String>,
+        /// Position of the salt in bare digests; default: the broker's `password_hash_algorithm`
+        #[arg(long, value_parser = ["prefix", "suffix", "disable"])]
+        salt_position: Option<String>,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,

@@ -1,15 +1,14 @@
 //! The rules of a running broker.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io::Write;
-use std::path::Path;
 
-use broker_access::{BookRule, Pattern, Whose, parse_rules};
-use broker_api::OwnRules;
+use broker_access::{BookRule, Effect, Pattern, Whose, parse_rules};
+use broker_api::{OwnRules, is_rules_table};
 use serde_json::Value;
 
 use crate::broker::{Broker, JSON, Query, Undone, encoded};
+use crate::import_file::ImportFile;
 use crate::{RulesCommand, RulesOf};
 
 const PATH: &str = "/api/v5/authorization/sources/built_in_database/rules";
@@ -24,10 +23,11 @@ pub(super) fn rules(
     command: &RulesCommand,
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut impl Write,
+    errors: &mut impl Write,
 ) -> Result<(), Undone> {
     match command {
         RulesCommand::Add { rules, broker } => {
-            let lists = of_lines(&rules.join("\n"))?;
+            let (lists, _) = of_lines(&rules.join("\n"))?;
             let broker = Broker::of(broker, environment)?;
             let mut query = Query::default();
             query.add("existing", Some("extend"));
@@ -76,7 +76,7 @@ pub(super) fn rules(
         } => {
             let json = broker.json;
             let broker = Broker::of(broker, environment)?;
-            let said = import(&broker, file, *dry_run)?;
+            let said = import(&broker, &ImportFile::read(file)?, *dry_run, errors)?;
             tell(&said, (*dry_run, json), out)
         }
         // It asks nobody.
@@ -140,27 +140,37 @@ fn export(broker: &Broker, format: &str, out: &mut impl Write) -> Result<(), Und
 }
 
 /// Sends a file: lines with rules, a table, or JSON. Nothing changes if that is all that is wanted.
-fn import(broker: &Broker, file: &Path, dry_run: bool) -> Result<String, Undone> {
-    let text = fs::read_to_string(file);
-    let text = text.map_err(|error| Undone::Unable(format!("read {}: {error}", file.display())))?;
+fn import(
+    broker: &Broker,
+    file: &ImportFile<'_>,
+    dry_run: bool,
+    errors: &mut impl Write,
+) -> Result<String, Undone> {
     let mut query = Query::default();
     query.add("dry_run", dry_run.then_some("true"));
-    match kind_of(&text) {
-        Some(kind) => broker.send("POST", &query.behind(IMPORT), (kind, &text)),
-        None => send(broker, &of_lines(&text)?, &query),
-    }
+    let said = if let Some(kind) = kind_of(&file.text) {
+        broker.send("POST", &query.behind(IMPORT), (kind, &file.text))
+    } else {
+        let (lists, warnings) = of_lines(&file.text).map_err(|undone| file.blame(undone))?;
+        file.check_count(lists.len(), "rules")?;
+        file.warn(warnings, errors)?;
+        send(broker, &lists, &query)
+    };
+    let said = said.map_err(|undone| file.blame(undone))?;
+    let answer: Value = serde_json::from_str(&said).unwrap_or_default();
+    let warnings = answer["warnings"].as_array().into_iter().flatten();
+    file.warn(warnings.filter_map(Value::as_str), errors)?;
+    Ok(said)
 }
 
 /// The type of a file that the broker reads itself; `None`: there are lines with rules in it.
 fn kind_of(text: &str) -> Option<&'static str> {
-    let text = text.trim_start_matches(['\u{feff}', '\r', '\n', ' ']);
-    if text.starts_with(['[', '{']) {
+    if text.trim_start().starts_with(['[', '{']) {
         return Some(JSON);
     }
-    // The names of columns are words, and a line with a rule begins with several.
-    let head = text.lines().next().unwrap_or_default();
-    let is_word = |name: &str| !name.trim().contains([' ', '#']);
-    (head.contains(',') && head.split(',').all(is_word)).then_some("text/csv")
+    let (_, first) = wire_text::lines(text).next()?;
+    let is_rule = matches!(first.split_whitespace().next(), Some("allow" | "deny"));
+    (!is_rule && is_rules_table(text)).then_some("text/csv")
 }
 
 /// Has rules take effect, all or none.
@@ -185,15 +195,31 @@ fn tell(said: &str, (dry_run, json): (bool, bool), out: &mut impl Write) -> Resu
     Ok(writeln!(out, "{line}")?)
 }
 
-fn of_lines(text: &str) -> Result<Lists, Undone> {
+/// The rules of a text, and a warning for each that the database evaluates before an earlier,
+/// opposite one.
+fn of_lines(text: &str) -> Result<(Lists, Vec<String>), Undone> {
     let rules = parse_rules(text).map_err(|errors| {
         let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
         refused(errors.join("; "))
     })?;
-    let mut lists = Lists::new();
+    let (mut lists, mut warnings) = (Lists::new(), Vec::new());
+    // The last line of each kind of owner and effect.
+    let mut last = BTreeMap::new();
     for rule in rules {
         let line = rule.origin.as_ref().map_or(0, |origin| origin.line);
         let of = BookRule::of(&rule).map_err(|why| refused(format!("line {line}: {why}")))?;
+        if let Some((whose, ..)) = of.first() {
+            let denies = rule.effect == Effect::Deny;
+            let mut earlier = last.iter();
+            let overtaken = earlier.find(|((other, denied), _)| other > whose && *denied != denies);
+            warnings.extend(overtaken.map(|(_, earlier)| {
+                format!(
+                    "line {line}: where both match, this rule wins over line {earlier}: the built-in \
+                     database evaluates the rules of clients, then of users, then of all"
+                )
+            }));
+            last.insert((*whose, denies), line);
+        }
         for (whose, name, rules) in of {
             // The API would take it for that very topic.
             let is_strange = |rule: &BookRule| {
@@ -208,7 +234,7 @@ fn of_lines(text: &str) -> Result<Lists, Undone> {
             lists.entry((whose, name)).or_default().extend(rules);
         }
     }
-    Ok(lists)
+    Ok((lists, warnings))
 }
 
 #[cfg(test)]
@@ -225,7 +251,9 @@ mod tests {
     #[test]
     fn rules_are_gathered_by_whose_they_are() {
         let text = "# ours\nallow all subscribe news\nallow user a,b publish x, y\n\ndeny user a publish z";
-        let lists = of_lines(text).map_err(Undone::into_reason).expect("valid");
+        let (lists, warnings) = of_lines(text).map_err(Undone::into_reason).expect("valid");
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
+        assert!(warnings[0].starts_with("line 5: where both match, this rule wins over line 2"));
         let expected = [
             "allow user a publish x",
             "allow user a publish y",
@@ -235,8 +263,8 @@ mod tests {
             "allow all subscribe news",
         ];
         assert_eq!(shown(&lists), expected);
-        let lists = of_lines(&expected.join("\n")).map_err(Undone::into_reason);
-        assert_eq!(shown(&lists.expect("valid")), expected);
+        let again = of_lines(&expected.join("\n")).map_err(Undone::into_reason);
+        assert_eq!(again.ok(), Some((lists, Vec::new())));
     }
 
     #[test]
@@ -248,7 +276,8 @@ mod tests {
                 "\u{feff}topic, action,permission\r\na b,all,allow",
                 Some("text/csv"),
             ),
-            ("allow user a,b publish x,y", None),
+            ("Our rules\nUsername;Topic", Some("text/csv")),
+            ("allow user a,b publish x,topic", None),
             ("# a,b\nallow all", None),
             ("", None),
         ] {

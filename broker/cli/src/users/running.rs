@@ -1,14 +1,14 @@
 //! The users of a running broker.
 
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Write};
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::io::{self, BufRead, Write};
 
-use broker_access::{Newcomer, NewcomersError, NewcomersFile, table_record};
+use broker_access::{Newcomer, NewcomersFile, table_record};
 use serde_json::{Value, json};
 
 use super::{line, password};
 use crate::broker::{Broker, Query, Undone, encoded};
+use crate::import_file::ImportFile;
 use crate::{PasswordHash, UsersCommand};
 
 const PATH: &str = "/api/v5/authentication/password_based:built_in_database";
@@ -56,29 +56,17 @@ pub(super) fn users(
             broker.ask("DELETE", &path, "").map(drop)
         }
         UsersCommand::Export { csv, broker } => {
-            let (csv, json) = (*csv, broker.json);
-            let broker = Broker::of(broker, environment)?;
-            let path = format!("{PATH}/export_users");
-            if csv {
-                writeln!(out, "{TABLE}")?;
-            }
-            broker.rows(&path, &Query::default(), usize::MAX, |row| {
-                if json {
-                    return writeln!(out, "{row}");
-                }
-                let text = |name: &str| row[name].as_str().unwrap_or_default();
-                let (name, hash) = (text("user_id"), text("password_hash"));
-                if csv {
-                    let superuser = is_superuser(row).to_string();
-                    return writeln!(out, "{}", table_record(&[name, hash, "", &superuser]));
-                }
-                let line = line(name, hash, is_superuser(row)).map_err(io::Error::other)?;
-                writeln!(out, "{line}")
-            })
+            export(&Broker::of(broker, environment)?, (*csv, broker.json), out)
         }
-        UsersCommand::Import { file, broker } => {
+        UsersCommand::Import {
+            file,
+            hash_function,
+            salt_position,
+            broker,
+        } => {
             let broker = Broker::of(broker, environment)?;
-            import(&broker, file, out, progress)
+            let digests = [hash_function.as_deref(), salt_position.as_deref()];
+            import(&broker, &ImportFile::read(file)?, digests, out, progress)
         }
         UsersCommand::List { broker } => {
             let json = broker.json;
@@ -102,6 +90,26 @@ pub(super) fn users(
     }
 }
 
+fn export(broker: &Broker, (csv, json): (bool, bool), out: &mut impl Write) -> Result<(), Undone> {
+    let path = format!("{PATH}/export_users");
+    if csv {
+        writeln!(out, "{TABLE}")?;
+    }
+    broker.rows(&path, &Query::default(), usize::MAX, |row| {
+        if json {
+            return writeln!(out, "{row}");
+        }
+        let text = |name: &str| row[name].as_str().unwrap_or_default();
+        let (name, hash) = (text("user_id"), text("password_hash"));
+        if csv {
+            let superuser = is_superuser(row).to_string();
+            return writeln!(out, "{}", table_record(&[name, hash, "", &superuser]));
+        }
+        let line = line(name, hash, is_superuser(row)).map_err(io::Error::other)?;
+        writeln!(out, "{line}")
+    })
+}
+
 fn refused(why: &str) -> Undone {
     Undone::Refused(why.to_owned())
 }
@@ -114,6 +122,9 @@ fn is_superuser(row: &Value) -> bool {
 /// again.
 struct Cargo<'a> {
     broker: &'a Broker,
+    path: String,
+    /// How the broker interpreted bare digests.
+    assumed: BTreeSet<String>,
     chunk: Vec<Value>,
     /// How many of them have passwords that the broker has to hash.
     plain: usize,
@@ -137,38 +148,59 @@ impl Cargo<'_> {
         self.total += self.chunk.len();
         self.plain = 0;
         let body = Value::Array(core::mem::take(&mut self.chunk)).to_string();
-        let path = format!("{PATH}/import_users");
-        self.broker.ask("POST", &path, &body).map(drop)
+        let said = self.broker.ask("POST", &self.path, &body)?;
+        let said: Value = serde_json::from_str(&said).unwrap_or_default();
+        let assumed = said["assumed_hashes"].as_array().into_iter().flatten();
+        let assumed = assumed.filter_map(Value::as_str).map(str::to_owned);
+        self.assumed.extend(assumed);
+        Ok(())
     }
 }
 
-/// Sends a file. Says now and then how far it is, if the broker has to hash passwords: with a million that takes hours.
+/// Checks a whole file, then sends it. Reports progress if the broker has to hash passwords: with a million that takes hours.
 fn import(
     broker: &Broker,
-    file: &Path,
+    file: &ImportFile<'_>,
+    [function, salt]: [Option<&str>; 2],
     out: &mut impl Write,
     progress: &mut impl Write,
 ) -> Result<(), Undone> {
-    let unable = |error| Undone::Unable(format!("read {}: {error}", file.display()));
-    let input = BufReader::new(File::open(file).map_err(unable)?);
+    let open = || NewcomersFile::new(&file.text).map_err(|error| file.refused(error));
+    let (mut users, mut count, mut first_bare) = (open()?, 0, None);
+    for found in &mut users {
+        let (line, user) = found.map_err(|error| file.refused(error))?;
+        first_bare = first_bare.or(user.has_bare_hash().then_some(line));
+        count += 1;
+    }
+    file.check_count(count, "users")?;
+    file.warn(users.into_warnings(), progress)?;
+    let mut query = Query::default();
+    query.add("hash_function", function);
+    query.add("salt_position", salt);
     let mut cargo = Cargo {
         broker,
+        path: query.behind(&format!("{PATH}/import_users")),
+        assumed: BTreeSet::new(),
         chunk: Vec::new(),
         plain: 0,
         total: 0,
     };
     let mut told = 0;
-    for newcomer in NewcomersFile::new(input) {
-        let (_, newcomer) = newcomer.map_err(|error| match error {
-            NewcomersError::Io(error) => unable(error),
-            wrong @ NewcomersError::Wrong { .. } => refused(&wrong.to_string()),
-        })?;
-        cargo.add(&newcomer)?;
+    for (_, newcomer) in open()?.flatten() {
+        cargo.add(&newcomer).map_err(|undone| file.blame(undone))?;
         if newcomer.is_plain() && cargo.total >= told + TOLD {
             told = cargo.total;
             writeln!(progress, "{told} users so far")?;
         }
     }
-    cargo.send()?;
+    cargo.send().map_err(|undone| file.blame(undone))?;
+    if let Some(line) = first_bare.filter(|_| function.is_none() || salt.is_none()) {
+        let assumed = Vec::from_iter(cargo.assumed).join(", or ");
+        let warning = format!(
+            "line {line}: this and any other bare digest is assumed to be {assumed}; if that is \
+             wrong, import again with --hash-function and --salt-position"
+        );
+        file.warn([warning], progress)?;
+    }
     Ok(writeln!(out, "{} users", cargo.total)?)
 }

@@ -15,6 +15,7 @@ use tokio::time::Instant as Moment;
 use tracing::warn;
 
 use self::file::SeedsFile;
+pub use self::file::read_seeds;
 use super::nodes::Nodes;
 
 /// How often names are looked up again.

@@ -1,15 +1,14 @@
 //! Users who are in the built-in database from the first start on.
 
-use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::BufReader;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail};
-use broker_access::{HashForm, Newcomer, NewcomersFile};
+use broker_access::{HashForm, Newcomer, NewcomersFile, RuleError, User};
 use broker_config::value::{Mechanism, PasswordBackend};
 use broker_config::{AuthenticationConfig, Config};
 use broker_control::{ManagedUsers, UserChange, chance};
-use tracing::info;
+use tracing::{info, warn};
 
 use super::backends::hash_form;
 
@@ -24,7 +23,7 @@ const HASHED_MAX: usize = 1000;
 struct Named<'a> {
     newcomer: Newcomer,
     file: &'a str,
-    line: u64,
+    line: usize,
 }
 
 /// The entries that ask the built-in database, with their places.
@@ -54,16 +53,83 @@ pub(super) fn kept(config: &Config) -> HashForm {
 ///
 /// In one sentence which key names a file that can't be used, and what is wrong in which line. Then nobody is there.
 pub(crate) fn begin(config: &Config, managed: &ManagedUsers) -> anyhow::Result<()> {
-    let files = asking(config).filter(|(_, way)| !way.bootstrap_file.is_empty());
-    let files: Vec<_> = files.collect();
-    if files.is_empty() || !managed.are_new()? {
+    if files(config).next().is_none() || !managed.are_new()? {
         return Ok(());
     }
+    let (form, mut warnings, mut assumed) = (kept(config), Vec::new(), BTreeSet::new());
+    let users = read_all(config, &mut warnings)?
+        .into_iter()
+        .map(|(name, it)| {
+            let user = it.user(form)?;
+            assumed.extend(it.newcomer.assumed_hash(&user));
+            Ok(UserChange::Set(name, user))
+        });
+    let users = users.collect::<anyhow::Result<Vec<_>>>()?;
+    for warning in warnings {
+        warn!(
+            code = "bootstrap_file_warning",
+            warning, "Part of the bootstrap file was ignored or may be unintended"
+        );
+    }
+    if let Some(users) = managed.begin_with(&users)? {
+        let assumed_hashes = Vec::from_iter(assumed).join(", ");
+        info!(
+            code = "users_begun",
+            users, assumed_hashes, "The first users are in the built-in database"
+        );
+    }
+    Ok(())
+}
+
+/// Checks the bootstrap files without opening the database, which a running broker has locked.
+///
+/// # Errors
+///
+/// As [`begin`].
+pub(super) fn check(config: &Config, warnings: &mut Vec<String>) -> anyhow::Result<()> {
+    let has_started = Path::new(&config.node.data_dir).join("users").exists();
+    let missing = files(config).find(|(_, file)| !Path::new(file).exists());
+    if let Some((place, _)) = missing.filter(|_| has_started) {
+        warnings.push(format!(
+            "{place} is missing; it is needed until the database has had users"
+        ));
+        return Ok(());
+    }
+    let form = kept(config);
+    let users = read_all(config, warnings)?;
+    // Hashing passwords takes long.
+    let mut hashed = users.values().filter(|it| !it.newcomer.is_plain());
+    hashed.try_for_each(|it| it.user(form).map(drop))
+}
+
+impl Named<'_> {
+    fn user(&self, form: HashForm) -> anyhow::Result<User> {
+        let user = self.newcomer.user(form, &chance()?);
+        user.map_err(|why| anyhow!("`bootstrap_file`: {}: line {}: {why}", self.file, self.line))
+    }
+}
+
+/// Each bootstrap file, after how messages name it.
+fn files(config: &Config) -> impl Iterator<Item = (String, &str)> {
+    let entries = asking(config).filter(|(_, way)| !way.bootstrap_file.is_empty());
+    entries.map(|(index, way)| {
+        let file = way.bootstrap_file.as_str();
+        (
+            format!("`authentication[{index}].bootstrap_file`: {file}"),
+            file,
+        )
+    })
+}
+
+/// The users of all bootstrap files.
+fn read_all<'a>(
+    config: &'a Config,
+    warnings: &mut Vec<String>,
+) -> anyhow::Result<BTreeMap<Box<str>, Named<'a>>> {
     let (form, mut newcomers) = (kept(config), BTreeMap::new());
-    for (index, way) in &files {
-        let file = &way.bootstrap_file;
-        let read = read(file, &mut newcomers);
-        read.with_context(|| format!("`authentication[{index}].bootstrap_file`: {file}"))?;
+    for (place, file) in files(config) {
+        let more = read(file, &mut newcomers).with_context(|| place.clone())?;
+        warnings.extend(more.iter().map(|warning| format!("{place}: {warning}")));
     }
     let plain = newcomers.values().filter(|it| it.newcomer.is_plain());
     if form.is_slow() && plain.count() > HASHED_MAX {
@@ -72,26 +138,17 @@ pub(crate) fn begin(config: &Config, managed: &ManagedUsers) -> anyhow::Result<(
              `skein users export` writes a list with their hashes"
         );
     }
-    let users = newcomers.into_iter().map(|(name, it)| {
-        let user = it.newcomer.user(form, &chance()?);
-        let user =
-            user.map_err(|why| anyhow!("`bootstrap_file`: {}: line {}: {why}", it.file, it.line))?;
-        Ok::<_, anyhow::Error>(UserChange::Set(name, user))
-    });
-    let users = users.collect::<anyhow::Result<Vec<_>>>()?;
-    if let Some(users) = managed.begin_with(&users)? {
-        info!(
-            code = "users_begun",
-            users, "The first users are in the built-in database"
-        );
-    }
-    Ok(())
+    Ok(newcomers)
 }
 
-/// Adds those who stand in a file.
-fn read<'a>(file: &'a str, all: &mut BTreeMap<Box<str>, Named<'a>>) -> anyhow::Result<()> {
-    let input = File::open(file).context("it can't be read")?;
-    for newcomer in NewcomersFile::new(BufReader::new(input)) {
+/// Adds the users of a file, and returns its warnings.
+fn read<'a>(
+    file: &'a str,
+    all: &mut BTreeMap<Box<str>, Named<'a>>,
+) -> anyhow::Result<Vec<RuleError>> {
+    let text = broker_config::read_text(file).context("it can't be read")?;
+    let mut newcomers = NewcomersFile::new(&text)?;
+    for newcomer in &mut newcomers {
         let (line, newcomer) = newcomer?;
         if all.len() == USERS_MAX {
             bail!("there are more than {USERS_MAX} users; `skein users import` takes any number");
@@ -106,7 +163,7 @@ fn read<'a>(file: &'a str, all: &mut BTreeMap<Box<str>, Named<'a>>) -> anyhow::R
             bail!("line {line}: `user_id`: the user is there already");
         }
     }
-    Ok(())
+    Ok(newcomers.into_warnings())
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! What operators change while the broker runs, and what of it holds at once.
 
 use anyhow::{anyhow, bail};
-use broker_config::{Change, Changes, Effective, LoadError, Origin, is_part};
+use broker_config::{Change, Changes, Effective, KEYS_MAX, LoadError, Origin, is_part};
 use broker_control::ConfigChange;
 
 /// Where changes are kept, which they can't move.
@@ -26,6 +26,9 @@ pub(super) fn former(written: Option<&str>) -> anyhow::Result<Changes> {
 ///
 /// In one sentence which key can't be changed.
 pub(super) fn changed(mut changes: Changes, wanted: &ConfigChange) -> anyhow::Result<Changes> {
+    if wanted.values.len() > KEYS_MAX {
+        bail!("more than {KEYS_MAX} keys are changed at once");
+    }
     for (key, value) in &wanted.values {
         let name = Changes::key(key).ok_or_else(|| anyhow!("`{key}` is no key"))?;
         if name == FIXED {

@@ -107,9 +107,12 @@ def test_all_examples_together(idle):
 
 
 def test_each_example_alone(idle, tmp_path):
+    assert idle.cli("cluster", "keygen", "cluster.key").returncode == 0
+    for name, content in (FILES | {"jwt.pem": signer().public()}).items():
+        (idle.folder / name).write_text(content)
     for text in examples(idle):
         path = tmp_path / "one.conf"
-        path.write_text(text)
+        path.write_text(here(idle, text))
         checked = idle.cli("config", "check", str(path))
         assert checked.returncode == 0, text + checked.stdout
 

@@ -72,7 +72,7 @@ def test_many_users_are_taken_over_and_given_back(broker):
     table = broker.folder / "users.csv"
     rows = [f"u{number:05},{digest},NaCl,{'true' if number == 7 else 'false'}" for number in range(20_000)]
     table.write_text("\n".join(["user_id,password_hash,salt,is_superuser", *rows]) + "\n")
-    assert run(broker, "users", "import", str(table)) == "20000 users\n"
+    assert run(broker, "users", "import", str(table), "--hash-function", "sha256", "--salt-position", "prefix") == "20000 users\n"
     broker.client("c", user="u19999", password=b"correct horse")
     lines = run(broker, "users", "export").splitlines()
     assert len(lines) == 20_000 and lines[7] == f"u00007:$sha256$prefix$NaCl${digest}:superuser"
@@ -124,7 +124,7 @@ def test_passwords_of_a_table_are_hashed_as_they_are(broker):
     assert run(broker, "users", "export").count("$argon2id$") == 2
     table.write_text("user_id,password\ncarol,x\ndave\n")
     ran = broker.cli("users", "import", str(table), "--config", str(broker.config_file()))
-    assert (ran.returncode, ran.stderr) == (1, "skein: line 3: there are 1 values for 2 columns\n")
+    assert (ran.returncode, ran.stderr) == (1, f"skein: {table}: line 3: there are 1 values for 2 columns\n")
 
 
 def test_nobody_waits_for_passwords_that_are_hashed(broker):
@@ -224,7 +224,7 @@ def test_bans_come_from_a_table_all_or_none(start):
     head, rest = "as,who,reason,at,until,by\n", "username,eve,,,2001-01-01T00:00:00Z,\n"
     table.write_text(head + "clientid,c,no place\nperhaps")
     ran = broker.cli("bans", "import", str(table), "--config", str(broker.config_file()))
-    assert (ran.returncode, ran.stderr) == (2, f"skein: {table}: line 2: 3 values for 6 columns\n")
+    assert (ran.returncode, ran.stderr) == (2, f"skein: {table}: line 2: there are 3 values for 6 columns\n")
     table.write_text(head + "clientid,c,,,,\npeerhost,here,,,,\n")
     ran = broker.cli("bans", "import", str(table), "--config", str(broker.config_file()))
     assert ran.returncode == 1 and "peerhost here: " in ran.stderr

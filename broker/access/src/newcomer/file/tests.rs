@@ -1,34 +1,31 @@
 //! The same users in every form, and files with mistakes.
 
-use std::io::BufReader;
-
 use super::*;
 use crate::backend::HashForm;
 
 /// The digest of `correct horse` with `NaCl` in front of it.
 const DIGEST: &str = "cc0c19e7e854dad3a1ac59d270a830024c7d2efa248ea80d0a27223f30bbf504";
 
-/// Whoever stands there, up to the first mistake, as lines; and the mistake. It does not matter in which pieces the text comes.
+/// The users up to the first error, as lines, and that error.
 fn read(text: &str) -> (Vec<String>, Option<String>) {
-    let read = |size| {
-        let mut newcomers = NewcomersFile::new(BufReader::with_capacity(size, text.as_bytes()));
-        let (mut users, mut error) = (Vec::new(), None);
-        for newcomer in &mut newcomers {
-            match newcomer {
-                Ok((line, newcomer)) => {
-                    let user = newcomer.user(HashForm::default(), &[7; 16]);
-                    let user = user.expect("the hash is good");
-                    users.push(format!("{line} {}", user.line(newcomer.name())));
-                }
-                Err(wrong) => error = Some(wrong.to_string()),
-            }
-        }
-        assert!(newcomers.next().is_none(), "nothing follows the end");
-        (users, error)
+    let text = wire_text::decode(text.as_bytes()).expect("text");
+    let mut newcomers = match NewcomersFile::new(&text) {
+        Ok(newcomers) => newcomers,
+        Err(error) => return (Vec::new(), Some(error.to_string())),
     };
-    let whole = read(1 << 16);
-    assert_eq!(read(5), whole, "{text}");
-    whole
+    let (mut users, mut error) = (Vec::new(), None);
+    for newcomer in &mut newcomers {
+        match newcomer {
+            Ok((line, newcomer)) => {
+                let user = newcomer.user(HashForm::default(), &[7; 16]);
+                let user = user.expect("the hash is good");
+                users.push(format!("{line} {}", user.line(newcomer.name())));
+            }
+            Err(wrong) => error = Some(wrong.to_string()),
+        }
+    }
+    assert!(newcomers.next().is_none(), "nothing follows the end");
+    (users, error)
 }
 
 fn users(text: &str) -> Vec<String> {
@@ -55,6 +52,10 @@ fn users_are_the_same_in_every_form() {
         "\"is_superuser\",\"salt\",\"user_id\",\"password_hash\"\n1,NaCl,00:1a,{DIGEST}\n,,bob,{DIGEST}"
     );
     assert_eq!(users(&table), expected);
+    let table = format!(
+        "Username;Password Hash;Salt;Superuser;Notes\r00:1a;{DIGEST};NaCl;TRUE;a, b\rbob;{DIGEST} ;;;\r;;;;\r"
+    );
+    assert_eq!(users(&table), expected);
     let one = format!(
         r#"{{"user_id": "00:1a", "password_hash": "{DIGEST}", "salt": "NaCl", "is_superuser": true}}"#
     );
@@ -66,7 +67,7 @@ fn users_are_the_same_in_every_form() {
 #[test]
 fn values_of_a_table_are_taken_to_the_letter() {
     let table = "user_id,password\n a ,\" b\n\"\"c\"\"\r\n \"\n# d,e \n";
-    let newcomers = NewcomersFile::new(table.as_bytes());
+    let newcomers = NewcomersFile::new(table).expect("valid");
     let newcomers = newcomers.map(|it| it.expect("valid"));
     let expected = [(2, " a ", " b\n\"c\"\r\n "), (5, "# d", "e ")];
     let expected = expected.map(|(line, name, password)| {
@@ -117,7 +118,7 @@ fn a_mistake_in_a_table_is_told_with_its_line_and_field() {
         (
             "user_id,password\na,\"x\"y\"\"",
             0,
-            "line 2: a value with a quote in it must stand in quotes",
+            "line 2: a value with a quote in it must be enclosed in quotes, with no space around them",
         ),
         (
             "user_id,password,is_superuser\na,x,maybe",
@@ -140,9 +141,14 @@ fn a_mistake_in_a_table_is_told_with_its_line_and_field() {
             "line 1: the column `password` is there twice",
         ),
         (
-            "user_id,password,comment\na,x,x",
+            "user_id,password,is_superusr\na,x,1",
             0,
-            "line 2: `comment` is nothing that is known of users",
+            "line 1: unknown column `is_superusr`, did you mean `is_superuser`?",
+        ),
+        (
+            "alice,x",
+            0,
+            "line 1: a table needs a header row with `user_id` and `password` or `password_hash`",
         ),
     ]);
 }
@@ -158,18 +164,22 @@ fn a_mistake_in_json_is_told_with_its_line_and_field() {
         (
             "[{\"user_id\": \"a\", \"password\": \"x\"}\n",
             1,
-            "line 1: users of a list have commas between them, and a `]` behind them",
+            "line 1: expected `,` or `]` after a user",
         ),
         (
             "[{\"user_id\": \"a\", \"password\": \"x\"},\n]",
             1,
-            "line 2: a user is an object",
+            "line 2: JSON allows no comma before `]`",
         ),
-        ("[]\n\n{}", 0, "line 3: something stands behind the list"),
+        (
+            "[]\n\n{}",
+            0,
+            "line 3: unexpected text after the JSON array",
+        ),
         (
             "\n{\"user_id\": \"a\",\n\"password\": \"x\"",
             0,
-            "line 2: this is no JSON, or it ends too early",
+            "line 2: this user is invalid or incomplete JSON",
         ),
     ]);
 }
@@ -182,8 +192,19 @@ fn where_nobody_stands_there_is_no_mistake() {
 }
 
 #[test]
-fn what_is_no_text_is_told() {
-    let file = NewcomersFile::new(&b"a:$plain$x\n\xFF:$plain$x\n"[..]);
-    let error = file.map(Result::err).nth(1).flatten().expect("wrong");
-    assert_eq!(error.to_string(), "line 2: this is no text in UTF-8");
+fn the_interpretation_of_a_bare_digest_is_named() {
+    let table = format!("user_id,password_hash,salt\na,{DIGEST},NaCl\nb,{DIGEST},\nc,$plain$x,");
+    let assumed = NewcomersFile::new(&table).expect("valid").map(|found| {
+        let (_, newcomer) = found.expect("valid");
+        let user = newcomer.user(HashForm::default(), &[7; 16]);
+        newcomer
+            .assumed_hash(&user.expect("valid"))
+            .unwrap_or_default()
+    });
+    let expected = [
+        "sha256 with the salt as prefix",
+        "sha256 without a salt",
+        "",
+    ];
+    assert_eq!(assumed.collect::<Vec<_>>(), expected);
 }

@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 
 use super::*;
 
+fn read(form: FileForm, text: &str) -> Result<Vec<OwnRules>, String> {
+    super::read(form, text.as_bytes()).map(|(lists, _)| lists)
+}
+
 /// All rules as lines of a file with rules, by whose they are.
 fn lines(lists: &[OwnRules]) -> Vec<String> {
     let read = lists.iter().map(|own| own.read().expect("valid"));
@@ -39,7 +43,7 @@ const JSON: &str = r#"[
 
 const CSV: &str = r#"clientid,username,permission,action,topic,qos,retain,clientid_re,username_re,ipaddr,zone_re,listener_re
 "a ""b"", c",,allow,publish,x/${clientid},"0,1",false,"a,b|""c",,"10.0.0.0/8,::1/128",,
-"a ""b"", c",,deny,subscribe,eq #,"0,1,2",all,,,, .,tcp:.*
+"a ""b"", c",,deny,subscribe,eq #,"0,1,2",all,,,," .",tcp:.*
 ,alice,allow,all," y, z ",2,all,,al.*,,,
 ,,allow,subscribe,news/+,"0,1,2",all,,,,,
 "#;
@@ -80,6 +84,10 @@ fn files_of_others_are_read() {
         (
             FileForm::Csv,
             "\u{feff}topic,action,permission,username\r\n\r\na,publish,allow,u\r\nb,sub,deny,u\r\n",
+        ),
+        (
+            FileForm::Csv,
+            "ACL\rUser Name;Topic;Action;Permission;Notes\ru;a;Publish;ALLOW;x\r;;;;\ru;b;sub;deny;\r",
         ),
         (
             FileForm::Json,
@@ -126,12 +134,18 @@ fn mistakes_are_told_with_line_and_field() {
         assert!(problem.starts_with(told), "{problem}");
     }
     for (head, told) in [
-        ("", "line 1: `` is no column; there are clientid,username"),
-        ("\ntopic,user", "line 2: `user` is no column"),
+        (
+            "",
+            "line 1: no header row found; the columns are clientid, username",
+        ),
+        (
+            "\ntopic,ip",
+            "line 2: unknown column `ip`, did you mean `ipaddr`?",
+        ),
         ("topic,permission", "line 1: there is no column `action`"),
         (
             "topic,permission,action,qos,qos",
-            "line 1: `qos` stands there twice",
+            "line 1: the column `qos` is there twice",
         ),
     ] {
         let problem = read(FileForm::Csv, head).expect_err(head);
@@ -151,12 +165,24 @@ fn mistakes_are_told_with_line_and_field() {
             format!("{{\"rules\": [{rule}]}}\n{{\"username\": \"\", \"rules\": []}}"),
             "line 2: `username` is empty",
         ),
+        (
+            format!("[\n{{\"username\": null, \"rules\": [{rule}]}}]"),
+            "line 2: `username` or `clientid` is null",
+        ),
         ("[\n{}\n]".to_owned(), "line 2: missing field `rules`"),
         ("[\n{},\n".to_owned(), "line 3: EOF while parsing"),
     ] {
         let problem = read(FileForm::Json, &text).expect_err(&text);
         assert!(problem.starts_with(told), "{problem}");
     }
+}
+
+#[test]
+fn an_empty_name_in_the_only_owner_column_gets_a_warning() {
+    let text = b"username,permission,action,topic\nu,allow,all,a\n,allow,all,b\n";
+    let (_, warnings) = super::read(FileForm::Csv, text).expect("valid");
+    let expected = "line 3: the name is empty, so this rule is for all clients";
+    assert_eq!(warnings, [expected]);
 }
 
 #[test]

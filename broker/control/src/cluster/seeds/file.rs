@@ -1,14 +1,14 @@
 //! A file that says where other nodes are, and may be written anew at any time.
 
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
 /// Bytes of such a file. Full: it is not taken over.
-const BYTES_MAX: u64 = 64 << 10;
+const BYTES_MAX: usize = 64 << 10;
 
 /// The file as it was taken over last.
 #[derive(Debug)]
@@ -81,17 +81,17 @@ impl SeedsFile {
     }
 }
 
+/// The names and addresses in a seeds file.
+///
+/// # Errors
+///
+/// Why it can't be read, or which line is wrong.
+pub fn read_seeds(path: &Path) -> Result<Vec<String>, String> {
+    parse(&read(path).map_err(|error| error.to_string())?)
+}
+
 fn read(path: &Path) -> io::Result<String> {
-    let mut text = String::new();
-    let bytes = File::open(path)?
-        .take(BYTES_MAX + 1)
-        .read_to_string(&mut text)?;
-    if bytes as u64 > BYTES_MAX {
-        return Err(io::Error::other(format!(
-            "it has more than {BYTES_MAX} bytes"
-        )));
-    }
-    Ok(text)
+    broker_config::text_of(File::open(path)?, BYTES_MAX)
 }
 
 /// One name or address on each line, or nothing; from `#` on stands what people want to know.
@@ -168,7 +168,6 @@ mod tests {
         let path = folder.path().join("seeds");
         let line = "a:1\n";
         for (lines, is_read) in [(BYTES_MAX / 4, true), (BYTES_MAX / 4 + 1, false)] {
-            let lines = usize::try_from(lines).expect("small");
             std::fs::write(&path, line.repeat(lines)).expect("written");
             assert_eq!(read(&path).is_ok(), is_read);
         }

@@ -1,0 +1,64 @@
+//! The file that an `import` command reads, and messages that name it.
+
+use core::fmt::Display;
+use std::io::{self, ErrorKind, Write};
+use std::path::Path;
+
+use crate::broker::Undone;
+
+/// The decoded text of a file to import.
+pub(crate) struct ImportFile<'a> {
+    path: &'a Path,
+    pub(crate) text: String,
+}
+
+impl<'a> ImportFile<'a> {
+    pub(crate) fn read(path: &'a Path) -> Result<Self, Undone> {
+        let name = path.display();
+        match broker_config::read_text(path) {
+            Ok(text) => Ok(Self { path, text }),
+            Err(error) if error.kind() == ErrorKind::InvalidData => {
+                Err(Undone::Refused(format!("{name}: {error}")))
+            }
+            Err(error) => Err(Undone::Unable(format!("read {name}: {error}"))),
+        }
+    }
+
+    /// `why`, with the name of the file before it.
+    pub(crate) fn message(&self, why: impl Display) -> String {
+        format!("{}: {why}", self.path.display())
+    }
+
+    pub(crate) fn refused(&self, why: impl Display) -> Undone {
+        Undone::Refused(self.message(why))
+    }
+
+    /// Adds the name of the file to a refusal.
+    pub(crate) fn blame(&self, undone: Undone) -> Undone {
+        match undone {
+            Undone::Refused(why) => self.refused(why),
+            other @ (Undone::Out(_) | Undone::Unable(_)) => other,
+        }
+    }
+
+    /// Refuses a file that yields no entries although it has content. An empty JSON array says
+    /// that there are none.
+    pub(crate) fn check_count(&self, count: usize, entries: &str) -> Result<(), Undone> {
+        let mut content = self.text.chars().filter(|it| !it.is_whitespace());
+        if count > 0 || content.clone().eq("[]".chars()) || content.next().is_none() {
+            return Ok(());
+        }
+        Err(self.refused(format!(
+            "no {entries} found: there are only comments or a header"
+        )))
+    }
+
+    pub(crate) fn warn(
+        &self,
+        warnings: impl IntoIterator<Item = impl Display>,
+        errors: &mut dyn Write,
+    ) -> io::Result<()> {
+        let mut warnings = warnings.into_iter().map(|warning| self.message(warning));
+        warnings.try_for_each(|warning| writeln!(errors, "skein: warning: {warning}"))
+    }
+}

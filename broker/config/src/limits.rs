@@ -1,0 +1,312 @@
+//! Bounds on a configuration, checked on its syntax tree before any substitution is resolved.
+//!
+//! The resolver recurses and copies without bounds of its own, and opens included files as UTF-8.
+//! So [`Survey`] reads every included file first, and inlines those that need decoding.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use hocon::parser::{AstField, AstNode};
+
+use crate::document::{self, Source};
+use crate::{Finding, Origin, read};
+
+/// Bytes of a file with all that it includes, of one variable, or of all runtime changes. Full: refused.
+pub(crate) const BYTES_MAX: usize = 1 << 20;
+
+/// Keys written in a file with its includes, or changed at runtime. Full: refused.
+pub const KEYS_MAX: usize = 5000;
+
+/// Parts of a key's full path, counting enclosing objects and lists. Full: refused.
+pub(crate) const DEPTH_MAX: usize = 10;
+
+/// Included files. Full: refused.
+const INCLUDES_MAX: usize = 100;
+
+/// Uses of `+=`, each of which nests the value one level deeper. Full: refused.
+const APPENDS_MAX: usize = 100;
+
+/// Substitutions. Full: refused.
+const SUBSTITUTIONS_MAX: usize = 1000;
+
+/// Substitutions that lead to each other. Full: refused.
+const CHAIN_MAX: usize = 16;
+
+/// Bytes that all substitutions may copy, by an estimate that errs upwards. Full: refused.
+const EXPANDED_BYTES_MAX: usize = 4 << 20;
+
+/// Bytes that the estimate adds for each key and value beside its text.
+const NODE_OVERHEAD: usize = 8;
+
+/// What has been seen of one configuration.
+#[derive(Default)]
+pub(crate) struct Survey {
+    bytes: usize,
+    keys: usize,
+    appends: usize,
+    includes: usize,
+    /// The files that are being walked, innermost last.
+    open: Vec<PathBuf>,
+    /// The path of the current value; an empty part stands for an item of a list.
+    path: Vec<String>,
+    /// The length of `path` where the innermost file is included.
+    root: usize,
+    /// The estimated size of what is written directly at each path.
+    sizes: BTreeMap<Vec<String>, usize>,
+    substitutions: Vec<Substitution>,
+}
+
+struct Substitution {
+    owner: Vec<String>,
+    /// From the root, and from where its file is included.
+    targets: [Vec<String>; 2],
+    origin: Origin,
+}
+
+pub(crate) fn too_large() -> String {
+    format!("the configuration is larger than {BYTES_MAX} bytes")
+}
+
+pub(crate) fn too_deep() -> String {
+    format!("keys, objects and lists are nested more than {DEPTH_MAX} levels deep")
+}
+
+pub(crate) fn too_many(count: usize, limit: usize, what: &str) -> Result<(), String> {
+    if count > limit {
+        return Err(format!("the configuration has more than {limit} {what}"));
+    }
+    Ok(())
+}
+
+impl Survey {
+    /// The syntax tree of `text`, if it is within all bounds. Includes are relative to `folder`.
+    pub(crate) fn parse(
+        text: &str,
+        (origin, folder): (&Origin, &Path),
+        environment: &BTreeMap<String, String>,
+    ) -> Result<AstNode, Finding> {
+        let mut survey = Self::default();
+        let (tree, _) = survey.document(text, origin, folder)?;
+        survey.check_expansion(environment)?;
+        Ok(tree)
+    }
+
+    /// Parses and walks one text; also whether a file was inlined into it.
+    fn document(
+        &mut self,
+        text: &str,
+        origin: &Origin,
+        folder: &Path,
+    ) -> Result<(AstNode, bool), Finding> {
+        self.bytes += text.len();
+        if self.bytes > BYTES_MAX {
+            return Err(Finding::new(origin, too_large()));
+        }
+        let mut tree = document::syntax(text, origin)?;
+        let has_inlined = self.value(&mut tree, origin, folder)?;
+        Ok((tree, has_inlined))
+    }
+
+    fn value(
+        &mut self,
+        node: &mut AstNode,
+        origin: &Origin,
+        folder: &Path,
+    ) -> Result<bool, Finding> {
+        let (mut has_inlined, mut bytes) = (false, NODE_OVERHEAD);
+        match node {
+            AstNode::Array { items, pos } => {
+                self.descend(&[String::new()], &origin.at_line(pos.line))?;
+                for item in items {
+                    has_inlined |= self.value(item, origin, folder)?;
+                }
+                self.path.pop();
+            }
+            AstNode::Concat { nodes, .. } => {
+                for node in nodes {
+                    has_inlined |= self.value(node, origin, folder)?;
+                }
+            }
+            AstNode::Include { .. } => {}
+            AstNode::Object { fields, .. } => {
+                for field in core::mem::take(fields) {
+                    has_inlined |= self.field(field, fields, origin, folder)?;
+                }
+            }
+            AstNode::Scalar { value, .. } => bytes += value.raw.len(),
+            AstNode::Substitution { segments, pos, .. } => {
+                let origin = origin.at_line(pos.line);
+                let count = self.substitutions.len() + 1;
+                too_many(count, SUBSTITUTIONS_MAX, "substitutions")
+                    .map_err(|why| Finding::new(&origin, why))?;
+                let target: Vec<_> = segments.iter().map(|it| it.text.clone()).collect();
+                self.substitutions.push(Substitution {
+                    owner: self.path.clone(),
+                    targets: [[&self.path[..self.root], &target[..]].concat(), target],
+                    origin,
+                });
+            }
+        }
+        bytes += self.path.last().map_or(0, String::len);
+        match self.sizes.get_mut(&self.path) {
+            Some(size) => *size += bytes,
+            None => _ = self.sizes.insert(self.path.clone(), bytes),
+        }
+        Ok(has_inlined)
+    }
+
+    fn descend(&mut self, names: &[String], origin: &Origin) -> Result<(), Finding> {
+        if self.path.len() + names.len() > DEPTH_MAX {
+            return Err(Finding::new(origin, too_deep()));
+        }
+        self.path.extend_from_slice(names);
+        Ok(())
+    }
+
+    /// Walks `field` and adds it to `fields`, or the content of the file that it includes.
+    fn field(
+        &mut self,
+        mut field: AstField,
+        fields: &mut Vec<AstField>,
+        origin: &Origin,
+        folder: &Path,
+    ) -> Result<bool, Finding> {
+        let here = origin.at_line(field.pos.line);
+        self.keys += 1;
+        self.appends += usize::from(field.append);
+        too_many(self.keys, KEYS_MAX, "keys")
+            .and_then(|()| too_many(self.appends, APPENDS_MAX, "uses of `+=`"))
+            .map_err(|why| Finding::new(&here, why))?;
+        let AstNode::Include { path, is_file, .. } = &mut field.value else {
+            let outer = self.path.len();
+            self.descend(&field.key, &here)?;
+            let has_inlined = self.value(&mut field.value, origin, folder)?;
+            self.path.truncate(outer);
+            fields.push(field);
+            return Ok(has_inlined);
+        };
+        // From the working directory, so that it is found wherever this field is inlined.
+        let named = if *is_file { Path::new("") } else { folder }.join(&*path);
+        (*path, *is_file) = (named.display().to_string(), true);
+        let substitutions = self.substitutions.len();
+        let (mut content, mut needs_inlining, mut can_be_inlined) = (Vec::new(), false, true);
+        for file in read::included(&named) {
+            match self.include(&file, &here)? {
+                (Some(AstNode::Object { fields, .. }), needs) => {
+                    content.extend(fields);
+                    needs_inlining |= needs;
+                }
+                (_, needs) => (needs_inlining, can_be_inlined) = (needs_inlining | needs, false),
+            }
+        }
+        // Inside an object, the substitutions of an included file are relative to that object.
+        can_be_inlined &= self.path.is_empty() || self.substitutions.len() == substitutions;
+        match (needs_inlining, can_be_inlined) {
+            (false, _) => fields.push(field),
+            (true, true) => fields.extend(content),
+            (true, false) => {
+                let why = "to be included here, save it as UTF-8 with LF or CRLF line ends";
+                return Err(Finding::new(&here, format!("{}: {why}", named.display())));
+            }
+        }
+        Ok(needs_inlining)
+    }
+
+    /// The tree of an included file (none for Java properties), and whether it must be inlined.
+    fn include(&mut self, file: &Path, from: &Origin) -> Result<(Option<AstNode>, bool), Finding> {
+        if self.open.iter().any(|open| open == file) {
+            let message = format!("circular include: {}", file.display());
+            return Err(Finding::new(from, message));
+        }
+        self.includes += 1;
+        too_many(self.includes, INCLUDES_MAX, "included files")
+            .and_then(|()| too_many(self.open.len() + 1, DEPTH_MAX, "levels of includes"))
+            .map_err(|why| Finding::new(from, why))?;
+        let (Source { text, .. }, is_plain) = read::source(file)?;
+        let origin = Origin::File {
+            path: Arc::new(file.to_owned()),
+            line: None,
+        };
+        if file.extension().is_some_and(|it| it == "properties") {
+            self.properties(&text)
+                .map_err(|why| Finding::new(&origin, why))?;
+            return Ok((None, !is_plain));
+        }
+        self.open.push(file.to_owned());
+        let outer = core::mem::replace(&mut self.root, self.path.len());
+        let (tree, has_inlined) = self.document(&text, &origin, file.parent().unwrap_or(file))?;
+        self.root = outer;
+        self.open.pop();
+        Ok((Some(tree), has_inlined || !is_plain))
+    }
+
+    /// Counts a file of Java properties, which has neither substitutions nor includes.
+    fn properties(&mut self, text: &str) -> Result<(), String> {
+        self.bytes += text.len();
+        *self.sizes.entry(self.path.clone()).or_default() += text.len();
+        for (_, line) in wire_text::lines(&text.replace("\\\n", "")) {
+            self.keys += 1;
+            let key = line.split(['=', ':']).next().unwrap_or(line);
+            if self.path.len() + key.split('.').count() > DEPTH_MAX && !line.starts_with('!') {
+                return Err(too_deep());
+            }
+        }
+        too_many(self.bytes, BYTES_MAX, "bytes")?;
+        too_many(self.keys, KEYS_MAX, "keys")
+    }
+
+    /// Follows every substitution, assuming that it copies all that is written at, above or below
+    /// its target.
+    fn check_expansion(&self, environment: &BTreeMap<String, String>) -> Result<(), Finding> {
+        let all = &self.substitutions;
+        let expansions = all.iter().enumerate().map(|(index, one)| {
+            let touches = |path: &[String]| {
+                let mut targets = one.targets.iter();
+                targets.any(|target| path.starts_with(target) || target.starts_with(path))
+            };
+            let written = self.sizes.iter().filter(|(path, _)| touches(path));
+            let name = one.targets[1].join(".");
+            let variables = environment.iter().filter(|(it, _)| it.starts_with(&name));
+            let bytes = written.map(|(_, bytes)| *bytes);
+            let bytes = bytes.chain(variables.map(|(_, text)| text.len()));
+            // A key that refers to itself sees only its earlier values.
+            let visible = if touches(&one.owner) {
+                index
+            } else {
+                all.len()
+            };
+            let next = (0..visible).filter(|other| touches(&all[*other].owner));
+            (bytes.sum(), next.collect())
+        });
+        let expansions: Vec<_> = expansions.collect();
+        let mut bytes = 0;
+        for (index, one) in all.iter().enumerate() {
+            let followed = follow(&expansions, &mut vec![index], &mut bytes);
+            followed.map_err(|why| Finding::new(&one.origin, why))?;
+        }
+        Ok(())
+    }
+}
+
+/// Adds to `bytes` what the last substitution of `chain` copies. `expansions` has, for each one,
+/// the size of its target and the substitutions in it.
+fn follow(
+    expansions: &[(usize, Vec<usize>)],
+    chain: &mut Vec<usize>,
+    bytes: &mut usize,
+) -> Result<(), String> {
+    let (size, next) = &expansions[chain[chain.len() - 1]];
+    *bytes += size;
+    too_many(*bytes, EXPANDED_BYTES_MAX, "bytes copied by substitutions")?;
+    too_many(chain.len(), CHAIN_MAX, "substitutions in a chain")?;
+    for index in next {
+        // The resolver reports cycles.
+        if !chain.contains(index) {
+            chain.push(*index);
+            follow(expansions, chain, bytes)?;
+            chain.pop();
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,33 @@
+//! Authentication, authorization and bans, checked without starting.
+
+use broker_backends::Backends;
+use broker_config::Config;
+use broker_control::Managed;
+
+use super::{attributes, bans_of, beginning, link, load, sources};
+
+/// What a start would refuse. Unlike a start, this goes on after the first unusable entry.
+pub(crate) fn problems(config: &Config, warnings: &mut Vec<String>) -> Vec<anyhow::Error> {
+    let mut problems = Vec::from_iter(beginning::check(config, warnings).err());
+    let Err(first) = load(config, &Managed::default(), None) else {
+        return problems;
+    };
+    problems.push(first);
+    let mut backends = Backends::default();
+    if let Ok(attributes) = attributes(config) {
+        let chain = config.authentication.iter().enumerate();
+        for (index, entry) in chain.filter(|(_, entry)| entry.enable) {
+            let path = format!("authentication[{index}]");
+            problems.extend(link(&path, entry, &attributes, &mut backends).err());
+        }
+    }
+    problems.extend(bans_of(config).err());
+    for index in 0..config.authorization.sources.len() {
+        let mut alone = config.clone();
+        for (other, source) in alone.authorization.sources.iter_mut().enumerate() {
+            source.enable &= other == index;
+        }
+        problems.extend(sources(&alone, &mut backends).err());
+    }
+    problems
+}

@@ -1,0 +1,34 @@
+//! The TLS files of every listener, checked without starting.
+
+use std::fs::File;
+use std::path::Path;
+
+use anyhow::anyhow;
+use broker_config::Config;
+
+use super::{Certificates, check_own, tls_settings};
+
+/// What a start would refuse. Unlike a start, this goes on after the first unusable file.
+pub(crate) fn problems(config: &Config) -> Vec<anyhow::Error> {
+    let mut problems = Vec::from_iter(check_own(config).err());
+    let data_dir = Path::new(&config.node.data_dir);
+    for listener in config.listening() {
+        let Err(first) = Certificates(Vec::new()).transport(listener, None, data_dir) else {
+            continue;
+        };
+        let (place, reported) = (listener.path(), format!("{first:#}"));
+        problems.push(first);
+        let Some(options) = &listener.ssl_options else {
+            continue;
+        };
+        for file in tls_settings(options, "mqtt").files() {
+            let name = file.display().to_string();
+            if let Err(error) = File::open(file)
+                && !reported.contains(&format!(" {name}"))
+            {
+                problems.push(anyhow!("`{place}.ssl_options`: can't read {name}: {error}"));
+            }
+        }
+    }
+    problems
+}

@@ -1,0 +1,187 @@
+"""Files as people save them: encodings, tables, imports, and `skein config check`."""
+
+import hashlib
+import subprocess
+
+import pytest
+from test_api import api, run
+
+from broker import binary
+
+pytestmark = pytest.mark.skein
+BAD_USER_NAME_OR_PASSWORD, NOT_AUTHORIZED, BANNED = 0x86, 0x87, 0x8A
+BUILT_IN = {
+    "authentication": [{"backend": "built_in_database"}],
+    "authorization.sources": [{"type": "built_in_database"}],
+}
+SAVED = {
+    "bom": lambda text: text.replace("\n", "\r\n").encode("utf-8-sig"),
+    "cr": lambda text: text.replace("\n", "\r").encode(),
+    "utf-16": lambda text: text.encode("utf-16"),
+}
+
+
+def imported(broker, kind, content, *more):
+    file = broker.folder / "import.csv"
+    file.write_bytes(content.encode() if isinstance(content, str) else content)
+    return broker.cli(kind, "import", "import.csv", *more, "--config", str(broker.config_file()))
+
+
+def check(idle):
+    return idle.cli("config", "check", str(idle.config_file()))
+
+
+@pytest.mark.parametrize("saved", SAVED)
+def test_configured_files_load_however_they_are_saved(idle, saved):
+    files = {
+        "users": "alice:$plain$pw \nmallory:$plain$pw\n",
+        "acl": "allow user alice subscribe a/# # her own\n",
+        "bans": "# since May\nuser mallory  # spam\n",
+        "keys": "ops:secretsecret\n",
+    }
+    for name, text in files.items():
+        (idle.folder / name).write_bytes(SAVED[saved](text))
+    idle.settings |= {
+        "authentication": [{"file": "users"}],
+        "authorization.sources": [{"type": "file", "path": "acl"}],
+        "banned.file": "bans",
+        "api.key_file": "keys",
+    }
+    assert check(idle).returncode == 0
+    idle.start()
+    alice = idle.client("a", user="alice", password=b"pw")
+    assert list(alice.subscribe(("a/b", 0), ("b", 0)).codes) == [0, NOT_AUTHORIZED]
+    idle.dial().connect("m", code=BANNED, user="mallory", password=b"pw")
+    assert api(idle, "GET", "/clients", key="ops:secretsecret")[0] == 200
+
+
+@pytest.mark.parametrize("saved", SAVED)
+def test_tables_are_imported_as_spreadsheets_save_them(start, saved):
+    broker = start(BUILT_IN)
+    for kind, table, said in [
+        ("users", "Users;\nUser_ID;Password\nalice;pw\n;\n", "1 users\n"),
+        (
+            "rules",
+            "Username\tPermission\tAction\tTopic\nalice\tAllow\tall\ta\n",
+            "1 rules: 1 added, 0 removed\n",
+        ),
+        ("bans", "As,Who\nclientid,m\n,\n", "1 added\n"),
+    ]:
+        ran = imported(broker, kind, SAVED[saved](table))
+        assert (ran.returncode, ran.stdout, ran.stderr) == (0, said, "")
+    assert broker.client("a", user="alice", password=b"pw").subscribe(("a", 0)).codes[0] == 0
+    broker.dial().connect("m", code=BANNED, user="alice", password=b"pw")
+
+
+def test_an_unusable_import_names_the_file_and_changes_nothing(start):
+    broker = start(BUILT_IN)
+    late = "".join(f"u{number}:$plain$x\n" for number in range(1500)) + "wrong\n"
+    for kind, content, cause in [
+        ("users", late, "line 1501: "),
+        ("users", b"user_id,password\nzo\xeb,x\n", "line 2: invalid UTF-8"),
+        ("users", "user_id,password\n", "no users found"),
+        ("rules", "# nothing\n", "no rules found"),
+        ("rules", "permission,action,topic\n", "no rules found"),
+        ("rules", '[{"username": null, "rules": []}]', "line 1: `username` or `clientid` is null"),
+        ("bans", "as,who\n,\n", "no bans found"),
+    ]:
+        ran = imported(broker, kind, content)
+        assert ran.returncode == 1 and f"import.csv: {cause}" in ran.stderr, ran
+    assert run(broker, "users", "list") == run(broker, "rules", "list") == ""
+
+
+def test_an_ignored_column_gets_a_warning(start):
+    ran = imported(start(BUILT_IN), "rules", "permission,action,topic,site\nallow,all,a,north\n")
+    warning = "skein: warning: import.csv: line 1: the unknown column `site` is ignored\n"
+    assert (ran.returncode, ran.stderr) == (0, warning)
+
+
+def test_the_import_of_bare_digests_says_what_it_assumed_and_takes_flags(start):
+    broker = start(BUILT_IN)
+    table = f"user_id,password_hash,salt\nbob,{hashlib.sha256(b'pwNaCl').hexdigest()},NaCl\n"
+    ran = imported(broker, "users", table)
+    assert ran.returncode == 0 and "sha256 with the salt as prefix" in ran.stderr, ran
+    broker.dial().connect("b", code=BAD_USER_NAME_OR_PASSWORD, user="bob", password=b"pw")
+    ran = imported(broker, "users", table, "--hash-function", "sha256", "--salt-position", "suffix")
+    assert (ran.returncode, ran.stderr) == (0, "")
+    broker.client("b", user="bob", password=b"pw")
+
+
+def test_exports_hold_no_formulas_and_imports_restore_the_names(start):
+    broker, other = start(BUILT_IN), start(BUILT_IN)
+    assert imported(broker, "users", "=1+1:$plain$x\n'@a:$plain$x\n").returncode == 0
+    run(broker, "rules", "add", "allow user =1+1 subscribe +/status")
+    for kind, cells in [("users", {"'=1+1", "''@a"}), ("rules", {"'=1+1", "'+/status"})]:
+        table = run(broker, kind, "export", "--csv")
+        assert cells <= set(table.replace("\n", ",").split(","))
+        assert imported(other, kind, table).returncode == 0
+        assert run(other, kind, "export") == run(broker, kind, "export")
+
+
+def test_a_translated_rule_denies_what_the_original_did(idle):
+    original = SAVED["bom"]('{deny, all, subscribe, ["eq a/#"]}.\n{allow, all}.\n')
+    command = [binary(), "rules", "import", "--from", "emqx"]
+    ran = subprocess.run(command, input=original, capture_output=True, check=True, timeout=20)
+    assert ran.stderr == b""
+    (idle.folder / "acl").write_bytes(ran.stdout)
+    idle.settings["authorization.sources"] = [{"type": "file", "path": "acl"}]
+    idle.start()
+    assert list(idle.client("c").subscribe(("a/#", 0), ("a/b", 0)).codes) == [NOT_AUTHORIZED, 0]
+
+
+def test_config_check_names_every_missing_file(idle):
+    idle.settings |= {
+        "authentication": [
+            {"file": "no-users"},
+            {"mechanism": "jwt", "secret_file": "no-secret"},
+            {"backend": "built_in_database", "bootstrap_file": "no-bootstrap"},
+        ],
+        "authorization.sources": [{"path": "no-acl"}, {"path": "no-more"}],
+        "banned.file": "no-bans",
+        "api.key_file": "no-keys",
+        "cluster.key_file": "no-cluster",
+        "cluster.seeds_file": "no-seeds",
+        "listeners.ssl.a.bind": "127.0.0.1:0",
+        "listeners.ssl.a.ssl_options": {"certfile": "no-chain", "keyfile": "no-private"},
+        "listeners.ssl.b.bind": "127.0.0.1:0",
+        "listeners.ssl.b.ssl_options.psk_file": "no-psk",
+    }
+    ran = check(idle)
+    assert ran.returncode == 1
+    names = "users secret bootstrap acl more bans keys cluster seeds chain private psk"
+    for name in names.split():
+        assert ran.stdout.count(f"no-{name}") == 1, name + ran.stdout
+    assert not (idle.folder / "data").exists()
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"authentication": [{"backend": "built_in_database", "precondition": "clientid == ((("}]},
+        {"authentication": [{"file": "skein.conf"}]},
+        {"authorization.sources": [{"path": "skein.conf"}]},
+        {"mqtt.client_attrs_init": [{"set_as_attr": "a", "expression": "nth("}]},
+        {"listeners.tcp.default.bind": "/nowhere/mqtt.sock"},
+        {"node.cpus": "4095"},
+        {"node.data_dir": "skein.conf/data"},
+    ],
+)
+def test_config_check_refuses_what_a_start_refuses(idle, settings):
+    idle.settings |= settings
+    assert check(idle).returncode == 1
+    assert idle.cli("run", "--config", str(idle.config_file())).returncode == 1
+
+
+def test_config_check_works_beside_a_running_broker(start):
+    ran = check(start(BUILT_IN))
+    assert ran.returncode == 0 and ran.stdout.endswith("no mistakes\n"), ran
+
+
+def test_a_change_beyond_the_limits_is_refused(broker):
+    for change, cause in [
+        ({"a." * 20_000 + "a": 1}, "10 levels"),
+        ({f"a{number}": 1 for number in range(5001)}, "5000 keys"),
+    ]:
+        code, problem = api(broker, "PUT", "/configs?dry_run=true", change)
+        assert code == 409 and cause in problem["message"]
+    broker.client("c")
