@@ -19,6 +19,10 @@ fix:
 test:
     scripts/test unit examples
 
+# Format, lint and test what the working tree has changed
+quick *crates:
+    scripts/test quick {{ crates }}
+
 # The simulator: many seeds, or the one given
 sim seed="":
     {{ if seed == "" { "" } else { "SIM_SEED=" + seed } }} scripts/test simulation
@@ -43,6 +47,10 @@ e2e:
 run *arguments:
     scripts/run {{ arguments }}
 
-# Everything
+# What continuous integration runs
 ci:
     scripts/test
+
+# Everything
+all:
+    scripts/test --all

@@ -17,4 +17,5 @@ jobs:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683
         with:
           persist-credentials: false
-      - run: ./scripts/test
+      - uses: ./.github/actions/cache
+      - run: bash .ci/run

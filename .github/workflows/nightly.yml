@@ -1,4 +1,4 @@
-# What takes too long for every change: many rounds of crashes, each with its audit.
+# What takes too long for every change: all seeds, many crash rounds, packages, schema fuzzing.
 name: nightly
 
 on:
@@ -7,15 +7,15 @@ on:
   workflow_dispatch:
     inputs:
       rounds:
-        description: rounds of each kind
+        description: crash rounds of each kind
         default: "50"
 
 permissions: {}
 
 jobs:
-  crash:
+  all:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 300
     permissions:
       contents: read
     env:
@@ -25,7 +25,8 @@ jobs:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683
         with:
           persist-credentials: false
-      - run: ./scripts/test crash
+      - uses: ./.github/actions/cache
+      - run: bash .ci/run --all
       # v4.6.2
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02
         if: failure()
