@@ -79,7 +79,7 @@ async fn a_client_is_shown_and_ended() {
         ("proto_ver", json!(5)),
         ("subscriptions_cnt", json!(2)),
         ("subscriptions_max", json!("infinity")),
-        ("mqueue_max", json!(1000)),
+        ("mqueue_max", json!("infinity")),
     ] {
         assert_eq!(client[name], value, "{name}");
     }

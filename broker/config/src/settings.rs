@@ -234,17 +234,22 @@ fn queue(config: &MqttConfig) -> QueueLimits {
         DefaultPriority::Highest => u8::MAX,
         DefaultPriority::Lowest => 0,
     };
+    let defaults = QueueLimits::default();
+    let chosen = config.max_mqueue_bytes.chosen();
+    let bytes_max = chosen.map(|limit| limit.finite().map_or(u64::MAX, |bytes| bytes.0));
     QueueLimits {
         messages_max: config.max_mqueue_len.finite().unwrap_or(u32::MAX),
-        bytes_max: config
-            .max_mqueue_bytes
-            .finite()
-            .map_or(u64::MAX, |bytes| bytes.0),
-        overflow: match config.mqueue_overflow {
-            QueueOverflow::DropNewest => Overflow::DropNewest,
-            QueueOverflow::DropOldest => Overflow::DropOldest,
-            QueueOverflow::Refuse => Overflow::Refuse,
+        bytes_max: bytes_max.unwrap_or(defaults.bytes_max),
+        memory_bytes_max: bytes_max.unwrap_or(defaults.memory_bytes_max),
+        spill_bytes: defaults.spill_bytes,
+        overflow: match config.mqueue_overflow.chosen() {
+            None if bytes_max.is_none() => Overflow::Backpressure,
+            None | Some(QueueOverflow::DropOldest) => Overflow::DropOldest,
+            Some(QueueOverflow::DropNewest) => Overflow::DropNewest,
+            Some(QueueOverflow::Refuse) => Overflow::Refuse,
+            Some(QueueOverflow::RefusePublisher) => Overflow::RefusePublisher,
         },
+        slow_consumer_timeout: config.slow_consumer_timeout.0,
         store_qos0: config.mqueue_store_qos0,
         priorities: Priorities::new(topics.collect(), ordinary),
     }

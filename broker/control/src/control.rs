@@ -243,6 +243,11 @@ impl Control {
         self.shared.judge(&judging).await;
     }
 
+    /// Keeps the process's memory below `budget` bytes from now on.
+    pub fn limit_memory(&self, budget: u64) {
+        tokio::spawn(crate::memory_limit::watch(self.shared.hub.clone(), budget));
+    }
+
     /// Says when the certificates of listeners end.
     pub fn set_certificates(&self, ends: Vec<(Box<str>, SystemTime)>) {
         self.shared.alarms.set_certificates(ends);

@@ -7,7 +7,9 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use shard_engine::{Access, ControlInput, ControlOutput, Finding, Inquiry, QuestionId, Watched};
+use shard_engine::{
+    Access, ControlInput, ControlOutput, Finding, Inquiry, MemoryPressure, QuestionId, Watched,
+};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use wire_message::{Message, ShardId, TopicFilter};
@@ -46,6 +48,7 @@ enum Request {
     Access(Arc<dyn Access>, Judges),
     Count(Vec<TopicFilter>),
     Inquire(ShardId, Inquiry, oneshot::Sender<Finding>),
+    MemoryPressure(MemoryPressure),
     Publish(Arc<Message>),
     Report(oneshot::Sender<Arc<Reports>>),
     Watch(Watched, oneshot::Sender<Option<Sights>>),
@@ -102,6 +105,12 @@ impl HubHandle {
     pub(crate) async fn count_topics(&self, topics: Vec<TopicFilter>) {
         // Without a hub the process is ending.
         let _ = self.requests.send(Request::Count(topics)).await;
+    }
+
+    /// Tells all shards how near the memory limit is.
+    pub(crate) async fn set_memory_pressure(&self, pressure: MemoryPressure) {
+        // Without a hub the process is ending.
+        let _ = self.requests.send(Request::MemoryPressure(pressure)).await;
     }
 
     /// Publishes in the broker's name.
@@ -173,10 +182,10 @@ impl Hub {
                 request = inbox.recv() => match request {
                     Some(Request::Access(access, judges)) => {
                         self.gate.change(judges);
-                        for shard in (0..=u8::MAX).take(self.mailboxes.shards) {
-                            let access = ControlInput::Access(Arc::clone(&access));
-                            self.tell(ShardId(shard), access).await;
-                        }
+                        self.tell_all(|| ControlInput::Access(Arc::clone(&access))).await;
+                    }
+                    Some(Request::MemoryPressure(pressure)) => {
+                        self.tell_all(|| ControlInput::MemoryPressure(pressure)).await;
                     }
                     Some(Request::Count(topics)) => {
                         self.watchers.count(topics);
@@ -221,9 +230,13 @@ impl Hub {
             reports,
             askers: vec![asker],
         });
+        let question = self.question;
+        self.tell_all(|| ControlInput::Report(question)).await;
+    }
+
+    async fn tell_all(&mut self, input: impl Fn() -> ControlInput) {
         for shard in (0..=u8::MAX).take(self.mailboxes.shards) {
-            self.tell(ShardId(shard), ControlInput::Report(self.question))
-                .await;
+            self.tell(ShardId(shard), input()).await;
         }
     }
 
@@ -239,10 +252,8 @@ impl Hub {
     /// Tells the shards whom to watch, if that has changed.
     async fn tell_watched(&mut self) {
         if let Some(watched) = self.watchers.changed() {
-            for shard in (0..=u8::MAX).take(self.mailboxes.shards) {
-                let watched = ControlInput::Watch(Arc::clone(&watched));
-                self.tell(ShardId(shard), watched).await;
-            }
+            self.tell_all(|| ControlInput::Watch(Arc::clone(&watched)))
+                .await;
         }
     }
 

@@ -31,6 +31,7 @@ mod judges;
 mod log_level;
 mod mailbox;
 mod managed;
+mod memory_limit;
 pub mod metrics;
 mod operating;
 mod pages;
@@ -69,6 +70,7 @@ pub use managed::{
     Ban, BanError, Known, Managed, ManagedBans, ManagedRules, ManagedUsers, RulesChange,
     RulesDifference, RulesError, Secret, UserChange, write_private,
 };
+pub use memory_limit::default_memory_budget;
 pub use operating::OperatingSettings;
 pub use pages::Pages;
 pub use reload::{ConfigChange, ConfigWish, ReloadRequest};

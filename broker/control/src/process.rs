@@ -32,6 +32,12 @@ pub(crate) fn figures() -> ProcessFigures {
     }
 }
 
+/// Resident memory that the kernel cannot reclaim without swap; zero if that can't be read.
+pub(crate) fn anonymous_bytes() -> u64 {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    line_bytes(&status, "RssAnon:").unwrap_or_default()
+}
+
 /// Kernels from 6.2 on give the number as the folder's size; counting takes long with many files.
 fn open_files() -> u64 {
     match fs::metadata("/proc/self/fd").map_or(0, |folder| folder.len()) {

@@ -96,7 +96,6 @@ impl Launch {
         format!(
             "listeners.tcp.default.bind = \"127.0.0.1:{port}\"\napi.enable = false\n\
              node.data_dir = \"{}\"\nnode.shards = {}\n\
-             mqtt.max_mqueue_len = infinity\nmqtt.max_mqueue_bytes = infinity\n\
              store.memory_bytes = 8MB\n{durability}",
             self.data().display(),
             self.shards

@@ -30,7 +30,7 @@ use crate::cluster::Membership;
 use crate::cores::Assignment;
 use crate::end::{BY_SECOND_SIGNAL, End, joined};
 use crate::reload::Reload;
-use crate::shards_settings::shards_settings;
+use crate::shards_settings::{memory_budget, shards_settings};
 use crate::signals::Signals;
 use crate::transports::transports;
 use crate::{
@@ -292,6 +292,9 @@ async fn control(
     };
     let control = Control::start(settings, mailboxes).await?;
     control.keep_slow(config.slow_subs.settings()).await;
+    if let Some(budget) = memory_budget(config) {
+        control.limit_memory(budget);
+    }
     telemetry::start(config, &control)?;
     startup_log::listeners(&node.listeners, config);
     if let Some(address) = control.api {

@@ -50,6 +50,14 @@ pub(crate) fn shards_settings(
     })
 }
 
+/// Bytes of memory that the process may use; `None`: any.
+pub(crate) fn memory_budget(config: &Config) -> Option<u64> {
+    match config.node.max_memory {
+        Auto::Auto => broker_control::default_memory_budget(),
+        Auto::Of(limit) => limit.finite().map(|bytes| bytes.0),
+    }
+}
+
 /// Bytes of the disk that `folder` is on, or will be; `None` if the system does not say.
 fn disk_bytes(folder: &Path) -> Option<u64> {
     let found = folder.ancestors().find_map(|folder| {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use shard_engine::limits::RING_RESERVE;
 use shard_engine::{Durability, Outside, OverloadSettings, Settings};
-use shard_session::{Overflow, Rate};
+use shard_session::{Overflow, QueueLimits, Rate};
 use shard_topics::Strategy;
 use store_memory::{FaultPlan, Rng};
 use store_model::limits::{REQUESTS_MAX, YOUNG_BODIES_MAX};
@@ -110,6 +110,7 @@ impl Plan {
         let store = StorePlan::new(seed ^ ((shards as u64) << 48), steps, defect);
         let mut settings = settings(&mut rng);
         store_settings(store.as_ref(), &mut settings);
+        vary_queues(seed, &mut settings.mqtt.queue);
         settings.overload = Some(OverloadSettings {
             delay_max: Duration::from_millis(100),
             // It takes a second to end.
@@ -152,12 +153,18 @@ impl Plan {
     pub(crate) fn is_slow(&self) -> bool {
         let listener = &self.settings.listeners[0];
         let is_held = listener.messages_rate.is_some() || listener.subscribes_rate.is_some();
-        self.pipe_bytes < 1_000 || is_held
+        self.pipe_bytes < 1_000 || is_held || self.has_slow_consumers()
     }
 
     /// Whether a session's client may be disconnected because its queue is full.
     pub(crate) fn may_refuse(&self) -> bool {
-        self.settings.mqtt.queue.overflow == Overflow::Refuse
+        self.settings.mqtt.queue.overflow == Overflow::Refuse || self.has_slow_consumers()
+    }
+
+    /// Whether a session may pause its publishers, and be disconnected as a slow consumer.
+    pub(crate) fn has_slow_consumers(&self) -> bool {
+        let queue = &self.settings.mqtt.queue;
+        queue.memory_bytes_max < QueueLimits::default().memory_bytes_max
     }
 }
 
@@ -224,6 +231,22 @@ fn faults(durability: Durability, rng: &mut Rng) -> FaultPlan {
     }
 }
 
+/// A fifth of the seeds has the default limits, and a fifth the default policy with marks that a few messages reach.
+fn vary_queues(seed: u64, queue: &mut QueueLimits) {
+    match seed % 5 {
+        0 => *queue = QueueLimits::default(),
+        1 => {
+            *queue = QueueLimits {
+                memory_bytes_max: 8_000,
+                spill_bytes: 500,
+                ..QueueLimits::default()
+            };
+        }
+        2 => queue.spill_bytes = 500,
+        _ => {}
+    }
+}
+
 /// What the engines are told of the store.
 fn store_settings(store: Option<&StorePlan>, settings: &mut Settings) {
     let durability = store.map_or(Durability::Memory, |store| store.durability);
@@ -253,12 +276,13 @@ fn settings(rng: &mut Rng) -> Settings {
     mqtt.connect.inflight_max = rng.pick(&[1, 3, 32]);
     mqtt.connect.receive_max = rng.pick(&[1, 4, 32]);
     mqtt.inbound.receive_max = mqtt.connect.receive_max;
-    mqtt.queue.bytes_max = 1 << 30;
+    mqtt.queue.memory_bytes_max = mqtt.queue.bytes_max;
     mqtt.queue.overflow = rng.pick(&[Overflow::DropNewest, Overflow::DropOldest, Overflow::Refuse]);
     // A client that is refused for less may never get what it published itself.
-    mqtt.queue.messages_max = match mqtt.queue.overflow {
-        Overflow::DropNewest | Overflow::DropOldest => rng.pick(&[100_000, 100_000, 8, 40]),
-        Overflow::Refuse => rng.pick(&[100_000, 300]),
+    mqtt.queue.messages_max = if mqtt.queue.overflow == Overflow::Refuse {
+        rng.pick(&[100_000, 300])
+    } else {
+        rng.pick(&[100_000, 100_000, 8, 40])
     };
     mqtt.queue.store_qos0 = rng.chance(700);
     settings.shared.strategy = rng.pick(&[

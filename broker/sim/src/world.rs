@@ -7,9 +7,9 @@ mod restore;
 
 use core::time::Duration;
 
-use shard_engine::limits::SURPLUS_MAX;
 use shard_engine::{ControlInput, ControlOutput, Counters, Gauges, Input, QuestionId};
 use store_memory::Disk;
+use store_model::limits::CHUNK_ENTRIES_MAX;
 use wire_message::ClientId;
 use wire_mqtt::ReasonCode;
 
@@ -108,7 +108,7 @@ impl World {
         let mut most = u64::from(self.outside.plan.settings.mqtt.queue.messages_max);
         if self.outside.storage.is_some() {
             // What is to be dropped for a new message is looked for on the disk.
-            most += SURPLUS_MAX;
+            most += CHUNK_ENTRIES_MAX as u64;
         }
         for (_, gauges) in self.reports()? {
             let Gauges {

@@ -24,13 +24,7 @@ api.bind = \"127.0.0.1:{port2}\"
 api.metrics_without_key = \"127.0.0.1\"
 log.level = warning
 cluster.bind = \"127.0.0.1:{port3}\"
-mqtt {
-  max_inflight = 65535
-  max_receive = 65535
-  max_mqueue_len = infinity
-  max_mqueue_bytes = infinity
-  subscribe_wait = cluster
-}
+mqtt.subscribe_wait = cluster
 ";
 
 /// How long nodes may take to know each other.

@@ -176,6 +176,7 @@ impl Engine {
         if self.clients.pump(session, now, out) {
             self.feed(session, now, out);
         }
+        self.clients.backpressure.recheck(session);
     }
 
     /// The driver has sent bytes: a slow client may have caught up.

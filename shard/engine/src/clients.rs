@@ -16,6 +16,7 @@ use wire_mqtt::{
 };
 
 use crate::access::Access;
+use crate::backpressure::Backpressure;
 use crate::cluster::Evacuation;
 use crate::congestion::Congestion;
 use crate::connection::{Connection, OfSession, SessionKey, UNARMED};
@@ -27,6 +28,7 @@ use crate::engine::Place;
 use crate::flapping::Flapping;
 use crate::key::{ConnectionKey, OfConnection};
 use crate::listeners::Listeners;
+use crate::memory::MemoryGuard;
 use crate::output::Outputs;
 use crate::parcel::index;
 use crate::persist::{Asks, Awaiting, Journal, Packet as Waiting, Quota, Waits, Writing};
@@ -70,6 +72,9 @@ pub(crate) struct Clients {
     pub(crate) wheel: Wheel,
     /// Who takes less than it is sent.
     pub(crate) congestion: Congestion,
+    /// Whose queues hold publishers back.
+    pub(crate) backpressure: Backpressure,
+    pub(crate) memory: MemoryGuard,
     /// Answers to usual packets of the connection at hand; see [`Self::send_answers`]. Empty between
     /// calls.
     pub(crate) answers: Vec<u8>,
@@ -139,6 +144,8 @@ impl Clients {
             sessions: Slab::new(),
             wheel: Wheel::new(now),
             congestion: Congestion::default(),
+            backpressure: Backpressure::new(seed),
+            memory: MemoryGuard::default(),
             answers: Vec::new(),
             apart: Vec::new(),
             journal: Journal::new(place.shard, place.store, place.clock),
@@ -209,6 +216,7 @@ impl Clients {
     pub(crate) fn remove(&mut self, key: SessionKey) -> Option<Session> {
         let session = self.sessions.remove(key)?;
         self.twins.end(key);
+        self.backpressure.recheck(key);
         let hash = self.seed.hash(session.client.as_str().as_bytes());
         let entry = self.by_id.find_entry(hash, |index| *index == key.index());
         entry.expect("every session is listed").remove();

@@ -124,12 +124,15 @@ impl Engine {
 
     /// Why a client that may connect is not taken in.
     fn hindrance(
-        &self,
+        &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
         terms: &Negotiated<'_>,
         client: &ClientId,
     ) -> Option<ReasonCode> {
+        if self.clients.lacks_memory_for(client) {
+            return Some(ReasonCode::ServerBusy);
+        }
         let late = self.is_too_late(terms);
         late.or_else(|| {
             let takes_all = terms.packet_bytes_max == u32::MAX;
@@ -293,7 +296,13 @@ impl Engine {
             self.turn_away(key, connect, newcomer, (Hindrance::Limit, reason), out);
         } else if reason == ReasonCode::ServerBusy {
             self.turn_away(key, connect, newcomer, (Hindrance::Load, reason), out);
-            self.clients.set_limit(key, limit::STORE_BACKLOG);
+            let is_store = self.clients.journal.is_overfull();
+            let limit = if is_store {
+                limit::STORE_BACKLOG
+            } else {
+                limit::MEMORY
+            };
+            self.clients.set_limit(key, limit);
         }
         self.refuse_client(key, newcomer.0, reason, now, out)
     }

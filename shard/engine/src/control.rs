@@ -23,6 +23,7 @@ use crate::gauges::Gauges;
 use crate::inquiry::{Finding, Inquiry};
 use crate::introduction::{Certificate, PeerProcess};
 use crate::key::ConnectionKey;
+use crate::memory::MemoryPressure;
 use crate::watch::{Sight, Watched};
 
 /// The control side's number for a question, given back in the reply.
@@ -68,6 +69,8 @@ pub enum ControlInput {
         /// What is wanted.
         inquiry: Inquiry,
     },
+    /// How near the process is to its memory limit from now on.
+    MemoryPressure(MemoryPressure),
     /// Disconnect a client, if it lives here.
     Kick {
         /// Who.

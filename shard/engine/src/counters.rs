@@ -175,6 +175,8 @@ counters! {
     delivery_dropped_queue_full = "delivery.dropped.queue_full",
     /// Deliveries dropped because too much waited on the disk for clients that were away.
     delivery_dropped_waiting_full = "delivery.dropped.waiting_full",
+    /// QoS 1 and 2 deliveries dropped at a limit of the broker: a full queue, a slow consumer, or memory.
+    delivery_dropped_acknowledged = "delivery.dropped.acknowledged",
     /// Deliveries that expired in the session's queue.
     delivery_dropped_expired = "delivery.dropped.expired",
     /// Deliveries dropped because their client may not have them any more.
@@ -185,6 +187,14 @@ counters! {
     delivery_redispatched = "delivery.redispatched",
     /// Connections accepted.
     client_connect = "client.connect",
+    /// Clients disconnected, and offline sessions ended, because their queues in memory did not drain.
+    client_slow_consumer = "client.slow_consumer",
+    /// Publishes paused for a slow consumer.
+    messages_paused = "messages.paused",
+    /// Publishes refused because a subscriber's queue was full.
+    messages_refused_queue_full = "messages.refused.queue_full",
+    /// Connections, subscriptions and publishes refused, and clients disconnected, near `node.max_memory`.
+    memory_refused = "memory.refused",
     /// Connections refused because of a limit of the listener.
     client_refused = "client.refused",
     /// Connections refused because of the client's address.
@@ -324,8 +334,11 @@ impl Counters {
     }
 
     /// Counts a delivery that left a queue, or did not enter it, without being sent.
-    pub(crate) const fn count_drop(&mut self, reason: DropReason) {
+    pub(crate) const fn count_drop(&mut self, reason: DropReason, qos: Qos) {
         self.delivery_dropped += 1;
+        if matches!(reason, DropReason::Full) && !matches!(qos, Qos::AtMostOnce) {
+            self.delivery_dropped_acknowledged += 1;
+        }
         *match reason {
             DropReason::Expired => &mut self.delivery_dropped_expired,
             DropReason::Full => &mut self.delivery_dropped_queue_full,

@@ -136,7 +136,8 @@ impl Clients {
             self.queued = self.queued + session.queue.len() as u64 - before;
             let (number, is_drained) = (session.number, session.is_drained());
             for delivery in expired {
-                self.counters.count_drop(DropReason::Expired);
+                self.counters
+                    .count_drop(DropReason::Expired, delivery.qos());
                 let topic = delivery.message().topic().as_str();
                 self.note(key, Cause::Expired, Some(topic));
                 if delivery.record().is_some() {

@@ -169,6 +169,7 @@ impl Engine {
             return;
         };
         session.connection = None;
+        self.clients.backpressure.recheck(session_key);
         session.detached_at = now;
         if !session.expiry.outlives_connection() || is_tentative {
             self.end_session(session_key, now, out);

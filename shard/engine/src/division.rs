@@ -1,11 +1,10 @@
 //! Clients whose transport has several streams.
 
-use std::sync::Arc;
-
 use shard_session::{Aside, AsideLimits, DropReason, Overflow};
 use wire_message::Instant;
 use wire_mqtt::{AckKind, PacketId, ReasonCode, Version};
 
+use crate::backpressure::Shedding;
 use crate::clients::Clients;
 use crate::connection::SessionKey;
 use crate::engine::Engine;
@@ -39,8 +38,8 @@ impl Engine {
             window: 1,
             unsent_bytes_max: 0,
             messages_max: queue.messages_max.min(STREAMS_ASIDE_MAX),
-            bytes_max: queue.bytes_max,
-            drops_oldest: queue.overflow == Overflow::DropOldest,
+            bytes_max: queue.bytes_max_of(false),
+            drops_oldest: queue.overflow.evicts(),
         };
         let connection = self.clients.connections.get_mut(connection)?;
         if connection.session.is_none() || connection.silent {
@@ -102,6 +101,11 @@ impl Engine {
         };
         let put = aside.put.iter().copied();
         let lost: Vec<_> = put.filter(|id| !session.outbound.put_aside(*id)).collect();
+        let overflow = self.clients.mqtt_of(session_key).queue.overflow;
+        if overflow == Overflow::Backpressure && lost.len() + aside.dropped.len() > 0 {
+            // It must not miss them in silence. They stay in flight, for a session that outlives its connection.
+            return self.shed(session_key, Shedding::SlowConsumer, now, out);
+        }
         for id in lost.iter().chain(&aside.dropped) {
             self.clients.drop_aside(session_key, *id, DropReason::Full);
         }
@@ -144,15 +148,15 @@ impl Clients {
     fn drop_aside(&mut self, key: SessionKey, id: PacketId, reason: DropReason) {
         let session = self.sessions.get(key);
         let delivery = session.and_then(|session| session.outbound.delivery(id));
-        let Some(message) = delivery.map(|delivery| Arc::clone(delivery.message())) else {
+        let Some(delivery) = delivery.cloned() else {
             return;
         };
-        self.counters.count_drop(reason);
+        self.counters.count_drop(reason, delivery.qos());
         let cause = match reason {
             DropReason::Expired => Cause::Expired,
             DropReason::Full | DropReason::Qos0 => Cause::QueueFull,
         };
-        self.note(key, cause, Some(message.topic().as_str()));
+        self.note(key, cause, Some(delivery.message().topic().as_str()));
         self.give_up(key, id, self.now);
     }
 }

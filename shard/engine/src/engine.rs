@@ -22,6 +22,7 @@ use crate::input::Input;
 use crate::key::ConnectionKey;
 use crate::limits::ROUTE_BYTES_PER_TOPIC;
 use crate::links::Links;
+use crate::memory::MemoryPressure;
 use crate::output::Outputs;
 use crate::overload::Overload;
 use crate::persist::Deferred;
@@ -226,6 +227,7 @@ impl Engine {
         let settings = self.clients.listeners.of(listener);
         self.stopping == Stopping::No
             && !self.is_overloaded()
+            && self.clients.memory.pressure() < MemoryPressure::Critical
             && settings.door.connections() < settings.connections_max
     }
 
@@ -293,6 +295,7 @@ impl Engine {
         self.arrivals[from.index()].count += 1;
         match entry {
             Entry::Adopt(_) => unreachable!("the driver passes adoptions to `adopted`"),
+            Entry::Backpressure(notice) => self.apply_block(&notice, out),
             Entry::ExclusiveClaim(id, filter, session) => {
                 let claimed = self.claim(&filter, from, session);
                 Self::answer(from, Answer::Claimed(id, claimed), out);
@@ -360,7 +363,8 @@ impl Engine {
     #[inline]
     pub(crate) fn settle(&mut self, now: Instant, out: &mut Outputs) {
         // One question for each packet, not three.
-        let waiting = self.refused.len() | self.ready_backlog();
+        let waiting =
+            self.refused.len() | self.ready_backlog() | self.clients.backpressure.changes();
         if waiting != 0 || self.watching.is_some() {
             self.settle_all(now, out);
         }
@@ -375,6 +379,7 @@ impl Engine {
             self.run_backlog(now, out);
             self.disconnect_refused(now, out);
         }
+        self.settle_backpressure(now, out);
         if self.watching.is_some() {
             self.see_sent(now, out);
         }

@@ -20,6 +20,7 @@ use wire_message::{
 use wire_mqtt::{PlainPublish, Version};
 
 use crate::access::Granted;
+use crate::backpressure::BlockNotice;
 use crate::cluster::{DiskCopy, Post, Tidings};
 use crate::group_backlog::{BacklogPage, BacklogQuery};
 use crate::introduction::{Certificate, Introduction, PeerProcess};
@@ -57,6 +58,8 @@ pub enum Entry {
     /// A connection whose session lives here. The driver fills in the transport and passes it to
     /// [`crate::Engine::adopted`].
     Adopt(Box<Adoption>),
+    /// A session of the sender holds publishers back, or no longer does.
+    Backpressure(Box<BlockNotice>),
     /// Give the exclusive right to a topic to a session of the sender. Answered with
     /// [`Answer::Claimed`].
     ExclusiveClaim(RequestId, Box<TopicFilter>, SessionIndex),
@@ -155,6 +158,7 @@ impl Entry {
             | Self::RetainedStore(..)
             | Self::RouteQuery(..) => true,
             Self::Adopt(_)
+            | Self::Backpressure(_)
             | Self::ExclusiveRelease(..)
             | Self::InterestRemove(_)
             | Self::Kept(_)

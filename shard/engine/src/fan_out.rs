@@ -1,9 +1,11 @@
 //! From matching filters to sessions: plain subscriptions and shared ones.
 
+use shard_session::Overflow;
 use shard_topics::{FilterId, SessionIndex, Subscriber, Subscription};
 use wire_message::{Instant, MessageRef, Qos};
 use wire_mqtt::{ReasonCode, Version};
 
+use crate::backpressure::Shedding;
 use crate::clients::Clients;
 use crate::connection::SessionKey;
 use crate::deliver::Delivered;
@@ -244,6 +246,10 @@ impl Engine {
     /// the message matched.
     pub(crate) fn disconnect_refused(&mut self, now: Instant, out: &mut Outputs) {
         while let Some(session) = self.refused.pop() {
+            if self.clients.mqtt_of(session).queue.overflow == Overflow::Backpressure {
+                self.shed(session, Shedding::QueueLimit, now, out);
+                continue;
+            }
             let connection = self
                 .clients
                 .sessions

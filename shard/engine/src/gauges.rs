@@ -27,6 +27,8 @@ pub struct Gauges {
     pub queued_messages: u64,
     /// Bytes on the disk that wait for absent clients.
     pub waiting_bytes: u64,
+    /// How near the process is to its memory limit: 0 normal, 1 high, 2 critical.
+    pub memory_pressure: u64,
     /// Filters of other nodes that are known here.
     pub nodes_filters: u64,
     /// Other nodes whose filters are not all known, so that they are sent everything.
@@ -89,6 +91,7 @@ impl Gauges {
                 "Bytes on the disk that wait for clients that are away",
                 self.waiting_bytes,
             ),
+            ("memory.pressure", "Memory pressure by node.max_memory: 0 normal, 1 high, 2 critical", self.memory_pressure),
             (
                 "nodes.filters.count",
                 "Filters of other nodes that this one knows",
@@ -150,6 +153,7 @@ impl Gauges {
         self.routes_cached += other.routes_cached;
         self.queued_messages += other.queued_messages;
         self.waiting_bytes += other.waiting_bytes;
+        self.memory_pressure = self.memory_pressure.max(other.memory_pressure);
         self.nodes_filters += other.nodes_filters;
         self.nodes_unknown += other.nodes_unknown;
     }

@@ -103,6 +103,8 @@ pub(crate) enum Wait {
     Store,
     /// The owner of a topic's retained message.
     Stored,
+    /// A subscriber to catch up.
+    Subscriber,
     /// The owners of filters, for a SUBSCRIBE that is consumed already.
     Subscribed,
     /// The will of the client's previous connection to be routed, until this time at the latest.

@@ -16,6 +16,7 @@ mod alias;
 mod answers;
 mod attributes;
 mod backlog;
+mod backpressure;
 mod clients;
 mod cluster;
 mod congestion;
@@ -52,6 +53,7 @@ mod leavers;
 pub mod limits;
 mod links;
 mod listeners;
+mod memory;
 mod naming;
 mod offer;
 mod output;
@@ -90,6 +92,7 @@ pub use access::{
     Access, Closed, Grant, Intent, Open, Outside, Permission, Proof, Rules, Welcome, Who,
 };
 pub use attributes::ClientAttributes;
+pub use backpressure::BlockNotice;
 pub use cluster::{
     Address, DiskCopy, Evacuation, InletKey, Origin, Outlet, Partner, Placed, Post, Roster,
     Tidings, Voter,
@@ -117,6 +120,7 @@ pub use inquiry::{
 };
 pub use introduction::{Certificate, Introduction, PeerProcess};
 pub use key::{ConnectionKey, OfConnection};
+pub use memory::MemoryPressure;
 pub use output::{Output, Outputs};
 pub use overload::OverloadSettings;
 pub use pace::DeliveryRates;

@@ -185,9 +185,21 @@ pub const SIGHT_BYTES_PER_S_MAX: usize = 1 << 20;
 /// is on the disk only, as long as something before it is.
 pub const PAGE_LOW: usize = 64;
 
-/// Entries of an absent client above the bound of its queue while the oldest are looked for. Full:
-/// the newest is dropped.
-pub const SURPLUS_MAX: u64 = 256;
+/// Bytes in that queue above which the next page is not read yet. Full: as above.
+pub const PAGE_LOW_BYTES: u64 = 256 << 10;
+
+/// Subscriptions of a session through which it pauses or refuses publishers. Full: publishers to its other subscriptions go on
+/// until the queue's hard bound.
+pub const BLOCKING_FILTERS_MAX: usize = 1024;
+
+/// Bytes of a session's queue in memory while memory is short. Full: as at the configured bound.
+pub const SHORT_QUEUE_BYTES_MAX: u64 = 256 << 10;
+
+/// Size of a packet that may arrive in parts while memory is short. Full: its client is disconnected with 0x97.
+pub const SHORT_PACKET_BYTES_MAX: usize = 64 << 10;
+
+/// Sessions, and deliveries in flight, looked at in one turn for those that hold much memory. Full: the next turn goes on.
+pub const SWEEP_WORK_MAX: usize = 8192;
 
 /// Sessions of earlier runs whose queues are measured at once. Full: the next when one is.
 pub const COUNTS_MAX: usize = 16;

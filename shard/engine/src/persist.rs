@@ -13,6 +13,7 @@
 mod asks;
 mod awaiting;
 mod begin;
+mod bodies;
 mod count;
 mod deferred;
 mod deliver;
@@ -26,6 +27,7 @@ mod line;
 mod load;
 mod loading;
 mod once;
+mod overflow;
 mod pages;
 mod queue;
 mod quota;

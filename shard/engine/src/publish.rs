@@ -194,6 +194,9 @@ impl Engine {
         out: &mut Outputs,
     ) -> Step {
         let is_kept = publish.retain || self.is_for_later(message.topic);
+        if let Some(step) = self.hold_back_publish((key, session), publish, &message, now, out) {
+            return step;
+        }
         if is_kept && self.clients.journal.is_congested() {
             return self.hold_for_store(key, now);
         }

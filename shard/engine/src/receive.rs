@@ -11,9 +11,11 @@ use crate::engine::Engine;
 use crate::hold::Wait;
 use crate::input::{Next, Received};
 use crate::key::ConnectionKey;
-use crate::limits::PACKETS_PER_TURN_MAX;
+use crate::limits::{PACKETS_PER_TURN_MAX, SHORT_PACKET_BYTES_MAX};
+use crate::memory::MemoryPressure;
 use crate::output::Outputs;
 use crate::stop::Stopping;
+use crate::troubles::limit;
 
 /// What became of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,6 +134,23 @@ impl Engine {
         let limit = self.clients.mqtt_at(key).connect.packet_bytes_max;
         let size = match frame(rest, limit) {
             Ok(Frame::Whole { size }) => size as usize,
+            Ok(Frame::More { wanted })
+                if wanted as usize > SHORT_PACKET_BYTES_MAX
+                    && self.clients.lacks_memory(MemoryPressure::High) =>
+            {
+                if connected {
+                    self.disconnect_over_limit(
+                        key,
+                        ReasonCode::QuotaExceeded,
+                        limit::MEMORY,
+                        now,
+                        out,
+                    );
+                } else {
+                    self.close(key, now, out);
+                }
+                return Err(Next::Gone);
+            }
             Ok(Frame::More { wanted }) => {
                 if connected {
                     self.part_received(key, now);

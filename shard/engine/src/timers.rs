@@ -36,6 +36,7 @@ impl Engine {
                 Token::GroupBacklog => self.group_backlog_timer(now, out),
                 Token::Item(key) => self.ask_receipts(key),
                 Token::ItemRetry(key) => self.backlog.make_ready(key),
+                Token::Memory => self.shed_large_sessions(now, out),
                 Token::Retained => self.sweep_retained(now),
                 Token::Review => self.go_on_reviewing(now, out),
                 Token::Session(key) => self.session_timer(key, now, out),
@@ -50,7 +51,8 @@ impl Engine {
     /// When to call [`Self::handle_timeout`]; ask again after every other call.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {
-        if self.ready_backlog() > 0 || self.has_turn_to_end() {
+        let has_changes = self.clients.backpressure.changes() > 0;
+        if self.ready_backlog() > 0 || has_changes || self.has_turn_to_end() {
             return Some(Instant::ZERO);
         }
         let wheel = self.clients.wheel.next_due();
@@ -215,6 +217,7 @@ impl Engine {
             return;
         }
         session.armed = UNARMED;
+        self.clients.backpressure.recheck(key);
         if session.connection.is_none() {
             let session_end = session.expiry.ends_at(session.detached_at);
             let will_due = session

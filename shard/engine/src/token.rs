@@ -29,6 +29,8 @@ pub(crate) enum Token {
     Item(ItemKey),
     /// A publish of the engine itself that could not be retained yet.
     ItemRetry(ItemKey),
+    /// Sessions that hold much while memory is short.
+    Memory,
     /// Expired retained messages.
     Retained,
     /// New rules that sessions have to learn.
@@ -60,6 +62,7 @@ impl Token {
             Self::Cluster => (2, 5),
             Self::Denials => (2, 6),
             Self::Unjudged => (2, 7),
+            Self::Memory => (2, 15),
         };
         (tag << TAG_SHIFT) | bits
     }
@@ -77,6 +80,7 @@ impl Token {
             (2, 5) => Self::Cluster,
             (2, 6) => Self::Denials,
             (2, 7) => Self::Unjudged,
+            (2, 15) => Self::Memory,
             (3, key) => Self::Item(ItemKey::from_bits(key)),
             (2, 16) => Self::GroupBacklog,
             (6, key) => Self::ItemRetry(ItemKey::from_bits(key)),

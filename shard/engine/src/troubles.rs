@@ -54,9 +54,9 @@ macro_rules! causes {
 }
 
 causes! {
-    /// A message for the client was dropped because its queue was full
+    /// A message for the client was dropped because its queue was full (`mqtt.max_mqueue_bytes`, `mqtt.max_mqueue_len`)
     QueueFull = "queue_full", "drop";
-    /// A message for the client was dropped because too much waited for clients that were away
+    /// A message for the client was dropped because too much waited on the disk (`store.max_waiting_bytes`)
     WaitingFull = "waiting_full", "drop";
     /// A message expired before the client took it
     Expired = "expired", "drop";
@@ -82,6 +82,10 @@ causes! {
     KeepAliveTimeout = "keepalive_timeout", "disconnect";
     /// The client took nothing of what it was sent for too long
     SendTimeout = "send_timeout", "disconnect";
+    /// Slow consumer: the client's queue did not drain (`mqtt.max_mqueue_bytes`, `mqtt.slow_consumer_timeout`)
+    SlowConsumer = "slow_consumer", "disconnect";
+    /// The client held too much memory near `node.max_memory`
+    MemoryLimit = "memory_limit", "disconnect";
     /// Another connection came with the same client id
     TakenOver = "takenover", "disconnect";
     /// An operator ended the connection
@@ -104,6 +108,8 @@ causes! {
     Paced = "delivery_throttled", "delay";
     /// A message of the client waited because another core was too busy
     RingFull = "ring_full", "delay";
+    /// A message of the client waited for a slow subscriber to catch up
+    SubscriberSlow = "subscriber_slow", "delay";
     /// A message of the client waited for the disk
     StoreBehind = "store_behind", "delay";
     /// The client was not read because it did not take the answers it was sent
@@ -123,6 +129,8 @@ impl Cause {
             "protocol_error" => Self::ProtocolError,
             "quota_exceeded" => Self::QuotaExceeded,
             "send_timeout" => Self::SendTimeout,
+            "slow_consumer" => Self::SlowConsumer,
+            "memory_limit" => Self::MemoryLimit,
             "takenover" => Self::TakenOver,
             "tcp_closed" => Self::ConnectionLost,
             _ => return None,
@@ -135,6 +143,7 @@ impl Cause {
             Wait::Rate(_) => Some(Self::Throttled),
             Wait::Room => Some(Self::RingFull),
             Wait::Sent => Some(Self::AnswersNotTaken),
+            Wait::Subscriber => Some(Self::SubscriberSlow),
             Wait::Store => Some(Self::StoreBehind),
             Wait::Authenticated
             | Wait::Authorized

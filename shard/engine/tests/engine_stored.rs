@@ -73,6 +73,8 @@ mod paces;
 mod parting;
 #[path = "engine/publishing.rs"]
 mod publishing;
+#[path = "engine/queue_limits.rs"]
+mod queue_limits;
 #[path = "engine/rates.rs"]
 mod rates;
 #[path = "engine/real_clients.rs"]

@@ -2,3 +2,11 @@
 
 /// Bytes of all topics behind one client's aliases. Full: the client is disconnected with 0x97.
 pub const ALIAS_BYTES_MAX: usize = 1 << 20;
+
+/// Bytes by which a queue that refuses publishers may exceed its bounds, for messages that were acknowledged before their
+/// publishers knew. Full: the new message is dropped.
+pub const OVERSHOOT_BYTES_MAX: u64 = 64 << 20;
+
+/// Deliveries at the front of a queue among which the oldest of QoS 0 is looked for. Full: one pass over the queue drops a 64th
+/// of its length at once, so that a flood of QoS 0 behind many others costs little per message.
+pub(crate) const QOS0_SEARCH_MAX: usize = 256;

@@ -1,5 +1,6 @@
 //! Messages that wait for a client, or for room in its window.
 
+mod eviction;
 mod limits;
 #[cfg(test)]
 mod tests;
@@ -10,6 +11,7 @@ pub use limits::{Overflow, Priorities, QueueLimits};
 use wire_message::{Instant, Qos};
 
 use crate::Delivery;
+use crate::limits::OVERSHOOT_BYTES_MAX;
 
 /// What became of a delivery given to [`Queue::push`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,8 +20,8 @@ pub enum Pushed {
     Dropped,
     /// It waits.
     Queued,
-    /// The queue is full and its policy is [`Overflow::Refuse`]: dropped, and told as such; the
-    /// client, if connected, is to be disconnected with 0x97.
+    /// The queue is full and its policy is [`Overflow::Refuse`] or [`Overflow::Backpressure`]: dropped, and told as
+    /// such; the client, if connected, is to be disconnected with 0x97.
     Refused,
 }
 
@@ -50,6 +52,9 @@ struct Waiting {
     special: Vec<Line>,
     len: u32,
     bytes: u64,
+    /// The part of `len` and of `bytes` that has QoS 0.
+    qos0_len: u32,
+    qos0_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -84,6 +89,15 @@ impl Queue {
         self.0.as_ref().map_or(0, |waiting| waiting.bytes)
     }
 
+    /// Number and bytes of the deliveries of QoS 1 and 2.
+    #[must_use]
+    pub fn acknowledged(&self) -> (u64, u64) {
+        self.0.as_ref().map_or((0, 0), |waiting| {
+            let len = waiting.len - waiting.qos0_len;
+            (len.into(), waiting.bytes - waiting.qos0_bytes)
+        })
+    }
+
     /// Adds a delivery. `online` says whether the client is there, and so whether quality of
     /// service 0 is kept whatever the policy.
     ///
@@ -100,28 +114,41 @@ impl Queue {
             return Pushed::Dropped;
         }
         let priority = limits.priorities.of(delivery.message().topic());
-        let bytes = cost(&delivery);
-        while !self.has_room(bytes, limits) {
-            let victim = match limits.overflow {
-                Overflow::DropOldest if bytes <= limits.bytes_max && limits.messages_max > 0 => {
-                    self.take_oldest(priority, limits)
-                }
-                Overflow::DropNewest | Overflow::DropOldest => None,
-                Overflow::Refuse => {
-                    dropped(delivery, DropReason::Full);
-                    return Pushed::Refused;
-                }
-            };
-            let Some(victim) = victim else {
-                dropped(delivery, DropReason::Full);
-                return Pushed::Dropped;
-            };
-            dropped(victim, DropReason::Full);
+        let (qos, bytes) = (delivery.qos(), cost(&delivery));
+        let (is_stored, is_acknowledged) = (delivery.record().is_some(), qos != Qos::AtMostOnce);
+        let mut messages_max = limits.messages_max;
+        let mut bytes_max = limits.bytes_max_of(is_stored);
+        let mut is_refused = false;
+        match limits.overflow {
+            Overflow::Backpressure if is_acknowledged && !is_stored => {
+                bytes_max = limits.bytes_max;
+                is_refused = self.acknowledged().1.saturating_add(bytes) > bytes_max;
+            }
+            Overflow::RefusePublisher if is_acknowledged => {
+                messages_max = u32::MAX;
+                bytes_max = bytes_max.saturating_add(OVERSHOOT_BYTES_MAX);
+            }
+            Overflow::Backpressure
+            | Overflow::DropNewest
+            | Overflow::DropOldest
+            | Overflow::Refuse
+            | Overflow::RefusePublisher => {}
         }
-        let waiting = self.0.get_or_insert_default();
-        waiting.len += 1;
-        waiting.bytes += bytes;
-        waiting.line(priority, limits).push_back(delivery);
+        let evicts = limits.overflow.evicts() && bytes <= bytes_max && messages_max > 0;
+        while self.len() >= messages_max as usize || self.bytes().saturating_add(bytes) > bytes_max
+        {
+            let mut evicted = |victim| dropped(victim, DropReason::Full);
+            if is_refused || !evicts || !self.evict((priority, qos), limits, &mut evicted) {
+                dropped(delivery, DropReason::Full);
+                let is_refused = is_refused || limits.overflow == Overflow::Refuse;
+                return if is_refused {
+                    Pushed::Refused
+                } else {
+                    Pushed::Dropped
+                };
+            }
+        }
+        self.put_back(delivery, priority, limits);
         Pushed::Queued
     }
 
@@ -213,12 +240,11 @@ impl Queue {
         let waiting = self.0.get_or_insert_default();
         waiting.len += 1;
         waiting.bytes += cost(&delivery);
+        if delivery.qos() == Qos::AtMostOnce {
+            waiting.qos0_len += 1;
+            waiting.qos0_bytes += cost(&delivery);
+        }
         waiting.line(priority, limits).push_back(delivery);
-    }
-
-    /// Takes out the oldest delivery of the lowest priority, unless that is above `priority`.
-    pub fn drop_oldest(&mut self, priority: u8, limits: &QueueLimits) -> Option<Delivery> {
-        self.take_oldest(priority, limits)
     }
 
     /// All deliveries in the order in which they would be sent.
@@ -227,31 +253,15 @@ impl Queue {
         waiting.flat_map(|waiting| waiting.lines(limits).flatten())
     }
 
-    fn has_room(&self, bytes: u64, limits: &QueueLimits) -> bool {
-        let len = self.0.as_ref().map_or(0, |waiting| waiting.len);
-        len < limits.messages_max && self.bytes().saturating_add(bytes) <= limits.bytes_max
-    }
-
-    /// The oldest delivery of the lowest priority, unless that is above `priority`.
-    fn take_oldest(&mut self, priority: u8, limits: &QueueLimits) -> Option<Delivery> {
-        let waiting = self.0.as_mut()?;
-        let lowest = waiting.special.last().filter(|line| {
-            waiting.ordinary.is_empty() || line.priority < limits.priorities.ordinary()
-        });
-        let victim = match lowest.map(|line| line.priority) {
-            Some(lowest) if lowest <= priority => waiting.pop_special(waiting.special.len() - 1),
-            None if limits.priorities.ordinary() <= priority => waiting.ordinary.pop_front(),
-            Some(_) | None => None,
-        }?;
-        self.forget(&victim);
-        Some(victim)
-    }
-
     /// Takes a delivery that has left its line out of the sums.
     fn forget(&mut self, delivery: &Delivery) {
         let waiting = self.0.as_mut().expect("a delivery was taken out of it");
         waiting.len -= 1;
         waiting.bytes -= cost(delivery);
+        if delivery.qos() == Qos::AtMostOnce {
+            waiting.qos0_len -= 1;
+            waiting.qos0_bytes -= cost(delivery);
+        }
         if waiting.len == 0 {
             self.0 = None;
         }
@@ -296,7 +306,10 @@ impl Waiting {
         above.chain([&self.ordinary]).chain(below)
     }
 
-    fn lines_mut(&mut self, limits: &QueueLimits) -> impl Iterator<Item = &mut VecDeque<Delivery>> {
+    fn lines_mut(
+        &mut self,
+        limits: &QueueLimits,
+    ) -> impl DoubleEndedIterator<Item = &mut VecDeque<Delivery>> {
         let above = self.above(limits);
         let (above, below) = self.special.split_at_mut(above);
         let above = above.iter_mut().map(|line| &mut line.deliveries);

@@ -42,6 +42,8 @@ pub enum Read {
         after: EntryKey,
         /// The highest that may be lost.
         priority: u8,
+        /// Whether only entries of QoS 0 are wanted. Those before `after` are not looked at then.
+        only_qos0: bool,
     },
     /// A session's entries, with their messages.
     Queue {
@@ -103,9 +105,10 @@ pub enum Answer {
         /// Bytes of these.
         flying_bytes: u64,
     },
-    /// To [`Read::Oldest`]: at most [`crate::limits::CHUNK_ENTRIES_MAX`], the oldest first. Without
+    /// To [`Read::Oldest`]: at most [`crate::limits::CHUNK_ENTRIES_MAX`], the oldest first, each with the bytes
+    /// of its message. Without
     /// entries if there are none of so low a priority. What is damaged is passed over and set aside.
-    Oldest(Vec<EntryPlace>),
+    Oldest(Vec<(EntryPlace, u64)>),
     /// To [`Read::Queue`], and to [`Read::Entries`]: those behind [`QueueChunk::after`] are to be asked for again.
     Queue(QueueChunk),
     /// To [`Read::Receipts`].

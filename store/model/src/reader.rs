@@ -53,7 +53,11 @@ impl<'a, S: Source> Reader<'a, S> {
             Read::Entries { places } => Answer::Queue(self.entries(places)?),
             Read::Flights { session } => Answer::Flights(self.flights(*session)?),
             Read::Measure { session } => self.measure(*session)?,
-            Read::Oldest { after, priority } => Answer::Oldest(self.oldest(*after, *priority)?),
+            Read::Oldest {
+                after,
+                priority,
+                only_qos0,
+            } => Answer::Oldest(self.oldest(*after, *priority, *only_qos0)?),
             Read::Queue { session, after } => Answer::Queue(self.queue(*session, *after)?),
             Read::Receipts { origin } => Answer::Receipts(self.receipts(*origin)?),
             Read::Retained { after } => Answer::Retained(self.retained(after.as_deref())?),

@@ -2,7 +2,7 @@
 
 use crate::field::section;
 use crate::value::{
-    ByteCount, DefaultPriority, Interval, Limit, Overlapping, Priorities, QueueOverflow,
+    Auto, ByteCount, DefaultPriority, Interval, Limit, Overlapping, Priorities, QueueOverflow,
     ServerKeepAlive, SubscribeWait,
 };
 
@@ -44,12 +44,16 @@ section! {
         max_awaiting_rel: Limit<u32> = "1024"; in "1..infinity",
         /// Time after which an awaited PUBREL is given up. It begins anew when the client comes back.
         await_rel_timeout: Interval = "300s"; in "1s..30d",
-        /// Messages that wait in one session. More: see `mqueue_overflow`.
-        max_mqueue_len: Limit<u32> = "1000"; in "1..infinity",
-        /// Bytes that wait in one session. More: see `mqueue_overflow`.
-        max_mqueue_bytes: Limit<ByteCount> = "16MB"; in "1KB..infinity",
-        /// What happens to a message for a session whose queue is full.
-        mqueue_overflow: QueueOverflow = "drop_oldest",
+        /// Maximum number of messages in one session's queue. More: see `mqueue_overflow`.
+        max_mqueue_len: Limit<u32> = "infinity"; in "1..infinity",
+        /// Maximum bytes in one session's queue. More: see `mqueue_overflow`. `auto`: 1GB, of which 16MB may be held in memory
+        /// only, by a session that is not stored or by QoS 0 messages.
+        max_mqueue_bytes: Auto<Limit<ByteCount>> = "auto"; in "1KB..infinity",
+        /// What happens to a message for a session whose queue is full. `auto`: `drop_oldest`, except that a session that is not
+        /// stored pauses its publishers at 16MB and is then disconnected as a slow consumer, unless `max_mqueue_bytes` is set.
+        mqueue_overflow: Auto<QueueOverflow> = "auto",
+        /// How long a slow consumer may pause its publishers at a time. Longer: it is disconnected with 0x97, Quota exceeded.
+        slow_consumer_timeout: Interval = "5s"; in "100ms..1h",
         /// Whether QoS 0 messages too wait while the client is away.
         mqueue_store_qos0: bool = "true",
         /// Topics whose messages leave the queue before others, higher numbers first.

@@ -1,7 +1,7 @@
 //! `node`: this process.
 
 use crate::field::section;
-use crate::value::{Auto, CpuList};
+use crate::value::{Auto, ByteCount, CpuList, Limit};
 
 section! {
     /// This process.
@@ -22,5 +22,9 @@ section! {
         /// use, so that the first stay free for interrupts unless there are as many shards as
         /// processors. With `auto`, a shard with little to do may run where its packets arrive.
         cpus: Auto<CpuList> = "auto",
+        /// Memory budget of the process. From 80 % on it refuses new sessions, subscriptions, retained and delayed messages, and
+        /// disconnects the clients that hold most; from 90 % on it refuses all connections and publishes. `auto`: three quarters
+        /// of the machine's memory, or of the cgroup's limit.
+        max_memory: Auto<Limit<ByteCount>> = "auto"; in "64MB..infinity",
     }
 }

@@ -23,10 +23,9 @@ section! {
         /// Memory for what is written and not in files yet, and for what was read. More makes a store
         /// faster that holds much.
         memory_bytes: ByteCount = "32MB"; in "8MB..64GB",
-        /// Bytes that wait for clients that are away, in all sessions together; a message that several
-        /// share counts once. More: what comes for such clients is dropped until a sixteenth is free.
-        /// Each shard has an equal part. `auto`: half of the disk, for tables that are being merged
-        /// take as much again.
+        /// Maximum bytes of all session queues on the disk; a message that several share counts once. More: new messages for
+        /// offline sessions, and for connected ones with more than 16MB on the disk, are dropped until a sixteenth is free.
+        /// Each shard has an equal part. `auto`: half of the disk, because compaction takes as much again.
         max_waiting_bytes: Auto<Limit<ByteCount>> = "auto"; in "1MB..infinity",
         /// Threads that read what waits for clients that come back.
         reader_threads: u16 = "1"; in "1..64",

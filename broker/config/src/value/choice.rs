@@ -299,10 +299,12 @@ choice! {
     pub enum QueueOverflow {
         /// It is dropped.
         DropNewest = "drop_newest",
-        /// The oldest queued message makes room.
+        /// The oldest queued message makes room, QoS 0 first. QoS 0 never evicts QoS 1 or 2.
         DropOldest = "drop_oldest",
         /// The client is disconnected with 0x97, Quota exceeded, and its queue kept.
         Refuse = "refuse",
+        /// QoS 1 and 2 publishes that match the session's subscriptions are refused with 0x97, Quota exceeded.
+        RefusePublisher = "refuse_publisher",
     }
 
     /// What a client gets if several of its subscriptions match a message.

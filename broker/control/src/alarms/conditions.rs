@@ -2,6 +2,8 @@
 //!
 //! Each condition is bad, good, or between the two; between them an alarm stays as it is.
 
+mod losses;
+
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -250,6 +252,7 @@ fn shards(look: &Look<'_>) -> Vec<Condition> {
     )];
     conditions.push(overload(look));
     conditions.push(congestion(look.now));
+    conditions.extend(losses::conditions(look));
     let (old, new) = (look.before.map(Snapshot::counters), look.now.counters());
     let is_known = look.now.is_whole();
     let mut grows = |name: &str, figure: fn(&Counters) -> u64, what: &str| {
@@ -274,7 +277,7 @@ fn shards(look: &Look<'_>) -> Vec<Condition> {
     grows(
         "queue_full",
         |it| it.delivery_dropped_queue_full,
-        "a message was dropped because its subscriber does not keep up (`mqtt.max_mqueue_len`)",
+        "a message was dropped because its subscriber does not keep up (`mqtt.max_mqueue_bytes`, `mqtt.max_mqueue_len`)",
     );
     grows(
         "waiting_full",

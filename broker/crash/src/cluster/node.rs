@@ -52,8 +52,7 @@ impl Node {
              node.name = node{number}\nnode.data_dir = \"{}\"\nnode.shards = {shards}\n\
              cluster.key_file = \"{}\"\ncluster.bind = \"{own}:{GOSSIP_PORT}\"\n\
              cluster.seeds = [{}]\nmqtt.subscribe_wait = {wait}\n\
-             authentication_settings.allow_anonymous = true\n\
-             mqtt.max_mqueue_len = infinity\nmqtt.max_mqueue_bytes = infinity\n",
+             authentication_settings.allow_anonymous = true\n",
             folder.join("data").display(),
             plan.key.display(),
             seeds.join(", ")

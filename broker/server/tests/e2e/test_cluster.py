@@ -208,7 +208,7 @@ def publish_until_the_end(client, topic):
 def test_a_node_that_stops_leaves_no_message_half_done(start, tmp_path, idle):
     """What its clients have no answer for has reached nobody, and comes once when they send it again."""
     # The subscriber reads when all is over.
-    near, _, leaving = form(start, tmp_path, idle, {"mqtt.max_mqueue_len": "infinity"})
+    near, _, leaving = form(start, tmp_path, idle)
     subscriber = near.client("s")
     subscriber.subscribe(("once/#", 2))
     reach(leaving.client("p", **kept()), subscriber, "once/x", 2)

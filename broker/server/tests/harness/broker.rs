@@ -41,7 +41,7 @@ impl Broker {
         let config = folder.join("skein.conf");
         let text = format!(
             "listeners.tcp.default.bind = \"127.0.0.1:{port}\"\napi.bind = \"127.0.0.1:{api}\"\n\
-             node.shards = 1\nmqtt.max_mqueue_len = infinity\nmqtt.max_mqueue_bytes = infinity\n\
+             node.shards = 1\n\
              store.reserve_bytes = 0\nnode.data_dir = \"{}\"\n{settings}\n",
             data.display()
         );

@@ -132,7 +132,10 @@ impl World {
             disk = Disk::new();
         }
         let mut settings = Settings::default();
-        settings.mqtt.queue.messages_max = 1_000_000;
+        if self.plan.seed.is_multiple_of(3) {
+            // Queues of connected clients continue on the disk after a few messages.
+            settings.mqtt.queue.spill_bytes = 200;
+        }
         // Clocks of machines differ a little.
         let skew = (place as u64).wrapping_mul(37) % 100;
         let start = Start {

@@ -164,6 +164,7 @@ impl Driver {
             | Entry::RetainedQuery(..)
             | Entry::RetainedStore(..)
             | Entry::RouteQuery(..)
+            | Entry::Backpressure(_)
             | Entry::StoreBehind(_) => {}
         }
         ensure(to != self.shard, "contract", || "an entry to itself".into())?;

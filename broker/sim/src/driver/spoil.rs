@@ -60,6 +60,7 @@ impl Driver {
             | Entry::Presence(_)
             | Entry::RouteQuery(..)
             | Entry::RetainedQuery(..)
+            | Entry::Backpressure(_)
             | Entry::StoreBehind(_)) => self.push(to, other, None, outside),
         }
     }

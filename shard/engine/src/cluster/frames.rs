@@ -65,6 +65,7 @@ impl Entry {
                 })
             }
             Self::Adopt(_)
+            | Self::Backpressure(_)
             | Self::ExclusiveClaim(..)
             | Self::ExclusiveRelease(..)
             | Self::Fence(_)

@@ -56,6 +56,7 @@ impl Engine {
                     self.disconnect(connection, reason, now, out);
                 }
             }
+            ControlInput::MemoryPressure(pressure) => self.clients.set_pressure(pressure),
             ControlInput::Publish(message) => {
                 // Whoever made it has another clock.
                 let message = MessageRef {
@@ -145,6 +146,7 @@ impl Engine {
             routes_cached: self.routes.len() as u64,
             queued_messages: self.clients.queued,
             waiting_bytes: self.clients.quota.bytes(),
+            memory_pressure: self.clients.memory.pressure() as u64,
             nodes_filters: self.interest.far_filters() as u64,
             nodes_unknown: self.interest.far_unknown() as u64,
         }

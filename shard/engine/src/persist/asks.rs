@@ -8,6 +8,7 @@ use store_model::limits::QUESTIONS_MAX;
 use store_model::{Answer, Number, Read, RequestId};
 use wire_message::{Instant, ShardId};
 
+use super::bodies::Bodies;
 use crate::backlog::ItemKey;
 use crate::clients::Clients;
 use crate::cluster::{GivingKey, InletKey};
@@ -27,6 +28,8 @@ pub(crate) struct Asks {
     open: usize,
     /// Of these, queues that are being measured.
     open_patient: usize,
+    /// Messages from earlier answers.
+    bodies: Bodies,
 }
 
 /// Whether somebody waits for an answer.
@@ -62,7 +65,7 @@ pub(crate) enum Asked {
     /// The length of the queue.
     Measure,
     /// The oldest entries.
-    Oldest,
+    Oldest { only_qos0: bool },
     /// The next entries.
     Page(u16),
     /// QoS 2 messages from the client.
@@ -77,6 +80,7 @@ impl Asks {
             patient: VecDeque::new(),
             open: 0,
             open_patient: 0,
+            bodies: Bodies::default(),
         }
     }
 
@@ -190,7 +194,7 @@ impl Engine {
     pub(super) fn store_answered(
         &mut self,
         id: RequestId,
-        answer: Answer,
+        mut answer: Answer,
         now: Instant,
         out: &mut Outputs,
     ) {
@@ -203,6 +207,9 @@ impl Engine {
             Some(Asker::Node(node)) => return self.kept_read(node, answer, now, out),
             None => return,
         };
+        if let Answer::Queue(chunk) = &mut answer {
+            self.clients.asks.bodies.share(&mut chunk.entries);
+        }
         match (asked, answer) {
             (Asked::Flights(turn), Answer::Flights(flights)) => {
                 self.loaded_flights(key, turn, flights, now, out);
@@ -222,7 +229,9 @@ impl Engine {
             (Asked::Apart(turn), Answer::Queue(chunk)) => {
                 self.loaded_apart(key, turn, chunk, now, out);
             }
-            (Asked::Oldest, Answer::Oldest(oldest)) => self.clients.oldest_answered(key, oldest),
+            (Asked::Oldest { only_qos0 }, Answer::Oldest(oldest)) => {
+                self.clients.oldest_answered(key, only_qos0, oldest);
+            }
             (Asked::Page(turn), Answer::Queue(chunk)) => {
                 self.page_answered(key, turn, chunk, now, out);
             }

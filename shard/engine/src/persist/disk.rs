@@ -1,12 +1,13 @@
 //! What a stored session has beside its memory, while there is something.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use shard_session::Delivery;
-use store_model::{EntryKey, EntryPlace, Home, StoredReceipt, Ticket};
+use store_model::{EntryKey, Home, Number, StoredReceipt, Ticket};
 use wire_mqtt::PacketId;
 
 use super::loading::Loading;
+use super::overflow::Trimming;
 use super::{Quota, Waits};
 
 /// A stored session's other half: entries that are on the disk only, and QoS 2 exchanges whose
@@ -60,10 +61,8 @@ pub(super) struct Reading {
     pub(super) apart: BTreeSet<u64>,
     /// What was read so far for a client that connects.
     pub(super) loading: Option<Box<Loading>>,
-    /// The oldest entries, to be dropped next if there are too many.
-    pub(super) oldest: VecDeque<EntryPlace>,
-    /// The last one that was dropped.
-    dropped: Option<EntryKey>,
+    /// What is dropped next if there is too much.
+    trimming: Trimming,
 }
 
 /// A QoS 2 message of the client, from PUBLISH to PUBREL.
@@ -145,6 +144,9 @@ impl Disk {
         self.add_entries(1);
         self.bytes += delivery.message().cost_bytes() as u64;
         self.more = true;
+        if let Some(reading) = self.reading.as_mut() {
+            reading.trimming.added(entry, delivery.qos());
+        }
         if self.asked {
             self.reading_mut().late.push((entry, delivery));
         }
@@ -175,29 +177,24 @@ impl Disk {
         self.reading.as_mut()?.loading.take()
     }
 
-    /// The next entry to be dropped, if it is known.
-    pub(super) fn pop_oldest(&mut self) -> Option<EntryPlace> {
-        let reading = self.reading.as_mut()?;
-        let place = reading.oldest.pop_front()?;
-        if reading.oldest.is_empty() {
-            // Its memory goes as well.
-            reading.oldest = VecDeque::new();
-        }
-        reading.dropped = Some(place.key());
-        Some(place)
+    /// What is dropped next if there is too much.
+    pub(super) fn trimming_mut(&mut self) -> &mut Trimming {
+        &mut self.reading_mut().trimming
     }
 
     /// Others may stand before the last one that was dropped from now on.
     pub(super) fn forget_dropped(&mut self) {
         if let Some(reading) = self.reading.as_mut() {
-            reading.oldest.clear();
-            reading.dropped = None;
+            reading.trimming = Trimming::default();
         }
     }
 
-    /// The last entry that was dropped: those behind it are the next.
-    pub(super) fn dropped(&self) -> Option<EntryKey> {
-        self.reading.as_ref()?.dropped
+    /// The queue, which is in memory as a whole, continues on the disk only from `entry` on. That has the lowest priority,
+    /// so all others stand before it.
+    pub(super) fn spill(&mut self, entry: EntryKey) {
+        let number = Number(entry.number.0 - 1);
+        self.reading_mut().after = Some(EntryKey { number, ..entry });
+        (self.more, self.is_loaded) = (true, true);
     }
 
     /// The queue is not in memory any more.

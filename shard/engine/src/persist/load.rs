@@ -148,7 +148,7 @@ impl Engine {
                 disk.asks_measure = false;
                 return;
             }
-            Asked::Oldest => {
+            Asked::Oldest { .. } => {
                 disk.asks_oldest = false;
                 return;
             }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use shard_session::{Delivery, DropReason, Queue, Record};
 use shard_topics::SubscriptionId;
 use store_model::{EntryKey, QueueChunk, Read, StoredEntry};
-use wire_message::Instant;
+use wire_message::{Instant, Qos};
 
 use super::Disk;
 use super::asks::Asked;
@@ -17,7 +17,7 @@ use super::quota::{ENTRY_BYTES, part_bytes};
 use crate::clients::Clients;
 use crate::connection::SessionKey;
 use crate::engine::Engine;
-use crate::limits::PAGE_LOW;
+use crate::limits::{PAGE_LOW, PAGE_LOW_BYTES};
 use crate::output::Outputs;
 
 /// When a page is asked for again that could not be read.
@@ -48,7 +48,7 @@ impl Clients {
         waiting_bytes += outbound.deliveries().map(part_of).sum::<u64>();
         let (kept, bytes) = (queue.len() as u64, queue.bytes());
         for _ in &lost {
-            self.counters.count_drop(DropReason::Qos0);
+            self.counters.count_drop(DropReason::Qos0, Qos::AtMostOnce);
         }
         self.queued = self.queued - length + kept;
         if kept == 0 && outbound.is_empty() && session.disk.is_none() {
@@ -78,11 +78,11 @@ impl Clients {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
-        let length = session.queue.len();
         let Some(disk) = session.disk.as_mut() else {
             return;
         };
-        if !disk.more || disk.asked || length > PAGE_LOW {
+        let queue = &session.queue;
+        if !disk.more || disk.asked || queue.len() > PAGE_LOW || queue.bytes() > PAGE_LOW_BYTES {
             return;
         }
         disk.asked = true;

@@ -32,10 +32,19 @@ impl Quota {
         self.bytes
     }
 
+    /// Bytes beyond the most that there may be.
+    pub(super) const fn excess(&self) -> u64 {
+        self.bytes.saturating_sub(self.max)
+    }
+
+    /// Whether it has been full, and a sixteenth is not free yet.
+    pub(crate) const fn is_full(&self) -> bool {
+        self.is_full && self.bytes > self.max - self.max / 16
+    }
+
     /// Whether so many more may wait.
     pub(super) const fn admits(&mut self, more: u64) -> bool {
-        let stays_full = self.is_full && self.bytes > self.max - self.max / 16;
-        self.is_full = stays_full || self.bytes.saturating_add(more) > self.max;
+        self.is_full = self.is_full() || self.bytes.saturating_add(more) > self.max;
         !self.is_full
     }
 

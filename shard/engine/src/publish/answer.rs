@@ -1,15 +1,19 @@
 //! What a publisher is told.
 
-use wire_message::{Instant, Qos, TopicRef};
+use wire_message::{Instant, MessageRef, Qos, TopicRef};
 use wire_mqtt::{AckKind, PacketId, Publish, ReasonCode};
 
+use crate::backpressure::Block;
+use crate::connection::SessionKey;
 use crate::engine::Engine;
+use crate::hold::Wait;
 use crate::key::ConnectionKey;
+use crate::memory::MemoryPressure;
 use crate::output::Outputs;
 use crate::persist::Waits;
 use crate::receive::Step;
 use crate::rights::Rights;
-use crate::troubles::Cause;
+use crate::troubles::{Cause, limit};
 
 impl Engine {
     /// Tells the publisher that a message is not taken. A client that can't be told loses it
@@ -72,6 +76,54 @@ impl Engine {
         } else {
             self.clients.counters.messages_dropped += 1;
             self.disconnect(key, reason, now, out)
+        }
+    }
+
+    /// Pauses or refuses a publish if memory is short or a subscriber's queue is full.
+    pub(super) fn hold_back_publish(
+        &mut self,
+        (key, session): (ConnectionKey, SessionKey),
+        publish: &Publish<'_>,
+        message: &MessageRef<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<Step> {
+        let is_short = self.clients.memory.pressure() > MemoryPressure::Normal;
+        let is_acknowledged = publish.qos != Qos::AtMostOnce;
+        let block = is_acknowledged.then(|| self.clients.backpressure.block_of(message.topic));
+        let block = block.flatten();
+        if !is_short && block.is_none() {
+            return None;
+        }
+        // One that has been retained already is not taken back.
+        let hold = self.clients.connections.get(key)?.hold.as_ref();
+        if hold.is_some_and(|hold| hold.stored.is_some()) {
+            return None;
+        }
+        let lasts =
+            publish.retain && !publish.payload.is_empty() || self.is_for_later(message.topic);
+        let from = if lasts {
+            MemoryPressure::High
+        } else {
+            MemoryPressure::Critical
+        };
+        // Removing a retained message frees memory.
+        if (lasts || !publish.retain) && self.clients.lacks_memory(from) {
+            return Some(self.refuse_over_limit(key, publish, limit::MEMORY, now, out));
+        }
+        match block? {
+            Block::Refuse => {
+                self.clients.counters.messages_refused_queue_full += 1;
+                Some(self.refuse_over_limit(key, publish, limit::SUBSCRIBER_QUEUE, now, out))
+            }
+            // A client that is behind itself must be read, or its acknowledgements would never arrive.
+            Block::Pause if self.clients.backpressure.is_blocking(session) => None,
+            Block::Pause => {
+                self.clients.counters.messages_paused += 1;
+                self.clients.backpressure.pause(key);
+                self.hold(key, Wait::Subscriber);
+                Some(Step::Held)
+            }
         }
     }
 

@@ -51,7 +51,9 @@ impl Engine {
         }
         let current = routes.current(plain.topic, &place.epochs, interest, index)?;
         let (here, route, hash) = (place.shard, current.route, current.hash);
-        let is_held = plain.qos != Qos::AtMostOnce && clients.journal.is_congested();
+        let is_held = plain.qos != Qos::AtMostOnce
+            && (clients.journal.is_congested()
+                || clients.backpressure.block_of(current.topic).is_some());
         if is_held || !is_for_nodes(&current, place.shards) || !links.have_room(&route.shards, here)
         {
             return None;

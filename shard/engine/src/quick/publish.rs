@@ -60,8 +60,10 @@ impl Engine {
         let alone = place.epochs.is_alone() || route.shards.is_only(here);
         let filter = (local.first().copied()).filter(|_| alone || route.shards.contains(here));
         let reachable = alone || links.have_room(&route.shards, here);
-        let is_stored = plain.qos != Qos::AtMostOnce && !route.persistent.is_empty();
-        if is_stored || !route.groups.is_empty() || !reachable || alone && filter.is_none() {
+        let waits = plain.qos != Qos::AtMostOnce
+            && (!route.persistent.is_empty()
+                || clients.backpressure.block_of(current.topic).is_some());
+        if waits || !route.groups.is_empty() || !reachable || alone && filter.is_none() {
             return None;
         }
         let packet = input.get(..size as usize)?;

@@ -58,7 +58,7 @@ impl Engine {
             return None;
         };
         let alone = route.shards.is_only(place.shard) && route.groups.is_empty();
-        if !alone || route.persistent.is_empty() {
+        if !alone || route.persistent.is_empty() || clients.backpressure.block_of(topic).is_some() {
             return None;
         }
         let packet = input.get(..size as usize)?;

@@ -13,6 +13,7 @@ use crate::entry::Interested;
 use crate::events::{is_system, text_as_indexed};
 use crate::feed::is_owed;
 use crate::hold::Wait;
+use crate::memory::MemoryPressure;
 use crate::output::Outputs;
 use crate::requests::Request;
 use crate::tenant::Seat;
@@ -34,7 +35,7 @@ impl Engine {
         }
     }
 
-    /// Tells operators of a client that has as many subscriptions as it may.
+    /// Tells operators of a client that has as many subscriptions as it may, or as there is memory for.
     fn tell_full(&mut self, session: SessionKey, text: &str, qos: Qos, out: &mut Outputs) {
         let clients = &mut self.clients;
         let own_max = clients.mqtt_of(session).subscriptions_max as usize;
@@ -42,7 +43,9 @@ impl Engine {
             .sessions
             .get(session)
             .map(|it| it.subscriptions.len());
-        let limit = if has >= Some(own_max) {
+        let limit = if clients.lacks_memory(MemoryPressure::High) {
+            limit::MEMORY
+        } else if has >= Some(own_max) {
             limit::SUBSCRIPTIONS
         } else {
             limit::SUBSCRIPTIONS_TOGETHER
@@ -78,7 +81,8 @@ impl Engine {
             .find(target)
             .is_some_and(|id| self.index.subscription(id, index).is_some());
         let has_room = known
-            || session.subscriptions.len() < limit
+            || self.clients.memory.pressure() == MemoryPressure::Normal
+                && session.subscriptions.len() < limit
                 && session.seat().is_none_or(Seat::add_subscription);
         if !has_room {
             self.tell_full(session_key, &text, subscription.qos, out);

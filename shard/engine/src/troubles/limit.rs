@@ -9,11 +9,14 @@ pub(crate) const ALIAS_BYTES: &str = "1 MiB of topic aliases per connection";
 pub(crate) const AWAITING_REL: &str = "`mqtt.max_awaiting_rel`";
 pub(crate) const DELAY: &str = "a `$delayed` interval of 42,949,670 s";
 pub(crate) const DELAYED_MESSAGES: &str = "`delayed.max_delayed_messages`";
+pub(crate) const MEMORY: &str = "`node.max_memory`";
 pub(crate) const PACKET_STALL: &str = "`mqtt.idle_timeout`, in the middle of a packet";
 pub(crate) const RETAINED_PAYLOAD: &str = "`retainer.max_payload_size`";
 pub(crate) const RETAINED_TOTAL: &str =
     "`retainer.max_retained_messages` or `retainer.max_retained_bytes`";
 pub(crate) const STORE_BACKLOG: &str = "128 MiB of writes per shard that wait for the disk";
+pub(crate) const SUBSCRIBER_QUEUE: &str =
+    "`mqtt.max_mqueue_bytes` or `mqtt.max_mqueue_len` of a subscriber";
 pub(crate) const SUBSCRIPTIONS: &str = "`mqtt.max_subscriptions`";
 pub(crate) const SUBSCRIPTIONS_TOGETHER: &str =
     "`tenants.max_subscriptions` or `zones.NAME.limits.max_subscriptions`";

@@ -84,7 +84,9 @@ fn what_waits_for_a_stream_leaves_the_window_to_others() {
 
 #[test]
 fn what_waits_for_a_stream_is_dropped_when_its_time_is_over_or_its_place_is_full() {
-    let mut broker = Broker::new();
+    let mut settings = shard_engine::Settings::default();
+    settings.mqtt.queue.overflow = shard_session::Overflow::DropOldest;
+    let mut broker = Broker::with(settings, 1);
     let (client, publisher) = (divided(&mut broker), broker.client(Version::V5, "p"));
     let mut publish = Publish::new(wire_message::TopicRef::new("t").expect("valid"), b"1");
     (publish.qos, publish.packet_id) = (Qos::AtLeastOnce, Some(id(1)));
@@ -104,4 +106,19 @@ fn what_waits_for_a_stream_is_dropped_when_its_time_is_over_or_its_place_is_full
     assert_eq!(counters.delivery_dropped_expired, 1);
     assert_eq!(counters.delivery_dropped_queue_full, 4);
     assert_eq!(counters.delivery_dropped, 5);
+}
+
+#[test]
+fn by_default_a_client_whose_stream_overflows_is_a_slow_consumer() {
+    let mut broker = Broker::new();
+    let (client, publisher) = (divided(&mut broker), broker.client(Version::V5, "p"));
+    broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
+    let aside = Aside {
+        put: vec![id(1)],
+        dropped: vec![id(1)],
+        ..Aside::default()
+    };
+    broker.put_aside(client, aside);
+    assert!(broker.is_closed(client));
+    assert_eq!(broker.count(|it| it.client_slow_consumer), 1);
 }

@@ -109,6 +109,7 @@ fn bytes_are_bounded_too_and_one_large_message_may_cost_many_small_ones() {
     let cost = delivery("a", 1).message().cost_bytes() as u64;
     let limits = QueueLimits {
         bytes_max: 3 * cost,
+        overflow: Overflow::DropOldest,
         ..QueueLimits::default()
     };
     let mut queue = Queue::new();
@@ -128,6 +129,70 @@ fn bytes_are_bounded_too_and_one_large_message_may_cost_many_small_ones() {
         (Pushed::Dropped, vec![5])
     );
     assert_eq!(drain(&mut queue, &limits), [3, 4]);
+}
+
+fn qos0(topic: &str, value: u32) -> Delivery {
+    Delivery::new(message(topic, value, Expiry::NEVER), Qos::AtMostOnce, false)
+}
+
+#[test]
+fn qos_0_goes_first_and_evicts_no_other() {
+    let limits = limits(3, Overflow::DropOldest);
+    let mut queue = Queue::new();
+    for first in [delivery("a", 1), qos0("a", 2), qos0("a", 3)] {
+        push(&mut queue, first, &limits);
+    }
+    for (new, expected) in [
+        (qos0("a", 4), (Pushed::Queued, vec![2])),
+        (delivery("a", 5), (Pushed::Queued, vec![3])),
+        (delivery("a", 6), (Pushed::Queued, vec![4])),
+        (qos0("a", 7), (Pushed::Dropped, vec![7])),
+        (delivery("a", 8), (Pushed::Queued, vec![1])),
+    ] {
+        assert_eq!(push(&mut queue, new, &limits), expected);
+    }
+    assert_eq!(drain(&mut queue, &limits), [5, 6, 8]);
+}
+
+#[test]
+fn qos_0_far_behind_others_is_found() {
+    let limits = limits(640, Overflow::DropOldest);
+    let mut queue = Queue::new();
+    for value in 0..640 {
+        let new = if value < 600 {
+            delivery("a", value)
+        } else {
+            qos0("a", value)
+        };
+        push(&mut queue, new, &limits);
+    }
+    let oldest: Vec<u32> = (600..610).collect();
+    assert_eq!(
+        push(&mut queue, qos0("a", 640), &limits),
+        (Pushed::Queued, oldest)
+    );
+    assert_eq!(queue.acknowledged().0, 600);
+}
+
+#[test]
+fn by_default_qos_1_outgrows_the_memory_bound_and_is_refused_at_the_hard_one() {
+    let cost = delivery("a", 1).message().cost_bytes() as u64;
+    let limits = QueueLimits {
+        memory_bytes_max: cost,
+        bytes_max: 3 * cost,
+        ..QueueLimits::default()
+    };
+    let mut queue = Queue::new();
+    for (new, expected) in [
+        (qos0("a", 1), (Pushed::Queued, vec![])),
+        (qos0("a", 2), (Pushed::Queued, vec![1])),
+        (delivery("a", 3), (Pushed::Queued, vec![])),
+        (delivery("a", 4), (Pushed::Queued, vec![])),
+        (delivery("a", 5), (Pushed::Queued, vec![2])),
+        (delivery("a", 6), (Pushed::Refused, vec![6])),
+    ] {
+        assert_eq!(push(&mut queue, new, &limits), expected);
+    }
 }
 
 #[test]
@@ -329,6 +394,7 @@ impl Model {
                     return (Pushed::Dropped, vec![new.1]);
                 }
                 Overflow::Refuse => return (Pushed::Refused, vec![new.1]),
+                Overflow::Backpressure | Overflow::RefusePublisher => unreachable!("not modelled"),
             }
         }
         self.0.push(new);

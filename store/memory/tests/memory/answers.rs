@@ -182,9 +182,14 @@ fn oldest_after(
         priority: lost.0,
         number: Number(lost.1),
     };
-    let Answer::Oldest(places) = rig.ask(Read::Oldest { after, priority }) else {
+    let Answer::Oldest(places) = rig.ask(Read::Oldest {
+        after,
+        priority,
+        only_qos0: false,
+    }) else {
         unreachable!("the oldest entries were asked for");
     };
+    let places: Vec<_> = places.into_iter().map(|(place, _)| place).collect();
     let shared = places.iter().filter(|place| place.is_shared);
     let shared = shared.map(|place| place.number.0).collect();
     (places.iter().map(|place| place.number.0).collect(), shared)

@@ -3,9 +3,11 @@
 use core::ops::Bound;
 use std::collections::BTreeSet;
 
+use wire_message::Qos;
+
 use super::{Reader, go_on};
-use crate::limits::CHUNK_ENTRIES_MAX;
-use crate::{EntryKey, EntryPlace, Family, FlightStage, Number, Source, Stored};
+use crate::limits::{CHUNK_BYTES_MAX, CHUNK_ENTRIES_MAX};
+use crate::{Entry, EntryKey, EntryPlace, Family, FlightStage, Number, Source, Stored};
 
 /// Bytes of a key of the queue before the number: session and priority.
 const PRIORITY_END: usize = 9;
@@ -16,7 +18,8 @@ impl<S: Source> Reader<'_, S> {
         &mut self,
         after: EntryKey,
         most: u8,
-    ) -> Result<Vec<EntryPlace>, S::Error> {
+        only_qos0: bool,
+    ) -> Result<Vec<(EntryPlace, u64)>, S::Error> {
         let (source, session) = (self.source, after.session);
         // Lower priorities stand behind higher ones.
         let last = source.last_key(Family::Queue, &session.0.to_be_bytes())?;
@@ -28,6 +31,10 @@ impl<S: Source> Reader<'_, S> {
             return Ok(Vec::new());
         };
         let flying = self.flying(session)?;
+        let is_wanted = |number: Number, entry: &Entry<'_>| {
+            let is_sent = entry.packet_id.is_some() || flying.contains(&number);
+            !is_sent && (!only_qos0 || entry.qos == Qos::AtMostOnce)
+        };
         for priority in lowest.priority..=most {
             let mut first = Vec::new();
             let number = Number(0);
@@ -41,12 +48,15 @@ impl<S: Source> Reader<'_, S> {
             if after.number != number && after.priority == priority {
                 let mut key = Vec::new();
                 after.write_to(&mut key);
-                let places = self.oldest_from(session, prefix, Bound::Excluded(&key), &flying)?;
+                let places = self.oldest_from(prefix, Bound::Excluded(&key), is_wanted)?;
                 if !places.is_empty() {
                     return Ok(places);
                 }
+                if only_qos0 {
+                    continue;
+                }
             }
-            let places = self.oldest_from(session, prefix, Bound::Unbounded, &flying)?;
+            let places = self.oldest_from(prefix, Bound::Unbounded, is_wanted)?;
             if !places.is_empty() {
                 return Ok(places);
             }
@@ -57,29 +67,31 @@ impl<S: Source> Reader<'_, S> {
     /// The first entries of a priority from there on.
     fn oldest_from(
         &mut self,
-        session: Number,
         prefix: &[u8],
         from: Bound<&[u8]>,
-        flying: &BTreeSet<Number>,
-    ) -> Result<Vec<EntryPlace>, S::Error> {
+        is_wanted: impl Fn(Number, &Entry<'_>) -> bool,
+    ) -> Result<Vec<(EntryPlace, u64)>, S::Error> {
         let (source, mut places) = (self.source, Vec::new());
+        let (mut bytes, mut failed) = (0, None);
         source.walk(Family::Queue, prefix, from, &mut |key, value| {
-            match Stored::decode(Family::Queue, key, value) {
-                Ok(Stored::Entry(place, entry)) => {
-                    if entry.packet_id.is_none() && !flying.contains(&place.number) {
-                        places.push(EntryPlace {
-                            session,
-                            priority: place.priority,
-                            number: place.number,
-                            is_shared: entry.body.is_none(),
-                        });
+            let Ok(Stored::Entry(place, entry)) = Stored::decode(Family::Queue, key, value) else {
+                self.set_aside(Family::Queue, key);
+                return go_on(true);
+            };
+            if is_wanted(place.number, &entry) {
+                match self.with_message(place, &entry) {
+                    Ok(Some(stored)) => {
+                        let cost = stored.message.cost_bytes();
+                        bytes += cost;
+                        places.push((stored.place(), cost as u64));
                     }
+                    Ok(None) => self.set_aside(Family::Queue, key),
+                    Err(error) => failed = Some(error),
                 }
-                _ => self.set_aside(Family::Queue, key),
             }
-            go_on(places.len() < CHUNK_ENTRIES_MAX)
+            go_on(places.len() < CHUNK_ENTRIES_MAX && bytes < CHUNK_BYTES_MAX && failed.is_none())
         })?;
-        Ok(places)
+        failed.map_or(Ok(places), Err)
     }
 
     /// The numbers of entries that were sent after they were stored, and are not acknowledged.

@@ -1,0 +1,89 @@
+//! Which deliveries make room for a new one.
+
+use std::collections::VecDeque;
+
+use wire_message::Qos;
+
+use super::{Queue, QueueLimits};
+use crate::Delivery;
+use crate::limits::QOS0_SEARCH_MAX;
+
+impl Queue {
+    /// Takes out at least one delivery for a new one of this priority and QoS, by the rules of
+    /// [`DropOldest`](super::Overflow::DropOldest); false if none may go.
+    pub fn evict(
+        &mut self,
+        (priority, qos): (u8, Qos),
+        limits: &QueueLimits,
+        evicted: &mut impl FnMut(Delivery),
+    ) -> bool {
+        let is_acknowledged = qos != Qos::AtMostOnce;
+        let highest = if is_acknowledged { u8::MAX } else { priority };
+        let mut victims = self.take_qos0(highest, is_acknowledged, limits);
+        if victims.is_empty() && is_acknowledged {
+            victims.extend(self.take_oldest(priority, limits));
+        }
+        let is_any = !victims.is_empty();
+        victims.into_iter().for_each(evicted);
+        is_any
+    }
+
+    /// The oldest QoS 0 deliveries of the lowest priority that has any, unless that is above `highest`.
+    fn take_qos0(&mut self, highest: u8, must: bool, limits: &QueueLimits) -> Vec<Delivery> {
+        let Some(waiting) = self.0.as_mut().filter(|waiting| waiting.qos0_len > 0) else {
+            return Vec::new();
+        };
+        let batch = (waiting.len as usize).div_ceil(64);
+        // A pass that would free little is not made for the sake of another QoS 0 message.
+        let may_pass = must || waiting.qos0_len as usize >= batch;
+        let is_low = |line: &&mut VecDeque<Delivery>| {
+            let first = line.front();
+            first.is_some_and(|first| limits.priorities.of(first.message().topic()) <= highest)
+        };
+        let lines = waiting.lines_mut(limits).rev().filter(is_low);
+        let mut found = lines.map(|line| take_from(line, if may_pass { batch } else { 0 }));
+        let victims = found
+            .find(|victims| !victims.is_empty())
+            .unwrap_or_default();
+        drop(found);
+        waiting.special.retain(|line| !line.deliveries.is_empty());
+        for victim in &victims {
+            self.forget(victim);
+        }
+        victims
+    }
+
+    /// The oldest delivery of the lowest priority, unless that is above `priority`.
+    fn take_oldest(&mut self, priority: u8, limits: &QueueLimits) -> Option<Delivery> {
+        let waiting = self.0.as_mut()?;
+        let lowest = waiting.special.last().filter(|line| {
+            waiting.ordinary.is_empty() || line.priority < limits.priorities.ordinary()
+        });
+        let victim = match lowest.map(|line| line.priority) {
+            Some(lowest) if lowest <= priority => waiting.pop_special(waiting.special.len() - 1),
+            None if limits.priorities.ordinary() <= priority => waiting.ordinary.pop_front(),
+            Some(_) | None => None,
+        }?;
+        self.forget(&victim);
+        Some(victim)
+    }
+}
+
+/// The oldest QoS 0 delivery of a line if it is near the front, otherwise the oldest `batch` of them.
+fn take_from(line: &mut VecDeque<Delivery>, batch: usize) -> Vec<Delivery> {
+    let is_qos0 = |delivery: &Delivery| delivery.qos() == Qos::AtMostOnce;
+    if let Some(position) = line.iter().take(QOS0_SEARCH_MAX).position(is_qos0) {
+        return line.remove(position).into_iter().collect();
+    }
+    let mut victims = Vec::new();
+    if batch > 0 && line.len() > QOS0_SEARCH_MAX {
+        line.retain(|delivery| {
+            let goes = victims.len() < batch && is_qos0(delivery);
+            if goes {
+                victims.push(delivery.clone());
+            }
+            !goes
+        });
+    }
+    victims
+}
