@@ -110,7 +110,9 @@ impl Plan {
         let store = StorePlan::new(seed ^ ((shards as u64) << 48), steps, defect);
         let mut settings = settings(&mut rng);
         store_settings(store.as_ref(), &mut settings);
-        vary_queues(seed, &mut settings.mqtt.queue);
+        if defect.is_none() {
+            vary_queues(seed, &mut settings.mqtt.queue);
+        }
         settings.overload = Some(OverloadSettings {
             delay_max: Duration::from_millis(100),
             // It takes a second to end.
