@@ -118,7 +118,7 @@ impl Plan {
             // It takes a second to end.
             patience: Duration::from_millis(125),
         });
-        Self {
+        let plan = Self {
             seed,
             shards,
             clients: 5 + rng.below(8),
@@ -146,7 +146,17 @@ impl Plan {
             payload_bytes_max: rng.pick(&[16, 300, 6_000]),
             settings,
             defect,
+        };
+        plan.exposing_defect()
+    }
+
+    /// An early SUBACK does harm only if a client publishes before the rings have carried the subscription.
+    fn exposing_defect(mut self) -> Self {
+        if self.defect == Some(Defect::SubackEarly) {
+            self.ring_delay = Duration::from_millis(100);
+            (self.pipe_bytes, self.pipe_delay) = (16_384, Duration::from_micros(1));
         }
+        self
     }
 }
 
