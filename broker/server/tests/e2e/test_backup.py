@@ -4,6 +4,9 @@ import json
 import shutil
 
 import pytest
+
+import wire
+from broker import until
 from test_api import api, run
 from test_changes import LIMIT, value
 from test_cluster import NODES, connected, form
@@ -11,9 +14,6 @@ from test_cluster_access import ACCESS, EVE, agree, ban, known
 from test_managed import USERS, add
 from test_persistence import again, end
 from test_session import kept
-
-import wire
-from broker import until
 
 pytestmark = pytest.mark.skein
 MESSAGES = [b"marker-%04d-" % number for number in range(300)]

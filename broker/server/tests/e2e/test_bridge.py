@@ -4,10 +4,10 @@ import shutil
 import subprocess
 
 import pytest
-from raw import RawClient
 
 import wire
 from broker import HOST, free_port, until
+from raw import RawClient
 
 pytestmark = pytest.mark.skein
 

@@ -4,9 +4,9 @@ import hashlib
 import subprocess
 
 import pytest
-from test_api import api, run
 
 from broker import binary
+from test_api import api, run
 
 pytestmark = pytest.mark.skein
 BAD_USER_NAME_OR_PASSWORD, NOT_AUTHORIZED, BANNED = 0x86, 0x87, 0x8A

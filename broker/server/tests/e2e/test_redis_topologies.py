@@ -7,11 +7,11 @@ import subprocess
 from collections.abc import Callable, Iterator
 
 import pytest
+
 import transports
+from broker import HOST, free_port, until
 from databases import PASSWORDS, SECRET, Server, hashed
 from test_databases import BAD_USER_NAME_OR_PASSWORD, NOT_AUTHORIZED, SERVER_UNAVAILABLE, code
-
-from broker import HOST, free_port, until
 
 pytestmark = pytest.mark.skein
 TLS = pytest.mark.parametrize("tls", [False, True], ids=["plain", "tls"])

@@ -5,9 +5,9 @@ import os
 import subprocess
 
 import pytest
-from test_api import run
 
 from broker import binary
+from test_api import run
 
 pytestmark = pytest.mark.skein
 

@@ -9,12 +9,12 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 from cryptography import x509
+
+from broker import HOST, free_port, until
 from raw import RawClient
 from test_api import run
 from test_tls import ACCEPTED, KEY, Tls
 from transports import certificates
-
-from broker import HOST, free_port, until
 
 pytestmark = pytest.mark.skein
 
