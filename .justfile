@@ -27,7 +27,7 @@ quick *crates:
 sim seed="":
     {{ if seed == "" { "" } else { "SIM_SEED=" + seed } }} scripts/test simulation
 
-# Fuzz a target of wire/mqtt, shard/topics, shard/engine, shard/quic or broker/config (needs cargo-fuzz and a nightly toolchain)
+# Fuzz a target of a crate that has a fuzz folder (needs cargo-fuzz and a nightly toolchain)
 fuzz crate target seconds="60":
     cd {{ crate }} && cargo +nightly fuzz run {{ target }} -- -max_total_time={{ seconds }}
 

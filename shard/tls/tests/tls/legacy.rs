@@ -129,7 +129,7 @@ struct Listener {
 impl Listener {
     fn new(ca: &Party, profile: Profile, lists: &[&Path], depth: u8) -> Self {
         let server = issue("localhost", profile, Some(ca));
-        let mut settings = TlsSettings::new(server.files.clone());
+        let mut settings = TlsSettings::new(server.files);
         settings.client_certificates = ClientCertificates::Required(ClientAuthorities {
             roots: vec![ca.files.chain.clone()],
             revocation_lists: lists.iter().map(PathBuf::from).collect(),
