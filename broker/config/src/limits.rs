@@ -12,32 +12,32 @@ use hocon::parser::{AstField, AstNode};
 use crate::document::{self, Source};
 use crate::{Finding, Origin, read};
 
-/// Bytes of a file with all that it includes, of one variable, or of all runtime changes. Full: refused.
+/// Bytes of a file with all that it includes, of one variable, or of all runtime changes. Full: the configuration is refused.
 pub(crate) const BYTES_MAX: usize = 1 << 20;
 
-/// Keys written in a file with its includes, or changed at runtime. Full: refused.
+/// Keys written in a file with its includes, or changed at runtime. Full: the configuration is refused.
 pub const KEYS_MAX: usize = 5000;
 
-/// Parts of a key's full path, counting enclosing objects and lists. Full: refused.
+/// Parts of a key's full path, counting enclosing objects and lists. Full: the configuration is refused.
 pub(crate) const DEPTH_MAX: usize = 10;
 
-/// Included files. Full: refused.
+/// Included files. Full: the configuration is refused.
 const INCLUDES_MAX: usize = 100;
 
-/// Uses of `+=`, each of which nests the value one level deeper. Full: refused.
+/// Uses of `+=`, each of which nests the value one level deeper. Full: the configuration is refused.
 const APPENDS_MAX: usize = 100;
 
-/// Substitutions. Full: refused.
+/// Substitutions. Full: the configuration is refused.
 const SUBSTITUTIONS_MAX: usize = 1000;
 
-/// Substitutions that lead to each other. Full: refused.
+/// Substitutions that lead to each other. Full: the configuration is refused.
 const CHAIN_MAX: usize = 16;
 
-/// Bytes that all substitutions may copy, by an estimate that errs upwards. Full: refused.
+/// Bytes that all substitutions may copy, by an estimate that errs upwards. Full: the configuration is refused.
 const EXPANDED_BYTES_MAX: usize = 4 << 20;
 
-/// Bytes that the estimate adds for each key and value beside its text.
-const NODE_OVERHEAD: usize = 8;
+/// Bytes that the estimate counts at least for each key and value.
+const NODE_BYTES_MIN: usize = 8;
 
 /// What has been seen of one configuration.
 #[derive(Default)]
@@ -114,7 +114,7 @@ impl Survey {
         origin: &Origin,
         folder: &Path,
     ) -> Result<bool, Finding> {
-        let (mut has_inlined, mut bytes) = (false, NODE_OVERHEAD);
+        let (mut has_inlined, mut bytes) = (false, NODE_BYTES_MIN);
         match node {
             AstNode::Array { items, pos } => {
                 self.descend(&[String::new()], &origin.at_line(pos.line))?;
