@@ -39,7 +39,7 @@ def offline(broker, name, topic):
 def wait_for_alarm(broker, name):
     # A request for the current rates makes the broker sample each second.
     api(broker, "GET", "/monitor_current")
-    until(lambda: name in run(broker, "alarms"), f"the alarm {name}", 30, pause=0.3)
+    until(lambda: name in str(api(broker, "GET", "/alarms?activated=true")), f"the alarm {name}", 30, pause=0.3)
     assert re.search(rf"WARN.*{name}", broker.log())
 
 

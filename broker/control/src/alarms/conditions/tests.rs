@@ -216,6 +216,8 @@ fn a_silent_shard_is_told_and_hides_what_only_it_knows() {
     let hidden = [
         "shard_overloaded",
         "clients_congested",
+        "messages_dropped",
+        "memory_limit",
         "ring_full",
         "queue_full",
         "waiting_full",
