@@ -121,6 +121,12 @@ fn fan_in_gathers_every_publisher() {
 }
 
 #[test]
+fn fan_in_with_wide_windows_loses_nothing() {
+    let report = run("fan-in --publishers 50 --subscribers 1 --qos 1 -w 100");
+    assert!(number(&report["checks"]["delivered"]) >= 5000.0);
+}
+
+#[test]
 fn a_subscriber_with_a_filter_for_each_topic_gets_all() {
     assert_rate(&run("head-of-line --topics 3 -r 300"), 300.0, 1.0);
 }
