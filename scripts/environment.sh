@@ -16,6 +16,9 @@ TOOLS=${XDG_CACHE_HOME:-$HOME/.cache}/skein/tools
 # Where `setup` puts cargo-nextest if the machine has none.
 PATH="$PATH:$TOOLS/nextest/bin"
 
+# Line tables cost compile time, and only a profiler needs them: CARGO_PROFILE_RELEASE_DEBUG=line-tables-only keeps them.
+export CARGO_PROFILE_RELEASE_DEBUG=${CARGO_PROFILE_RELEASE_DEBUG:-0}
+
 export ROOT PATH CARGO_TARGET_DIR TOOLS
 
 # Where RocksDB is, compiled by `setup` once for all profiles, targets and checkouts.
