@@ -173,7 +173,8 @@ class MySql(Server):
         setup, self.setup = self.setup, "nothing.sql"
         settings = {"datadir": self.folder / "data", "port": self.port, "bind-address": HOST, "socket": self.folder / "socket", "init-file": self.folder / setup}
         settings |= {"ssl-cert": self.folder / "server.pem", "ssl-key": self.folder / "server.key", "ssl-ca": self.folder / "ca.pem"}
-        settings |= {"innodb-flush-log-at-trx-commit": 0, "skip-name-resolve": 1}
+        # Commits are written but not synced: tests kill the server, also right after its set-up.
+        settings |= {"innodb-flush-log-at-trx-commit": 2, "skip-name-resolve": 1}
         return ["mariadbd", "--no-defaults", *(f"--{name}={value}" for name, value in settings.items())]
 
     def place(self, tls):

@@ -1,6 +1,7 @@
 """Clients that databases and directories know, with real servers of each kind."""
 
 import datetime
+import os
 import signal
 import time
 
@@ -329,6 +330,8 @@ def test_mongodb_recovers_after_it_hung(start, running):
     broker = start({"authentication": [server.authenticator() | {"questions": {"pool_size": 1}}]})
     assert code(broker, "alice") == 0
     server.process.send_signal(signal.SIGSTOP)
+    # Its threads run on until each has seen the signal.
+    os.waitpid(server.process.pid, os.WUNTRACED)
     try:
         assert code(broker, "alice") == SERVER_UNAVAILABLE
     finally:
