@@ -86,6 +86,7 @@ def test_an_explicit_length_drops_the_oldest_and_raises_the_alarm(broker):
     broker.client("p").publish_many(numbered("t", 3000))
     wait_for_alarm(broker, "messages_dropped")
     assert "mqtt.max_mqueue_len" in run(broker, "why", "away")
+    until(lambda: broker.counter("queued_messages.count") == 100, "the queue is trimmed")
     assert numbers(broker.client("away", clean=False, props=STORED), 100) == list(range(2900, 3000))
 
 
