@@ -46,10 +46,19 @@ pub(crate) async fn watch(hub: HubHandle, budget: u64) {
             }
             pressure = next;
         }
+        if pressure > MemoryPressure::Normal {
+            release_freed_memory();
+        }
         let headroom = percent_of(budget, THRESHOLDS[1].1).saturating_sub(used);
         let interval_ms = (headroom / GROWTH_BYTES_PER_MS).clamp(INTERVAL_MS.0, INTERVAL_MS.1);
         tokio::time::sleep(Duration::from_millis(interval_ms)).await;
     }
+}
+
+/// mimalloc returns freed memory to the kernel only when it next takes or gives up a whole page of its own. A broker that refuses
+/// everything does neither, and would stay at its limit for ever. A large block, never touched, is such a page.
+fn release_freed_memory() {
+    drop(core::hint::black_box(Vec::<u8>::with_capacity(8 << 20)));
 }
 
 fn pressure_at(used: u64, budget: u64, before: MemoryPressure) -> MemoryPressure {

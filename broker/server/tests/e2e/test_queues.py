@@ -149,3 +149,12 @@ def test_the_broker_sheds_the_largest_sessions_and_takes_clients_again(broker):
     grow_until_refused(broker, queue_much)
     until(lambda: "Memory is well below" in broker.log(), "the pressure ends", 60, pause=0.2)
     assert broker.client("new").publish("u", "x", 1).code == 0x10
+
+
+@pytest.mark.config({"node.max_memory": "200MB"})
+def test_an_idle_broker_takes_clients_again_when_those_that_held_its_memory_have_gone(broker):
+    grow_until_refused(broker, send_half_packets)
+    for client in broker.clients:
+        client.close()
+    until(lambda: "Memory is well below" in broker.log(), "the pressure ends", 30, pause=0.2)
+    assert broker.client("new").publish("u", "x", 1).code == 0x10
