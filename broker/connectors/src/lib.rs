@@ -1,0 +1,1 @@
+//! Data bridges: connectors, actions and sources.

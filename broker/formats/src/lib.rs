@@ -1,0 +1,1 @@
+//! Payload formats for rules: the schema registry, Sparkplug B and jq.

@@ -1,0 +1,1 @@
+//! Translators between other protocols and MQTT 5.

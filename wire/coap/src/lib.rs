@@ -1,0 +1,1 @@
+//! CoAP messages and the payload formats of `LwM2M`.
