@@ -1,0 +1,96 @@
+//! What bridges need from the broker.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use serde_json::{Map, Value};
+use shard_rules::Republish;
+
+/// One output of a rule in the buffer of an action.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// Its position in the buffer. Positions increase, and may have gaps.
+    pub position: u64,
+    /// The hash of the client ID. Entries with the same key are sent in order.
+    pub key: u64,
+    /// When it was appended, in Unix milliseconds.
+    pub created_ms: u64,
+    /// The ID of the rule.
+    pub rule: Arc<str>,
+    /// The output, as `shard_rules::Output::encode` wrote it.
+    pub output: Bytes,
+}
+
+/// The size of a buffer, and its totals since the broker started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Depth {
+    /// Entries that are not yet released.
+    pub entries: u64,
+    /// Their bytes.
+    pub bytes: u64,
+    /// Entries that were appended.
+    pub appended: u64,
+    /// Entries that were dropped because the buffer was full.
+    pub dropped: u64,
+}
+
+/// The durable queue of an action. The broker appends; the action reads and releases.
+#[async_trait]
+pub trait Buffer: Send + Sync {
+    /// The entries at `from` and after it, in order; 0 starts at the oldest.
+    ///
+    /// Waits until there is one, and returns the first even if it exceeds `max_bytes`. Cancel-safe.
+    async fn read(
+        &self,
+        from: u64,
+        max_entries: usize,
+        max_bytes: usize,
+    ) -> Result<Vec<Entry>, String>;
+
+    /// Declares all entries before the position `below` finished.
+    fn release(&self, below: u64);
+
+    /// Its size and totals.
+    fn depth(&self) -> Depth;
+}
+
+/// A message that a source received.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SourceMessage {
+    /// The column `payload`.
+    pub payload: Bytes,
+    /// The other columns, such as `topic`, `qos`, `key`, `headers` and `offset`.
+    pub columns: Map<String, Value>,
+}
+
+/// The final result of an action for one entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The target confirmed it.
+    Success,
+    /// It could not be rendered, was rejected, or expired.
+    Failed,
+}
+
+/// The broker, as bridges see it. Actions and sources are named `type:name`.
+#[async_trait]
+pub trait Host: Send + Sync {
+    /// The buffer of `action`.
+    fn buffer(&self, action: &str) -> Arc<dyn Buffer>;
+
+    /// Runs the rules that select from `source`, and returns when their outputs are durable.
+    async fn ingest(&self, source: &str, messages: Vec<SourceMessage>) -> Result<(), String>;
+
+    /// Publishes `entry` as a fallback, and returns when the message is durable.
+    async fn republish(&self, republish: &Republish, entry: &Entry) -> Result<(), String>;
+
+    /// Appends `entry` to the buffer of a fallback action, and returns when it is durable.
+    async fn append(&self, action: &str, entry: &Entry) -> Result<(), String>;
+
+    /// Counts the result of one entry for `rule`.
+    fn finished(&self, rule: &str, outcome: Outcome);
+
+    /// Raises the alarm `name`, or clears it if there is no `message`.
+    fn alarm(&self, name: &str, message: Option<String>);
+}
