@@ -10,14 +10,17 @@ use crate::{EvalError, Value};
 const INITIAL_BYTES: usize = 128;
 
 /// A `Vec` whose growth fails when the budget is used up.
-pub(crate) struct Buffer<'c, 'a, T> {
+#[derive(Debug)]
+pub struct Buffer<'c, 'a, T> {
     pub(crate) context: &'c Context<'a>,
     items: &'a mut [T],
     len: usize,
 }
 
 impl<'c, 'a, T: Copy + Default> Buffer<'c, 'a, T> {
-    pub(crate) fn new(context: &'c Context<'a>) -> Self {
+    /// An empty buffer.
+    #[must_use]
+    pub fn new(context: &'c Context<'a>) -> Self {
         Self {
             context,
             items: &mut [],
@@ -25,13 +28,23 @@ impl<'c, 'a, T: Copy + Default> Buffer<'c, 'a, T> {
         }
     }
 
+    /// Appends `item`.
+    ///
+    /// # Errors
+    ///
+    /// The budget is used up.
     #[inline]
-    pub(crate) fn push(&mut self, item: T) -> Result<()> {
+    pub fn push(&mut self, item: T) -> Result<()> {
         self.extend(&[item])
     }
 
+    /// Appends `items`.
+    ///
+    /// # Errors
+    ///
+    /// The budget is used up.
     #[inline]
-    pub(crate) fn extend(&mut self, items: &[T]) -> Result<()> {
+    pub fn extend(&mut self, items: &[T]) -> Result<()> {
         let end = self.len + items.len();
         if end > self.items.len() {
             self.grow(end)?;
@@ -50,7 +63,20 @@ impl<'c, 'a, T: Copy + Default> Buffer<'c, 'a, T> {
         Ok(())
     }
 
-    pub(crate) fn finish(self) -> &'a mut [T] {
+    /// The number of items so far.
+    #[must_use]
+    pub const fn position(&self) -> usize {
+        self.len
+    }
+
+    /// Removes the items from `position` on.
+    pub fn truncate(&mut self, position: usize) {
+        self.len = self.len.min(position);
+    }
+
+    /// Its content.
+    #[must_use]
+    pub fn finish(self) -> &'a mut [T] {
         &mut self.items[..self.len]
     }
 }

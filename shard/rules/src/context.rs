@@ -5,9 +5,10 @@ use core::cell::{Cell, RefCell};
 use bumpalo::Bump;
 use rand::rngs::Xoshiro256PlusPlus;
 
+use crate::aliases::Aliases;
 use crate::buffer::Buffer;
 use crate::error::Result;
-use crate::json::Indexes;
+use crate::json::{self, Indexes};
 use crate::value::{Entry, into_map};
 use crate::{Environment, EvalError, Event, Value};
 
@@ -16,12 +17,13 @@ const BYTES_PER_STEP: usize = 16;
 
 /// The state of one run. Everything that allocates or loops is charged here.
 #[derive(Debug)]
-pub(crate) struct Context<'a> {
+pub struct Context<'a> {
     pub(crate) event: &'a Event<'a>,
     pub(crate) environment: &'a Environment<'a>,
     pub(crate) rule_id: &'a str,
     pub(crate) indexes: &'a Indexes,
     pub(crate) random: &'a RefCell<Xoshiro256PlusPlus>,
+    pub(crate) aliases: &'a RefCell<Aliases>,
     pub(crate) arena: &'a Bump,
     pub(crate) steps_left: Cell<usize>,
     pub(crate) bytes_left: Cell<usize>,
@@ -29,20 +31,33 @@ pub(crate) struct Context<'a> {
 
 impl<'a> Context<'a> {
     /// Charges `count` steps.
+    ///
+    /// # Errors
+    ///
+    /// The budget is used up.
     #[inline]
-    pub(crate) fn step(&self, count: usize) -> Result<()> {
+    pub fn step(&self, count: usize) -> Result<()> {
         let left = self.steps_left.get().checked_sub(count);
         self.steps_left.set(left.ok_or(EvalError::Steps)?);
         Ok(())
     }
 
     /// Charges the steps for reading `bytes` bytes once.
+    ///
+    /// # Errors
+    ///
+    /// The budget is used up.
     #[inline]
-    pub(crate) fn read(&self, bytes: usize) -> Result<()> {
+    pub fn read(&self, bytes: usize) -> Result<()> {
         self.step(bytes / BYTES_PER_STEP)
     }
 
-    fn reserve<T>(&self, count: usize) -> Result<()> {
+    /// Charges the memory of `count` elements.
+    ///
+    /// # Errors
+    ///
+    /// The budget is used up.
+    pub fn reserve<T>(&self, count: usize) -> Result<()> {
         let bytes = count.saturating_mul(size_of::<T>());
         let left = self.bytes_left.get().checked_sub(bytes);
         self.bytes_left.set(left.ok_or(EvalError::Memory)?);
@@ -50,22 +65,54 @@ impl<'a> Context<'a> {
     }
 
     /// `count` default elements in the arena.
-    pub(crate) fn allocate<T: Copy + Default>(&self, count: usize) -> Result<&'a mut [T]> {
+    ///
+    /// # Errors
+    ///
+    /// The budget is used up.
+    pub fn allocate<T: Copy + Default>(&self, count: usize) -> Result<&'a mut [T]> {
         self.reserve::<T>(count)?;
         Ok(self.arena.alloc_slice_fill_copy(count, T::default()))
     }
 
     /// A copy of `items` in the arena.
-    pub(crate) fn copy<T: Copy>(&self, items: &[T]) -> Result<&'a mut [T]> {
+    ///
+    /// # Errors
+    ///
+    /// The budget is used up.
+    pub fn copy<T: Copy>(&self, items: &[T]) -> Result<&'a mut [T]> {
         self.reserve::<T>(items.len())?;
         Ok(self.arena.alloc_slice_copy(items))
     }
 
     /// A formatted string.
-    pub(crate) fn format(&self, arguments: core::fmt::Arguments<'_>) -> Result<Value<'a>> {
+    ///
+    /// # Errors
+    ///
+    /// The budget is used up.
+    pub fn format(&self, arguments: core::fmt::Arguments<'_>) -> Result<Value<'a>> {
         let mut text = Buffer::new(self);
         text.write_fmt(arguments)?;
         Ok(text.into())
+    }
+
+    /// The value of the JSON `text`.
+    ///
+    /// # Errors
+    ///
+    /// It is not JSON, it exceeds a limit, or the budget is used up.
+    pub fn parse_json(&self, text: &'a [u8]) -> Result<Value<'a>> {
+        json::parse(self, text)?.decode(self)
+    }
+
+    /// `value` as compact JSON.
+    ///
+    /// # Errors
+    ///
+    /// It is nested too deeply, or the budget is used up.
+    pub fn to_json(&self, value: &Value<'_>) -> Result<&'a [u8]> {
+        let mut text = Buffer::new(self);
+        json::write_json(&mut text, value)?;
+        Ok(text.finish())
     }
 
     /// An array of `items`.

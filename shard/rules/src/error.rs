@@ -34,7 +34,7 @@ impl Diagnostic {
 }
 
 /// Why a rule or one of its actions failed for one message. Other rules are not affected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum EvalError {
     /// The payload or another string cannot be read as JSON.
     #[error(transparent)]
@@ -76,6 +76,12 @@ pub enum EvalError {
         /// What is wrong.
         problem: &'static str,
     },
+    /// Data does not conform to its schema, or a jq program failed.
+    #[error("{0}")]
+    Format(Box<str>),
+    /// A schema or a message type does not exist.
+    #[error("{0}")]
+    Schema(Box<str>),
     /// The topic template of a republish did not give a topic name.
     #[error("republish: {0}")]
     Topic(#[from] TopicError),

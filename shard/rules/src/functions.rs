@@ -12,6 +12,8 @@ mod math;
 mod message;
 mod patterns;
 mod predicates;
+mod schemas;
+mod sparkplug;
 mod strings;
 mod system;
 
@@ -24,7 +26,7 @@ use crate::context::Context;
 use crate::error::Result;
 use crate::suggest::{hint, nearest};
 
-pub(crate) const GROUPS: [&Group; 13] = [
+pub(crate) const GROUPS: [&Group; 14] = [
     &message::GROUP,
     &predicates::GROUP,
     &convert::GROUP,
@@ -38,14 +40,14 @@ pub(crate) const GROUPS: [&Group; 13] = [
     &encoding::GROUP,
     &dates::GROUP,
     &system::GROUP,
+    &schemas::GROUP,
 ];
 
 /// EMQX's functions that do not exist here, and why. A `*` stands for any ending.
-pub(crate) const UNSUPPORTED: [(&[&str], &str); 4] = [
-    (&["jq"], "not implemented yet"),
+pub(crate) const UNSUPPORTED: [(&[&str], &str); 3] = [
     (
-        &["schema_*", "avro_*", "sparkplug_*", "spb_*"],
-        "the schema registry is not implemented yet",
+        &["avro_*", "schema_encode_and_tag", "schema_decode_tagged"],
+        "there is no client for external schema registries",
     ),
     (
         &["term_*", "proc_dict_*", "kv_store_*"],
@@ -107,7 +109,7 @@ impl Function {
         self.parameters().position(|(name, _)| name == "regex")
     }
 
-    fn name(&self) -> &'static str {
+    pub(crate) fn name(&self) -> &'static str {
         self.signature.split('(').next().unwrap_or_default()
     }
 
@@ -134,6 +136,11 @@ impl Function {
 /// The names of all built-in functions.
 pub fn function_names() -> impl Iterator<Item = &'static str> {
     all().map(Function::name)
+}
+
+/// The names of the functions for [`Formats`](crate::Formats): schemas, Sparkplug B and jq.
+pub fn format_function_names() -> impl Iterator<Item = &'static str> {
+    schemas::GROUP.functions.iter().map(Function::name)
 }
 
 /// The function for a call of `name` with `count` arguments, or what is wrong with that call.

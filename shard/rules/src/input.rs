@@ -1,5 +1,6 @@
 //! What rules are evaluated on. Everything is borrowed, and converted only when a rule reads it.
 
+mod catalog;
 mod column;
 mod event;
 mod kind;
@@ -14,6 +15,9 @@ pub use event::{Alarm, Client, Connection, Delivery, Event, Message};
 pub use kind::{EventKind, EventSet};
 pub(crate) use properties::{Forwarded, forwarded};
 pub(crate) use read::read;
+pub(crate) use sample::with_properties;
+
+use crate::Formats;
 
 /// Rules can read only the environment variables with these prefixes. The first has priority.
 const PREFIXES: [&str; 2] = ["SKEINVAR_", "EMQXVAR_"];
@@ -31,6 +35,8 @@ pub struct Environment<'a> {
     pub utc_offset_s: i32,
     /// What `getenv` reads.
     pub variables: &'a Variables,
+    /// The schema registry and jq. Without them, their functions fail.
+    pub formats: Option<&'a dyn Formats>,
 }
 
 impl Default for Environment<'_> {
@@ -41,6 +47,7 @@ impl Default for Environment<'_> {
             now_ns: sample::TIME_MS * 1_000_000,
             utc_offset_s: 0,
             variables: &NO_VARIABLES,
+            formats: None,
         }
     }
 }

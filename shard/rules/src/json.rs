@@ -52,8 +52,8 @@ pub(crate) fn parse<'a>(cx: &Context<'a>, text: &'a [u8]) -> Result<Node<'a>> {
         return Err(JsonError::TooLarge.into());
     }
     let indexes = cx.indexes;
-    let message = cx.event.message();
-    if message.is_some_and(|message| core::ptr::eq(message.payload, text)) {
+    let payload = cx.event.payload();
+    if payload.is_some_and(|payload| core::ptr::eq(payload, text)) {
         let (spans, result) = indexes.payload.get_or_init(|| {
             let mut spans = indexes.spare_for_payload.take();
             let result = scan(text, &mut spans);

@@ -25,7 +25,7 @@
 //! Invariants:
 //!
 //! - No I/O and no clock. Time and environment variables come from the [`Environment`], randomness
-//!   from the seed of the [`Scratch`].
+//!   from the seed of the [`Scratch`]. Only `jq` blocks: see [`Rule::needs_worker`].
 //! - One run of a rule, with the rendering of its outputs, stays within a [`Budget`]. Other
 //!   bounds are in [`limits`]. No input causes a panic.
 //! - A payload is validated and indexed as JSON at most once for all rules, and only if a rule
@@ -39,10 +39,13 @@
 
 pub mod limits;
 
+mod aliases;
 mod buffer;
 mod context;
+mod encoding;
 mod error;
 mod evaluate;
+mod formats;
 mod from;
 mod functions;
 mod input;
@@ -59,9 +62,12 @@ mod syntax;
 mod template;
 mod value;
 
+pub use buffer::Buffer;
+pub use context::Context;
 pub use error::{Diagnostic, EvalError, JsonError};
+pub use formats::{Formats, SchemaRef};
 pub use from::Inputs;
-pub use functions::function_names;
+pub use functions::{format_function_names, function_names};
 pub use input::{
     Alarm, Client, Connection, Delivery, Environment, Event, EventKind, EventSet, Message,
     Variables,

@@ -60,6 +60,11 @@ pub const STEPS_DEFAULT: usize = 500_000;
 /// Full: the rule fails for this message.
 pub const BYTES_DEFAULT: usize = 16 * 1024 * 1024;
 
+/// Bytes of the Sparkplug B aliases that one shard remembers.
+///
+/// Full: the aliases of the least recently used edge node or device are forgotten.
+pub const ALIAS_BYTES_MAX: usize = 32 * 1024 * 1024;
+
 /// Bytes that each of the three buffers of a shard's scratch state retains between uses.
 ///
 /// Full: the buffer is freed before its next use.

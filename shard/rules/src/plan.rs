@@ -7,6 +7,7 @@ mod expression;
 
 pub(crate) use compiler::compile;
 
+use crate::Diagnostic;
 use crate::functions::{Function, Pattern};
 use crate::input::Column;
 use crate::operators::{Arithmetic, Comparison};
@@ -22,6 +23,18 @@ pub(crate) struct Plan {
     pub(crate) each: Option<Each>,
     /// The keys of an output in ascending order, with their slots.
     pub(crate) output: Vec<(String, usize)>,
+    pub(crate) uses: Uses,
+}
+
+/// The payload formats that a statement calls.
+#[derive(Debug, Default)]
+pub(crate) struct Uses {
+    pub(crate) jq: bool,
+    pub(crate) sparkplug: bool,
+    /// The distinct constant schema names.
+    pub(crate) schemas: Vec<String>,
+    /// The constant jq programs, each with its position and no message yet.
+    pub(crate) programs: Vec<(String, Diagnostic)>,
 }
 
 /// What `FOREACH` does for each element of its last field.

@@ -3,7 +3,7 @@
 use core::fmt::{Formatter, Result, from_fn};
 
 use crate::functions::{GROUPS, UNSUPPORTED};
-use crate::{Environment, Event, EventKind, Rule, Scratch, Value, limits};
+use crate::{Environment, Event, EventKind, Formats, Rule, Scratch, Value, limits};
 
 const INTRODUCTION: &str = "\
 # Rule SQL functions
@@ -46,12 +46,14 @@ const LIMITS: [(&str, usize); 11] = [
 ];
 
 /// The reference of all functions, events and limits, in Markdown.
+///
+/// `formats` must have jq, and the schema `demo` that the page describes.
 #[must_use]
-pub fn reference_page() -> String {
-    from_fn(write_page).to_string()
+pub fn reference_page(formats: Option<&dyn Formats>) -> String {
+    from_fn(|f| write_page(f, formats)).to_string()
 }
 
-fn write_page(f: &mut Formatter<'_>) -> Result {
+fn write_page(f: &mut Formatter<'_>, formats: Option<&dyn Formats>) -> Result {
     f.write_str(INTRODUCTION)?;
     for group in GROUPS {
         writeln!(f, "\n## {}\n\n{}\n", group.title, group.introduction)?;
@@ -60,7 +62,8 @@ fn write_page(f: &mut Formatter<'_>) -> Result {
         for function in group.functions {
             let (signature, summary) = (function.signature, function.summary);
             let example = function.example;
-            let result = result_of(example).unwrap_or_else(|error| format!("failed: {error}"));
+            let result =
+                result_of(example, formats).unwrap_or_else(|error| format!("failed: {error}"));
             writeln!(
                 f,
                 "| `{signature}` | {summary} | `{example}` | `{result}` |"
@@ -92,13 +95,20 @@ fn write_page(f: &mut Formatter<'_>) -> Result {
 }
 
 /// The value of `example` as JSON.
-fn result_of(example: &str) -> core::result::Result<String, Box<dyn core::error::Error>> {
+fn result_of(
+    example: &str,
+    formats: Option<&dyn Formats>,
+) -> core::result::Result<String, Box<dyn core::error::Error>> {
     let rule = Rule::compile("example", &format!("SELECT {example} AS v FROM '#'"))?;
     let event = Event::Simulated {
         kind: EventKind::Publish,
         columns: b"{}",
     };
-    let (mut scratch, environment) = (Scratch::new([1; 32]), Environment::default());
+    let environment = Environment {
+        formats,
+        ..Environment::default()
+    };
+    let mut scratch = Scratch::new([1; 32]);
     let mut evaluation = scratch.begin(&event, &environment);
     let output = evaluation.run(&rule)?.next().ok_or("no output")?;
     if matches!(output.value().member(b"v"), Value::Undefined) {

@@ -180,13 +180,12 @@ impl Republish {
             write_property(out, Forwarded::User, &[key, text_of(output, value)?])
         };
         let Some(template) = &self.user_properties else {
-            let original = cx.event.message().map(|message| message.properties);
-            return forwarded(original.unwrap_or_default())
+            return forwarded(cx.event.properties())
                 .filter(|(property, ..)| *property == Forwarded::User)
                 .try_for_each(|(_, key, value)| write(key, value.into()));
         };
         let problem = "expected a map, or an array of maps with `key` and `value`";
-        let invalid = EvalError::invalid("user_properties", problem);
+        let invalid = || EvalError::invalid("user_properties", problem);
         match Cursor::Value(template.value(output)?).open(cx)?.value(cx)? {
             Value::Undefined | Value::Null | Value::String(b"") => Ok(()),
             Value::Map(entries) => entries
@@ -194,9 +193,9 @@ impl Republish {
                 .try_for_each(|&(key, value)| write(key, value)),
             Value::Array(pairs) => pairs.iter().try_for_each(|pair| match pair.member(b"key") {
                 Value::String(key) => write(key, pair.member(b"value")),
-                _ => Err(invalid),
+                _ => Err(invalid()),
             }),
-            _ => Err(invalid),
+            _ => Err(invalid()),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A compiled rule.
 
 use crate::plan::{Plan, compile};
-use crate::{Diagnostic, Inputs, Statement};
+use crate::{Diagnostic, Formats, Inputs, Statement};
 
 /// A statement with its columns and functions resolved. It is immutable, and shards can share it.
 #[derive(Debug)]
@@ -45,6 +45,40 @@ impl Rule {
     #[must_use]
     pub const fn inputs(&self) -> &Inputs {
         &self.inputs
+    }
+
+    /// Whether it calls `jq`, which blocks, so that it must not run on a shard.
+    #[must_use]
+    pub const fn needs_worker(&self) -> bool {
+        self.plan.uses.jq
+    }
+
+    /// Whether it decodes Sparkplug B. Aliases are resolved only if the birth certificate was
+    /// decoded with the same [`Scratch`](crate::Scratch), by this or another rule.
+    #[must_use]
+    pub const fn uses_sparkplug(&self) -> bool {
+        self.plan.uses.sparkplug
+    }
+
+    /// The distinct constant schema names that it refers to.
+    #[must_use]
+    pub fn schemas(&self) -> &[String] {
+        &self.plan.uses.schemas
+    }
+
+    /// Compiles its constant jq programs. It blocks for a few milliseconds for each.
+    ///
+    /// # Errors
+    ///
+    /// Why the first program that does not compile is refused.
+    pub fn check_jq(&self, formats: &dyn Formats) -> Result<(), Diagnostic> {
+        let mut programs = self.plan.uses.programs.iter();
+        programs.try_for_each(|(program, position)| {
+            formats.check_jq(program).map_err(|problem| Diagnostic {
+                message: format!("jq: {problem}"),
+                ..*position
+            })
+        })
     }
 
     /// The names that are neither a column nor an alias. They are legal, and always undefined.

@@ -6,12 +6,14 @@ use bumpalo::Bump;
 use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 
-use crate::buffer::Buffer;
+use crate::aliases::Aliases;
 use crate::context::Context;
+use crate::encoding::{decode_value, encode_event, encode_output, split_output};
 use crate::evaluate::evaluate;
-use crate::json::{Indexes, write_json};
+use crate::input::{read, with_properties};
+use crate::json::Indexes;
 use crate::limits::{BYTES_DEFAULT, RETAINED_BYTES_MAX, STEPS_DEFAULT};
-use crate::{Environment, EvalError, Event, Rule, Value};
+use crate::{Buffer, Environment, EvalError, Event, Rule, Value};
 
 /// What one run of one rule may use, including the rendering of its outputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,13 +33,14 @@ impl Default for Budget {
     }
 }
 
-/// The buffers and the random number generator of one shard, reused for all rules and events.
+/// The buffers, the random number generator and the Sparkplug B aliases of one shard.
 #[derive(Debug)]
 pub struct Scratch {
     budget: Budget,
     arena: Bump,
     indexes: Indexes,
     random: RefCell<Xoshiro256PlusPlus>,
+    aliases: RefCell<Aliases>,
 }
 
 impl Scratch {
@@ -49,6 +52,7 @@ impl Scratch {
             arena: Bump::new(),
             indexes: Indexes::default(),
             random: RefCell::new(Xoshiro256PlusPlus::from_seed(seed)),
+            aliases: RefCell::default(),
         }
     }
 
@@ -70,6 +74,57 @@ impl Scratch {
             environment,
         }
     }
+
+    /// The output that [`Output::encode`] gave `encoded` for, with a whole budget for rendering.
+    ///
+    /// # Errors
+    ///
+    /// The bytes are not an encoded output of a known version.
+    pub fn restore<'a>(
+        &'a mut self,
+        encoded: &'a [u8],
+        environment: &'a Environment<'a>,
+    ) -> Result<Output<'a>, EvalError> {
+        self.indexes.reset();
+        self.reset_arena();
+        let (properties, value) = split_output(encoded)?;
+        let context = self.context(with_properties(&self.arena, properties), environment, "");
+        // The length bounds the decoding, and whatever was encoded must be restored.
+        context.bytes_left.set(usize::MAX);
+        let value @ Value::Map(_) = decode_value(context, value)? else {
+            return Err(EvalError::invalid("restore", "the output is not a map"));
+        };
+        context.bytes_left.set(self.budget.bytes);
+        Ok(Output { context, value })
+    }
+
+    #[inline]
+    fn reset_arena(&mut self) {
+        if self.arena.allocated_bytes() > RETAINED_BYTES_MAX {
+            self.arena = Bump::new();
+        }
+        self.arena.reset();
+    }
+
+    #[inline]
+    fn context<'a>(
+        &'a self,
+        event: &'a Event<'a>,
+        environment: &'a Environment<'a>,
+        rule_id: &'a str,
+    ) -> &'a Context<'a> {
+        self.arena.alloc(Context {
+            event,
+            environment,
+            rule_id,
+            indexes: &self.indexes,
+            random: &self.random,
+            aliases: &self.aliases,
+            arena: &self.arena,
+            steps_left: Cell::new(self.budget.steps),
+            bytes_left: Cell::new(self.budget.bytes),
+        })
+    }
 }
 
 /// One event, ready for any number of rules.
@@ -89,23 +144,42 @@ impl Evaluation<'_> {
     ///
     /// Why the rule failed for this event. It then has no outputs at all.
     pub fn run<'a>(&'a mut self, rule: &'a Rule) -> Result<Outputs<'a>, EvalError> {
-        if self.scratch.arena.allocated_bytes() > RETAINED_BYTES_MAX {
-            self.scratch.arena = Bump::new();
-        }
-        self.scratch.arena.reset();
-        let scratch = &*self.scratch;
-        let context = &*scratch.arena.alloc(Context {
-            event: self.event,
-            environment: self.environment,
-            rule_id: rule.id(),
-            indexes: &scratch.indexes,
-            random: &scratch.random,
-            arena: &scratch.arena,
-            steps_left: Cell::new(scratch.budget.steps),
-            bytes_left: Cell::new(scratch.budget.bytes),
-        });
+        let context = self.context(rule.id());
         let values = evaluate(context, &rule.plan)?.iter();
         Ok(Outputs { context, values })
+    }
+
+    /// A copy of the event for [`Event::Recorded`]. It is not meant to be stored.
+    ///
+    /// # Errors
+    ///
+    /// The columns other than the payload exceed the budget.
+    pub fn record(&mut self) -> Result<&[u8], EvalError> {
+        let context = self.context("");
+        let payload = context.event.payload().unwrap_or_default();
+        let bytes = context.bytes_left.get().saturating_add(payload.len());
+        context.bytes_left.set(bytes);
+        encode_event(context)
+    }
+
+    /// All columns of the event but `metadata`, as a JSON object.
+    ///
+    /// # Errors
+    ///
+    /// They exceed the budget.
+    pub fn columns_json(&mut self) -> Result<&[u8], EvalError> {
+        let context = self.context("");
+        let mut entries = Buffer::new(context);
+        for column in context.event.kind().own_columns() {
+            entries.push((column.name().as_bytes(), read(context, column)?))?;
+        }
+        context.to_json(&Value::map(entries.finish()))
+    }
+
+    #[inline]
+    fn context<'a>(&'a mut self, rule_id: &'a str) -> &'a Context<'a> {
+        self.scratch.reset_arena();
+        self.scratch.context(self.event, self.environment, rule_id)
     }
 }
 
@@ -156,8 +230,16 @@ impl<'a> Output<'a> {
     ///
     /// The rest of the rule's budget does not suffice, or the output is nested too deeply.
     pub fn to_json(&self) -> Result<&'a [u8], EvalError> {
-        let mut json = Buffer::new(self.context);
-        write_json(&mut json, &self.value)?;
-        Ok(json.finish())
+        self.context.to_json(&self.value)
+    }
+
+    /// The output and the original's user properties in a stable binary encoding that keeps all
+    /// types, for [`Scratch::restore`]. The first byte is the version.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Output::to_json`].
+    pub fn encode(&self) -> Result<&'a [u8], EvalError> {
+        encode_output(self.context, &self.value)
     }
 }

@@ -53,6 +53,11 @@ impl<'a> Value<'a> {
         found.map_or(Self::Undefined, |at| entries[at].1)
     }
 
+    /// A map of `entries`, which are sorted in place. Of equal keys the last wins.
+    pub fn map(entries: &'a mut [(&'a [u8], Self)]) -> Self {
+        into_map(entries)
+    }
+
     pub(crate) const fn is_defined(&self) -> bool {
         !matches!(self, Self::Undefined)
     }
@@ -63,7 +68,8 @@ impl<'a> Value<'a> {
 
     /// A number as a float.
     #[expect(clippy::cast_precision_loss, reason = "the nearest float is wanted")]
-    pub(crate) const fn as_float(&self) -> Option<f64> {
+    #[must_use]
+    pub const fn as_float(&self) -> Option<f64> {
         match *self {
             Self::Integer(number) => Some(number as f64),
             Self::Float(number) => Some(number),
@@ -127,7 +133,7 @@ macro_rules! from_integers {
     )*};
 }
 
-from_integers!(u8, u16, u32, i32, i64);
+from_integers!(u8, u16, u32, u64, i32, i64);
 
 impl From<bool> for Value<'_> {
     fn from(value: bool) -> Self {

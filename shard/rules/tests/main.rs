@@ -4,6 +4,7 @@
 
 mod bounds;
 mod corpus;
+mod encoding;
 mod events;
 mod fixture;
 mod properties;

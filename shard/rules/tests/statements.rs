@@ -1,6 +1,9 @@
 //! Runs the cases of `statements.txt`, whose head describes the format.
 
-use shard_rules::{Environment, Event, EventKind, Rule, Statement, Variables, function_names};
+use shard_rules::{
+    Environment, Event, EventKind, Rule, Statement, Variables, format_function_names,
+    function_names,
+};
 
 use crate::fixture::{message, outputs, publish, scratch};
 
@@ -73,6 +76,7 @@ impl Case {
             now_ns: 1_708_933_353_472_123_456,
             utc_offset_s: 8 * 3600,
             variables: &Variables::new(variables.map(|(name, value)| (name.into(), value.into()))),
+            formats: None,
         };
         match outputs(&mut scratch(), &rule, &event, &environment) {
             Err(error) => format!("error: {error}"),
@@ -128,7 +132,9 @@ fn each_function_has_a_case_that_succeeds() {
     let words = cases.iter().filter(|case| !fails(case));
     let words = words.flat_map(|case| case.source.split_inclusive(is_separator));
     let called: Vec<_> = words.filter_map(|word| word.strip_suffix('(')).collect();
+    // The tests of `broker/formats` have the cases of its functions.
     let missing: Vec<_> = function_names()
+        .filter(|name| format_function_names().all(|other| other != *name))
         .filter(|name| !called.contains(name))
         .collect();
     assert!(missing.is_empty(), "{missing:?}");

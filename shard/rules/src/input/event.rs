@@ -8,6 +8,7 @@ use wire_mqtt::{
 };
 
 use super::EventKind;
+use crate::encoding::Record;
 
 /// The client that an event is about.
 #[derive(Clone, Copy, Debug, Default)]
@@ -198,6 +199,8 @@ pub enum Event<'a> {
     },
     /// An event for testing a rule. `columns` is a JSON object; what it lacks gets sample values.
     Simulated { kind: EventKind, columns: &'a [u8] },
+    /// An event from [`Evaluation::record`](crate::Evaluation::record), for another thread.
+    Recorded { columns: &'a [u8] },
 }
 
 impl<'a> Event<'a> {
@@ -224,10 +227,31 @@ impl<'a> Event<'a> {
             Self::AlarmDeactivated(_) => EventKind::AlarmDeactivated,
             Self::Source { .. } => EventKind::Source,
             Self::Simulated { kind, .. } => *kind,
+            Self::Recorded { columns } => Record::kind(columns),
         }
     }
 
-    pub(crate) fn message(&self) -> Option<&'a Message<'a>> {
+    /// The payload of its message.
+    pub(crate) fn payload(&self) -> Option<&'a [u8]> {
+        match *self {
+            Self::Recorded { columns } => {
+                let payload = Record::split(columns)?.payload;
+                (!payload.is_empty()).then_some(payload)
+            }
+            _ => self.message().map(|message| message.payload),
+        }
+    }
+
+    /// The encoded properties of its message.
+    pub(crate) fn properties(&self) -> &'a [u8] {
+        let properties = match *self {
+            Self::Recorded { columns } => Record::split(columns).map(|record| record.properties),
+            _ => self.message().map(|message| message.properties),
+        };
+        properties.unwrap_or_default()
+    }
+
+    pub(super) fn message(&self) -> Option<&'a Message<'a>> {
         match *self {
             Self::Publish { message, .. }
             | Self::Dropped { message, .. }

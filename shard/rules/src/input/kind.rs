@@ -17,11 +17,11 @@ const CONNECT: Columns =
 const ALARM: Columns = BASE.with(&[C::Name, C::Message, C::Details, C::ActivatedAt]);
 
 macro_rules! kinds {
-    ($($(#[$doc:meta])* $kind:ident = $name:literal, $topics:expr, $columns:expr;)*) => {
+    ($(#[doc = $doc:literal] $kind:ident = $name:literal, $topics:expr, $columns:expr;)*) => {
         /// A kind of [`Event`](super::Event).
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum EventKind {
-            $($(#[$doc])* $kind,)*
+            $(#[doc = $doc] $kind,)*
         }
 
         impl EventKind {
@@ -42,6 +42,14 @@ macro_rules! kinds {
             pub const fn topics(self) -> &'static [&'static str] {
                 match self {
                     $(Self::$kind => &$topics,)*
+                }
+            }
+
+            /// When it occurs, in one sentence.
+            #[must_use]
+            pub const fn description(self) -> &'static str {
+                match self {
+                    $(Self::$kind => $doc.trim_ascii(),)*
                 }
             }
 
@@ -129,6 +137,11 @@ impl EventKind {
     /// The names of its columns in alphabetical order.
     pub fn column_names(self) -> impl Iterator<Item = &'static str> {
         self.columns().iter().map(Column::name)
+    }
+
+    /// Its columns without `metadata`, which belongs to the rule.
+    pub(crate) fn own_columns(self) -> impl Iterator<Item = Column> {
+        self.columns().iter().filter(|&one| one != C::Metadata)
     }
 
     pub(super) const fn has(self, column: Column) -> bool {

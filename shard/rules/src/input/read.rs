@@ -5,6 +5,7 @@ use core::net::SocketAddr;
 use super::sample::sample;
 use super::{Column, Column as C, Connection, Event, Message, properties};
 use crate::context::Context;
+use crate::encoding::Record;
 use crate::error::Result;
 use crate::{Value, json};
 
@@ -13,8 +14,12 @@ pub(crate) fn read<'a>(cx: &Context<'a>, column: Column) -> Result<Value<'a>> {
     if !cx.event.kind().has(column) {
         return Ok(Value::Undefined);
     }
-    let Event::Simulated { kind, columns } = *cx.event else {
-        return of_event(cx, cx.event, column);
+    let (kind, columns) = match *cx.event {
+        Event::Simulated { kind, columns } => (kind, columns),
+        Event::Recorded { columns } if column != C::Metadata => {
+            return Record::read(cx, columns, column);
+        }
+        _ => return of_event(cx, cx.event, column),
     };
     match json::parse(cx, columns)?.member(cx, column.name().as_bytes())? {
         Some(given) => given.decode(cx),

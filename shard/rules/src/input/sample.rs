@@ -2,6 +2,7 @@
 
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use bumpalo::Bump;
 use wire_message::Qos;
 use wire_mqtt::UserProperties;
 
@@ -66,6 +67,16 @@ const ALARM: Alarm<'_> = Alarm {
     details: r#"{"usage":91}"#,
     activated_at_us: (TIME_MS - 1000) * 1000,
 };
+
+/// The event behind a restored output, of which only the properties are read.
+pub(crate) fn with_properties<'a>(arena: &'a Bump, properties: &'a [u8]) -> &'a Event<'a> {
+    let message = arena.alloc(Message {
+        properties,
+        ..MESSAGE
+    });
+    let client = &CLIENT;
+    arena.alloc(Event::Publish { client, message })
+}
 
 #[expect(clippy::too_many_lines, reason = "a table with one row per kind")]
 pub(super) const fn sample(kind: EventKind) -> Event<'static> {

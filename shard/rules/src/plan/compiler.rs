@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Each, Expr, Field, Plan, Root, Target, Variable};
+use super::{Each, Expr, Field, Plan, Root, Target, Uses, Variable};
 use crate::input::Column;
 use crate::limits::{FIELDS_MAX, WARNINGS_MAX};
 use crate::suggest::{hint, nearest};
@@ -40,6 +40,7 @@ pub(crate) fn compile(
         condition,
         each,
         output: output.map(|(name, bound)| (name, bound.slot)).collect(),
+        uses: compiler.uses,
     };
     Ok((plan, compiler.warnings))
 }
@@ -57,6 +58,7 @@ pub(super) struct Compiler<'a> {
     pub(super) source: &'a str,
     /// How many constant regular expressions there are so far.
     pub(super) patterns: usize,
+    pub(super) uses: Uses,
     columns: Vec<Column>,
     /// The names that the current list of fields has defined.
     scope: BTreeMap<String, Binding>,

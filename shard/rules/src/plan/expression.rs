@@ -84,6 +84,7 @@ impl Compiler<'_> {
         let source = self.source;
         let error = |message| Diagnostic::new(source, name.offset, message);
         let function = functions::find(&name.text, arguments.len()).map_err(error)?;
+        self.note_use(name, arguments.first());
         let mut pattern = None;
         if let Some(position) = function.pattern_position()
             && let Source::Literal(Literal::String(text)) = &arguments[position]
@@ -101,5 +102,27 @@ impl Compiler<'_> {
             arguments: self.expressions(arguments)?,
             pattern,
         })
+    }
+
+    fn note_use(&mut self, name: &Name, first: Option<&Source>) {
+        let constant = match first {
+            Some(Source::Literal(Literal::String(text))) => Some(text),
+            _ => None,
+        };
+        let uses = &mut self.uses;
+        match name.text.as_str() {
+            "jq" => {
+                uses.jq = true;
+                let position = Diagnostic::new(self.source, name.offset, "");
+                let program = constant.map(|program| (program.clone(), position));
+                uses.programs.extend(program);
+            }
+            "spb_decode" | "sparkplug_decode" => uses.sparkplug = true,
+            "schema_decode" | "schema_encode" | "schema_check" => {
+                let new = constant.filter(|schema| !uses.schemas.contains(schema));
+                uses.schemas.extend(new.cloned());
+            }
+            _ => {}
+        }
     }
 }

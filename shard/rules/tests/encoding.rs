@@ -1,0 +1,160 @@
+//! Encoded outputs and recorded events.
+
+use proptest::prelude::*;
+use shard_rules::{
+    Environment, Event, EventKind, Message, Republish, RepublishSettings, Rule, Template,
+};
+
+use crate::fixture::{message, on_event, publish, rule, scratch};
+
+const EVERY_TYPE: &str = "SELECT payload AS bytes, -2 AS i, 2.0 AS f, \
+    [missing, json_decode('null'), true, false, 170141183460469231731687303715884105727] AS list, \
+    'v' AS map.k FROM '#'";
+
+/// The output of [`EVERY_TYPE`] in version 1, which buffers on disk hold.
+const VERSION_1: &[u8] = b"\x01\x07\x26\0\x01k\0\x01v\x08\x05\
+    \x05bytes\x06\x02\xff\0\
+    \x01f\x05\0\0\0\0\0\0\0\x40\
+    \x01i\x04\x03\
+    \x04list\x07\x05\0\x01\x03\x02\x04\xfe\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\
+    \xff\xff\xff\x03\
+    \x03map\x08\x01\x01k\x06\x01v";
+
+/// A content type, then a user property.
+const ORIGINAL: Message<'_> = Message {
+    properties: b"\x03\0\x01c\x26\0\x01k\0\x01v",
+    ..message(b"\xff\0")
+};
+
+fn recorded(event: &Event<'_>) -> Vec<u8> {
+    let (mut scratch, environment) = (scratch(), Environment::default());
+    let mut evaluation = scratch.begin(event, &environment);
+    evaluation.record().unwrap().to_vec()
+}
+
+fn encoded(event: &Event<'_>) -> Vec<u8> {
+    let (mut scratch, environment, rule) = (scratch(), Environment::default(), rule(EVERY_TYPE));
+    let mut evaluation = scratch.begin(event, &environment);
+    let output = evaluation.run(&rule).unwrap().next().unwrap();
+    output.encode().unwrap().to_vec()
+}
+
+#[test]
+fn an_output_is_encoded_as_version_1() {
+    assert_eq!(encoded(&publish(&ORIGINAL)), VERSION_1);
+    let columns = &recorded(&publish(&ORIGINAL));
+    assert_eq!(encoded(&Event::Recorded { columns }), VERSION_1);
+}
+
+#[test]
+fn version_1_is_restored_with_its_types_and_user_properties() {
+    let (mut scratch, environment) = (scratch(), Environment::default());
+    let output = scratch.restore(VERSION_1, &environment).unwrap();
+    assert_eq!(output.encode().unwrap(), VERSION_1);
+    let template = Template::compile("${i} ${f} ${list[1]} ${list[2]} ${map.k}").unwrap();
+    assert_eq!(
+        template.render(&output).unwrap(),
+        b"-2 2.0 undefined null v"
+    );
+    let action = Republish::compile(&RepublishSettings {
+        topic: "t",
+        payload: "${bytes}",
+        user_properties: "${pub_props.'User-Property'}",
+        ..RepublishSettings::default()
+    })
+    .unwrap();
+    let message = action.render(&output).unwrap();
+    assert_eq!(message.payload, b"\xff\0");
+    assert_eq!(message.properties, b"\x26\0\x01k\0\x01v");
+}
+
+#[test]
+fn malformed_outputs_are_refused() {
+    let (mut scratch, environment) = (scratch(), Environment::default());
+    let deep = [b"\x01\0\x08\x01\0", &b"\x07\x01".repeat(100_000)[..]].concat();
+    let malformed: [&[u8]; 7] = [
+        b"\x02\0\x08\0",
+        b"\x01\0\x01",
+        b"\x01\0\x08\0\0",
+        b"\x01\0\x08\xff\xff\xff\xff\x0f",
+        b"\x01\0\x08\x02\x01b\0\x01a\0",
+        b"\x01\0\x08\x01\0\x05\0\0\0\0\0\0\xf0\x7f",
+        &deep,
+    ];
+    let truncated = (0..VERSION_1.len()).map(|length| &VERSION_1[..length]);
+    for bytes in truncated.chain(malformed) {
+        assert!(scratch.restore(bytes, &environment).is_err(), "{bytes:?}");
+    }
+}
+
+#[test]
+fn a_recorded_event_gives_the_same_outputs() {
+    let all = "SELECT *, payload('msg') AS m FROM '#', '$events/#', '$bridges/a:b'";
+    let columns = b"{}";
+    let simulated = EventKind::ALL.iter();
+    let simulated = simulated.map(|&kind| Event::Simulated { kind, columns });
+    let json = message(br#"{"msg": 1.5}"#);
+    for event in simulated.chain([publish(&json), publish(&ORIGINAL)]) {
+        let columns = &recorded(&event);
+        let copy = Event::Recorded { columns };
+        assert_eq!(copy.kind(), event.kind());
+        assert_eq!(
+            on_event(all, &copy).unwrap(),
+            on_event(all, &event).unwrap()
+        );
+    }
+}
+
+#[test]
+fn a_payload_beyond_the_budget_is_recorded() {
+    let payload = vec![0; 20 << 20];
+    let columns = &recorded(&publish(&message(&payload)));
+    let topic = on_event("SELECT topic FROM '#'", &Event::Recorded { columns });
+    assert_eq!(topic.unwrap(), r#"{"topic":"s/1/x"}"#);
+}
+
+#[test]
+fn each_kind_of_event_has_a_sample_and_an_example() {
+    for &kind in EventKind::ALL {
+        let sample: serde_json::Value = serde_json::from_str(&kind.sample_json()).unwrap();
+        let has = |name| sample.get(name).is_some() || name == "metadata";
+        assert!(kind.column_names().all(has), "{sample}");
+        assert!(rule(&kind.example()).inputs().events().contains(kind));
+    }
+    let expected = "A client connected.";
+    assert_eq!(EventKind::Connected.description(), expected);
+}
+
+#[test]
+fn a_rule_tells_which_formats_it_uses() {
+    let needs = |rule: Rule| {
+        let schemas = rule.schemas().join(" ");
+        (rule.needs_worker(), rule.uses_sparkplug(), schemas)
+    };
+    let plain = rule("SELECT spb_zip_kvs(payload) FROM '#'");
+    assert_eq!(needs(plain), (false, false, String::new()));
+    let all = rule(
+        "FOREACH jq(topic, schema_decode('b', payload)) DO schema_encode('a', item) AS x, \
+         schema_check(topic, 1) AS y INCASE schema_check('b', spb_decode(item)) FROM '#'",
+    );
+    assert_eq!(needs(all), (true, true, "b a".to_owned()));
+}
+
+proptest! {
+    #[test]
+    fn a_changed_byte_gives_an_error_or_a_usable_value(at: usize, byte: u8) {
+        let changed = |mut bytes: Vec<u8>| {
+            let at = at % bytes.len();
+            bytes[at] = byte;
+            bytes
+        };
+        let (mut scratch, environment) = (scratch(), Environment::default());
+        if let Ok(output) = scratch.restore(&changed(VERSION_1.to_vec()), &environment) {
+            prop_assert!(output.to_json().is_ok());
+        }
+        let columns = &changed(recorded(&publish(&ORIGINAL)));
+        if let Ok(json) = on_event("SELECT * FROM '#'", &Event::Recorded { columns }) {
+            prop_assert!(serde_json::from_str::<serde_json::Value>(&json).is_ok());
+        }
+    }
+}
