@@ -2,15 +2,18 @@
 
 use core::fmt;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use serde_json::{Value, json};
 
 use crate::check::segment;
 use crate::document::parse_value;
+use crate::documents::is_document;
 use crate::environment::{merged, wrap};
 use crate::node::{Content, Node};
-use crate::{Finding, KEYS_MAX, Origin, limits};
+use crate::{Finding, KEYS_MAX, Key, Origin, Written, keys, limits};
+
+static DECLARED: LazyLock<Vec<Key>> = LazyLock::new(keys);
 
 /// The file in `node.data_dir` that they are kept in.
 pub const CHANGES_FILE: &str = "changes.json";
@@ -54,7 +57,11 @@ impl Changes {
     }
 
     /// Gives a key a value. What was said of keys below it goes on where the value has nothing to say.
+    /// A document is replaced whole.
     pub fn set(&mut self, key: String, change: Change) {
+        if segments(&key).is_some_and(|path| is_document(&path, &DECLARED)) {
+            self.take_back(&key);
+        }
         // Whoever reads the configuration is told what is wrong with it.
         if let Ok(value) = parse_value(&change.value, &Origin::Default) {
             self.0.retain(|other, _| {
@@ -71,6 +78,24 @@ impl Changes {
         let before = self.0.len();
         self.0.retain(|other, _| !is_part(other, key));
         self.0.len() < before
+    }
+
+    /// Forgets the deletions of documents that the file does not define.
+    pub fn prune(&mut self, written: &Written) {
+        self.0.retain(|key, change| {
+            let path = segments(key).unwrap_or_default();
+            let is_in_file = written.0.as_ref().is_some_and(|file| file.contains(&path));
+            change.value != "null" || is_in_file || !is_document(&path, &DECLARED)
+        });
+    }
+
+    /// Removes from `tree` the documents that these changes replace.
+    pub(crate) fn remove_replaced(&self, tree: &mut Node) {
+        for path in self.0.keys().filter_map(|key| segments(key)) {
+            if is_document(&path, &DECLARED) {
+                tree.remove(&path);
+            }
+        }
     }
 
     /// What they make of a configuration.

@@ -13,9 +13,10 @@ use crate::section::{
     OpentelemetryConfig, OverloadProtectionConfig, RetainerConfig, RewriteConfig, ShutdownConfig,
     SlowSubsConfig, StatsdConfig, StoreConfig, SysTopicsConfig, TenantsConfig, ZonesConfig,
 };
+use crate::section::{RuleEngineConfig, SchemaRegistryConfig};
 use crate::{
-    CHANGES_FILE, Changes, Effective, Finding, Key, LoadError, Origin, Written, check, environment,
-    read,
+    CHANGES_FILE, Changes, Effective, Finding, Key, LoadError, Origin, TypedDocuments, Written,
+    check, environment, read,
 };
 
 section! {
@@ -57,6 +58,16 @@ section! {
         sys_topics: SysTopicsConfig,
         /// Routing.
         broker: BrokerConfig,
+        /// SQL rules over messages and events.
+        rule_engine: RuleEngineConfig,
+        /// Payload schemas for rules.
+        schema_registry: SchemaRegistryConfig,
+        /// A connection to an external system, which actions and sources use.
+        connectors: TypedDocuments => AtRunTime,
+        /// Writes the output of rules through a connector.
+        actions: TypedDocuments => AtRunTime,
+        /// Reads messages for rules through a connector.
+        sources: TypedDocuments => AtRunTime,
         /// Several machines as one broker.
         cluster: ClusterConfig,
         /// From when on something is the matter.
@@ -197,12 +208,11 @@ fn read_all(
         Err(findings) => (Written::default(), findings),
     };
     let mut tree = built_in();
-    let layers = [
-        written.0.clone().map(Ok),
-        Some(changes.tree()),
-        Some(environment::overrides(environment)),
-    ];
-    for layer in layers.into_iter().flatten() {
+    if let Some(file) = written.0.clone() {
+        tree.merge(file);
+    }
+    changes.remove_replaced(&mut tree);
+    for layer in [changes.tree(), environment::overrides(environment)] {
         match layer {
             Ok(layer) => tree.merge(layer),
             Err(more) => findings.extend(more),

@@ -14,6 +14,7 @@ mod changes;
 mod check;
 mod config;
 mod document;
+mod documents;
 mod effective;
 mod environment;
 mod field;
@@ -27,6 +28,7 @@ mod places;
 mod read;
 mod reading;
 mod reference;
+mod secrets;
 mod section;
 mod settings;
 mod suggest;
@@ -39,6 +41,7 @@ pub use config::{
     API_ADDRESS_FILE, API_KEY_FILE, Config, EXAMPLE, Loaded, keys, load, load_changed,
     load_in_force, load_roughly, load_written,
 };
+pub use documents::{Document, Documents, TypedDocuments, check_document_name};
 pub use effective::Effective;
 pub use finding::{Finding, LoadError};
 pub use json::json_of;
@@ -47,5 +50,6 @@ pub use limits::KEYS_MAX;
 pub use origin::Origin;
 pub use read::{read_text, text_of};
 pub use reference::reference_page;
+pub use secrets::{REDACTED, redacted, restore_secrets};
 pub use section::*;
 pub use written::Written;

@@ -71,6 +71,29 @@ impl Node {
         }
     }
 
+    /// Whether something stands at `path` below this node.
+    pub(crate) fn contains(&self, path: &[String]) -> bool {
+        match (&self.content, path) {
+            (_, []) => true,
+            (Content::Object(fields), [name, rest @ ..]) => {
+                fields.get(name).is_some_and(|node| node.contains(rest))
+            }
+            (Content::List(_) | Content::Scalar(_), _) => false,
+        }
+    }
+
+    /// Removes what stands at `path` below this node.
+    pub(crate) fn remove(&mut self, path: &[String]) {
+        let (Content::Object(fields), [name, rest @ ..]) = (&mut self.content, path) else {
+            return;
+        };
+        if rest.is_empty() {
+            fields.remove(name);
+        } else if let Some(node) = fields.get_mut(name) {
+            node.remove(rest);
+        }
+    }
+
     /// What stands here, as a reader of an error message knows it.
     pub(crate) fn describe(&self) -> String {
         match &self.content {

@@ -37,7 +37,7 @@ It does not check whether ports are free, the store (`skein data check` does), o
 `skein config show --config FILE` lists every value in force with where it came from: those of the
 running broker, or if none answers, those with which it would start.
 
-In a key, `<name>` is a name that you choose and `[]` is an item of a list. A substitution
+In a key, `<name>` or `<id>` is a name that you choose and `[]` is an item of a list. A substitution
 `${...}` sees the file, what it includes, and the environment, but not the defaults.
 A change takes effect when the broker starts, except where the description says otherwise, and except for
 [listeners](listeners.md#reload-listeners-without-a-restart), which follow a SIGHUP.

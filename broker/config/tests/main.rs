@@ -3,6 +3,7 @@
 mod any_text;
 mod corpus;
 mod databases;
+mod documents;
 mod limits;
 mod load;
 mod reference;

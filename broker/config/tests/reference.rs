@@ -5,7 +5,7 @@
 )]
 #![allow(clippy::unwrap_used, reason = "a test that can't set up fails")]
 
-use broker_config::{keys, load, reference_page};
+use broker_config::{Key, keys, load, reference_page};
 
 #[test]
 fn the_reference_page_is_up_to_date() {
@@ -35,6 +35,11 @@ fn variables(more: Option<(String, String)>) -> impl Iterator<Item = (String, St
     ["SSL", "WSS", "QUIC"].map(disabled).into_iter().chain(more)
 }
 
+/// Neither in a list nor a document.
+fn is_scalar(key: &Key) -> bool {
+    !key.path.contains("[]") && !key.path.ends_with("<id>")
+}
+
 /// A key of a listener whose kind has it.
 fn example(path: &str) -> String {
     path.replace("<kind>", "tcp")
@@ -49,7 +54,7 @@ fn every_default_is_inside_its_range_and_shown() {
     let values = load(None, variables(None)).unwrap().values;
     for key in keys
         .iter()
-        .filter(|key| !key.path.contains("[]") && !key.path.contains("group.<name>"))
+        .filter(|key| is_scalar(key) && !key.path.contains("group.<name>"))
     {
         let path = example(&key.path);
         assert!(
@@ -70,7 +75,7 @@ fn every_default_is_inside_its_range_and_shown() {
 
 #[test]
 fn every_key_refuses_what_it_can_not_mean() {
-    for key in keys().iter().filter(|key| !key.path.contains("[]")) {
+    for key in keys().iter().filter(|key| is_scalar(key)) {
         let path = example(&key.path);
         let name = format!("SKEIN__{}", path.replace('.', "__").to_uppercase());
         // No value is a list of lists, and outside of its range none is accepted.

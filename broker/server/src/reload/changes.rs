@@ -102,6 +102,12 @@ fn is_followed(path: &str) -> bool {
         "mqtt.client_attrs_init[",
         "cluster.seeds",
         "cluster.tls.",
+        "rule_engine.rules.",
+        "rule_engine.ignore_sys_message",
+        "schema_registry.",
+        "connectors.",
+        "actions.",
+        "sources.",
     ];
     let keys = [
         "api.key_file",

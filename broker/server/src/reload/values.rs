@@ -92,7 +92,8 @@ impl Reload {
     /// What follows from changes, if they can be made.
     fn changed(&self, former: Option<&str>, wanted: &ConfigChange) -> anyhow::Result<Possible> {
         let former = changes::former(former)?;
-        let changes = changes::changed(former.clone(), wanted)?;
+        let mut changes = changes::changed(former.clone(), wanted)?;
+        changes.prune(&self.written);
         let loaded = broker_config::load_written(&self.written, &changes, environment());
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         changes::hold(wanted, &loaded.values)?;

@@ -1,0 +1,141 @@
+//! Named objects whose fields another component defines and validates: rules, schemas, connectors.
+//!
+//! A document is replaced or deleted as a whole by a runtime change, where ordinary sections merge key by key.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::field::{Field, join, key};
+use crate::json::json;
+use crate::key::Declaration;
+use crate::node::{Content, Form, Node};
+use crate::reading::Reading;
+use crate::secrets::{REDACTED, has_redacted, redacted};
+use crate::{Finding, Key, Origin};
+
+/// Ends the declared path of every collection of documents.
+const ID: &str = "<id>";
+
+/// Bytes of a document's name. Full: the configuration is refused.
+const NAME_BYTES_MAX: usize = 128;
+
+/// One named object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Document {
+    /// Its full key, such as `rule_engine.rules.hot`.
+    pub path: String,
+    /// Its fields.
+    pub value: Value,
+    /// Where it was defined.
+    pub origin: Origin,
+}
+
+/// Documents by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Documents(pub BTreeMap<String, Document>);
+
+/// Documents below `<type>.<name>`, by `type:name`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TypedDocuments(pub BTreeMap<String, Document>);
+
+/// Checks the name of a document, which appears in keys, URLs and metric labels.
+///
+/// # Errors
+///
+/// What a name must look like.
+pub fn check_document_name(name: &str) -> Result<(), String> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
+    if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
+        return Ok(());
+    }
+    Err(format!(
+        "a name consists of 1 to {NAME_BYTES_MAX} letters, digits, `_` and `-`"
+    ))
+}
+
+/// Whether `path` names a whole document of one of the collections among `keys`.
+pub(crate) fn is_document(path: &[String], keys: &[Key]) -> bool {
+    let matches = |key: &Key| {
+        let declared = key.path.split('.');
+        let fits =
+            |(declared, name): (&str, &String)| declared.starts_with('<') || declared == name;
+        declared.clone().count() == path.len() && declared.zip(path).all(fits)
+    };
+    keys.iter()
+        .any(|key| key.path.ends_with(ID) && matches(key))
+}
+
+fn read_all(node: Option<Node>, reading: &mut Reading) -> BTreeMap<String, Document> {
+    let mut documents = BTreeMap::new();
+    for (name, node) in reading.fields(node) {
+        if let Some(document) = reading.at(&name, |reading| read_one(&name, node, reading)) {
+            documents.insert(name, document);
+        }
+    }
+    documents
+}
+
+fn read_one(name: &str, node: Node, reading: &mut Reading) -> Option<Document> {
+    match &node.content {
+        Content::Object(_) => {}
+        // A later layer has deleted it.
+        Content::Scalar(scalar) if scalar.form == Form::Null => return None,
+        Content::Scalar(_) | Content::List(_) => {
+            reading.refuse(&node, "an object");
+            return None;
+        }
+    }
+    let (path, origin) = (reading.path(), node.origin.clone());
+    let value = json(node);
+    let problem = check_document_name(name).err().or_else(|| {
+        has_redacted(&value)
+            .then(|| format!("`{REDACTED}` stands for a hidden secret; give the secret itself"))
+    });
+    if let Some(problem) = problem {
+        let finding = Finding::new(&origin, format!("`{path}`: {problem}"));
+        reading.findings.push(finding);
+        return None;
+    }
+    reading.accept_text(redacted(&value).to_string(), &origin);
+    Some(Document {
+        path,
+        value,
+        origin,
+    })
+}
+
+fn declare(declaration: &Declaration, path: &str, below: &str) -> Key {
+    Key {
+        path: format!("{}.{below}", join(path, declaration.name)),
+        ..key(declaration, path, "an object".to_owned())
+    }
+}
+
+impl Field for Documents {
+    fn keys(declaration: &Declaration, path: &str, keys: &mut Vec<Key>) {
+        keys.push(declare(declaration, path, ID));
+    }
+
+    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
+        Self(reading.at(declaration.name, |reading| read_all(node, reading)))
+    }
+}
+
+impl Field for TypedDocuments {
+    fn keys(declaration: &Declaration, path: &str, keys: &mut Vec<Key>) {
+        keys.push(declare(declaration, path, &format!("<type>.{ID}")));
+    }
+
+    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
+        reading.at(declaration.name, |reading| {
+            let mut documents = BTreeMap::new();
+            for (kind, node) in reading.fields(node) {
+                let of_kind = reading.at(&kind, |reading| read_all(Some(node), reading));
+                let named = |(name, document)| (format!("{kind}:{name}"), document);
+                documents.extend(of_kind.into_iter().map(named));
+            }
+            Self(documents)
+        })
+    }
+}
