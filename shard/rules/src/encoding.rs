@@ -1,6 +1,6 @@
 //! The binary encoding of values, of outputs and of recorded events.
 //!
-//! An encoded output is stored in durable buffers, so its format only changes with [`VERSION`].
+//! Outputs and events are stored in durable buffers, so their format only changes with [`VERSION`].
 //!
 //! | item | encoding |
 //! | --- | --- |
@@ -10,7 +10,8 @@
 //! | output | the version, the original's user properties as a part, a map |
 //! | event | the version, the kind, the columns as a part, the properties as a part, the payload |
 //!
-//! Each column is its number as one byte, then its value as a part. Events are never stored.
+//! The kind is its position in [`EventKind::ALL`]. Each column is its name and its value, both as
+//! parts. The payload of a message is not among them.
 
 use crate::buffer::Buffer;
 use crate::context::Context;
@@ -81,7 +82,7 @@ pub(crate) fn encode_event<'a>(cx: &Context<'a>) -> Result<&'a [u8]> {
         if column != Column::Payload || payload.is_none() {
             let mut value = Buffer::new(cx);
             write_value(&mut value, &read(cx, column)?, 0)?;
-            columns.push(column as u8)?;
+            write_part(&mut columns, column.name().as_bytes())?;
             write_part(&mut columns, value.finish())?;
         }
     }
@@ -123,14 +124,14 @@ impl<'a> Record<'a> {
 
     pub(crate) fn read(cx: &Context<'a>, encoded: &'a [u8], column: Column) -> Result<Value<'a>> {
         let mut record = Self::split(encoded).ok_or(MALFORMED)?;
-        while let Some(&number) = record.columns.split_off_first() {
+        while !record.columns.is_empty() {
+            let name = part(&mut record.columns).ok_or(MALFORMED)?;
             let value = part(&mut record.columns).ok_or(MALFORMED)?;
-            if number == column as u8 {
+            if name == column.name().as_bytes() {
                 return decode_value(cx, value);
             }
         }
-        let payload = (column == Column::Payload).then_some(record.payload.into());
-        payload.ok_or(MALFORMED)
+        Ok((column == Column::Payload).then_some(record.payload).into())
     }
 }
 

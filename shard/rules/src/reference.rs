@@ -49,11 +49,11 @@ const LIMITS: [(&str, usize); 11] = [
 ///
 /// `formats` must have jq, and the schema `demo` that the page describes.
 #[must_use]
-pub fn reference_page(formats: Option<&dyn Formats>) -> String {
+pub fn reference_page(formats: &dyn Formats) -> String {
     from_fn(|f| write_page(f, formats)).to_string()
 }
 
-fn write_page(f: &mut Formatter<'_>, formats: Option<&dyn Formats>) -> Result {
+fn write_page(f: &mut Formatter<'_>, formats: &dyn Formats) -> Result {
     f.write_str(INTRODUCTION)?;
     for group in GROUPS {
         writeln!(f, "\n## {}\n\n{}\n", group.title, group.introduction)?;
@@ -97,7 +97,7 @@ fn write_page(f: &mut Formatter<'_>, formats: Option<&dyn Formats>) -> Result {
 /// The value of `example` as JSON.
 fn result_of(
     example: &str,
-    formats: Option<&dyn Formats>,
+    formats: &dyn Formats,
 ) -> core::result::Result<String, Box<dyn core::error::Error>> {
     let rule = Rule::compile("example", &format!("SELECT {example} AS v FROM '#'"))?;
     let event = Event::Simulated {
@@ -105,7 +105,7 @@ fn result_of(
         columns: b"{}",
     };
     let environment = Environment {
-        formats,
+        formats: Some(formats),
         ..Environment::default()
     };
     let mut scratch = Scratch::new([1; 32]);

@@ -149,7 +149,7 @@ impl Evaluation<'_> {
         Ok(Outputs { context, values })
     }
 
-    /// A copy of the event for [`Event::Recorded`]. It is not meant to be stored.
+    /// A copy of the event for [`Event::Recorded`], in a stable, versioned encoding.
     ///
     /// # Errors
     ///

@@ -47,7 +47,7 @@ fn an_output_is_encoded_as_version_1() {
 }
 
 #[test]
-fn version_1_is_restored_with_its_types_and_user_properties() {
+fn version_1_is_restored_exactly_and_with_its_user_properties() {
     let (mut scratch, environment) = (scratch(), Environment::default());
     let output = scratch.restore(VERSION_1, &environment).unwrap();
     assert_eq!(output.encode().unwrap(), VERSION_1);
@@ -66,6 +66,39 @@ fn version_1_is_restored_with_its_types_and_user_properties() {
     let message = action.render(&output).unwrap();
     assert_eq!(message.payload, b"\xff\0");
     assert_eq!(message.properties, b"\x26\0\x01k\0\x01v");
+}
+
+#[test]
+fn an_event_is_recorded_as_version_1() {
+    let columns: &[u8] = b"\x01\0\x89\x02\
+        \x0cclient_attrs\x02\x08\0\x08clientid\x04\x06\x02c1\x05event\x11\x06\x0fmessage.publish\
+        \x05flags\x0f\x08\x02\x03dup\x02\x06retain\x02\
+        \x02id\x22\x06\x20000000000000000000000000000000AB\
+        \x04node\x11\x06\x0fskein@127.0.0.1\x08peerhost\x01\0\x08peername\x01\0\
+        \x09pub_props\x12\x08\x01\x0dUser-Property\x08\0\x13publish_received_at\x03\x04\xd0\x0f\
+        \x03qos\x02\x04\x02\x09timestamp\x07\x04\x80\xd0\x8f\xa5\x98\x63\
+        \x05topic\x07\x06\x05s/1/x\x08username\x04\x06\x02u1\0[7]";
+    let actual = recorded(&publish(&message(b"[7]")));
+    assert_eq!(
+        actual.escape_ascii().to_string(),
+        columns.escape_ascii().to_string()
+    );
+    let selected = on_event(
+        "SELECT payload[1] AS n, qos FROM '#'",
+        &Event::Recorded { columns },
+    );
+    assert_eq!(selected.unwrap(), r#"{"n":7,"qos":1}"#);
+}
+
+#[test]
+fn the_kinds_of_recorded_events_keep_their_numbers() {
+    let version_1 = "Publish Delivered Acked Dropped DeliveryDropped Connected Disconnected \
+        Connack Ping Authentication Authorization Subscribed Unsubscribed ValidationFailed \
+        TransformationFailed AlarmActivated AlarmDeactivated Source";
+    for (number, name) in (0..).zip(version_1.split(' ')) {
+        let columns = &[1, number];
+        assert_eq!(format!("{:?}", Event::Recorded { columns }.kind()), name);
+    }
 }
 
 #[test]

@@ -8,7 +8,6 @@ mod encoding;
 mod events;
 mod fixture;
 mod properties;
-mod reference;
 mod sharing;
 mod statements;
 mod templates;

@@ -8,8 +8,8 @@ use crate::{EvalError, Formats, JsonError, SchemaRef, Value};
 
 pub(super) const GROUP: Group = Group {
     title: "Schemas, Sparkplug B and jq",
-    introduction: "`message` is a Protobuf \
-        message type. The examples use the Protobuf schema `demo`, which is \
+    introduction: "[Payload formats](schemas.md) describes these in full. `message` is \
+        a Protobuf message type. The examples use the Protobuf schema `demo`, which is \
         `syntax = \"proto3\"; message Reading { int32 t = 1; }`.",
     functions: FUNCTIONS,
 };

@@ -199,7 +199,7 @@ pub enum Event<'a> {
     },
     /// An event for testing a rule. `columns` is a JSON object; what it lacks gets sample values.
     Simulated { kind: EventKind, columns: &'a [u8] },
-    /// An event from [`Evaluation::record`](crate::Evaluation::record), for another thread.
+    /// An event from [`Evaluation::record`](crate::Evaluation::record).
     Recorded { columns: &'a [u8] },
 }
 

@@ -62,6 +62,7 @@ macro_rules! kinds {
     };
 }
 
+// Recorded events store the position of their kind: add new kinds at the end.
 kinds! {
     /// A message was published.
     Publish = "message.publish", [], MESSAGE.with(&[C::ClientAttrs]);

@@ -1,0 +1,165 @@
+//! The broker's side: starts, reuses and kills the processes.
+
+use core::time::Duration;
+use std::io::{self, ErrorKind};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use shard_rules::limits::JSON_BYTES_MAX;
+
+use super::{INPUT, PROGRAM, SUCCESS, read_frame, write_frame};
+use crate::limits::{JQ_IDLE_MAX, JQ_MEMORY_BYTES_MAX, JQ_START_MAX, JQ_TIMEOUT_MAX};
+
+/// The processes that run jq programs. A call takes an idle one or starts one, and never waits
+/// for another call.
+#[derive(Debug)]
+pub struct JqPool {
+    default_timeout: Duration,
+    arguments: &'static [&'static str],
+    idle: Mutex<Vec<Process>>,
+}
+
+impl JqPool {
+    /// A pool without processes yet. Each is this executable with the argument `jq-worker`, which
+    /// must call [`run_jq_worker`](crate::run_jq_worker).
+    #[must_use]
+    pub const fn new(default_timeout: Duration) -> Self {
+        Self::with_arguments(default_timeout, &["jq-worker"])
+    }
+
+    /// Like [`JqPool::new`], for an executable that needs other arguments.
+    #[must_use]
+    pub const fn with_arguments(
+        default_timeout: Duration,
+        arguments: &'static [&'static str],
+    ) -> Self {
+        Self {
+            default_timeout,
+            arguments,
+            idle: Mutex::new(Vec::new()),
+        }
+    }
+
+    pub(crate) fn run(
+        &self,
+        program: &str,
+        input: &[u8],
+        timeout: Option<Duration>,
+    ) -> Result<Vec<u8>, String> {
+        if input.len().max(program.len()) > JSON_BYTES_MAX {
+            return Err(format!("an argument is larger than {JSON_BYTES_MAX} bytes"));
+        }
+        let longest = self.default_timeout.max(JQ_TIMEOUT_MAX);
+        let timeout = timeout.unwrap_or(self.default_timeout);
+        let timeout = timeout.clamp(Duration::from_millis(1), longest);
+        let reply = self.with_process(|process| match process.select(program)? {
+            Ok(()) => process.request(INPUT, input, timeout),
+            Err(refusal) => Ok(Err(refusal)),
+        });
+        reply?
+    }
+
+    /// Refuses only what does not compile: a process that cannot start says nothing about that.
+    pub(crate) fn check(&self, program: &str) -> Result<(), String> {
+        let reply = self.with_process(|process| process.select(program));
+        reply.unwrap_or(Ok(()))
+    }
+
+    /// Calls `exchange` with a process, which is killed if that fails.
+    fn with_process<T>(
+        &self,
+        exchange: impl FnOnce(&mut Process) -> Result<T, String>,
+    ) -> Result<T, String> {
+        let mut process = loop {
+            let Some(mut process) = self.idle().pop() else {
+                let started = Process::start(self.arguments);
+                break started.map_err(|error| format!("cannot start a process: {error}"))?;
+            };
+            if matches!(process.child.try_wait(), Ok(None)) {
+                break process;
+            }
+        };
+        let reply = exchange(&mut process)?;
+        let mut idle = self.idle();
+        if idle.len() < JQ_IDLE_MAX {
+            idle.push(process);
+        }
+        Ok(reply)
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<Process>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The outer error means that the process is unusable. The inner one is the program's.
+type Reply<T> = Result<Result<T, String>, String>;
+
+#[derive(Debug)]
+struct Process {
+    child: Child,
+    socket: UnixStream,
+    /// The program that it uses.
+    program: Option<String>,
+}
+
+impl Process {
+    fn start(arguments: &[&str]) -> io::Result<Self> {
+        let (socket, remote) = UnixStream::pair()?;
+        socket.set_write_timeout(Some(JQ_START_MAX))?;
+        // This path stays valid when an upgrade replaces the file.
+        let child = Command::new("/proc/self/exe")
+            .arg0("skein")
+            .args(arguments)
+            .env_clear()
+            .current_dir("/")
+            .stdin(OwnedFd::from(remote))
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()?;
+        Ok(Self {
+            child,
+            socket,
+            program: None,
+        })
+    }
+
+    fn select(&mut self, program: &str) -> Reply<()> {
+        if self.program.as_deref() == Some(program) {
+            return Ok(Ok(()));
+        }
+        let reply = self.request(PROGRAM, program.as_bytes(), JQ_START_MAX)?;
+        self.program = reply.is_ok().then(|| program.to_owned());
+        Ok(reply.map(drop))
+    }
+
+    /// The reply is written at once when it is complete, so the socket's timeout bounds the work.
+    fn request(&mut self, tag: u8, bytes: &[u8], timeout: Duration) -> Reply<Vec<u8>> {
+        let socket = &mut self.socket;
+        let sent = socket.set_read_timeout(Some(timeout));
+        let sent = sent.and_then(|()| write_frame(socket, tag, bytes));
+        match sent.and_then(|()| read_frame(socket)) {
+            Ok((SUCCESS, bytes)) => Ok(Ok(bytes)),
+            Ok((_, message)) => Ok(Err(String::from_utf8_lossy(&message).into_owned())),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Err(format!(
+                "the program exceeded its time limit of {} ms",
+                timeout.as_millis()
+            )),
+            Err(_) => Err(format!(
+                "the process ended: the program recursed too deeply or needed more than {} MiB",
+                JQ_MEMORY_BYTES_MAX >> 20
+            )),
+        }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // Both fail only if the process has already been reaped.
+        _ = self.child.kill();
+        _ = self.child.wait();
+    }
+}

@@ -1,0 +1,212 @@
+//! The compiled schemas, by name.
+
+use core::fmt;
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use serde::Deserialize;
+use serde_json::Value as Json;
+use shard_rules::{Context, EvalError, Formats, SchemaRef, Value};
+
+use crate::JqPool;
+use crate::avro::Avro;
+use crate::binary::abridged;
+use crate::json_schema::JsonSchema;
+use crate::limits::{COMPILER_STACK_BYTES, SOURCE_BYTES_MAX, SOURCE_DEPTH_MAX};
+use crate::protobuf::Protobuf;
+
+/// Why a schema is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("schema `{schema}`: {message}")]
+pub struct Error {
+    /// The schema's name.
+    pub schema: String,
+    /// What is wrong with it.
+    pub message: String,
+}
+
+/// An immutable set of schemas, with Sparkplug B. Clones share the schemas.
+#[derive(Clone)]
+pub struct Registry {
+    schemas: BTreeMap<String, Arc<Schema>>,
+    sparkplug: &'static Schema,
+    jq: Option<Arc<JqPool>>,
+}
+
+enum Schema {
+    Protobuf(Protobuf),
+    Avro(Avro),
+    Json(JsonSchema),
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with `type` and `source`")]
+struct Document {
+    r#type: String,
+    source: String,
+    #[serde(default, rename = "description")]
+    _description: String,
+}
+
+impl Registry {
+    /// Compiles the documents of `schema_registry.schemas`: `{type, source, description}` by name.
+    ///
+    /// # Errors
+    ///
+    /// The first schema that is malformed or exceeds a [limit](crate::limits).
+    pub fn compile<'a>(
+        documents: impl IntoIterator<Item = (&'a str, &'a Json)>,
+    ) -> Result<Self, Error> {
+        let mut registry = Self::default();
+        for (name, document) in documents {
+            let schema = on_large_stack(|| Schema::compile(document)).map_err(|message| Error {
+                schema: name.to_owned(),
+                message: abridged(message),
+            })?;
+            registry.schemas.insert(name.to_owned(), Arc::new(schema));
+        }
+        Ok(registry)
+    }
+
+    /// The registry with `jq` available.
+    #[must_use]
+    pub fn with_jq(self, pool: Arc<JqPool>) -> Self {
+        let jq = Some(pool);
+        Self { jq, ..self }
+    }
+
+    fn schema(&self, wanted: SchemaRef<'_>) -> Result<&Schema, EvalError> {
+        let Some(name) = wanted.name else {
+            return Ok(self.sparkplug);
+        };
+        let problem = match self.schemas.get(name).map(Arc::as_ref) {
+            Some(Schema::Avro(_) | Schema::Json(_)) if wanted.message.is_some() => {
+                "is not a Protobuf schema, so it takes no message type"
+            }
+            Some(schema) => return Ok(schema),
+            None => "does not exist",
+        };
+        let message = abridged(format_args!("schema `{name}` {problem}"));
+        Err(EvalError::Schema(message.into()))
+    }
+}
+
+impl Default for Registry {
+    /// Only Sparkplug B.
+    fn default() -> Self {
+        static SPARKPLUG: OnceLock<Schema> = OnceLock::new();
+        let sparkplug = SPARKPLUG.get_or_init(|| {
+            let schema = Protobuf::compile(include_str!("sparkplug_b.proto"));
+            Schema::Protobuf(schema.expect("the built-in schema is valid"))
+        });
+        Self {
+            schemas: BTreeMap::new(),
+            sparkplug,
+            jq: None,
+        }
+    }
+}
+
+impl fmt::Debug for Registry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.schemas.keys()).finish()
+    }
+}
+
+impl Formats for Registry {
+    fn decode<'a>(
+        &'a self,
+        cx: &Context<'a>,
+        schema: SchemaRef<'_>,
+        bytes: &'a [u8],
+    ) -> Result<Value<'a>, EvalError> {
+        match self.schema(schema)? {
+            Schema::Protobuf(protobuf) => protobuf.decode(cx, schema.message, bytes),
+            Schema::Avro(avro) => avro.decode(cx, bytes),
+            Schema::Json(json) => json.validated(cx, bytes),
+        }
+    }
+
+    fn encode<'a>(
+        &'a self,
+        cx: &Context<'a>,
+        schema: SchemaRef<'_>,
+        value: Value<'a>,
+    ) -> Result<&'a [u8], EvalError> {
+        match self.schema(schema)? {
+            Schema::Protobuf(protobuf) => protobuf.encode(cx, schema.message, value),
+            Schema::Avro(avro) => avro.encode(cx, value),
+            Schema::Json(json) => {
+                let text = cx.to_json(&value)?;
+                json.validated(cx, text).map(|_| text)
+            }
+        }
+    }
+
+    fn jq(
+        &self,
+        program: &str,
+        input: &[u8],
+        timeout: Option<Duration>,
+    ) -> Result<Vec<u8>, String> {
+        let pool = self.jq.as_ref().ok_or("not available here")?;
+        pool.run(program, input, timeout)
+    }
+
+    fn check_jq(&self, program: &str) -> Result<(), String> {
+        self.jq.as_ref().map_or(Ok(()), |pool| pool.check(program))
+    }
+}
+
+impl Schema {
+    fn compile(document: &Json) -> Result<Self, String> {
+        let document = Document::deserialize(document).map_err(|error| error.to_string())?;
+        let source = document.source.as_str();
+        if source.len() > SOURCE_BYTES_MAX {
+            return Err(format!("`source` is longer than {SOURCE_BYTES_MAX} bytes"));
+        }
+        match document.r#type.as_str() {
+            "protobuf" => Protobuf::compile(source).map(Self::Protobuf),
+            "avro" => Avro::compile(&parse(source)?).map(Self::Avro),
+            "json" => JsonSchema::compile(&parse(source)?).map(Self::Json),
+            other => Err(format!(
+                "`type` must be `protobuf`, `avro` or `json`, found `{other}`"
+            )),
+        }
+    }
+}
+
+/// The libraries recurse with large frames, so the caller's stack may not suffice.
+fn on_large_stack(
+    compile: impl FnOnce() -> Result<Schema, String> + Send,
+) -> Result<Schema, String> {
+    std::thread::scope(|scope| {
+        let builder = std::thread::Builder::new().stack_size(COMPILER_STACK_BYTES);
+        match builder
+            .spawn_scoped(scope, compile)
+            .map(std::thread::ScopedJoinHandle::join)
+        {
+            Ok(Ok(result)) => result,
+            Ok(Err(_)) => Err("the schema compiler failed".to_owned()),
+            Err(error) => Err(format!("cannot start a thread: {error}")),
+        }
+    })
+}
+
+fn parse(source: &str) -> Result<Json, String> {
+    fn depth(json: &Json) -> usize {
+        match json {
+            Json::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
+            Json::Object(members) => 1 + members.values().map(depth).max().unwrap_or(0),
+            _ => 0,
+        }
+    }
+    match serde_json::from_str(source) {
+        Ok(json) if depth(&json) <= SOURCE_DEPTH_MAX => Ok(json),
+        Ok(_) => Err(format!(
+            "`source` is nested more than {SOURCE_DEPTH_MAX} levels deep"
+        )),
+        Err(error) => Err(format!("`source` is not JSON: {error}")),
+    }
+}

@@ -1,0 +1,11 @@
+//! The integration tests of this crate, linked into one program.
+
+#![cfg(test)]
+
+mod bounds;
+mod cases;
+mod fixture;
+mod jq;
+mod reference;
+mod schemas;
+mod sparkplug;
