@@ -1,0 +1,5 @@
+//! The integration tests of this crate, linked into one program.
+
+mod corpus;
+mod lwm2m;
+mod messages;
