@@ -36,13 +36,21 @@ mod transports;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::process::ExitCode;
 
+use anyhow::Context as _;
 use broker_cli::{Cli, Command, Escaped, Outcome};
 use broker_control::chance;
 use clap::Parser as _;
 
 fn main() -> ExitCode {
     allocator::use_small_pages();
-    match command(Cli::parse().into_command()) {
+    // The broker starts this command itself, so help and completions do not list it.
+    let result = if std::env::args_os().skip(1).eq(["jq-worker"]) {
+        let served = broker_formats::run_jq_worker().map(|()| Outcome::Done);
+        served.context("jq-worker is only for a running broker")
+    } else {
+        command(Cli::parse().into_command())
+    };
+    match result {
         Ok(outcome) => outcome.into(),
         Err(error) => {
             // Nobody is left to tell if this fails too.

@@ -115,6 +115,8 @@ impl Process {
             .arg0("skein")
             .args(arguments)
             .env_clear()
+            // By default the allocator starts with 1 GiB, which the memory limit would not cover.
+            .env("MIMALLOC_ARENA_RESERVE", "32MiB")
             .current_dir("/")
             .stdin(OwnedFd::from(remote))
             .stdout(Stdio::null())
