@@ -44,12 +44,21 @@ pub trait Connector: Sized + Send + Sync + 'static {
     fn new(settings: Self::Settings) -> Result<Self, Error>;
 
     /// Connects. [`Connector::check`] follows at once, so a lazy client need not do any I/O here.
-    async fn connect(&self) -> Result<Self::Connection, String>;
+    async fn connect(&self, identity: &Identity) -> Result<Self::Connection, String>;
 
     /// The health check. It runs periodically, and after a request has asked for a retry.
     ///
     /// If it fails, the connection is dropped and a new one is made, with back-off.
     async fn check(&self, connection: &Self::Connection) -> Result<(), String>;
+}
+
+/// Who connects: the parts of a client ID or an object name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Identity {
+    /// The name of this node.
+    pub node: String,
+    /// The name of the connector, without its type.
+    pub connector: String,
 }
 
 /// The connection of the connector `C`.
@@ -71,6 +80,9 @@ pub trait Action: Sized + Send + Sync + 'static {
     ///
     /// The first invalid parameter.
     fn new(parameters: Self::Parameters, connector: &Self::Connector) -> Result<Self, Error>;
+
+    /// Takes the name of the action, without its type. It is called right after [`Action::new`].
+    fn named(&mut self, _name: &str) {}
 
     /// The defaults for `resource_opts`.
     fn batching(&self) -> Batching;

@@ -16,7 +16,7 @@ pub struct Entry {
     pub key: u64,
     /// When it was appended, in Unix milliseconds.
     pub created_ms: u64,
-    /// The ID of the rule.
+    /// The ID of the rule. It is empty in an entry that another action passed on as a fallback.
     pub rule: Arc<str>,
     /// The output, as `shard_rules::Output::encode` wrote it.
     pub output: Bytes,

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use serde_json::Value;
 use shard_rules::Output;
 
-use crate::contract::{Action, Batching, Connector, Failure, Inlet, Settings, Source};
+use crate::contract::{Action, Batching, Connector, Failure, Identity, Inlet, Settings, Source};
 use crate::setting::{json_schema, parse, shown};
 use crate::{Entry, Error};
 
@@ -27,12 +27,15 @@ type Built<T> = Result<(Arc<T>, Value), Error>;
 pub(crate) struct Kind {
     pub(crate) name: &'static str,
     pub(crate) title: &'static str,
-    pub(crate) connector: Part<fn(&Value) -> Built<dyn AnyConnector>>,
+    pub(crate) connector: Part<BuildConnector>,
     pub(crate) action: Option<Part<Build<dyn AnyAction>>>,
     pub(crate) source: Option<Part<Build<dyn AnySource>>>,
 }
 
-type Build<T> = fn(&Value, &dyn AnyConnector) -> Built<T>;
+type BuildConnector = fn(&Value) -> Built<dyn AnyConnector>;
+
+/// Builds from a name, parameters and a connector.
+pub(crate) type Build<T> = fn(&str, &Value, &dyn AnyConnector) -> Built<T>;
 
 /// The connector, the action or the source of a kind.
 pub(crate) struct Part<F> {
@@ -65,8 +68,9 @@ impl Kind {
 impl<C: Connector> Builder<C> {
     pub(crate) fn action<A: Action<Connector = C>>(mut self) -> Self {
         self.0.action = Some(Part {
-            build: |parameters, connector| {
-                let (action, shown) = build(parameters, |it| A::new(it, cast(connector)))?;
+            build: |name, parameters, connector| {
+                let (mut action, shown) = build(parameters, |it| A::new(it, cast(connector)))?;
+                action.named(name);
                 Ok((Arc::new(action), shown))
             },
             schema: json_schema::<A::Parameters>,
@@ -76,7 +80,7 @@ impl<C: Connector> Builder<C> {
 
     pub(crate) fn source<S: Source<Connector = C>>(mut self) -> Self {
         self.0.source = Some(Part {
-            build: |parameters, connector| {
+            build: |_, parameters, connector| {
                 let (source, shown) = build(parameters, |it| S::new(it, cast(connector)))?;
                 Ok((Arc::new(source), shown))
             },
@@ -108,14 +112,14 @@ fn cast<T: Any>(value: &dyn Any) -> &T {
 /// Any [`Connector`].
 #[async_trait]
 pub(crate) trait AnyConnector: Any + Send + Sync {
-    async fn open(&self) -> Result<AnyConnection, String>;
+    async fn open(&self, identity: &Identity) -> Result<AnyConnection, String>;
     async fn health(&self, connection: &AnyConnection) -> Result<(), String>;
 }
 
 #[async_trait]
 impl<C: Connector> AnyConnector for C {
-    async fn open(&self) -> Result<AnyConnection, String> {
-        Ok(Arc::new(self.connect().await?))
+    async fn open(&self, identity: &Identity) -> Result<AnyConnection, String> {
+        Ok(Arc::new(self.connect(identity).await?))
     }
 
     async fn health(&self, connection: &AnyConnection) -> Result<(), String> {

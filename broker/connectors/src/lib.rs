@@ -3,17 +3,34 @@
 //! A *connector* is a connection with its health, an *action* writes through it, and a *source*
 //! reads through it. Each kind implements the [`contract`] with the types in [`setting`], and is
 //! listed in `kinds.rs`. Batching, retry, ordering, time-outs and metrics are outside the kinds.
+//!
+//! [`Plan::compile`] validates all settings, and [`Bridges::apply`] runs a plan against a [`Host`].
+//!
+//! Invariants:
+//!
+//! - An entry is released only after the target confirmed it, or after it failed for good and its
+//!   fallback actions ran.
+//! - Entries with the same key are first sent in the order of their positions.
+//! - An action holds a bounded window of its buffer in memory; see [`limits`].
 
 pub mod contract;
 pub mod http_client;
+pub mod limits;
 pub mod setting;
 
+mod dial;
 mod error;
 #[cfg(test)]
 mod harness;
 mod host;
+mod http;
 mod kind;
 mod kinds;
+mod mqtt;
+mod plan;
+mod runtime;
 
 pub use error::Error;
 pub use host::{Buffer, Depth, Entry, Host, Outcome, SourceMessage};
+pub use plan::{BufferFull, BufferPolicy, Plan, Probe, Role, schemas};
+pub use runtime::{Bridges, Metrics, Report, Status};

@@ -1,6 +1,7 @@
 //! JSON Schemas of settings, from which the dashboard draws its forms.
 
 use serde_json::{Map, Value, json};
+use utoipa::openapi::{ObjectBuilder, RefOr, Schema, SchemaFormat, Type};
 
 use super::{parse, shown};
 use crate::contract::Settings;
@@ -19,10 +20,20 @@ pub(crate) fn json_schema<S: Settings>() -> Value {
     schema
 }
 
+/// The schema of a string in a `format` of ours.
+pub(super) fn string(format: &str) -> RefOr<Schema> {
+    let string = ObjectBuilder::new().schema_type(Type::String);
+    string
+        .format(Some(SchemaFormat::Custom(format.to_owned())))
+        .into()
+}
+
 /// Replaces references by their targets, and "null or T" by T.
 fn flatten(schema: &mut Value, named: &Map<String, Value>) {
     if let Some(items) = schema.as_array_mut() {
-        items.iter_mut().for_each(|item| flatten(item, named));
+        for item in items {
+            flatten(item, named);
+        }
     }
     let Some(members) = schema.as_object_mut() else {
         return;
@@ -42,7 +53,9 @@ fn flatten(schema: &mut Value, named: &Map<String, Value>) {
             .next()
             .and_then(|it| named.get(it))
             .cloned();
-        inner.iter_mut().for_each(|inner| flatten(inner, named));
+        if let Some(inner) = &mut inner {
+            flatten(inner, named);
+        }
     } else if let Some(Value::Array(choices)) = members.get_mut("oneOf") {
         choices.retain(|choice| choice["type"] != "null");
         if choices.len() == 1 {

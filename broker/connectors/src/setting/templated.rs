@@ -3,16 +3,25 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use shard_rules::{Output, Template};
-use utoipa::ToSchema;
+use utoipa::openapi::{RefOr, Schema};
+use utoipa::{PartialSchema, ToSchema};
 
 /// Text with `${...}` placeholders for the fields of a rule's output.
-#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(try_from = "Value", into = "Value")]
-#[schema(value_type = String, format = "template")]
 pub struct Templated {
     /// A string, or a number or a boolean, which stands for its text.
     written: Value,
     template: Template,
+}
+
+/// A part of a template.
+#[derive(Clone, Debug)]
+pub enum Piece {
+    /// Literal text.
+    Text(String),
+    /// One placeholder.
+    Placeholder(Templated),
 }
 
 impl Templated {
@@ -37,6 +46,30 @@ impl Templated {
     #[must_use]
     pub const fn template(&self) -> &Template {
         &self.template
+    }
+
+    /// Its literal text and its placeholders, in order, for an action that escapes or binds values.
+    #[must_use]
+    pub fn pieces(&self) -> Vec<Piece> {
+        let source = self.source();
+        let (mut pieces, mut rest) = (Vec::new(), source.as_str());
+        while let Some(start) = rest.find("${") {
+            pieces.extend((start > 0).then(|| Piece::Text(rest[..start].to_owned())));
+            rest = &rest[start..];
+            // A quoted key may contain a brace: the placeholder is the shortest prefix that compiles.
+            let mut prefixes = rest.match_indices('}').map(|(end, _)| &rest[..=end]);
+            let found = prefixes.find_map(|it| Some((it, Self::try_from(Value::from(it)).ok()?)));
+            let Some((text, placeholder)) = found else {
+                break;
+            };
+            pieces.push(match text {
+                "${$}" => Piece::Text("$".to_owned()),
+                _ => Piece::Placeholder(placeholder),
+            });
+            rest = &rest[text.len()..];
+        }
+        pieces.extend((!rest.is_empty()).then(|| Piece::Text(rest.to_owned())));
+        pieces
     }
 
     /// The bytes for `output`.
@@ -75,6 +108,14 @@ impl TryFrom<Value> for Templated {
         Ok(Self { written, template })
     }
 }
+
+impl PartialSchema for Templated {
+    fn schema() -> RefOr<Schema> {
+        super::schema::string("template")
+    }
+}
+
+impl ToSchema for Templated {}
 
 impl From<Templated> for Value {
     fn from(templated: Templated) -> Self {

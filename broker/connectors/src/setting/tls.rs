@@ -9,7 +9,8 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::openapi::{RefOr, Schema};
+use utoipa::{PartialSchema, ToSchema};
 
 use super::REDACTED;
 use super::secret::read_file;
@@ -46,9 +47,8 @@ pub enum Verify {
 }
 
 /// The path of a PEM file, or PEM text. A private key given as text is never shown again.
-#[derive(Clone, Deserialize, Serialize, ToSchema)]
+#[derive(Clone, Deserialize, Serialize)]
 #[serde(try_from = "String", into = "String")]
-#[schema(value_type = String, format = "pem")]
 pub struct Pem {
     path: Option<String>,
     text: String,
@@ -82,6 +82,14 @@ impl TryFrom<String> for Pem {
         })
     }
 }
+
+impl PartialSchema for Pem {
+    fn schema() -> RefOr<Schema> {
+        super::schema::string("pem")
+    }
+}
+
+impl ToSchema for Pem {}
 
 impl From<Pem> for String {
     fn from(pem: Pem) -> Self {
@@ -119,8 +127,7 @@ impl Tls {
         let provider = Arc::new(crypto::ring::default_provider());
         // For libraries that build a configuration of their own.
         _ = CryptoProvider::clone(&provider).install_default();
-        let name = self.server_name_indication.clone();
-        let name = name.filter(|name| !name.is_empty() && name != "disable");
+        let name = self.server_name().map(str::to_owned);
         let name = name.map(ServerName::try_from).transpose();
         let verifier = Verifier {
             roots: (self.verify == Verify::Peer)
@@ -147,6 +154,13 @@ impl Tls {
             (Some(_), None) => Err(Error::new("ssl.keyfile", "required with `certfile`")),
             (None, Some(_)) => Err(Error::new("ssl.certfile", "required with `keyfile`")),
         }
+    }
+
+    /// `server_name_indication`, if it names a server.
+    #[must_use]
+    pub fn server_name(&self) -> Option<&str> {
+        let name = self.server_name_indication.as_deref();
+        name.filter(|&name| !name.is_empty() && name != "disable")
     }
 
     fn roots(&self) -> Result<RootCertStore, Error> {

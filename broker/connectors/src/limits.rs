@@ -1,0 +1,72 @@
+//! The bounds of bridges.
+
+use core::time::Duration;
+
+/// Connectors, actions and sources, each.
+///
+/// Full: the configuration is refused.
+pub const BRIDGES_MAX: usize = 1024;
+
+/// Bytes of a name.
+///
+/// Full: the configuration is refused.
+pub const NAME_BYTES_MAX: usize = 128;
+
+/// Fallback actions of one action.
+///
+/// Full: the configuration is refused.
+pub const FALLBACKS_MAX: usize = 16;
+
+/// `batch_size`.
+///
+/// Full: the configuration is refused.
+pub const BATCH_ENTRIES_MAX: usize = 1_000_000;
+
+/// `batch_bytes`.
+///
+/// Full: the configuration is refused.
+pub const BATCH_BYTES_MAX: usize = 1 << 30;
+
+/// `inflight_window` and `pool_size`.
+///
+/// Full: the configuration is refused.
+pub const INFLIGHT_MAX: usize = 1024;
+
+/// Entries of an action in memory, unless its batches wait and need more to fill.
+///
+/// Full: the rest stays in the buffer until the oldest entry is finished.
+pub const WINDOW_ENTRIES: usize = 16 * 1024;
+
+/// Bytes of these entries, before rendering.
+///
+/// Full: the rest stays in the buffer until entries are finished.
+pub const WINDOW_BYTES: usize = 8 << 20;
+
+/// Bytes of a status message.
+///
+/// Full: the message is cut.
+pub const REASON_BYTES_MAX: usize = 1024;
+
+/// Threads of the runtime. There are no more than cores.
+///
+/// Full: bridges share them.
+pub const THREADS_MAX: usize = 4;
+
+/// The first pause before a retry. It doubles up to `health_check_interval` or [`PAUSE_MAX`].
+pub const PAUSE_FIRST: Duration = Duration::from_millis(100);
+
+/// The longest pause before a retry or a reconnect.
+pub const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// How long a probe may take.
+pub const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Bytes of a packet from a remote MQTT broker.
+///
+/// Full: an MQTT 5.0 broker does not send it; with an older one the connection fails.
+pub const MQTT_PACKET_BYTES_MAX: u32 = 16 << 20;
+
+/// Bytes that wait for the socket of an MQTT connection, or for the rules of its source.
+///
+/// Full: the connection takes no more messages until they have left.
+pub const MQTT_PENDING_BYTES_MAX: usize = 1 << 20;

@@ -1,0 +1,268 @@
+//! The MQTT connector: a client of a remote broker, over TCP, TLS, WebSocket or QUIC.
+
+mod link;
+mod publisher;
+mod subscriber;
+mod transport;
+
+use core::hash::{BuildHasher as _, Hasher as _};
+use core::num::{NonZeroU16, NonZeroU32};
+use std::hash::RandomState;
+
+use async_trait::async_trait;
+use futures_util::future::try_join_all;
+use link::Link;
+pub(crate) use publisher::Publisher;
+use publisher::Sender;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+pub(crate) use subscriber::Subscriber;
+use transport::Transport;
+use utoipa::ToSchema;
+use wire_mqtt::{Connect, Version};
+
+use crate::Error;
+use crate::contract::{Connector, Identity, Settings};
+use crate::limits::{INFLIGHT_MAX, MQTT_PACKET_BYTES_MAX};
+use crate::setting::{Interval, Secret, Tls};
+
+/// The longest client ID of MQTT 3.1.
+const V31_CLIENT_ID_BYTES: usize = 23;
+
+/// A remote MQTT broker.
+#[derive(Debug, Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct MqttSettings {
+    /// `host:port`, or a URL with the scheme `mqtt`, `mqtts`, `ws`, `wss` or `quic`.
+    server: String,
+    /// Protocol version: `v3` is MQTT 3.1, `v4` is 3.1.1, and `v5` is 5.0.
+    #[serde(default)]
+    proto_ver: Protocol,
+    /// User name.
+    username: Option<String>,
+    /// Password.
+    password: Option<Secret>,
+    /// The start of all client IDs. Default: `skein`.
+    clientid_prefix: Option<String>,
+    /// Start sources with a clean session. If false, the remote broker queues during an outage.
+    #[serde(default = "yes")]
+    clean_start: bool,
+    /// How long an MQTT 5.0 broker keeps a source's session if `clean_start` is false.
+    #[serde(default = "seconds::<604_800>")]
+    session_expiry_interval: Interval,
+    /// Keep alive interval.
+    #[serde(default = "seconds::<60>")]
+    keepalive: Interval,
+    /// Time limit for opening a connection.
+    #[serde(default = "seconds::<10>")]
+    connect_timeout: Interval,
+    /// Number of connections that actions publish on. Each source has one more.
+    #[serde(default = "count::<8>")]
+    pool_size: u16,
+    /// Maximum number of unacknowledged messages that each connection sends.
+    #[serde(default = "count::<32>")]
+    max_inflight: u16,
+    /// Connect as a bridge (MQTT 3.1 and 3.1.1), so that the broker keeps the RETAIN flag.
+    #[serde(default)]
+    bridge_mode: bool,
+    /// TLS settings. The schemes `mqtts`, `wss` and `quic` imply `enable`.
+    #[serde(default)]
+    ssl: Tls,
+    #[serde(default, rename = "retry_interval", skip_serializing)]
+    _retry_interval: Value,
+}
+
+const fn yes() -> bool {
+    true
+}
+
+const fn seconds<const N: u64>() -> Interval {
+    Interval::seconds(N)
+}
+
+const fn count<const N: u16>() -> u16 {
+    N
+}
+
+impl Settings for MqttSettings {
+    const EXAMPLE: &'static str = r#"{"server": "127.0.0.1:1883"}"#;
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum Protocol {
+    V3,
+    #[default]
+    V4,
+    V5,
+}
+
+pub(crate) struct Mqtt {
+    settings: MqttSettings,
+    transport: Transport,
+}
+
+/// The connections that actions publish on.
+pub(crate) struct Pool {
+    node: String,
+    senders: Vec<Sender>,
+}
+
+#[async_trait]
+impl Connector for Mqtt {
+    type Settings = MqttSettings;
+    type Connection = Pool;
+
+    fn new(settings: MqttSettings) -> Result<Self, Error> {
+        let require =
+            |holds: bool, key, message| holds.then_some(()).ok_or(Error::new(key, message));
+        let pool_size = usize::from(settings.pool_size);
+        require(
+            (1..=INFLIGHT_MAX).contains(&pool_size),
+            "pool_size",
+            "must be from 1 to 1024",
+        )?;
+        require(
+            settings.max_inflight > 0,
+            "max_inflight",
+            "must be at least 1",
+        )?;
+        let keepalive = settings.keepalive.0.as_secs();
+        require(
+            (1..=65_535).contains(&keepalive),
+            "keepalive",
+            "must be from 1s to 65535s",
+        )?;
+        let connector = Self {
+            transport: Transport::new(&settings.server, &settings.ssl)?,
+            settings,
+        };
+        let client_id = connector.client_id("", None);
+        let packet = wire_mqtt::Packet::Connect(connector.connect_packet(&client_id, true));
+        let encoded = packet.encode(connector.version(), &mut Vec::new());
+        encoded
+            .map_err(|error| Error::new("", format!("invalid credentials or prefix: {error}")))?;
+        Ok(connector)
+    }
+
+    async fn connect(&self, identity: &Identity) -> Result<Pool, String> {
+        let open = async |_| {
+            let link = self.open(&identity.connector, None).await?;
+            Ok::<_, String>(Sender::spawn(link))
+        };
+        Ok(Pool {
+            node: identity.node.clone(),
+            senders: try_join_all((0..self.settings.pool_size).map(open)).await?,
+        })
+    }
+
+    /// Each connection watches itself with the keep alive.
+    async fn check(&self, pool: &Pool) -> Result<(), String> {
+        pool.senders.iter().try_for_each(Sender::check)
+    }
+}
+
+impl Mqtt {
+    /// Connects as `name`. With a `node`, it resumes that node's session; otherwise it starts clean.
+    async fn open(&self, name: &str, node: Option<&str>) -> Result<Link, String> {
+        let client_id = self.client_id(name, node);
+        let connect = self.connect_packet(&client_id, node.is_none());
+        let link = Box::pin(Link::open(
+            &self.transport,
+            &connect,
+            self.settings.max_inflight,
+        ));
+        let limit = self.settings.connect_timeout;
+        let opened = tokio::time::timeout(limit.0, link).await;
+        opened.unwrap_or_else(|_| Err(format!("no CONNACK within {limit}")))
+    }
+
+    const fn version(&self) -> Version {
+        match self.settings.proto_ver {
+            Protocol::V3 => Version::V31,
+            Protocol::V4 => Version::V311,
+            Protocol::V5 => Version::V5,
+        }
+    }
+
+    /// `prefix:name:node`, or with a random end, so that it takes over no other connection.
+    fn client_id(&self, name: &str, node: Option<&str>) -> String {
+        let prefix = self.settings.clientid_prefix.as_deref().unwrap_or("skein");
+        let end = node.map_or_else(|| format!("{:012x}", random() >> 16), str::to_owned);
+        let id = format!("{prefix}:{name}:{end}");
+        if self.settings.proto_ver != Protocol::V3 || id.len() <= V31_CLIENT_ID_BYTES {
+            return id;
+        }
+        // FNV-1a, which stays the same in every release.
+        let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+        let hash = id.bytes().fold(0xcbf2_9ce4_8422_2325, step);
+        let start = &id[..id.floor_char_boundary(V31_CLIENT_ID_BYTES - 16)];
+        format!("{start}{hash:016x}")
+    }
+
+    fn connect_packet<'a>(&'a self, client_id: &'a str, clean_start: bool) -> Connect<'a> {
+        let (settings, version) = (&self.settings, self.version());
+        let password = settings.password.as_ref().map(|it| it.expose().as_bytes());
+        let mut connect = Connect {
+            is_bridge: settings.bridge_mode && version != Version::V5,
+            clean_start,
+            keep_alive_s: settings
+                .keepalive
+                .0
+                .as_secs()
+                .try_into()
+                .unwrap_or(u16::MAX),
+            username: settings.username.as_deref().filter(|it| !it.is_empty()),
+            password: password.filter(|it| !it.is_empty()),
+            ..Connect::new(version, client_id)
+        };
+        if version == Version::V5 {
+            let expiry = settings.session_expiry_interval.0.as_secs();
+            let expiry = expiry.try_into().unwrap_or(u32::MAX);
+            connect.properties.session_expiry_interval_s = (!clean_start).then_some(expiry);
+            connect.properties.maximum_packet_size = NonZeroU32::new(MQTT_PACKET_BYTES_MAX);
+            connect.properties.receive_maximum = NonZeroU16::new(1024);
+        }
+        connect
+    }
+}
+
+fn random() -> u64 {
+    RandomState::new().build_hasher().finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::harness::connector;
+
+    #[test]
+    fn only_the_client_id_of_a_resumed_session_is_stable() {
+        let mqtt: Mqtt = connector(&json!({"server": "h"})).unwrap();
+        assert_eq!(mqtt.client_id("in", Some("n@h")), "skein:in:n@h");
+        assert_ne!(mqtt.client_id("in", None), mqtt.client_id("in", None));
+        let old: Mqtt = connector(&json!({"server": "h", "proto_ver": "v3"})).unwrap();
+        let id = |name| old.client_id(name, Some("skein@127.0.0.1"));
+        assert_eq!((id("one").len(), id("one")), (23, id("one")));
+        assert_ne!(id("one"), id("other"));
+    }
+
+    #[test]
+    fn invalid_settings_are_refused() {
+        for (settings, expected) in [
+            (json!({"server": "http://h"}), "server: "),
+            (json!({"server": "mqtt://h/path"}), "server: "),
+            (json!({"server": "ws://h/a b"}), "server: "),
+            (json!({"server": "h", "keepalive": "0s"}), "keepalive: "),
+            (
+                json!({"server": "h", "password": "p"}),
+                "invalid credentials",
+            ),
+        ] {
+            let error = connector::<Mqtt>(&settings).err().unwrap().to_string();
+            assert!(error.starts_with(expected), "{error}");
+        }
+    }
+}

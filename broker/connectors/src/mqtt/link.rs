@@ -1,0 +1,251 @@
+//! One MQTT connection: drives a [`Client`] over a transport.
+
+use core::time::Duration;
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use serde_json::{Map, Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use wire_client::{Acknowledge, Client, Delivery, Event, Settings, State, VerbError};
+use wire_framing::{Subprotocol, UpgradeRequest, WebSocketClient};
+use wire_message::Instant;
+use wire_mqtt::{Connect, PacketId, PayloadFormat, ReasonCode};
+
+use super::transport::{Reader, Transport, Writer};
+use crate::SourceMessage;
+use crate::http_client::describe;
+use crate::limits::{MQTT_PACKET_BYTES_MAX, MQTT_PENDING_BYTES_MAX};
+use crate::runtime::now_ms;
+
+/// Bytes of one read.
+const READ_BYTES: usize = 16 * 1024;
+
+/// What the broker sent.
+pub(super) enum Incoming {
+    Published(PacketId, ReasonCode),
+    Subscribed(ReasonCode),
+    Message(Option<PacketId>, SourceMessage),
+}
+
+pub(super) struct Link {
+    client: Client,
+    /// What has arrived, oldest first. The caller takes it after every turn.
+    pub(super) incoming: VecDeque<Incoming>,
+    reader: Reader,
+    writer: Writer,
+    websocket: Option<WebSocketClient>,
+    input: Vec<u8>,
+    /// Bytes since the last whole packet. MQTT 3.1.1 cannot announce a maximum packet size.
+    partial: usize,
+    /// MQTT packets that are not yet framed for the transport.
+    packets: Vec<u8>,
+    output: Vec<u8>,
+    needs_flush: bool,
+    epoch: tokio::time::Instant,
+}
+
+impl Link {
+    /// Connects, and waits for the CONNACK.
+    pub(super) async fn open(
+        transport: &Transport,
+        connect: &Connect<'_>,
+        inflight_max: u16,
+    ) -> Result<Self, String> {
+        let (reader, writer) = transport.open().await?;
+        let mut output = Vec::new();
+        let websocket = transport.websocket.as_ref().map(|(host, path)| {
+            let request = UpgradeRequest {
+                host,
+                path,
+                subprotocol: Subprotocol::Mqtt,
+                headers: &[],
+            };
+            WebSocketClient::connect(&request, super::random(), &mut output)
+        });
+        let mut link = Self {
+            client: Client::new(Settings {
+                acknowledge: Acknowledge::ByCaller,
+                inflight_max,
+                aliases_max: 0,
+            }),
+            incoming: VecDeque::new(),
+            reader,
+            writer,
+            websocket,
+            input: vec![0; READ_BYTES],
+            partial: 0,
+            packets: Vec::new(),
+            output,
+            needs_flush: false,
+            epoch: tokio::time::Instant::now(),
+        };
+        let sent = link.write(|client, now, out| client.connect(connect, now, out));
+        sent.map_err(|error| error.to_string())?;
+        while link.client.state() != State::Connected {
+            link.turn().await?;
+        }
+        Ok(link)
+    }
+
+    /// Calls a method of the client that writes a packet. Later turns send it.
+    pub(super) fn write<T>(
+        &mut self,
+        verb: impl FnOnce(&mut Client, Instant, &mut Vec<u8>) -> Result<T, VerbError>,
+    ) -> Result<T, VerbError> {
+        let now = self.now();
+        verb(&mut self.client, now, &mut self.packets)
+    }
+
+    /// Whether the transport keeps up with what is written.
+    pub(super) const fn has_room(&self) -> bool {
+        self.packets.len() + self.output.len() < MQTT_PENDING_BYTES_MAX
+    }
+
+    /// Waits for one read, write or time-out, and handles it. Cancel-safe.
+    pub(super) async fn turn(&mut self) -> Result<(), String> {
+        match &mut self.websocket {
+            None => self.output.append(&mut self.packets),
+            Some(websocket) if websocket.is_open() && !self.packets.is_empty() => {
+                websocket.send(&self.packets, &mut self.output);
+                self.packets.clear();
+            }
+            Some(_) => {}
+        }
+        let due = self.client.next_timeout();
+        let pause = due.map_or(Duration::from_hours(1), |due| due.since(self.now()));
+        let (writer, output) = (&mut self.writer, &self.output);
+        let must_write = !output.is_empty() || self.needs_flush;
+        // A peer that sends and does not read must not fill the output with acknowledgements.
+        let may_read = output.len() < MQTT_PENDING_BYTES_MAX + MQTT_PACKET_BYTES_MAX as usize;
+        let write = async {
+            if output.is_empty() {
+                writer.flush().await.map(|()| 0)
+            } else {
+                writer.write(output).await
+            }
+        };
+        let lost = |error: std::io::Error| format!("connection lost: {}", describe(&error));
+        tokio::select! {
+            count = self.reader.read(&mut self.input), if may_read => match count.map_err(lost)? {
+                0 => Err("the broker closed the connection".to_owned()),
+                count => self.receive(count),
+            },
+            count = write, if must_write => {
+                let count = count.map_err(lost)?;
+                self.output.drain(..count);
+                self.needs_flush = count > 0;
+                Ok(())
+            }
+            () = tokio::time::sleep(pause) => {
+                let result = self.client.handle_timeout(self.now(), &mut self.packets);
+                result.map_err(|error| error.to_string())
+            }
+        }
+    }
+
+    fn receive(&mut self, count: usize) -> Result<(), String> {
+        let now = self.now();
+        let (mut bytes, mut plain, mut end) = (&self.input[..count], Vec::new(), None);
+        if let Some(websocket) = &mut self.websocket {
+            let closed = websocket.receive(bytes, &mut plain, &mut self.output);
+            let closed = closed.map_err(|error| format!("WebSocket: {error}"))?;
+            end = closed.map(|_| "the broker closed the WebSocket".to_owned());
+            bytes = &plain;
+        }
+        self.partial += bytes.len();
+        let (incoming, partial) = (&mut self.incoming, &mut self.partial);
+        let handled = self
+            .client
+            .handle_input(bytes, now, &mut self.packets, |event| {
+                *partial = 0;
+                end = take(&event, incoming).or(end.take());
+            });
+        handled.map_err(|error| error.to_string())?;
+        if self.partial > MQTT_PACKET_BYTES_MAX as usize {
+            return Err(format!(
+                "the broker sent a packet of over {MQTT_PACKET_BYTES_MAX} bytes"
+            ));
+        }
+        end.map_or(Ok(()), Err)
+    }
+
+    fn now(&self) -> Instant {
+        Instant::ZERO + self.epoch.elapsed()
+    }
+}
+
+/// Queues what `event` brings. Returns the reason if it ends the connection.
+fn take(event: &Event<'_>, incoming: &mut VecDeque<Incoming>) -> Option<String> {
+    match event {
+        Event::Refused(connack) => {
+            let reason = reason(connack.reason, connack.properties.reason_string);
+            return Some(format!("the broker refused the connection: {reason}"));
+        }
+        Event::Disconnected(disconnect) => {
+            let reason = reason(disconnect.reason, disconnect.properties.reason_string);
+            return Some(format!("the broker disconnected: {reason}"));
+        }
+        Event::Published(id, code) => incoming.push_back(Incoming::Published(*id, *code)),
+        Event::Subscribed(suback) => incoming.extend(suback.codes.iter().map(Incoming::Subscribed)),
+        Event::Delivered(delivery) => {
+            incoming.push_back(Incoming::Message(
+                delivery.publish.packet_id,
+                message(delivery),
+            ));
+        }
+        Event::Abandoned(_)
+        | Event::Auth(_)
+        | Event::Connected(_)
+        | Event::Pong
+        | Event::Received(..)
+        | Event::Released(_)
+        | Event::Stray(..)
+        | Event::Unsubscribed(_) => {}
+    }
+    None
+}
+
+/// A reason code with the broker's own text.
+pub(super) fn reason(code: ReasonCode, text: Option<&str>) -> String {
+    let text = text.map(|text| format!(": {text}")).unwrap_or_default();
+    format!("{code:?} (0x{:02X}){text}", code.byte())
+}
+
+fn message(Delivery { topic, publish }: &Delivery<'_>) -> SourceMessage {
+    let properties = &publish.properties;
+    let pairs = || properties.user_properties.iter();
+    let user: Map<_, _> = pairs()
+        .map(|(key, value)| (key.to_owned(), value.into()))
+        .collect();
+    let listed: Vec<_> = pairs()
+        .map(|(key, value)| json!({"key": key, "value": value}))
+        .collect();
+    let mut pub_props = json!({
+        "User-Property": user,
+        "User-Property-Pairs": (!listed.is_empty()).then_some(listed),
+        "Content-Type": properties.content_type,
+        "Correlation-Data": properties.correlation_data.map(String::from_utf8_lossy),
+        "Message-Expiry-Interval": properties.expiry_interval_s,
+        "Payload-Format-Indicator":
+            properties.payload_format.map(|it| u8::from(it == PayloadFormat::Text)),
+        "Response-Topic": properties.response_topic.map(wire_message::TopicRef::as_str),
+    });
+    if let Value::Object(members) = &mut pub_props {
+        members.retain(|_, value| !value.is_null());
+    }
+    let columns = [
+        ("topic", topic.as_str().into()),
+        ("qos", publish.qos.bits().into()),
+        ("retain", publish.retain.into()),
+        ("dup", publish.dup.into()),
+        ("pub_props", pub_props),
+        ("message_received_at", now_ms().into()),
+    ];
+    SourceMessage {
+        payload: Bytes::copy_from_slice(publish.payload),
+        columns: columns
+            .into_iter()
+            .map(|(key, value)| (key.to_owned(), value))
+            .collect(),
+    }
+}

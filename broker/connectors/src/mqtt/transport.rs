@@ -1,0 +1,115 @@
+//! The byte stream to a remote broker.
+
+use core::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use core::time::Duration;
+use std::sync::Arc;
+
+use quinn::crypto::rustls::QuicClientConfig;
+use rustls::ClientConfig;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::setting::{Tls, host_and_port};
+use crate::{Error, dial};
+
+/// Well below the idle time-out of QUIC, which is 30 seconds by default.
+const QUIC_KEEP_ALIVE: Duration = Duration::from_secs(5);
+
+pub(super) type Reader = Box<dyn AsyncRead + Send + Sync + Unpin>;
+pub(super) type Writer = Box<dyn AsyncWrite + Send + Sync + Unpin>;
+
+/// A validated `server` setting.
+pub(super) struct Transport {
+    host: String,
+    port: u16,
+    /// The name to send in the TLS handshake.
+    server_name: String,
+    security: Security,
+    /// The `Host` header and the path, for WebSocket.
+    pub(super) websocket: Option<(String, String)>,
+}
+
+enum Security {
+    None,
+    Tls(Arc<ClientConfig>),
+    Quic(Arc<QuicClientConfig>),
+}
+
+impl Transport {
+    pub(super) fn new(server: &str, ssl: &Tls) -> Result<Self, Error> {
+        let invalid = |message: &str| Error::new("server", message);
+        let (scheme, rest) = server.trim().split_once("://").unwrap_or(("mqtt", server));
+        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        let (is_secure, default_port) = match scheme {
+            "mqtt" | "tcp" if !ssl.enable => (false, 1883),
+            "mqtt" | "tcp" | "mqtts" | "ssl" => (true, 8883),
+            "ws" if !ssl.enable => (false, 80),
+            "ws" | "wss" => (true, 443),
+            "quic" => (true, 14567),
+            _ => return Err(invalid("the scheme must be mqtt, mqtts, ws, wss or quic")),
+        };
+        let (host, port) = host_and_port(authority, default_port).map_err(|it| invalid(&it))?;
+        let is_websocket = scheme.starts_with("ws");
+        if (!is_websocket && path.len() > 1) || !path.bytes().all(|it| it.is_ascii_graphic()) {
+            return Err(invalid("only WebSocket takes a path, in printable ASCII"));
+        }
+        let security = match is_secure.then(|| ssl.client()).transpose()? {
+            Some(mut config) if scheme == "quic" => {
+                config.alpn_protocols = vec![b"mqtt".to_vec()];
+                let config = QuicClientConfig::try_from(config);
+                Security::Quic(Arc::new(config.map_err(|error| Error::new("ssl", error))?))
+            }
+            Some(config) => Security::Tls(Arc::new(config)),
+            None => Security::None,
+        };
+        let path = if path.is_empty() { "/mqtt" } else { path };
+        Ok(Self {
+            server_name: ssl.server_name().unwrap_or(&host).to_owned(),
+            websocket: is_websocket.then(|| (authority.to_owned(), path.to_owned())),
+            host,
+            port,
+            security,
+        })
+    }
+
+    pub(super) async fn open(&self) -> Result<(Reader, Writer), String> {
+        match &self.security {
+            Security::None => {
+                let (reader, writer) = dial::tcp(&self.host, self.port).await?.into_split();
+                Ok((Box::new(reader), Box::new(writer)))
+            }
+            Security::Tls(config) => {
+                let stream = dial::tcp(&self.host, self.port).await?;
+                let stream = dial::tls(stream, Arc::clone(config), &self.server_name).await?;
+                let (reader, writer) = tokio::io::split(stream);
+                Ok((Box::new(reader), Box::new(writer)))
+            }
+            Security::Quic(config) => {
+                let opened = self.open_quic(Arc::clone(config)).await;
+                opened.map_err(|it| format!("cannot connect to {}:{}: {it}", self.host, self.port))
+            }
+        }
+    }
+
+    /// Opens one bidirectional stream. The streams keep the connection and its socket alive.
+    async fn open_quic(
+        &self,
+        config: Arc<QuicClientConfig>,
+    ) -> Result<(Reader, Writer), Box<dyn core::error::Error + Send + Sync>> {
+        let addresses = tokio::net::lookup_host((self.host.as_str(), self.port)).await?;
+        // A wrong address fails only by time-out, so there is one attempt, on IPv4 if possible.
+        let remote = addresses.min_by_key(SocketAddr::is_ipv6);
+        let remote = remote.ok_or("the name has no address")?;
+        let local = match remote {
+            SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
+            SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),
+        };
+        let mut transport = quinn::TransportConfig::default();
+        transport.keep_alive_interval(Some(QUIC_KEEP_ALIVE));
+        let mut config = quinn::ClientConfig::new(config);
+        config.transport_config(Arc::new(transport));
+        let endpoint = quinn::Endpoint::client(local)?;
+        let connection = endpoint.connect_with(config, remote, &self.server_name)?;
+        let (writer, reader) = connection.await?.open_bi().await?;
+        Ok((Box::new(reader), Box::new(writer)))
+    }
+}

@@ -1,0 +1,143 @@
+//! Runs an action: reads its buffer, and distributes the entries over lanes by their keys.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use tokio::sync::{OwnedMutexGuard, mpsc};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::backoff::{Backoff, within};
+use super::connector::Line;
+use super::lane::Lane;
+use super::metrics::Counters;
+use super::unit::{Health, shortened};
+use super::window::Window;
+use super::{Status, lock};
+use crate::Host;
+use crate::limits::{BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, WINDOW_BYTES, WINDOW_ENTRIES};
+use crate::plan::{ActionPlan, Dispatch};
+
+/// The shortest time between two log events about the failed entries of one action.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A running action.
+pub(super) struct Producer {
+    pub(super) plan: Arc<ActionPlan>,
+    pub(super) line: Arc<Line>,
+    pub(super) host: Arc<dyn Host>,
+    pub(super) counters: Arc<Counters>,
+    pub(super) window: Arc<Window>,
+    /// The result of the action's own health check.
+    pub(super) health: Health,
+    pub(super) problems: Mutex<Problems>,
+}
+
+/// What currently goes wrong in an action.
+#[derive(Default)]
+pub(super) struct Problems {
+    /// Why each lane retries; `None` is the reader of the buffer.
+    retrying: BTreeMap<Option<usize>, String>,
+    logged: Option<Instant>,
+}
+
+impl Producer {
+    /// Runs until it is aborted. `turn` is free again when all lanes have stopped too.
+    pub(super) async fn run(self: Arc<Self>, turn: OwnedMutexGuard<()>) {
+        let turn = Arc::new(turn);
+        let mut tasks = JoinSet::new();
+        let lanes = (0..self.plan.batching.inflight).map(|index| {
+            // The window bounds these queues.
+            let (sender, queue) = mpsc::unbounded_channel();
+            let (lane, turn) = (Lane::new(Arc::clone(&self), index), Arc::clone(&turn));
+            tasks.spawn(async move {
+                let _turn = turn;
+                lane.run(queue).await;
+            });
+            sender
+        });
+        let lanes: Vec<_> = lanes.collect();
+        tokio::join!(self.distribute(&lanes), self.check_health());
+    }
+
+    /// The action's own status, given that its connector is connected.
+    pub(super) fn status(&self) -> (Status, String) {
+        match lock(&self.problems).retrying.values().next() {
+            Some(reason) => (Status::Disconnected, reason.clone()),
+            None => self.health.current(),
+        }
+    }
+
+    /// Records why `lane` retries, or that it no longer does.
+    pub(super) fn set_retrying(&self, lane: Option<usize>, reason: Option<&str>) {
+        let retrying = &mut lock(&self.problems).retrying;
+        match reason {
+            Some(reason) => retrying.insert(lane, shortened(reason)),
+            None => retrying.remove(&lane),
+        };
+    }
+
+    /// Logs why an entry failed, unless another was logged recently.
+    pub(super) fn log_failure(&self, reason: &str) {
+        let logged = &mut lock(&self.problems).logged;
+        if logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            *logged = Some(Instant::now());
+            let (action, reason) = (&self.plan.header.id, shortened(reason));
+            tracing::warn!(code = "action_failed", %action, %reason, "An action could not deliver a message");
+        }
+    }
+
+    async fn distribute(&self, lanes: &[mpsc::UnboundedSender<crate::Entry>]) {
+        let batching = self.plan.batching;
+        // Batches that wait must be able to fill, while one more is being sent.
+        let waiting = if batching.time.is_zero() {
+            0
+        } else {
+            batching.inflight + 1
+        };
+        let entries = (batching.size * waiting).clamp(WINDOW_ENTRIES, 2 * BATCH_ENTRIES_MAX);
+        let bytes = (batching.bytes * waiting).clamp(WINDOW_BYTES, 2 * BATCH_BYTES_MAX);
+        let mut reader = self.window.reader(entries, bytes);
+        let mut backoff = Backoff::new(self.plan.header.health);
+        let mut turn = 0;
+        loop {
+            let result = reader.read().await;
+            self.set_retrying(None, result.as_ref().err().map(String::as_str));
+            let Ok(entries) = result else {
+                backoff.pause().await;
+                continue;
+            };
+            for entry in entries {
+                turn += 1;
+                let key = match self.plan.options.dispatch_strategy {
+                    Dispatch::PerClientid => entry.key,
+                    Dispatch::Random => turn,
+                };
+                let index = usize::try_from(key % lanes.len() as u64).unwrap_or_default();
+                _ = lanes[index].send(entry);
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    async fn check_health(&self) {
+        let options = self.plan.header.health;
+        let mut backoff = Backoff::new(options);
+        loop {
+            let connection = self.line.connection().await;
+            let check = self.plan.action.health(&connection);
+            if let Err(reason) = within(options.health_check_timeout.0, check).await {
+                self.health.set(Status::Disconnected, &reason);
+                backoff.pause().await;
+                continue;
+            }
+            self.health.set(Status::Connected, "");
+            backoff = Backoff::new(options);
+            tokio::select! {
+                () = sleep(options.health_check_interval.0) => {}
+                () = self.line.lost(&connection) => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Keeps a connector connected, and shares its connection.
+
+use std::sync::Arc;
+
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep};
+
+use super::Status;
+use super::backoff::{Backoff, within};
+use super::unit::Health;
+use crate::contract::Identity;
+use crate::kind::AnyConnection;
+use crate::limits::{PAUSE_FIRST, PAUSE_MAX};
+use crate::plan::ConnectorPlan;
+
+/// A running connector, as its actions and sources see it.
+pub(super) struct Line {
+    pub(super) plan: Arc<ConnectorPlan>,
+    pub(super) health: Health,
+    connection: watch::Sender<Option<AnyConnection>>,
+    suspect: Notify,
+}
+
+impl Line {
+    pub(super) fn new(plan: Arc<ConnectorPlan>) -> Self {
+        Self {
+            plan,
+            health: Health::default(),
+            connection: watch::Sender::new(None),
+            suspect: Notify::new(),
+        }
+    }
+
+    /// Waits until there is a connection.
+    pub(super) async fn connection(&self) -> AnyConnection {
+        let mut changes = self.connection.subscribe();
+        loop {
+            let current = changes.borrow_and_update().clone();
+            if let Some(connection) = current {
+                return connection;
+            }
+            _ = changes.changed().await;
+        }
+    }
+
+    /// Waits until `connection` has been given up.
+    pub(super) async fn lost(&self, connection: &AnyConnection) {
+        let is_same = |current: &AnyConnection| Arc::ptr_eq(current, connection);
+        let mut changes = self.connection.subscribe();
+        _ = changes
+            .wait_for(|it| !it.as_ref().is_some_and(is_same))
+            .await;
+    }
+
+    /// Asks for a health check ahead of time.
+    pub(super) fn suspect(&self) {
+        self.suspect.notify_one();
+    }
+
+    pub(super) async fn run(self: Arc<Self>, identity: Identity) {
+        let options = self.plan.header.health;
+        let mut backoff = Backoff::new(options);
+        // The connection must be dropped inside the runtime, also when this task is aborted.
+        let _close = Close(&self);
+        loop {
+            let reason = match open(&self.plan, &identity).await {
+                Ok(connection) => {
+                    let since = Instant::now();
+                    self.health.set(Status::Connected, "");
+                    self.connection.send_replace(Some(Arc::clone(&connection)));
+                    let reason = self.watch(&connection).await;
+                    self.connection.send_replace(None);
+                    if since.elapsed() > PAUSE_MAX {
+                        backoff = Backoff::new(options);
+                    }
+                    reason
+                }
+                Err(reason) => reason,
+            };
+            self.health.set(Status::Disconnected, &reason);
+            backoff.pause().await;
+        }
+    }
+
+    /// Runs health checks until one fails, and returns why.
+    async fn watch(&self, connection: &AnyConnection) -> String {
+        let options = self.plan.header.health;
+        loop {
+            tokio::select! {
+                () = sleep(options.health_check_interval.0) => {}
+                // The pause joins the requests of many failing batches into one check.
+                () = self.suspect.notified() => sleep(PAUSE_FIRST).await,
+            }
+            let check = self.plan.connector.health(connection);
+            if let Err(reason) = within(options.health_check_timeout.0, check).await {
+                return reason;
+            }
+        }
+    }
+}
+
+struct Close<'a>(&'a Line);
+
+impl Drop for Close<'_> {
+    fn drop(&mut self) {
+        self.0.connection.send_replace(None);
+    }
+}
+
+/// Connects, and runs the first health check.
+pub(super) async fn open(
+    plan: &ConnectorPlan,
+    identity: &Identity,
+) -> Result<AnyConnection, String> {
+    within(plan.header.health.health_check_timeout.0, async {
+        let connection = plan.connector.open(identity).await?;
+        plan.connector.health(&connection).await?;
+        Ok(connection)
+    })
+    .await
+}

@@ -1,0 +1,135 @@
+//! Which entries of a buffer are in memory, and which of them are finished.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+
+use tokio::sync::Notify;
+
+use super::lock;
+use crate::{Buffer, Depth, Entry};
+
+/// The part of a buffer that has been read and not released.
+///
+/// Entries finish out of order, and the buffer releases only from its start. The window outlives a
+/// change of the action, so that finished entries are not sent again.
+pub(super) struct Window {
+    buffer: Arc<dyn Buffer>,
+    state: Mutex<State>,
+    freed: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    /// Positions in order, and whether each is finished. The first is never finished.
+    entries: VecDeque<(u64, bool)>,
+    finished: u64,
+    /// Bytes of the unfinished entries that the current reader has admitted.
+    bytes: usize,
+    released: u64,
+}
+
+/// Reads the unfinished entries of a window once, in order.
+pub(super) struct Reader<'a> {
+    window: &'a Window,
+    next: u64,
+    entries_max: usize,
+    bytes_max: usize,
+}
+
+impl Window {
+    pub(super) fn new(buffer: Arc<dyn Buffer>) -> Self {
+        Self {
+            buffer,
+            state: Mutex::default(),
+            freed: Notify::new(),
+        }
+    }
+
+    /// Starts at the oldest unfinished entry. What a former reader returned must have been dropped.
+    pub(super) fn reader(&self, entries_max: usize, bytes_max: usize) -> Reader<'_> {
+        let mut state = lock(&self.state);
+        state.bytes = 0;
+        Reader {
+            window: self,
+            next: state.released,
+            entries_max,
+            bytes_max,
+        }
+    }
+
+    /// Marks `entries` finished, and releases as much of the buffer as possible.
+    pub(super) fn finish(&self, entries: &[Entry]) {
+        let mut state = lock(&self.state);
+        for entry in entries {
+            if let Ok(at) = state.find(entry.position) {
+                state.entries[at].1 = true;
+                state.finished += 1;
+                state.bytes = state.bytes.saturating_sub(entry.output.len());
+            }
+        }
+        let before = state.released;
+        while let Some(&(position, true)) = state.entries.front() {
+            state.entries.pop_front();
+            state.finished -= 1;
+            state.released = position + 1;
+        }
+        if state.released != before {
+            self.buffer.release(state.released);
+        }
+        self.freed.notify_one();
+    }
+
+    /// The depth of the buffer, without the entries that are finished.
+    pub(super) fn depth(&self) -> Depth {
+        let state = lock(&self.state);
+        let mut depth = self.buffer.depth();
+        depth.entries = depth.entries.saturating_sub(state.finished);
+        depth
+    }
+}
+
+impl State {
+    fn find(&self, position: u64) -> Result<usize, usize> {
+        self.entries.binary_search_by_key(&position, |it| it.0)
+    }
+}
+
+impl Reader<'_> {
+    /// Waits for room in the window and for entries in the buffer. The result may be empty.
+    pub(super) async fn read(&mut self) -> Result<Vec<Entry>, String> {
+        let Window {
+            buffer,
+            state,
+            freed,
+        } = self.window;
+        let (count, bytes) = loop {
+            if let Some(room) = self.room() {
+                break room;
+            }
+            freed.notified().await;
+        };
+        let mut entries = buffer.read(self.next, count, bytes).await?;
+        let mut state = lock(state);
+        entries.retain(|entry| {
+            self.next = entry.position + 1;
+            match state.find(entry.position) {
+                Ok(at) if state.entries[at].1 => return false,
+                Ok(_) => {}
+                Err(_) if entry.position < state.released => return false,
+                Err(at) => state.entries.insert(at, (entry.position, false)),
+            }
+            state.bytes += entry.output.len();
+            true
+        });
+        Ok(entries)
+    }
+
+    /// How many entries and bytes to read, if any.
+    fn room(&self) -> Option<(usize, usize)> {
+        let state = lock(&self.window.state);
+        let (Ok(read) | Err(read)) = state.find(self.next);
+        let count = self.entries_max.saturating_sub(read).min(4096);
+        let bytes = self.bytes_max.saturating_sub(state.bytes).min(1 << 20);
+        (count > 0 && bytes > 0).then_some((count, bytes))
+    }
+}

@@ -1,0 +1,80 @@
+"""Drives connectors, actions, sources and rules through the API."""
+
+import json
+import urllib.error
+
+from broker import Broker, until
+
+# Short pauses between retries and health checks.
+QUICK = {"health_check_interval": "200ms"}
+
+
+def call(broker: Broker, method: str, path: str, body=None):
+    """The error status (200 for any success) and the JSON of the response."""
+    try:
+        text = broker.ask(method, f"/api/v5{path}", body, timeout=30)
+    except urllib.error.HTTPError as error:
+        return error.code, json.loads(error.read())
+    return 200, json.loads(text) if text else None
+
+
+def ok(broker: Broker, method: str, path: str, body=None):
+    """The JSON of a response that must be a success."""
+    status, answer = call(broker, method, path, body)
+    assert status == 200, answer
+    return answer
+
+
+def connector(broker: Broker, kind: str, settings: dict, name: str = "c") -> dict:
+    broker.expect_log("bridge_down")
+    return ok(broker, "POST", "/connectors", {"type": kind, "name": name, "resource_opts": QUICK} | settings)
+
+
+def action(broker: Broker, kind: str, parameters: dict, name: str = "a", options=None, **more) -> dict:
+    """Creates an action on the connector `c`. `options` are its `resource_opts`."""
+    body = {"type": kind, "name": name, "connector": "c", "parameters": parameters}
+    return ok(broker, "POST", "/actions", body | {"resource_opts": QUICK | (options or {})} | more)
+
+
+def source(broker: Broker, kind: str, parameters: dict, name: str = "s", **more) -> dict:
+    """Creates a source on the connector `c`."""
+    body = {"type": kind, "name": name, "connector": "c", "parameters": parameters, "resource_opts": QUICK}
+    return ok(broker, "POST", "/sources", body | more)
+
+
+def rule(broker: Broker, sql: str, *actions, name: str = "r") -> dict:
+    return ok(broker, "POST", "/rules", {"id": name, "sql": sql, "actions": list(actions)})
+
+
+def republish(topic: str, **more) -> dict:
+    """A rule action that republishes at QoS 1."""
+    return {"function": "republish", "args": {"topic": topic, "qos": 1} | more}
+
+
+def await_status(broker: Broker, path: str, status: str = "connected", reason: str = "") -> dict:
+    """Waits until `path`, such as `/actions/http:a`, has `status` with `reason` in its `status_reason`."""
+    seen = {}
+
+    def has_status():
+        seen["last"] = item = ok(broker, "GET", path)
+        return item["status"] == status and reason in item.get("status_reason", "")
+
+    until(has_status, seen, 40, pause=0.05)
+    return seen["last"]
+
+
+def await_metrics(broker: Broker, path: str, expected: dict) -> dict:
+    """Waits until the metrics of `path` have the `expected` values, and returns all of them."""
+    seen = {}
+
+    def has_values():
+        seen["last"] = metrics = ok(broker, "GET", f"{path}/metrics")["metrics"]
+        return expected.items() <= metrics.items()
+
+    until(has_values, (expected, seen), 60, pause=0.05)
+    return seen["last"]
+
+
+def alarms(broker: Broker) -> list[str]:
+    """The names of the active alarms."""
+    return [alarm["name"] for alarm in ok(broker, "GET", "/alarms?activated=true")["data"]]
