@@ -4,10 +4,15 @@
 //! acts as an MQTT 5 client of the engine. Sessions, authentication, ACL and storage are the engine's.
 //! Translators do no I/O: they get the time and randomness from a [`Context`] and write to it.
 
+pub mod coap;
 mod context;
 mod counter;
+pub mod lwm2m;
+pub mod mqtt_sn;
 mod translator;
+mod upstream;
 
 pub use context::{Context, Effects};
 pub use counter::Counter;
 pub use translator::{CommandError, Gateway, Route, Translator};
+pub use upstream::AddressValidation;

@@ -1,0 +1,392 @@
+//! One CoAP client: its connection, and its requests, which are served in order.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use wire_coap::{Code, Message};
+use wire_message::{Instant, Qos};
+use wire_mqtt::{FilterRequest, Packet, Publish, ReasonCode};
+
+use super::Coap;
+use super::endpoint::{Endpoint, Event};
+use super::identity::Identity;
+use super::limits::{
+    IDLE_TIME, OBSERVER_PING_INTERVAL, REQUEST_BYTES_MAX, REQUESTS_MAX, RETAINED_WAIT,
+};
+use super::reply::{self, code_of, refusal, response};
+use super::request::{Awaited, Operation, Refusal};
+use super::subscriptions::{Observation, Subscriptions};
+use crate::upstream::{self, Receipt, Upstream, earliest, is_due, success};
+use crate::{Context, Translator};
+
+/// The translator of one client.
+pub(super) struct Client {
+    settings: Arc<Coap>,
+    upstream: Upstream,
+    endpoint: Endpoint,
+    subscriptions: Subscriptions,
+    /// The head is being served.
+    requests: VecDeque<(Message, Operation)>,
+    awaited: Option<Awaited>,
+    identity: Identity,
+    heard_at: Instant,
+}
+
+impl Translator for Client {
+    fn receive(&mut self, bytes: &[u8], context: &mut Context<'_>) {
+        if context.is_new_address {
+            let Some(request) = reply::first_request(bytes, context) else {
+                return;
+            };
+            if !self.identity.has_token(&request) {
+                return reply::refuse_stranger(&request, Code::BAD_REQUEST, context);
+            }
+            context.rebind();
+        }
+        self.heard_at = context.now;
+        self.upstream.validate(self.settings.validation, context);
+        match self.endpoint.receive(bytes, context) {
+            Some(Event::Request(request)) => self.admit(request, context),
+            Some(Event::Response(message)) => self.endpoint.confirm(&message, false, context),
+            Some(Event::Reset(token)) => self.cancel(|one| one.token == token, context),
+            Some(Event::Rejected(id)) => self.cancel(|one| one.was_last_sent(id), context),
+            Some(Event::Acknowledged(_) | Event::TimedOut(_)) | None => {}
+        }
+        self.serve(context);
+    }
+
+    fn deliver(&mut self, packet: &Packet<'_>, context: &mut Context<'_>) {
+        self.upstream.deliver(packet, context.now);
+        self.upstream.validate(self.settings.validation, context);
+        match (packet, self.awaited) {
+            (Packet::Connack(connack), Some(Awaited::Connack)) => {
+                self.connected(connack.reason, context);
+            }
+            (Packet::Pubrec(ack), _) if !ack.reason.is_error() => {
+                context.mqtt(&Packet::Pubrel(success(ack.packet_id)));
+            }
+            (
+                Packet::Puback(ack) | Packet::Pubrec(ack) | Packet::Pubcomp(ack),
+                Some(Awaited::Ack(id)),
+            ) if ack.packet_id == id => {
+                self.finish(response(code_of(ack.reason, Code::CHANGED)), context);
+            }
+            (Packet::Suback(suback), Some(Awaited::Suback(id))) => {
+                let reason = suback.codes.iter().next();
+                self.subscribed(id, reason.unwrap_or(ReasonCode::UnspecifiedError), context);
+            }
+            (Packet::Publish(publish), Some(Awaited::Retained(id, _)))
+                if publish.retain
+                    && publish
+                        .properties
+                        .subscription_ids
+                        .iter()
+                        .any(|one| one == id) =>
+            {
+                Receipt::of(publish).send(context);
+                self.finish_read(Some(publish.payload), context);
+            }
+            (Packet::Publish(publish), _) => {
+                self.subscriptions
+                    .notify(publish, &mut self.endpoint, &self.settings, context);
+            }
+            (Packet::Pubrel(ack), _) => {
+                context.mqtt(&Packet::Pubcomp(success(ack.packet_id)));
+            }
+            (Packet::Disconnect(disconnect), Some(_)) => {
+                self.finish(
+                    response(code_of(disconnect.reason, Code::SERVICE_UNAVAILABLE)),
+                    context,
+                );
+                // The next request must not go to the connection that is ending.
+                self.upstream.disconnect(context);
+                self.forget();
+            }
+            _ => {}
+        }
+        self.serve(context);
+    }
+
+    fn disconnected(&mut self, context: &mut Context<'_>) {
+        self.upstream = Upstream::default();
+        self.forget();
+        while !self.requests.is_empty() {
+            self.finish(response(Code::SERVICE_UNAVAILABLE), context);
+        }
+    }
+
+    fn next_timeout(&self) -> Option<Instant> {
+        let timeouts = [
+            self.upstream.next_timeout(),
+            self.endpoint.next_timeout(),
+            self.subscriptions.next_timeout(),
+        ];
+        earliest([
+            earliest(timeouts),
+            self.retained_until(),
+            Some(self.silent_at()),
+        ])
+    }
+
+    fn handle_timeout(&mut self, context: &mut Context<'_>) {
+        let is_lost = self.endpoint.handle_timeout(context).is_some();
+        let is_silent = self.silent_at() <= context.now;
+        if is_lost || (is_silent && self.identity.token.is_some()) {
+            return context.close();
+        } else if is_silent && self.subscriptions.is_empty() {
+            self.upstream.disconnect(context);
+            return context.close();
+        } else if is_silent {
+            self.heard_at = context.now;
+            self.endpoint.ping(context);
+        }
+        self.upstream.handle_timeout(context);
+        self.subscriptions.handle_timeout(context.now);
+        if is_due(self.retained_until(), context.now) {
+            self.finish_read(None, context);
+        }
+        self.serve(context);
+    }
+}
+
+impl Client {
+    pub(super) fn new(settings: Arc<Coap>) -> Self {
+        Self {
+            settings,
+            upstream: Upstream::default(),
+            endpoint: Endpoint::default(),
+            subscriptions: Subscriptions::default(),
+            requests: VecDeque::new(),
+            awaited: None,
+            identity: Identity::default(),
+            heard_at: Instant::ZERO,
+        }
+    }
+
+    fn admit(&mut self, request: Message, context: &mut Context<'_>) {
+        let bytes = self
+            .requests
+            .iter()
+            .map(|(one, _)| one.encode().len())
+            .sum::<usize>();
+        let is_full = self.requests.len() == REQUESTS_MAX || bytes >= REQUEST_BYTES_MAX;
+        let refused = match Operation::of(&request, &self.settings) {
+            Ok(_) if is_full => (Code::SERVICE_UNAVAILABLE, "too many requests are waiting"),
+            Ok(operation) => {
+                self.requests.reserve_exact(1);
+                return self.requests.push_back((request, operation));
+            }
+            Err(refused) => refused,
+        };
+        self.refuse(&request, refused, context);
+    }
+
+    fn refuse(&mut self, request: &Message, (code, cause): Refusal, context: &mut Context<'_>) {
+        let answer = refusal(code, cause, context);
+        self.endpoint.respond(request, answer, context);
+    }
+
+    /// Starts requests until one must wait for the broker.
+    fn serve(&mut self, context: &mut Context<'_>) {
+        while self.awaited.is_none()
+            && !context.effects.abort
+            && let Some((request, operation)) = self.requests.pop_front()
+        {
+            match self.authenticate(&request, &operation, context) {
+                Ok(true) => self.start(request, operation, context),
+                Ok(false) => self.wait(Awaited::Connack, request, operation),
+                Err(refused) => self.refuse(&request, refused, context),
+            }
+        }
+        while context.effects.abort && !self.requests.is_empty() {
+            self.finish(response(Code::SERVICE_UNAVAILABLE), context);
+        }
+        self.endpoint.flush(context);
+    }
+
+    /// Whether the MQTT connection is the request's; if not, that one is being opened.
+    fn authenticate(
+        &mut self,
+        request: &Message,
+        operation: &Operation,
+        context: &mut Context<'_>,
+    ) -> Result<bool, Refusal> {
+        let is_open = self.upstream.is_open();
+        let Some(identity) =
+            self.identity
+                .replacement(request, operation, is_open, &self.settings)?
+        else {
+            return Ok(true);
+        };
+        if !self.upstream.connect(
+            identity.connect(),
+            self.settings.body_size_max + 1024,
+            context,
+        ) {
+            return Err((Code::BAD_REQUEST, "invalid clientid or username"));
+        }
+        self.forget();
+        self.identity = identity;
+        Ok(false)
+    }
+
+    fn connected(&mut self, reason: ReasonCode, context: &mut Context<'_>) {
+        self.awaited = None;
+        let mut answer = response(code_of(reason, Code::CREATED));
+        if reason.is_error() {
+            context.abort();
+        } else if matches!(self.requests.front(), Some((_, Operation::Connect))) {
+            let token = self.identity.token.insert(context.random() >> 1);
+            answer.payload = token.to_string().into_bytes();
+        } else {
+            return;
+        }
+        self.finish(answer, context);
+    }
+
+    fn start(&mut self, request: Message, operation: Operation, context: &mut Context<'_>) {
+        let Some(request) = self
+            .endpoint
+            .reassemble(request, self.settings.body_size_max, context)
+        else {
+            return;
+        };
+        let answer = match &operation {
+            Operation::Connect | Operation::Heartbeat => response(Code::CHANGED),
+            Operation::Disconnect => {
+                self.upstream.disconnect(context);
+                self.forget();
+                response(Code::DELETED)
+            }
+            Operation::Publish {
+                topic,
+                qos,
+                retain,
+                expiry_s,
+            } => {
+                let mut publish = Publish::new(topic.as_ref(), &request.payload);
+                (
+                    publish.qos,
+                    publish.retain,
+                    publish.properties.expiry_interval_s,
+                ) = (*qos, *retain, *expiry_s);
+                publish.packet_id = (*qos != Qos::AtMostOnce).then(|| self.upstream.next_id());
+                match (self.upstream.publish(&publish, context), publish.packet_id) {
+                    (false, _) => response(Code::REQUEST_ENTITY_TOO_LARGE),
+                    (true, None) => response(Code::CHANGED),
+                    (true, Some(id)) => return self.wait(Awaited::Ack(id), request, operation),
+                }
+            }
+            Operation::Cancel(filter) => {
+                self.cancel(|one| *one.filter == **filter, context);
+                response(Code::NO_CONTENT)
+            }
+            Operation::Observe(filter, _) if !self.subscriptions.has_room_for(filter) => {
+                refusal(Code::TOO_MANY_REQUESTS, "too many observations", context)
+            }
+            Operation::Observe(filter, qos) => {
+                let awaited = self.subscribe(filter, *qos, context);
+                return self.wait(awaited, request, operation);
+            }
+            Operation::Read(filter) => {
+                match self
+                    .subscriptions
+                    .next_block(&request, filter, &self.settings, context.now)
+                {
+                    Some(block) => block,
+                    None if filter.contains(['+', '#']) => response(Code::NOT_FOUND),
+                    None => {
+                        let qos = self
+                            .subscriptions
+                            .find(filter)
+                            .map_or(Qos::AtMostOnce, |one| one.qos);
+                        let awaited = self.subscribe(filter, qos, context);
+                        return self.wait(awaited, request, operation);
+                    }
+                }
+            }
+        };
+        self.endpoint.respond(&request, answer, context);
+    }
+
+    fn subscribe(&mut self, filter: &str, qos: Qos, context: &mut Context<'_>) -> Awaited {
+        let id = self.subscriptions.id_for(filter);
+        upstream::subscribe(
+            self.upstream.next_id(),
+            FilterRequest::new(filter, qos),
+            Some(id),
+            context,
+        );
+        Awaited::Suback(id)
+    }
+
+    fn subscribed(&mut self, id: u32, reason: ReasonCode, context: &mut Context<'_>) {
+        if reason.is_error() {
+            self.finish(response(code_of(reason, Code::CONTENT)), context);
+        } else if let Some((request, Operation::Observe(filter, qos))) = self.requests.front() {
+            let first = self
+                .subscriptions
+                .observe(request, filter, id, *qos, &self.settings);
+            self.finish(first, context);
+        } else {
+            self.awaited = Some(Awaited::Retained(id, context.now + RETAINED_WAIT));
+        }
+    }
+
+    fn finish_read(&mut self, body: Option<&[u8]>, context: &mut Context<'_>) {
+        let mut answer = response(Code::NOT_FOUND);
+        if let Some((request, Operation::Read(filter))) = self.requests.front() {
+            if self.subscriptions.find(filter).is_none() {
+                upstream::unsubscribe(self.upstream.next_id(), filter, context);
+            }
+            if let Some(body) = body {
+                answer =
+                    self.subscriptions
+                        .respond(request, filter, body, &self.settings, context.now);
+            }
+        }
+        self.finish(answer, context);
+    }
+
+    fn cancel(&mut self, is_meant: impl Fn(&Observation) -> bool, context: &mut Context<'_>) {
+        if let Some(observation) = self.subscriptions.remove(is_meant) {
+            self.endpoint.cancel(observation.token, context);
+            upstream::unsubscribe(self.upstream.next_id(), &observation.filter, context);
+        }
+    }
+
+    fn wait(&mut self, awaited: Awaited, request: Message, operation: Operation) {
+        self.awaited = Some(awaited);
+        self.requests.push_front((request, operation));
+    }
+
+    fn finish(&mut self, answer: Message, context: &mut Context<'_>) {
+        self.awaited = None;
+        if let Some((request, _)) = self.requests.pop_front() {
+            self.endpoint.respond(&request, answer, context);
+        }
+    }
+
+    /// Drops what belonged to the MQTT connection.
+    fn forget(&mut self) {
+        (self.identity.token, self.awaited, self.subscriptions) =
+            (None, None, Subscriptions::default());
+        self.endpoint.clear();
+    }
+
+    fn retained_until(&self) -> Option<Instant> {
+        let Some(Awaited::Retained(_, end)) = self.awaited else {
+            return None;
+        };
+        Some(end)
+    }
+
+    fn silent_at(&self) -> Instant {
+        self.heard_at
+            + match self.identity.token {
+                Some(_) => self.settings.heartbeat * 3 / 2,
+                None if self.subscriptions.is_empty() => IDLE_TIME,
+                None => OBSERVER_PING_INTERVAL,
+            }
+    }
+}

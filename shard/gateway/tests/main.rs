@@ -1,0 +1,8 @@
+//! The integration tests of this crate, linked into one program.
+
+#![cfg(test)]
+
+mod coap;
+mod lwm2m;
+mod mqtt_sn;
+mod world;
