@@ -30,6 +30,22 @@ mod mqtt;
 mod plan;
 mod runtime;
 
+// The kinds for databases and queues, and what they share.
+mod clickhouse;
+mod influxdb;
+mod json_template;
+#[cfg(feature = "kafka")]
+mod kafka;
+mod mongodb;
+mod mysql;
+mod postgresql;
+mod redis;
+#[cfg(feature = "s3")]
+mod s3;
+mod servers;
+mod skeleton;
+mod sql;
+
 pub use error::Error;
 pub use host::{Buffer, Depth, Entry, Host, Outcome, SourceMessage};
 pub use plan::{BufferFull, BufferPolicy, Plan, Probe, Role, schemas};

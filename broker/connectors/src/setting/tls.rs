@@ -160,7 +160,7 @@ impl Tls {
     #[must_use]
     pub fn server_name(&self) -> Option<&str> {
         let name = self.server_name_indication.as_deref();
-        name.filter(|&name| !name.is_empty() && name != "disable")
+        name.filter(|&name| !matches!(name, "" | "auto" | "disable"))
     }
 
     fn roots(&self) -> Result<RootCertStore, Error> {

@@ -1,0 +1,350 @@
+//! `ClickHouse`, through its HTTP interface with the format `JSONEachRow`.
+
+use core::num::NonZeroU8;
+
+use async_trait::async_trait;
+use reqwest::{Client, Url};
+use serde::{Deserialize, Serialize};
+use shard_rules::Output;
+use utoipa::ToSchema;
+
+use crate::contract::{Action, Batching, Connector, Failure, Identity, Settings};
+use crate::http_client::{Endpoint, exchange};
+use crate::json_template::{JsonTemplate, quoted};
+use crate::setting::{Interval, Secret, Templated, Tls};
+use crate::skeleton::{HOLE, Skeleton};
+use crate::sql::{find_word, mask};
+use crate::{Entry, Error};
+
+/// Error codes for a value that cannot be parsed, converted or stored, or that a constraint refuses.
+const REJECTED_CODES: [u32; 24] = [
+    6, 25, 26, 27, 38, 41, 53, 69, 70, 72, 117, 128, 130, 131, 190, 321, 349, 376, 407, 467, 469,
+    675, 676, 691,
+];
+
+/// Parts of messages whose codes have other causes too. A smaller batch has fewer partitions.
+const REJECTED_TEXTS: [&str; 2] = ["(at row ", "Too many partitions for single INSERT"];
+
+const FORMS: &str = "expected `INSERT INTO table FORMAT JSONEachRow` and an optional JSON \
+                     template, or `INSERT INTO table (columns) VALUES (values)`";
+
+/// A `ClickHouse` server.
+#[derive(Debug, Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ClickHouseSettings {
+    /// URL of the HTTP interface.
+    url: String,
+    /// Database name.
+    database: String,
+    /// User name.
+    #[serde(default = "default_username")]
+    username: String,
+    /// Password.
+    password: Option<Secret>,
+    /// Concurrent batches of each action, unless it sets `inflight_window`. Default: 1.
+    #[schema(value_type = Option<u8>, minimum = 1)]
+    pool_size: Option<NonZeroU8>,
+    /// Connection time-out.
+    #[serde(default = "default_connect_timeout")]
+    connect_timeout: Interval,
+    #[serde(default)]
+    ssl: Tls,
+}
+
+fn default_username() -> String {
+    "default".to_owned()
+}
+
+const fn default_connect_timeout() -> Interval {
+    Interval::seconds(15)
+}
+
+/// The rows to insert.
+#[derive(Debug, Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ClickHouseParameters {
+    /// `INSERT INTO table FORMAT JSONEachRow` and an optional JSON template (default: the whole
+    /// output), or `INSERT INTO table (columns) VALUES (values)` without expressions.
+    sql: Templated,
+}
+
+impl Settings for ClickHouseSettings {
+    const EXAMPLE: &'static str = r#"{"url": "http://127.0.0.1:8123", "database": "mqtt"}"#;
+}
+
+impl Settings for ClickHouseParameters {
+    const EXAMPLE: &'static str = r#"{"sql": "INSERT INTO messages FORMAT JSONEachRow"}"#;
+}
+
+/// The connector.
+pub(crate) struct ClickHouse {
+    endpoint: Endpoint,
+    settings: ClickHouseSettings,
+}
+
+/// Its HTTP client.
+pub(crate) struct Session {
+    client: Client,
+    url: Url,
+    username: String,
+    password: Secret,
+}
+
+#[async_trait]
+impl Connector for ClickHouse {
+    type Settings = ClickHouseSettings;
+    type Connection = Session;
+
+    fn new(settings: ClickHouseSettings) -> Result<Self, Error> {
+        let timeout = settings.connect_timeout.0;
+        let endpoint = Endpoint::new("url", &settings.url, &settings.ssl, timeout)?;
+        Ok(Self { endpoint, settings })
+    }
+
+    async fn connect(&self, _: &Identity) -> Result<Session, String> {
+        let mut url = self.endpoint.url().clone();
+        url.query_pairs_mut()
+            .append_pair("database", &self.settings.database)
+            .append_pair("input_format_skip_unknown_fields", "1");
+        Ok(Session {
+            client: self.endpoint.client()?,
+            url,
+            username: self.settings.username.clone(),
+            password: self.settings.password.clone().unwrap_or_default(),
+        })
+    }
+
+    async fn check(&self, session: &Session) -> Result<(), String> {
+        session.post("SELECT 1", "\n".to_owned()).await
+    }
+}
+
+impl Session {
+    async fn post(&self, query: &str, data: String) -> Result<(), String> {
+        let mut url = self.url.clone();
+        url.query_pairs_mut().append_pair("query", query);
+        let request = self.client.post(url).body(data);
+        let request = request.basic_auth(&self.username, Some(self.password.expose()));
+        match exchange(request).await? {
+            // An error can follow the status 200, if the server has already sent progress headers.
+            (_, body) if body.starts_with("Code: ") => Err(body),
+            (status, _) if status.is_success() => Ok(()),
+            (status, body) => Err(format!("HTTP {status}: {body}")),
+        }
+    }
+}
+
+/// The action.
+#[derive(Debug)]
+pub(crate) struct ClickHouseAction {
+    query: String,
+    row: JsonTemplate,
+    inflight: usize,
+}
+
+#[async_trait]
+impl Action for ClickHouseAction {
+    type Connector = ClickHouse;
+    type Parameters = ClickHouseParameters;
+    type Item = String;
+
+    fn new(parameters: ClickHouseParameters, connector: &ClickHouse) -> Result<Self, Error> {
+        let (insert, row) = compile(&parameters.sql).map_err(|error| Error::new("sql", error))?;
+        Ok(Self {
+            query: format!("{insert}FORMAT JSONEachRow"),
+            row,
+            inflight: connector
+                .settings
+                .pool_size
+                .map_or(1, NonZeroU8::get)
+                .into(),
+        })
+    }
+
+    /// Each insert creates a part on disk, so batches are large and not too frequent.
+    fn batching(&self) -> Batching {
+        Batching {
+            bytes: 8 << 20,
+            time: core::time::Duration::from_millis(200),
+            ..Batching::new(20_000, self.inflight)
+        }
+    }
+
+    fn render(&self, output: &Output<'_>, _: &Entry) -> Result<String, String> {
+        Ok(self.row.render(output)? + "\n")
+    }
+
+    async fn send(&self, session: &Session, rows: &[String]) -> Result<(), Failure> {
+        let posted = session.post(&self.query, rows.concat()).await;
+        posted.map_err(failure)
+    }
+
+    async fn check(&self, session: &Session) -> Result<(), String> {
+        session.post(&self.query, "\n".to_owned()).await
+    }
+}
+
+/// The statement up to `FORMAT` or `VALUES`, and the template of a row.
+fn compile(sql: &Templated) -> Result<(String, JsonTemplate), String> {
+    let Skeleton { text, fields } = Skeleton::new(sql)?;
+    let masked = mask(&text, true);
+    let format = find_word(&masked, "JSONEACHROW").and_then(|at| {
+        let before = masked[..at].trim_end().strip_suffix("FORMAT")?;
+        Some((before.len(), at + "JSONEACHROW".len()))
+    });
+    let (insert, row) = if let Some((start, end)) = format {
+        (&text[..start], text[end..].to_owned())
+    } else {
+        let (insert, values) = text.split_at(find_word(&masked, "VALUES").ok_or(FORMS)?);
+        (insert, values_as_json(insert, values)?)
+    };
+    if !masked.trim_start().starts_with("INSERT") || insert.contains(HOLE) {
+        return Err(FORMS.to_owned());
+    }
+    let row = if row.trim().is_empty() {
+        Skeleton::new(&Templated::literal("${.}"))?
+    } else {
+        Skeleton { text: row, fields }
+    };
+    Ok((insert.to_owned(), JsonTemplate::new(row)?))
+}
+
+fn values_as_json(insert: &str, values: &str) -> Result<String, String> {
+    let (columns, values) = (list(insert).ok_or(FORMS)?, list(values).ok_or(FORMS)?);
+    if columns.len() != values.len() {
+        return Err("the numbers of columns and values differ".to_owned());
+    }
+    let mut members = Vec::new();
+    for (column, value) in columns.into_iter().zip(values) {
+        let string = value
+            .strip_prefix('\'')
+            .and_then(|it| it.strip_suffix('\''));
+        let value = match string {
+            Some(text) if !text.contains(['\\', '\'']) => quoted(text).replace(r"\u0000", "\0"),
+            None if value == "\0" || value.parse::<f64>().is_ok() => value.to_owned(),
+            _ => {
+                return Err(format!(
+                    "the value of {column} must be a placeholder, a number or a string without \
+                     escapes: compute other values in the rule"
+                ));
+            }
+        };
+        members.push(format!(
+            "{}:{value}",
+            quoted(column.trim_matches(['`', '"']))
+        ));
+    }
+    Ok(format!("{{{}}}", members.join(",")))
+}
+
+/// The items between the outer parentheses of `sql`.
+fn list(sql: &str) -> Option<Vec<&str>> {
+    let masked = mask(sql, true);
+    let (mut start, mut depth) = (masked.find('(')? + 1, 0);
+    let inner = masked.get(start..masked.rfind(')')?)?;
+    let items = inner.split(|c| {
+        depth += i32::from(c == '(') - i32::from(c == ')');
+        c == ',' && depth == 0
+    });
+    let items = items.map(|item| {
+        let text = sql[start..][..item.len()].trim();
+        start += item.len() + 1;
+        text
+    });
+    Some(items.collect())
+}
+
+fn failure(message: String) -> Failure {
+    let code = message.strip_prefix("Code: ");
+    let code = code.and_then(|it| it.split(['.', ',']).next()?.parse().ok());
+    if code.is_some_and(|code| REJECTED_CODES.contains(&code))
+        || REJECTED_TEXTS.iter().any(|text| message.contains(text))
+        || message.starts_with("HTTP 413")
+    {
+        Failure::Rejected(message)
+    } else {
+        Failure::Retry(message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::harness::{action, render};
+
+    fn insert(sql: &str) -> Result<ClickHouseAction, Error> {
+        let settings = serde_json::from_str(ClickHouseSettings::EXAMPLE).unwrap();
+        action(&settings, &json!({"sql": sql}))
+    }
+
+    #[test]
+    fn every_form_becomes_json_each_row() {
+        for (sql, query, row) in [
+            (
+                "insert into t format JSONEachRow",
+                "insert into t",
+                r#"{"a":"'),\n","n":1}"#,
+            ),
+            (
+                r#"INSERT INTO t FORMAT JSONEachRow {"b": ${n}}"#,
+                "INSERT INTO t",
+                r#" {"b": 1}"#,
+            ),
+            (
+                "INSERT INTO t (`a`, b, c) VALUES ('(,${a}', ${n}, 2.5);",
+                "INSERT INTO t (`a`, b, c)",
+                r#"{"a":"(,'),\n","b":1,"c":2.5}"#,
+            ),
+        ] {
+            let action = insert(sql).unwrap();
+            assert_eq!(action.query, format!("{query} FORMAT JSONEachRow"));
+            let rendered = render(&action, &json!({"a": "'),\n", "n": 1}));
+            assert_eq!(rendered.unwrap(), format!("{row}\n"));
+        }
+    }
+
+    #[test]
+    fn a_statement_that_would_need_text_substitution_is_refused() {
+        for sql in [
+            "INSERT INTO ${table} FORMAT JSONEachRow",
+            "INSERT INTO t VALUES (${a})",
+            "INSERT INTO t (a) VALUES (f(${a}, 1))",
+            "INSERT INTO t (a) VALUES (${a}), (${b})",
+            "INSERT INTO t FORMAT CSV ${a}",
+            "SELECT 1 FORMAT JSONEachRow",
+        ] {
+            assert_eq!(insert(sql).unwrap_err().key, "sql", "{sql}");
+        }
+    }
+
+    #[test]
+    fn only_errors_that_a_row_causes_reject_it() {
+        for (message, is_rejected) in [
+            ("Code: 27. DB::Exception: Cannot parse input", true),
+            (
+                "Code: 49, e.displayText() = Unknown element 'x': (at row 1)",
+                true,
+            ),
+            (
+                "Code: 252. DB::Exception: Too many partitions for single INSERT block",
+                true,
+            ),
+            ("Code: 252. DB::Exception: Too many parts (300)", false),
+            (
+                "Code: 60, e.displayText() = Table mqtt.t doesn't exist",
+                false,
+            ),
+            ("Code: 516. DB::Exception: Authentication failed", false),
+            ("HTTP 502 Bad Gateway: ", false),
+        ] {
+            let failure = failure(message.to_owned());
+            assert_eq!(
+                matches!(failure, Failure::Rejected(_)),
+                is_rejected,
+                "{message}"
+            );
+        }
+    }
+}

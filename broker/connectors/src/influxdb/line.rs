@@ -1,0 +1,338 @@
+//! Templates for the line protocol. Values are escaped, or refused where it has no escape.
+
+use core::fmt::Write as _;
+use std::vec::IntoIter;
+
+use serde::{Deserialize, Serialize};
+use shard_rules::{Output, Template};
+use utoipa::ToSchema;
+
+use crate::setting::Templated;
+use crate::skeleton::{Datum, HOLE, Skeleton};
+
+/// Unit of the timestamps in `write_syntax`.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Precision {
+    Ns,
+    Us,
+    #[default]
+    Ms,
+    S,
+}
+
+/// A compiled `write_syntax`.
+#[derive(Debug)]
+pub(super) struct Lines {
+    lines: Vec<Line>,
+    unit_ns: i128,
+}
+
+#[derive(Debug)]
+struct Line {
+    measurement: Text,
+    tags: Vec<(Text, Text)>,
+    fields: Vec<(Text, Field)>,
+    timestamp: Option<Text>,
+}
+
+/// Unescaped text with holes.
+#[derive(Debug)]
+struct Text(Skeleton);
+
+#[derive(Debug)]
+enum Field {
+    /// A number or a boolean in the template.
+    Constant(String),
+    /// `${a}`: the type of the value decides, and every number is a float.
+    Any(Text),
+    /// `${a}i` or `${a}u`.
+    Integer(Text, char),
+    /// Text in quotes, or text beside a placeholder.
+    String(Text),
+}
+
+impl Lines {
+    pub(super) fn new(syntax: &Templated, precision: Precision) -> Result<Self, String> {
+        let Skeleton { text, fields } = Skeleton::new(syntax)?;
+        let mut fields = fields.into_iter();
+        let lines = split(&text, '\n').map(|line| Line::new(line, &mut fields));
+        let lines = lines.collect::<Result<Vec<_>, _>>()?;
+        if lines.is_empty() {
+            return Err("must not be empty".to_owned());
+        }
+        let unit_ns = match precision {
+            Precision::Ns => 1,
+            Precision::Us => 1000,
+            Precision::Ms => 1_000_000,
+            Precision::S => 1_000_000_000,
+        };
+        Ok(Self { lines, unit_ns })
+    }
+
+    /// The lines that have a field, with timestamps in nanoseconds.
+    pub(super) fn render(&self, output: &Output<'_>, default_ns: i128) -> Result<String, String> {
+        let mut text = String::new();
+        for line in &self.lines {
+            let fields = line.field_set(output)?;
+            if fields.is_empty() {
+                continue;
+            }
+            let time = line.timestamp.as_ref().map(|it| it.value(output));
+            let time_ns = integer(time.transpose()?.unwrap_or(Datum::Missing))?
+                .map_or(default_ns, |time| time.saturating_mul(self.unit_ns));
+            let time_ns = i64::try_from(time_ns)
+                .map_err(|_| "the timestamp is out of range: check `precision`")?;
+            _ = writeln!(text, "{} {fields} {time_ns}", line.series(output)?);
+        }
+        if text.is_empty() {
+            return Err("no field has a value".to_owned());
+        }
+        Ok(text)
+    }
+}
+
+impl Line {
+    fn new(line: &str, holes: &mut IntoIter<Template>) -> Result<Self, String> {
+        let (series, fields, timestamp) = match split(line, ' ').collect::<Vec<_>>()[..] {
+            [series, fields] => (series, fields, None),
+            [series, fields, timestamp] => (series, fields, Some(timestamp)),
+            _ => return Err("expected `measurement,tags fields` and an optional timestamp".into()),
+        };
+        let mut series = split(series, ',');
+        let measurement = Text::new(series.next().ok_or("expected a measurement")?, holes);
+        let tags = series.map(|tag| {
+            let (key, value) = pair(tag)?;
+            Ok((Text::new(key, holes), Text::new(value, holes)))
+        });
+        let tags = tags.collect::<Result<_, String>>()?;
+        let fields = split(fields, ',').map(|field| {
+            let (key, value) = pair(field)?;
+            Ok((Text::new(key, holes), Field::new(value, holes)))
+        });
+        Ok(Self {
+            measurement,
+            tags,
+            fields: fields.collect::<Result<_, String>>()?,
+            timestamp: timestamp.map(|it| Text::new(it, holes)),
+        })
+    }
+
+    /// The measurement, and the tags that have a value.
+    fn series(&self, output: &Output<'_>) -> Result<String, String> {
+        let measurement = self.measurement.name(output, ", ")?;
+        let measurement = measurement.filter(|name| !name.starts_with('#'));
+        let mut series = measurement.ok_or("the measurement is empty or starts with `#`")?;
+        for (key, value) in &self.tags {
+            if let Some((key, value)) = key.name(output, ",= ")?.zip(value.name(output, ",= ")?) {
+                _ = write!(series, ",{key}={value}");
+            }
+        }
+        Ok(series)
+    }
+
+    fn field_set(&self, output: &Output<'_>) -> Result<String, String> {
+        let mut fields = Vec::new();
+        for (key, value) in &self.fields {
+            if let Some((key, value)) = key.name(output, ",= ")?.zip(value.render(output)?) {
+                // The server would take it for the start of a string.
+                if key.contains('"') {
+                    return Err("a field key contains a double quote".to_owned());
+                }
+                fields.push(format!("{key}={value}"));
+            }
+        }
+        Ok(fields.join(","))
+    }
+}
+
+impl Text {
+    fn new(escaped: &str, holes: &mut IntoIter<Template>) -> Self {
+        let (mut text, mut chars) = (String::new(), escaped.chars().peekable());
+        while let Some(c) = chars.next() {
+            let next = chars.next_if(|&next| c == '\\' && ",= \"\\".contains(next));
+            text.push(next.unwrap_or(c));
+        }
+        let fields = holes.take(text.matches(HOLE).count()).collect();
+        Self(Skeleton { text, fields })
+    }
+
+    /// Missing if any of its placeholders is.
+    fn value(&self, output: &Output<'_>) -> Result<Datum, String> {
+        if let ("\0", [field]) = (self.0.text.as_str(), self.0.fields.as_slice()) {
+            return Datum::of(field, output);
+        }
+        let (mut bytes, mut fields) = (Vec::new(), self.0.fields.iter());
+        for literal in self.0.text.split(HOLE) {
+            bytes.extend_from_slice(literal.as_bytes());
+            if let Some(field) = fields.next() {
+                match Datum::of(field, output)?.into_bytes() {
+                    Some(value) => bytes.extend(value),
+                    None => return Ok(Datum::Missing),
+                }
+            }
+        }
+        Ok(Datum::Bytes(bytes))
+    }
+
+    /// A measurement, a key or a tag value, unless it is missing or empty.
+    fn name(&self, output: &Output<'_>, special: &str) -> Result<Option<String>, String> {
+        let Some(text) = self.value(output)?.into_text()? else {
+            return Ok(None);
+        };
+        // The versions of the server disagree on what such a backslash escapes.
+        let mut after_backslash = text.split('\\').skip(1);
+        if after_backslash.any(|rest| rest.is_empty() || rest.starts_with([',', '=', ' ', '"']))
+            || text.contains(char::is_control)
+        {
+            let why = "a name or a tag contains a control character or an ambiguous backslash";
+            return Err(why.to_owned());
+        }
+        Ok((!text.is_empty()).then(|| escape(&text, special)))
+    }
+}
+
+impl Field {
+    fn new(value: &str, holes: &mut IntoIter<Template>) -> Self {
+        let is_number = value
+            .strip_suffix(['i', 'u'])
+            .unwrap_or(value)
+            .parse::<f64>();
+        let is_bool = ["t", "f", "true", "false"].contains(&value.to_lowercase().as_str());
+        match value {
+            "\0" => Self::Any(Text::new(value, holes)),
+            "\0i" => Self::Integer(Text::new("\0", holes), 'i'),
+            "\0u" => Self::Integer(Text::new("\0", holes), 'u'),
+            _ if is_bool || is_number.is_ok_and(f64::is_finite) => Self::Constant(value.to_owned()),
+            _ => {
+                let inner = value.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
+                Self::String(Text::new(inner.unwrap_or(value), holes))
+            }
+        }
+    }
+
+    fn render(&self, output: &Output<'_>) -> Result<Option<String>, String> {
+        let string = |datum: Datum| {
+            let text = datum.into_text()?;
+            Ok(text.map(|text| format!("\"{}\"", escape(&text, "\"\\"))))
+        };
+        match self {
+            Self::Constant(text) => Ok(Some(text.clone())),
+            Self::Any(text) => match text.value(output)? {
+                datum @ (Datum::Bytes(_) | Datum::Json(_)) => string(datum),
+                datum @ (Datum::Missing | Datum::Bool(_) | Datum::Integer(_) | Datum::Float(_)) => {
+                    datum.into_text()
+                }
+            },
+            Self::Integer(text, suffix) => {
+                Ok(integer(text.value(output)?)?.map(|number| format!("{number}{suffix}")))
+            }
+            Self::String(text) => string(text.value(output)?),
+        }
+    }
+}
+
+/// An integer, a float without a fraction, or text that spells one.
+fn integer(datum: Datum) -> Result<Option<i128>, String> {
+    let text = datum.into_text()?;
+    let number = text.map(|text| text.strip_suffix(".0").unwrap_or(&text).parse());
+    let number = number.transpose();
+    number.map_err(|_| "a timestamp or an integer field is not an integer".to_owned())
+}
+
+fn escape(text: &str, special: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        escaped.extend(special.contains(c).then_some('\\'));
+        escaped.push(c);
+    }
+    escaped
+}
+
+/// The parts between the separators that are neither escaped nor in quotes, without empty ones.
+fn split(text: &str, separator: char) -> impl Iterator<Item = &str> {
+    let (mut is_quoted, mut is_escaped) = (false, false);
+    let parts = text.split(move |c| {
+        let is_syntax = !is_escaped;
+        is_escaped = is_syntax && c == '\\';
+        is_quoted ^= is_syntax && c == '"';
+        is_syntax && !is_quoted && c == separator
+    });
+    let parts = parts.map(|part| part.trim_matches(['\t', '\r']));
+    parts.filter(|part| !part.trim().is_empty())
+}
+
+fn pair(text: &str) -> Result<(&str, &str), String> {
+    match split(text, '=').collect::<Vec<_>>()[..] {
+        [key, value] => Ok((key, value)),
+        _ => Err(format!(
+            "expected `key=value`: {}",
+            text.replace(HOLE, "${...}")
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::harness::with_output;
+
+    fn render(syntax: &'static str, fields: &Value) -> Result<String, String> {
+        let lines = Lines::new(&Templated::literal(syntax), Precision::Ms).unwrap();
+        with_output(fields, |output| lines.render(output, 7))
+    }
+
+    #[test]
+    fn fields_have_the_types_of_their_values_or_suffixes() {
+        let fields = json!({"n": 2, "f": 3.0, "s": "4", "b": true, "m": {"a": 1}});
+        let syntax = r#"m\ 1 a=${n},b=${f}i,c=${s},d=${s}u,e=${b},f=${m},g="${n}, =",h=5i ${n}"#;
+        let line = r#"m\ 1 a=2,b=3i,c="4",d=4u,e=true,f="{\"a\":1}",g="2, =",h=5i 2000000"#;
+        assert_eq!(render(syntax, &fields).unwrap(), format!("{line}\n"));
+    }
+
+    #[test]
+    fn what_has_no_value_is_left_out() {
+        let (syntax, fields) = (
+            "m,a=${x},b=${e} v=${n},w=${x} ${x}\n n v=${x}\n",
+            json!({"n": 1, "e": ""}),
+        );
+        assert_eq!(render(syntax, &fields).unwrap(), "m v=1 7\n");
+        assert!(render("m v=${x}", &fields).is_err());
+    }
+
+    #[test]
+    fn a_value_cannot_add_tags_fields_or_points() {
+        let line = render(
+            "${v},t=${v} ${v}=${s}",
+            &json!({"v": r"a\b,c=d e", "s": "\\\"\nm v=1"}),
+        );
+        let name = r"a\b\,c\=d\ e";
+        let expected = format!("a\\b\\,c=d\\ e,t={name} {name}=\"\\\\\\\"\nm v=1\" 7\n");
+        assert_eq!(line.unwrap(), expected);
+        for (syntax, text) in [
+            ("m,t=${v} v=1", "a\nb"),
+            ("m,t=${v} v=1", "a\\"),
+            ("m,t=${v} v=1", "a\\,b=c"),
+            ("${v} v=1", "#a"),
+            ("m ${v}=1", "a\""),
+            ("m v=${v}i", "1i,w=2"),
+            ("m v=1 ${v}", "1\nm v=2"),
+            ("m v=1 ${v}", "1704067200000000"),
+        ] {
+            assert!(
+                render(syntax, &json!({"v": text})).is_err(),
+                "{syntax}: {text}"
+            );
+        }
+    }
+
+    #[test]
+    fn malformed_syntax_is_refused() {
+        for syntax in ["", "m", "m v", "m,t v=1", "m v=", "m v=1 2 3"] {
+            let lines = Lines::new(&Templated::literal(syntax), Precision::Ms);
+            assert!(lines.is_err(), "{syntax}");
+        }
+    }
+}

@@ -1,0 +1,348 @@
+//! The Kafka source: a member of a consumer group, which commits what is durable.
+//!
+//! Record headers are not read: the library panics on a header name that is not UTF-8.
+
+use core::convert::Infallible;
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use rdkafka::consumer::{CommitMode, Consumer as _, StreamConsumer};
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
+use rdkafka::{ClientConfig, Message, Offset, Timestamp, TopicPartitionList};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use super::client::{Context, Detached, blocking};
+use super::record::default_batch_bytes;
+use super::{Kafka, Session, check_topic};
+use crate::contract::{Inlet, Settings, Source};
+use crate::setting::{ByteCount, Interval};
+use crate::{Error, SourceMessage};
+
+/// Records that are delivered together.
+const RECORDS_MAX: usize = 1000;
+
+/// Kilobytes of records that librdkafka fetches ahead.
+const PREFETCH_KB: &str = "16384";
+
+/// How long the partitions of a killed node wait for it.
+const SESSION_TIMEOUT_MS: &str = "10000";
+
+/// Connection errors, from which librdkafka recovers. The connector's health check reports them.
+const TRANSIENT: [Code; 4] = [
+    Code::AllBrokersDown,
+    Code::BrokerTransportFailure,
+    Code::OperationTimedOut,
+    Code::Resolve,
+];
+
+type Consumer = StreamConsumer<Context>;
+
+/// The topic to read.
+#[derive(Debug, Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct KafkaSource {
+    /// Kafka topic.
+    topic: String,
+    /// Consumer group. Default: `skein-` and the name of the source.
+    group_id: Option<String>,
+    #[serde(default)]
+    offset_reset_policy: Start,
+    /// Time between commits of the offsets of durable messages.
+    #[serde(default = "one_second", deserialize_with = "seconds")]
+    offset_commit_interval_seconds: Interval,
+    /// Bytes per fetch and partition, and per batch of messages.
+    #[serde(default = "default_batch_bytes")]
+    max_batch_bytes: ByteCount,
+    /// How long a fetch waits for records.
+    #[serde(default = "one_second")]
+    max_wait_time: Interval,
+    #[serde(default)]
+    key_encoding_mode: Encoding,
+    #[serde(default)]
+    value_encoding_mode: Encoding,
+}
+
+/// Where to start in a partition for which the group has no valid offset.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum Start {
+    #[default]
+    Latest,
+    Earliest,
+}
+
+/// Give the column as UTF-8 text (`none`) or in Base64.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum Encoding {
+    #[default]
+    None,
+    Base64,
+}
+
+const fn one_second() -> Interval {
+    Interval::seconds(1)
+}
+
+/// An interval in which a number without a unit counts seconds.
+fn seconds<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Interval, D::Error> {
+    let value = Value::deserialize(from)?;
+    let value = value
+        .as_u64()
+        .map_or(value, |count| format!("{count}s").into());
+    Interval::try_from(value).map_err(serde::de::Error::custom)
+}
+
+impl Settings for KafkaSource {
+    const EXAMPLE: &'static str = r#"{"topic": "commands"}"#;
+}
+
+#[async_trait]
+impl Source for KafkaSource {
+    type Connector = Kafka;
+    type Parameters = Self;
+
+    fn new(it: Self, _: &Kafka) -> Result<Self, Error> {
+        check_topic(&it.topic).map_err(|error| Error::new("topic", error))?;
+        if !(1 << 10..=16 << 20).contains(&it.max_batch_bytes.0) {
+            return Err(Error::new("max_batch_bytes", "expected 1KB to 16MB"));
+        }
+        for (key, interval) in [
+            (
+                "offset_commit_interval_seconds",
+                it.offset_commit_interval_seconds,
+            ),
+            ("max_wait_time", it.max_wait_time),
+        ] {
+            if !(10..=50_000).contains(&interval.0.as_millis()) {
+                return Err(Error::new(key, "expected 10ms to 50s"));
+            }
+        }
+        Ok(it)
+    }
+
+    async fn run(
+        &self,
+        kafka: &Kafka,
+        _: &Session,
+        inlet: &dyn Inlet,
+    ) -> Result<Infallible, String> {
+        let (context, config) = (Context::default(), self.config(kafka, inlet.name()));
+        let (shared, topic) = (context.clone(), self.topic.clone());
+        let (start, timeout) = (self.offset_reset_policy, kafka.metadata_timeout);
+        let consumer = blocking(&context, move || {
+            let consumer: Consumer = config.create_with_context(shared)?;
+            let consumer = Arc::new(Detached::new(consumer));
+            commit_start(&consumer, &topic, start, timeout)?;
+            consumer.subscribe(&[&topic]).map(|()| consumer)
+        });
+        let consumer = consumer.await?;
+        inlet.ready();
+        loop {
+            let received = self.receive(&consumer).await;
+            let (messages, offsets) = received.map_err(|error| context.explain(&error))?;
+            inlet.deliver(messages).await?;
+            for (partition, offset) in offsets {
+                let mut list = TopicPartitionList::new();
+                // If the partition has moved, its new owner reads these records again.
+                _ = list
+                    .add_partition_offset(&self.topic, partition, Offset::Offset(offset + 1))
+                    .and_then(|()| consumer.store_offsets(&list));
+            }
+        }
+    }
+}
+
+impl KafkaSource {
+    fn config(&self, kafka: &Kafka, name: &str) -> ClientConfig {
+        let group = self.group_id.clone().filter(|group| !group.is_empty());
+        let millis = |interval: Interval| interval.0.as_millis().to_string();
+        let start = match self.offset_reset_policy {
+            Start::Latest => "latest",
+            Start::Earliest => "earliest",
+        };
+        let mut config = kafka.config.clone();
+        config
+            .set("group.id", group.unwrap_or_else(|| format!("skein-{name}")))
+            .set("auto.offset.reset", start)
+            .set("enable.auto.offset.store", "false")
+            .set(
+                "auto.commit.interval.ms",
+                millis(self.offset_commit_interval_seconds),
+            )
+            .set("fetch.wait.max.ms", millis(self.max_wait_time))
+            .set(
+                "max.partition.fetch.bytes",
+                self.max_batch_bytes.0.to_string(),
+            )
+            .set("queued.max.messages.kbytes", PREFETCH_KB)
+            .set("fetch.queue.backoff.ms", "20")
+            .set("session.timeout.ms", SESSION_TIMEOUT_MS);
+        config
+    }
+
+    /// Waits for a record, and adds those that have already arrived. Also returns the last offset
+    /// of each partition.
+    async fn receive(
+        &self,
+        consumer: &Consumer,
+    ) -> KafkaResult<(Vec<SourceMessage>, BTreeMap<i32, i64>)> {
+        let (mut messages, mut offsets, mut bytes) = (Vec::new(), BTreeMap::new(), 0);
+        while messages.len() < RECORDS_MAX && bytes < self.max_batch_bytes.as_usize() {
+            let next = if messages.is_empty() {
+                Some(consumer.recv().await)
+            } else {
+                consumer.recv().now_or_never()
+            };
+            match next {
+                None => break,
+                Some(Ok(record)) => {
+                    bytes += record.key_len() + record.payload_len();
+                    offsets.insert(record.partition(), record.offset());
+                    messages.push(self.message(&record));
+                }
+                Some(Err(KafkaError::MessageConsumption(code))) if TRANSIENT.contains(&code) => {}
+                Some(Err(error)) => return Err(error),
+            }
+        }
+        Ok((messages, offsets))
+    }
+
+    fn message(&self, record: &impl Message) -> SourceMessage {
+        let encode = |bytes: Option<&[u8]>, encoding| {
+            Value::from(bytes.map(|bytes| match encoding {
+                Encoding::None => String::from_utf8_lossy(bytes).into_owned(),
+                Encoding::Base64 => STANDARD.encode(bytes),
+            }))
+        };
+        let time_type = match record.timestamp() {
+            Timestamp::CreateTime(_) => Some("create"),
+            Timestamp::LogAppendTime(_) => Some("append"),
+            Timestamp::NotAvailable => None,
+        };
+        let columns = [
+            ("topic", self.topic.clone().into()),
+            ("partition", record.partition().into()),
+            ("offset", record.offset().into()),
+            ("key", encode(record.key(), self.key_encoding_mode)),
+            ("value", encode(record.payload(), self.value_encoding_mode)),
+            ("ts", record.timestamp().to_millis().into()),
+            ("ts_type", time_type.into()),
+        ];
+        SourceMessage {
+            payload: Bytes::copy_from_slice(record.payload().unwrap_or_default()),
+            columns: columns
+                .map(|(key, it)| (key.to_owned(), it))
+                .into_iter()
+                .collect(),
+        }
+    }
+}
+
+/// Checks the topic. With `latest`, commits the end of each partition that has no offset yet:
+/// otherwise a restart would skip what arrives before that partition's first commit.
+fn commit_start(
+    consumer: &Consumer,
+    topic: &str,
+    start: Start,
+    timeout: Duration,
+) -> KafkaResult<()> {
+    let (mut partitions, mut ends) = (TopicPartitionList::new(), TopicPartitionList::new());
+    for found in consumer.fetch_metadata(Some(topic), timeout)?.topics() {
+        if let Some(error) = found.error() {
+            return Err(KafkaError::MetadataFetch(error.into()));
+        }
+        for partition in found.partitions() {
+            partitions.add_partition(topic, partition.id());
+        }
+    }
+    if start == Start::Earliest {
+        return Ok(());
+    }
+    for partition in consumer.committed_offsets(partitions, timeout)?.elements() {
+        if partition.offset() == Offset::Invalid {
+            let (_, end) = consumer.fetch_watermarks(topic, partition.partition(), timeout)?;
+            ends.add_partition_offset(topic, partition.partition(), Offset::Offset(end))?;
+        }
+    }
+    if ends.count() == 0 {
+        return Ok(());
+    }
+    match consumer.commit(&ends, CommitMode::Sync) {
+        // The group already has members, and only they may commit.
+        Err(KafkaError::ConsumerCommit(
+            Code::UnknownMemberId | Code::IllegalGeneration | Code::RebalanceInProgress,
+        )) => Ok(()),
+        result => result,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rdkafka::mocking::MockCluster;
+    use serde_json::json;
+    use tokio::sync::{Mutex, Notify};
+
+    use super::super::KafkaAction;
+    use super::*;
+    use crate::contract::{Action as _, Connector as _, Identity};
+    use crate::harness::{action, connector, render};
+
+    /// Fails as a broker does that cannot store the messages.
+    #[derive(Default)]
+    struct Failing(Notify, Mutex<Vec<SourceMessage>>);
+
+    #[async_trait]
+    impl Inlet for Failing {
+        fn name(&self) -> &'static str {
+            "test"
+        }
+
+        fn ready(&self) {
+            self.0.notify_one();
+        }
+
+        async fn deliver(&self, messages: Vec<SourceMessage>) -> Result<(), String> {
+            *self.1.lock().await = messages;
+            Err("disk full".to_owned())
+        }
+    }
+
+    #[tokio::test]
+    async fn a_record_that_is_not_durable_is_read_again() {
+        let cluster = MockCluster::new(1).unwrap();
+        cluster.create_topic("t", 1, 1).unwrap();
+        let settings = json!({"bootstrap_hosts": cluster.bootstrap_servers()});
+        let kafka: Kafka = connector(&settings).unwrap();
+        let session = kafka.connect(&Identity::default()).await.unwrap();
+        let parameters = json!({"topic": "t", "message": {"value": "${n}"}});
+        let action: KafkaAction = action(&settings, &parameters).unwrap();
+        let produce = async |n: u8| {
+            let record = render(&action, &json!({"n": n})).unwrap();
+            action.send(&session, &[record]).await.unwrap();
+        };
+        let source: KafkaSource = serde_json::from_value(json!({"topic": "t"})).unwrap();
+        produce(1).await;
+        for n in [2, 3] {
+            let inlet = Failing::default();
+            let (result, ()) = tokio::join!(source.run(&kafka, &session, &inlet), async {
+                inlet.0.notified().await;
+                produce(n).await;
+            });
+            assert_eq!(result.unwrap_err(), "disk full");
+            let first = inlet.1.into_inner().remove(0);
+            assert_eq!(
+                (&first.payload[..], &first.columns["offset"]),
+                (&b"2"[..], &json!(1))
+            );
+        }
+    }
+}

@@ -1,0 +1,279 @@
+//! The `MongoDB` action: one document per message.
+
+use async_trait::async_trait;
+use mongodb::bson::oid::ObjectId;
+use mongodb::bson::{Bson, DateTime, Document, RawDocumentBuf};
+use mongodb::error::ErrorKind;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use shard_rules::Output;
+use utoipa::ToSchema;
+
+use super::{MongoDb, Session};
+use crate::contract::{Action, Batching, Failure, Settings};
+use crate::json_template::JsonTemplate;
+use crate::setting::Templated;
+use crate::skeleton::{Skeleton, is_constant};
+use crate::{Entry, Error};
+
+/// The server's limit for a document.
+const DOCUMENT_BYTES_MAX: usize = 16 << 20;
+
+/// The server's limit for the names of the database and the collection together.
+const NAME_BYTES_MAX: usize = 255;
+
+/// Error codes that a document or the name of its collection causes: a bad value, a type mismatch,
+/// too deep, invalid BSON, a `$` field, an invalid `_id`, an empty or a dotted field name, no shard
+/// key, an invalid namespace, a view, failed validation, parallel arrays, too large, a duplicate,
+/// an invalid geometry, an index key too long, and an unsupported text language.
+const REJECTED_CODES: [i32; 18] = [
+    2, 14, 15, 22, 52, 53, 56, 57, 61, 73, 166, 121, 171, 10_334, 11_000, 16_755, 17_280, 17_262,
+];
+
+const DUPLICATE_KEY: i32 = 11_000;
+
+/// The documents to insert.
+#[derive(Debug, Deserialize, Serialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct MongoDbParameters {
+    /// Collection name.
+    collection: Templated,
+    /// The document as JSON. Empty: the whole output.
+    payload_template: Templated,
+}
+
+impl Default for MongoDbParameters {
+    fn default() -> Self {
+        Self {
+            collection: Templated::literal("mqtt"),
+            payload_template: Templated::literal("${.}"),
+        }
+    }
+}
+
+impl Settings for MongoDbParameters {
+    const EXAMPLE: &'static str = "{}";
+}
+
+/// The action.
+#[derive(Debug)]
+pub(crate) struct MongoDbAction {
+    collection: Templated,
+    document: JsonTemplate,
+}
+
+/// A document and its collection.
+#[derive(Debug)]
+pub(crate) struct Insert {
+    collection: String,
+    document: RawDocumentBuf,
+    /// Then a duplicate `_id` means that an earlier attempt has succeeded.
+    has_generated_id: bool,
+}
+
+#[async_trait]
+impl Action for MongoDbAction {
+    type Connector = MongoDb;
+    type Parameters = MongoDbParameters;
+    type Item = Insert;
+
+    fn new(parameters: MongoDbParameters, _: &MongoDb) -> Result<Self, Error> {
+        let (collection, mut template) = (parameters.collection, parameters.payload_template);
+        if is_constant(&collection) {
+            check_name(&collection.source()).map_err(|it| Error::new("collection", it))?;
+        }
+        if template.source().is_empty() {
+            template = Templated::literal("${.}");
+        }
+        let document = Skeleton::new(&template).and_then(JsonTemplate::new);
+        Ok(Self {
+            collection,
+            document: document.map_err(|error| Error::new("payload_template", error))?,
+        })
+    }
+
+    fn batching(&self) -> Batching {
+        Batching::new(1000, 2)
+    }
+
+    fn render(&self, output: &Output<'_>, _: &Entry) -> Result<Insert, String> {
+        let collection = self.collection.text(output)?;
+        check_name(&collection)?;
+        let members = serde_json::from_str(&self.document.render(output)?);
+        let mut document = document(members.map_err(|error| error.to_string())?);
+        let has_generated_id = !document.contains_key("_id");
+        if has_generated_id {
+            document.insert("_id", ObjectId::new());
+        }
+        let document = RawDocumentBuf::try_from(document).map_err(|error| error.to_string())?;
+        if document.as_bytes().len() > DOCUMENT_BYTES_MAX {
+            return Err("the document is larger than 16 MB".to_owned());
+        }
+        Ok(Insert {
+            collection,
+            document,
+            has_generated_id,
+        })
+    }
+
+    async fn send(&self, session: &Session, inserts: &[Insert]) -> Result<(), Failure> {
+        let mut results: Vec<Result<(), Failure>> = Vec::with_capacity(inserts.len());
+        for run in inserts.chunk_by(|a, b| a.collection == b.collection) {
+            let collection = session
+                .database
+                .collection::<RawDocumentBuf>(&run[0].collection);
+            let documents: Vec<_> = run.iter().map(|insert| &insert.document).collect();
+            let inserted = collection.insert_many(documents).ordered(false).await;
+            let start = results.len();
+            results.resize(start + run.len(), Ok(()));
+            if let Err(error) = inserted
+                && let Err(failure) = record(&error.kind, run, &mut results[start..])
+            {
+                results.truncate(start);
+                results.resize(inserts.len(), Err(failure));
+                break;
+            }
+        }
+        if results.iter().all(Result::is_ok) {
+            Ok(())
+        } else {
+            Err(Failure::Each(results))
+        }
+    }
+}
+
+/// Writes the result of each document, or returns why none is confirmed.
+fn record(
+    error: &ErrorKind,
+    run: &[Insert],
+    results: &mut [Result<(), Failure>],
+) -> Result<(), Failure> {
+    if let ErrorKind::Command(error) = error
+        && let rejected @ Failure::Rejected(_) = failure(error.code, &error.message)
+    {
+        results.fill(Err(rejected));
+        return Ok(());
+    }
+    let ErrorKind::InsertMany(errors) = error else {
+        return Err(Failure::Retry(error.to_string()));
+    };
+    if let Some(error) = &errors.write_concern_error {
+        return Err(Failure::Retry(error.message.clone()));
+    }
+    for error in errors.write_errors.iter().flatten() {
+        if let Some((insert, result)) = run.get(error.index).zip(results.get_mut(error.index)) {
+            let is_duplicate =
+                error.code == DUPLICATE_KEY && error.message.contains(" index: _id_ ");
+            if !(is_duplicate && insert.has_generated_id) {
+                *result = Err(failure(error.code, &error.message));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn failure(code: i32, message: &str) -> Failure {
+    let message = format!("{message} (code {code})");
+    if REJECTED_CODES.contains(&code) {
+        Failure::Rejected(message)
+    } else {
+        Failure::Retry(message)
+    }
+}
+
+fn check_name(name: &str) -> Result<(), &'static str> {
+    let is_reserved = name.contains(['$', '\0']) || name.starts_with("system.");
+    if name.is_empty() || name.len() > NAME_BYTES_MAX || name.starts_with('.') || is_reserved {
+        return Err("a collection name has 1 to 255 bytes, no `$`, and no prefix `.` or `system.`");
+    }
+    Ok(())
+}
+
+fn document(members: Map<String, Value>) -> Document {
+    let members = members.into_iter();
+    members.map(|(key, value)| (key, bson(value))).collect()
+}
+
+/// Of Extended JSON, only `{"$date": milliseconds}` has a meaning. The parser bounds the depth.
+fn bson(value: Value) -> Bson {
+    match value {
+        Value::Null => Bson::Null,
+        Value::Bool(value) => Bson::Boolean(value),
+        Value::Number(number) => match number.as_i64() {
+            Some(integer) => i32::try_from(integer).map_or(Bson::Int64(integer), Bson::Int32),
+            None => number.as_f64().map_or(Bson::Null, Bson::Double),
+        },
+        Value::String(text) => Bson::String(text),
+        Value::Array(items) => Bson::Array(items.into_iter().map(bson).collect()),
+        Value::Object(members) => match members.get("$date").and_then(Value::as_i64) {
+            Some(millis) if members.len() == 1 => Bson::DateTime(DateTime::from_millis(millis)),
+            _ => Bson::Document(document(members)),
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mongodb::bson::{deserialize_from_document, doc};
+    use serde_json::json;
+
+    use super::*;
+    use crate::harness::{action, render};
+
+    fn insert(fields: &Value) -> Result<Insert, String> {
+        let settings = json!({"parameters": {"server": "127.0.0.1"}, "database": "d"});
+        let parameters = json!({"collection": "${c}", "payload_template": "${d}"});
+        render(
+            &action::<MongoDbAction>(&settings, &parameters).unwrap(),
+            fields,
+        )
+    }
+
+    #[test]
+    fn json_becomes_bson_with_an_id() {
+        let given = json!({"i": 1, "l": 1_i64 << 40, "t": {"$date": 5}, "x": {"$code": "f()"}});
+        let insert = insert(&json!({"c": "a", "d": given})).unwrap();
+        let mut document = Document::try_from(insert.document).unwrap();
+        assert!(matches!(document.remove("_id"), Some(Bson::ObjectId(_))));
+        let time = DateTime::from_millis(5);
+        assert_eq!(
+            document,
+            doc! {"i": 1, "l": 1_i64 << 40, "t": time, "x": {"$code": "f()"}}
+        );
+    }
+
+    #[test]
+    fn what_the_server_cannot_store_fails_alone() {
+        for collection in ["", "system.users", "$cmd", "a\0"] {
+            assert!(
+                insert(&json!({"c": collection, "d": {}})).is_err(),
+                "{collection}"
+            );
+        }
+        assert!(insert(&json!({"c": "a", "d": {"\0": 1}})).is_err());
+    }
+
+    #[test]
+    fn a_repeated_insert_succeeds_unless_the_id_is_from_the_message() {
+        let documents = [json!({}), json!({"_id": 1}), json!({}), json!({})];
+        let run = documents.map(|it| insert(&json!({"c": "a", "d": it})).unwrap());
+        let duplicate = "E11000 duplicate key error collection: d.a index: _id_ dup key";
+        let errors = doc! {"writeErrors": [
+            {"index": 0, "code": 11_000, "errmsg": duplicate},
+            {"index": 1, "code": 11_000, "errmsg": duplicate},
+            {"index": 2, "code": 10_107, "errmsg": "not primary"},
+        ]};
+        let error = ErrorKind::InsertMany(deserialize_from_document(errors).unwrap());
+        let mut results = vec![Ok(()); 4];
+        record(&error, &run, &mut results).unwrap();
+        assert!(matches!(
+            results[..],
+            [
+                Ok(()),
+                Err(Failure::Rejected(_)),
+                Err(Failure::Retry(_)),
+                Ok(())
+            ]
+        ));
+    }
+}

@@ -1,0 +1,258 @@
+//! `MySQL` and `MariaDB`.
+
+use core::num::NonZeroU8;
+
+use async_trait::async_trait;
+use mysql_async::prelude::Queryable as _;
+use mysql_async::{ClientIdentity, Conn, Opts, OptsBuilder, SslOpts, TxOpts, Value};
+use shard_rules::Output;
+
+use crate::contract::{Action, Batching, Connector, Failure, Identity};
+use crate::http_client::describe;
+use crate::setting::{Pem, Tls, Verify, host_and_port};
+use crate::skeleton::Datum;
+use crate::sql::{Dialect, Pool, SqlParameters, SqlSettings, Statement};
+use crate::{Entry, Error};
+
+/// SQLSTATE classes that a row causes: truncation, data, integrity, a view's check option, `SIGNAL`.
+const REJECTED_CLASSES: [&str; 5] = ["01", "22", "23", "44", "45"];
+
+/// Errors of other classes that a row causes: row or packet too large, an invalid string, an
+/// incorrect value (two), a view's check option, no partition, a check constraint, and a failed
+/// conversion between character sets (two).
+const REJECTED_CODES: [u16; 10] = [1118, 1153, 1300, 1366, 1411, 1369, 1526, 3819, 3854, 3988];
+
+/// How the driver describes a request that it does not send.
+const PACKET_TOO_LARGE: &str = "larger than max_allowed_packet";
+
+/// Prepared statements per connection. There is one for each size of a batch.
+const STATEMENTS_MAX: usize = 16;
+
+/// The connector.
+pub(crate) struct MySql {
+    options: Opts,
+    pool_size: NonZeroU8,
+}
+
+/// Its connections.
+pub(crate) struct Sessions {
+    options: Opts,
+    pool: Pool<Conn>,
+}
+
+#[async_trait]
+impl Connector for MySql {
+    type Settings = SqlSettings;
+    type Connection = Sessions;
+
+    fn new(settings: SqlSettings) -> Result<Self, Error> {
+        let (host, port) =
+            host_and_port(&settings.server, 3306).map_err(|error| Error::new("server", error))?;
+        let tls = settings.ssl.client_if_enabled()?;
+        let options = OptsBuilder::default()
+            .ip_or_hostname(host)
+            .tcp_port(port)
+            .user(Some(settings.username))
+            .pass(settings.password.map(|it| it.expose().to_owned()))
+            .db_name(Some(settings.database))
+            .prefer_socket(false)
+            .stmt_cache_size(STATEMENTS_MAX)
+            // The server's default may be off, and the rows would never be committed.
+            .setup(vec!["SET autocommit = 1"])
+            .ssl_opts(tls.map(|_| ssl_options(&settings.ssl)));
+        Ok(Self {
+            options: options.into(),
+            pool_size: settings.pool_size,
+        })
+    }
+
+    async fn connect(&self, _: &Identity) -> Result<Sessions, String> {
+        Ok(Sessions {
+            options: self.options.clone(),
+            pool: Pool::new(self.pool_size),
+        })
+    }
+
+    async fn check(&self, sessions: &Sessions) -> Result<(), String> {
+        let mut session = sessions.take().await?;
+        session.ping().await.map_err(|error| message(&error))?;
+        sessions.pool.put(session);
+        Ok(())
+    }
+}
+
+impl Sessions {
+    async fn take(&self) -> Result<Conn, String> {
+        if let Some(session) = self.pool.take() {
+            return Ok(session);
+        }
+        let session = Conn::new(self.options.clone()).await;
+        session.map_err(|error| message(&error))
+    }
+}
+
+fn ssl_options(ssl: &Tls) -> SslOpts {
+    let bytes = |pem: &Pem| pem.text().as_bytes().to_vec();
+    let roots = ssl.cacertfile.as_ref().map_or_else(
+        || {
+            let system = rustls_native_certs::load_native_certs().certs;
+            system.iter().map(|it| it.to_vec().into()).collect()
+        },
+        |bundle| vec![bytes(bundle).into()],
+    );
+    let identity = ssl.certfile.as_ref().zip(ssl.keyfile.as_ref());
+    let identity = identity.map(|it| ClientIdentity::new(bytes(it.0).into(), bytes(it.1).into()));
+    SslOpts::default()
+        .with_client_identity(identity)
+        .with_root_certs(roots)
+        .with_disable_built_in_roots(true)
+        .with_danger_accept_invalid_certs(ssl.verify == Verify::None)
+        .with_danger_tls_hostname_override(ssl.server_name().map(str::to_owned))
+}
+
+/// The action.
+pub(crate) struct MySqlAction(Statement);
+
+#[async_trait]
+impl Action for MySqlAction {
+    type Connector = MySql;
+    type Parameters = SqlParameters;
+    type Item = Vec<Value>;
+
+    fn new(parameters: SqlParameters, _: &MySql) -> Result<Self, Error> {
+        Statement::new(&parameters.sql, Dialect::MySql).map(Self)
+    }
+
+    fn batching(&self) -> Batching {
+        self.0.batching()
+    }
+
+    fn render(&self, output: &Output<'_>, _: &Entry) -> Result<Vec<Value>, String> {
+        Ok(self.0.bind(output)?.into_iter().map(value).collect())
+    }
+
+    async fn send(&self, sessions: &Sessions, rows: &[Vec<Value>]) -> Result<(), Failure> {
+        let _permit = sessions.pool.admit().await;
+        let mut session = sessions.take().await.map_err(Failure::Retry)?;
+        let result = self.execute(&mut session, rows).await;
+        let result = result.map_err(|error| failure(&error));
+        // A packet that is too large ends the connection. A failover needs a new one.
+        let is_rejected = matches!(result, Err(Failure::Rejected(_)));
+        if result.is_ok() || (is_rejected && session.ping().await.is_ok()) {
+            sessions.pool.put(session);
+        }
+        result
+    }
+
+    async fn check(&self, sessions: &Sessions) -> Result<(), String> {
+        let mut session = sessions.take().await?;
+        // Closing it keeps it out of the cache, so the next check asks the server again.
+        let prepared = session.prep(self.0.single()).await;
+        let closed = session.close(prepared.map_err(|it| message(&it))?).await;
+        closed.map_err(|error| message(&error))?;
+        sessions.pool.put(session);
+        Ok(())
+    }
+}
+
+impl MySqlAction {
+    /// Writes all rows or none, if the table supports transactions.
+    async fn execute(&self, session: &mut Conn, rows: &[Vec<Value>]) -> mysql_async::Result<()> {
+        if let Some(sql) = self.0.for_rows(rows.len()) {
+            return session.exec_drop(sql, rows.concat()).await;
+        }
+        let sql = self.0.single();
+        let mut transaction = session.start_transaction(TxOpts::default()).await?;
+        for row in rows {
+            if let Err(error) = transaction.exec_drop(sql.as_str(), row.clone()).await {
+                _ = transaction.rollback().await;
+                return Err(error);
+            }
+        }
+        transaction.commit().await
+    }
+}
+
+fn value(datum: Datum) -> Value {
+    match datum {
+        Datum::Missing => Value::NULL,
+        Datum::Bool(value) => Value::Int(value.into()),
+        Datum::Integer(number) => {
+            i64::try_from(number).map_or_else(|_| number.to_string().into(), Value::Int)
+        }
+        Datum::Float(number) => Value::Double(number),
+        Datum::Bytes(bytes) | Datum::Json(bytes) => Value::Bytes(bytes),
+    }
+}
+
+fn message(error: &mysql_async::Error) -> String {
+    if let mysql_async::Error::Server(error) = error {
+        return format!("{} (error {})", error.message, error.code);
+    }
+    describe(error)
+}
+
+fn failure(error: &mysql_async::Error) -> Failure {
+    let message = message(error);
+    let is_about_row = if let mysql_async::Error::Server(error) = error {
+        REJECTED_CODES.contains(&error.code)
+            || REJECTED_CLASSES
+                .iter()
+                .any(|it| error.state.starts_with(it))
+    } else {
+        message.contains(PACKET_TOO_LARGE)
+    };
+    if is_about_row {
+        Failure::Rejected(message)
+    } else {
+        Failure::Retry(message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mysql_async::ServerError;
+
+    use super::*;
+
+    #[test]
+    fn only_errors_that_a_row_causes_reject_it() {
+        for (code, state, is_rejected) in [
+            (1062, "23000", true),
+            (1153, "08S01", true),
+            (1265, "01000", true),
+            (1366, "HY000", true),
+            (1406, "22001", true),
+            (1045, "28000", false),
+            (1114, "HY000", false),
+            (1136, "21S01", false),
+            (1146, "42S02", false),
+            (1213, "40001", false),
+            (1290, "HY000", false),
+        ] {
+            let (message, state) = (String::new(), state.to_owned());
+            let failure = failure(
+                &ServerError {
+                    code,
+                    message,
+                    state,
+                }
+                .into(),
+            );
+            assert_eq!(
+                matches!(failure, Failure::Rejected(_)),
+                is_rejected,
+                "{code}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_integer_beyond_64_bits_is_sent_as_text() {
+        assert_eq!(value(Datum::Integer(-1)), Value::Int(-1));
+        assert_eq!(
+            value(Datum::Integer(1 << 64)),
+            "18446744073709551616".into()
+        );
+    }
+}

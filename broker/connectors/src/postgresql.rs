@@ -1,0 +1,290 @@
+//! `PostgreSQL` and `TimescaleDB`.
+
+use core::error::Error as StdError;
+use core::num::NonZeroU8;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::BytesMut;
+use futures_util::future::join_all;
+use shard_rules::Output;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio_postgres::config::SslMode;
+use tokio_postgres::types::{Format, IsNull, Kind, ToSql, Type, to_sql_checked};
+use tokio_postgres::{Client, Config, NoTls};
+use tokio_postgres_rustls::MakeRustlsConnect;
+
+use crate::contract::{Action, Batching, Connector, Failure, Identity};
+use crate::http_client::describe;
+use crate::setting::host_and_port;
+use crate::skeleton::Datum;
+use crate::sql::{Dialect, Pool, SqlParameters, SqlSettings, Statement};
+use crate::{Entry, Error};
+
+/// SQLSTATE classes that a row causes: cardinality, data, integrity, a trigger's change, a view's
+/// check option, a size limit, and `RAISE`.
+const REJECTED_CLASSES: [&str; 7] = ["21", "22", "23", "27", "44", "54", "P0"];
+
+/// Reports a row that violates a security policy, with the code of a missing privilege.
+const ROW_SECURITY_ROUTINE: &str = "ExecWithCheckOptions";
+
+/// The connector.
+#[derive(Clone)]
+pub(crate) struct PostgreSql {
+    config: Config,
+    tls: Option<MakeRustlsConnect>,
+    pool_size: NonZeroU8,
+}
+
+/// Its connections.
+pub(crate) struct Sessions {
+    connector: PostgreSql,
+    pool: Pool<Session>,
+}
+
+struct Session {
+    client: Client,
+    /// Owns the socket, and ends when it is dropped.
+    _driver: JoinSet<Result<(), tokio_postgres::Error>>,
+}
+
+#[async_trait]
+impl Connector for PostgreSql {
+    type Settings = SqlSettings;
+    type Connection = Sessions;
+
+    fn new(settings: SqlSettings) -> Result<Self, Error> {
+        let (host, port) =
+            host_and_port(&settings.server, 5432).map_err(|error| Error::new("server", error))?;
+        let tls = settings.ssl.client_if_enabled()?;
+        let mut config = Config::new();
+        config.host(host).port(port).application_name("skein");
+        config.user(settings.username).dbname(settings.database);
+        config.ssl_mode(tls.as_ref().map_or(SslMode::Disable, |_| SslMode::Require));
+        if let Some(password) = &settings.password {
+            config.password(password.expose());
+        }
+        Ok(Self {
+            config,
+            tls: tls.map(MakeRustlsConnect::new),
+            pool_size: settings.pool_size,
+        })
+    }
+
+    async fn connect(&self, _: &Identity) -> Result<Sessions, String> {
+        Ok(Sessions {
+            connector: self.clone(),
+            pool: Pool::new(self.pool_size),
+        })
+    }
+
+    async fn check(&self, sessions: &Sessions) -> Result<(), String> {
+        let session = sessions.take().await?;
+        let checked = session.client.check_connection().await;
+        checked.map_err(|error| message(&error))?;
+        sessions.pool.put(session);
+        Ok(())
+    }
+}
+
+impl Sessions {
+    async fn take(&self) -> Result<Session, String> {
+        while let Some(session) = self.pool.take() {
+            if !session.client.is_closed() {
+                return Ok(session);
+            }
+        }
+        let (config, mut driver) = (&self.connector.config, JoinSet::new());
+        let client = if let Some(tls) = &self.connector.tls {
+            let (client, socket) = config
+                .connect(tls.clone())
+                .await
+                .map_err(|it| message(&it))?;
+            driver.spawn(socket);
+            client
+        } else {
+            let (client, socket) = config.connect(NoTls).await.map_err(|it| message(&it))?;
+            driver.spawn(socket);
+            client
+        };
+        Ok(Session {
+            client,
+            _driver: driver,
+        })
+    }
+}
+
+/// The action.
+pub(crate) struct PostgreSqlAction {
+    statement: Statement,
+    /// Which parameters are `bytea`, as of the last health check.
+    binary: Mutex<Option<Arc<[bool]>>>,
+}
+
+type Row = Vec<Option<Vec<u8>>>;
+
+#[async_trait]
+impl Action for PostgreSqlAction {
+    type Connector = PostgreSql;
+    type Parameters = SqlParameters;
+    type Item = Row;
+
+    fn new(parameters: SqlParameters, _: &PostgreSql) -> Result<Self, Error> {
+        Ok(Self {
+            statement: Statement::new(&parameters.sql, Dialect::PostgreSql)?,
+            binary: Mutex::default(),
+        })
+    }
+
+    fn batching(&self) -> Batching {
+        self.statement.batching()
+    }
+
+    fn render(&self, output: &Output<'_>, _: &Entry) -> Result<Row, String> {
+        let values = self.statement.bind(output)?.into_iter();
+        Ok(values.map(Datum::into_bytes).collect())
+    }
+
+    async fn send(&self, sessions: &Sessions, rows: &[Row]) -> Result<(), Failure> {
+        let _permit = sessions.pool.admit().await;
+        let mut session = sessions.take().await.map_err(Failure::Retry)?;
+        let known = self.binary.lock().await.clone();
+        let binary = match known {
+            Some(binary) => binary,
+            None => self.prepare(&mut session).await.map_err(Failure::Retry)?,
+        };
+        let result = self.execute(&mut session.client, rows, &binary).await;
+        let result = result.map_err(|error| failure(&error));
+        // After a failover, a new connection may reach another server.
+        if !matches!(result, Err(Failure::Retry(_))) {
+            sessions.pool.put(session);
+        }
+        result
+    }
+
+    async fn check(&self, sessions: &Sessions) -> Result<(), String> {
+        let mut session = sessions.take().await?;
+        let prepared = self.prepare(&mut session).await;
+        sessions.pool.put(session);
+        prepared.map(drop)
+    }
+}
+
+impl PostgreSqlAction {
+    async fn prepare(&self, session: &mut Session) -> Result<Arc<[bool]>, String> {
+        let types = async {
+            // The transaction keeps a connection pooler on one server connection.
+            let transaction = session.client.transaction().await?;
+            let prepared = transaction.prepare(&self.statement.single()).await?;
+            let binary: Arc<[bool]> = prepared.params().iter().map(is_bytea).collect();
+            drop(prepared);
+            transaction.commit().await.map(|()| binary)
+        };
+        let binary = types.await.map_err(|error| message(&error));
+        *self.binary.lock().await = binary.clone().ok();
+        binary
+    }
+
+    /// Writes all rows or none. Statements are unnamed, which works behind a connection pooler.
+    async fn execute(
+        &self,
+        client: &mut Client,
+        rows: &[Row],
+        binary: &[bool],
+    ) -> Result<(), tokio_postgres::Error> {
+        let values = rows.iter().flat_map(|row| row.iter().zip(binary));
+        let values: Vec<_> = values
+            .map(|(value, &is_binary)| Parameter(value.as_deref(), is_binary))
+            .collect();
+        let values: Vec<_> = values
+            .iter()
+            .map(|value| (value as &(dyn ToSql + Sync), Type::UNKNOWN))
+            .collect();
+        if let Some(sql) = self.statement.for_rows(rows.len()) {
+            return client.execute_typed(&sql, &values).await.map(drop);
+        }
+        let (sql, width) = (self.statement.single(), values.len() / rows.len());
+        let transaction = client.transaction().await?;
+        // Each future writes its request when it is first polled, so they are pipelined in order.
+        let requests: Vec<_> = (0..rows.len())
+            .map(|at| {
+                transaction
+                    .client()
+                    .execute_typed(&sql, &values[at * width..][..width])
+            })
+            .collect();
+        for result in join_all(requests).await {
+            result?;
+        }
+        transaction.commit().await
+    }
+}
+
+fn is_bytea(kind: &Type) -> bool {
+    *kind == Type::BYTEA || matches!(kind.kind(), Kind::Domain(base) if is_bytea(base))
+}
+
+/// A value, and whether it is raw bytes. The server parses any other as the type that it needs.
+#[derive(Debug)]
+struct Parameter<'a>(Option<&'a [u8]>, bool);
+
+impl ToSql for Parameter<'_> {
+    fn to_sql(
+        &self,
+        _: &Type,
+        out: &mut BytesMut,
+    ) -> Result<IsNull, Box<dyn StdError + Sync + Send>> {
+        out.extend_from_slice(self.0.unwrap_or_default());
+        Ok(self.0.map_or(IsNull::Yes, |_| IsNull::No))
+    }
+
+    fn accepts(_: &Type) -> bool {
+        true
+    }
+
+    fn encode_format(&self, _: &Type) -> Format {
+        if self.1 { Format::Binary } else { Format::Text }
+    }
+
+    to_sql_checked!();
+}
+
+fn message(error: &tokio_postgres::Error) -> String {
+    error.as_db_error().map_or_else(
+        || describe(error),
+        |it| format!("{} (SQLSTATE {})", it.message(), it.code().code()),
+    )
+}
+
+fn failure(error: &tokio_postgres::Error) -> Failure {
+    match error.as_db_error() {
+        Some(it) if is_about_row(it.code().code(), it.routine()) => {
+            Failure::Rejected(message(error))
+        }
+        _ => Failure::Retry(message(error)),
+    }
+}
+
+fn is_about_row(code: &str, routine: Option<&str>) -> bool {
+    REJECTED_CLASSES.iter().any(|class| code.starts_with(class))
+        || routine == Some(ROW_SECURITY_ROUTINE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_errors_that_a_row_causes_reject_it() {
+        for code in ["22P02", "22021", "23505", "54000", "P0001"] {
+            assert!(is_about_row(code, None), "{code}");
+        }
+        for code in [
+            "08006", "25006", "28P01", "40P01", "42P01", "42501", "53100", "57P01",
+        ] {
+            assert!(!is_about_row(code, None), "{code}");
+        }
+        assert!(is_about_row("42501", Some(ROW_SECURITY_ROUTINE)));
+    }
+}

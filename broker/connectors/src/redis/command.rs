@@ -1,0 +1,192 @@
+//! The Redis action: one command per message.
+
+use async_trait::async_trait;
+use redis::{Cmd, Pipeline, RedisError, Value};
+use serde::{Deserialize, Serialize};
+use shard_rules::Output;
+use utoipa::ToSchema;
+
+use super::Redis;
+use super::link::{Link, message};
+use crate::contract::{Action, Batching, Failure, Settings};
+use crate::setting::Templated;
+use crate::skeleton::is_constant;
+use crate::{Entry, Error};
+
+/// Commands that change the state of the shared connection, or do not have exactly one reply.
+const STATEFUL: [&str; 13] = [
+    "AUTH",
+    "CLIENT",
+    "HELLO",
+    "MONITOR",
+    "MULTI",
+    "PSUBSCRIBE",
+    "PSYNC",
+    "QUIT",
+    "RESET",
+    "SELECT",
+    "SSUBSCRIBE",
+    "SUBSCRIBE",
+    "SYNC",
+];
+
+/// Replies that no message causes.
+const RETRIED_TEXTS: [&str; 3] = [
+    "ERR unknown command",
+    "ERR wrong number of arguments",
+    "ERR max number of clients",
+];
+
+/// The command that runs for each message.
+#[derive(Debug, Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RedisParameters {
+    /// The command name and its arguments. Each element stays one argument.
+    command_template: Vec<Templated>,
+}
+
+impl Settings for RedisParameters {
+    const EXAMPLE: &'static str = r#"{"command_template": ["RPUSH", "messages", "${payload}"]}"#;
+}
+
+/// The action.
+#[derive(Debug)]
+pub(crate) struct RedisAction {
+    words: Vec<Templated>,
+    inflight: usize,
+}
+
+#[async_trait]
+impl Action for RedisAction {
+    type Connector = Redis;
+    type Parameters = RedisParameters;
+    type Item = Cmd;
+
+    fn new(parameters: RedisParameters, connector: &Redis) -> Result<Self, Error> {
+        let words = parameters.command_template;
+        let name = words.first().map(|it| it.source().to_ascii_uppercase());
+        let problem = match name.as_deref() {
+            None | Some("") => "expected a command",
+            Some(name) if STATEFUL.contains(&name) => "this command changes the connection's state",
+            Some(_) if !is_constant(&words[0]) => "the command name must not have placeholders",
+            Some("EVAL") if !words.get(1).is_some_and(is_constant) => {
+                "expected a script without placeholders: pass values as its arguments"
+            }
+            Some(_) => {
+                let inflight = connector.inflight;
+                return Ok(Self { words, inflight });
+            }
+        };
+        Err(Error::new("command_template", problem))
+    }
+
+    fn batching(&self) -> Batching {
+        Batching::new(500, self.inflight)
+    }
+
+    fn render(&self, output: &Output<'_>, _: &Entry) -> Result<Cmd, String> {
+        let mut command = Cmd::new();
+        for word in &self.words {
+            command.arg(word.bytes(output)?.as_slice());
+        }
+        Ok(command)
+    }
+
+    async fn send(&self, link: &Link, commands: &[Cmd]) -> Result<(), Failure> {
+        let mut results = Vec::with_capacity(commands.len());
+        if let Link::Server { connection, .. } = link {
+            let mut pipeline = Pipeline::with_capacity(commands.len());
+            for command in commands {
+                pipeline.add_command(command.clone());
+            }
+            let mut connection = connection.clone();
+            let replies = pipeline.ignore_errors().query_async(&mut connection).await;
+            let replies: Vec<Value> = replies.map_err(|error| Failure::Retry(message(&error)))?;
+            let result = |reply: Value| reply.extract_error().map(drop).map_err(|it| failure(&it));
+            results.extend(replies.into_iter().map(result));
+        } else {
+            // A pipeline cannot span slots, and concurrent commands could be reordered.
+            for command in commands {
+                results.push(match results.last() {
+                    Some(retry @ Err(Failure::Retry(_))) => Result::clone(retry),
+                    _ => link.query::<()>(command).await.map_err(|it| failure(&it)),
+                });
+            }
+        }
+        if results.iter().all(Result::is_ok) {
+            Ok(())
+        } else {
+            Err(Failure::Each(results))
+        }
+    }
+}
+
+fn failure(error: &RedisError) -> Failure {
+    let message = message(error);
+    match error.code() {
+        Some("WRONGTYPE" | "CROSSSLOT") => Failure::Rejected(message),
+        Some("ERR") if !RETRIED_TEXTS.iter().any(|text| message.starts_with(text)) => {
+            Failure::Rejected(message)
+        }
+        _ => Failure::Retry(message),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::harness::{action, render};
+
+    fn command(words: &[&str]) -> Result<RedisAction, Error> {
+        let settings = json!({"parameters": {"server": "127.0.0.1"}});
+        action(&settings, &json!({"command_template": words}))
+    }
+
+    #[test]
+    fn a_value_stays_one_argument() {
+        let action = command(&["SET", "k:${a}", "${a}"]).unwrap();
+        let packed = render(&action, &json!({"a": "x\r\nDEL y"})).unwrap();
+        let expected = "*3\r\n$3\r\nSET\r\n$10\r\nk:x\r\nDEL y\r\n$8\r\nx\r\nDEL y\r\n";
+        assert_eq!(packed.get_packed_command(), expected.as_bytes());
+    }
+
+    #[test]
+    fn a_message_cannot_choose_the_command_or_the_script() {
+        for words in [
+            &[][..],
+            &["${a}", "k"],
+            &["eval", "return ${a}", "0"],
+            &["multi"],
+        ] {
+            assert_eq!(command(words).unwrap_err().key, "command_template");
+        }
+        assert!(command(&["EVAL", "return ARGV[1]", "0", "${a}"]).is_ok());
+    }
+
+    #[test]
+    fn only_errors_that_a_message_causes_reject_it() {
+        for (reply, is_rejected) in [
+            ("WRONGTYPE Operation against a key", true),
+            ("ERR value is not an integer or out of range", true),
+            ("ERR unknown command 'PUSH'", false),
+            ("LOADING Redis is loading the dataset in memory", false),
+            ("NOPERM this user has no permissions", false),
+            ("OOM command not allowed", false),
+            (
+                "READONLY You can't write against a read only replica.",
+                false,
+            ),
+        ] {
+            let value = redis::parse_redis_value(format!("-{reply}\r\n").as_bytes());
+            let error = value.and_then(Value::extract_error).unwrap_err();
+            let expected = if is_rejected {
+                Failure::Rejected
+            } else {
+                Failure::Retry
+            };
+            assert_eq!(failure(&error), expected(reply.to_owned()));
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! What the SQL databases share: the connector's settings, statements and the connection pool.
+
+mod pool;
+mod statement;
+
+use core::num::NonZeroU8;
+
+pub(crate) use pool::Pool;
+use serde::{Deserialize, Serialize};
+pub(crate) use statement::{Dialect, Statement, find_word, mask};
+use utoipa::ToSchema;
+
+use crate::contract::Settings;
+use crate::setting::{Secret, Templated, Tls};
+
+/// A database server.
+#[derive(Debug, Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SqlSettings {
+    /// Server address: `host` or `host:port`.
+    pub(crate) server: String,
+    /// Database name.
+    pub(crate) database: String,
+    /// User name.
+    pub(crate) username: String,
+    /// Password.
+    pub(crate) password: Option<Secret>,
+    /// Connection pool size: the maximum number of concurrent batches of all actions.
+    #[serde(default = "default_pool_size")]
+    #[schema(value_type = u8, minimum = 1)]
+    pub(crate) pool_size: NonZeroU8,
+    #[serde(default)]
+    pub(crate) ssl: Tls,
+}
+
+/// The statement that runs for each message.
+#[derive(Debug, Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SqlParameters {
+    /// SQL statement. Each placeholder is a bound parameter, and a missing value is NULL.
+    pub(crate) sql: Templated,
+}
+
+impl Settings for SqlSettings {
+    const EXAMPLE: &'static str =
+        r#"{"server": "127.0.0.1", "database": "mqtt", "username": "skein"}"#;
+}
+
+impl Settings for SqlParameters {
+    const EXAMPLE: &'static str =
+        r#"{"sql": "INSERT INTO messages (topic, payload) VALUES (${topic}, ${payload})"}"#;
+}
+
+/// The default of `pool_size`.
+pub(crate) const fn default_pool_size() -> NonZeroU8 {
+    NonZeroU8::MIN.saturating_add(7)
+}
