@@ -211,6 +211,29 @@ fn a_large_response_waits_until_the_address_answers_a_ping() {
     assert_eq!(next(&mut world).payload, [7; 900]);
 }
 
+#[test]
+fn a_large_retained_message_is_not_kept_for_an_unproven_address() {
+    let mut world = World::new(settings(AddressValidation::Always), 1);
+    world.server.retained.push(Published {
+        retain: true,
+        ..message("a", vec![1; 20_000], 0)
+    });
+    let get = |id, offset| {
+        with(
+            request(id, Code::GET, "ps/a", ""),
+            option::BLOCK2,
+            Block::at(offset, 1024).value(),
+        )
+    };
+    let ping = ask(&mut world, &get(1, 0));
+    world.receive(&empty(Kind::Reset, ping.id));
+    let first = next(&mut world);
+    world.server.retained[0].payload.fill(2);
+    let second = ask(&mut world, &get(2, 1024));
+    assert_eq!((first.payload[0], second.payload[0]), (1, 2));
+    assert!(first.values(option::ETAG).ne(second.values(option::ETAG)));
+}
+
 fn block(id: u16, body: &[u8], offset: usize) -> Message {
     let (block, part) = Block::at(offset, 1024).cut(body).unwrap();
     with(

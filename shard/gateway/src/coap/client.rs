@@ -340,9 +340,9 @@ impl Client {
                 upstream::unsubscribe(self.upstream.next_id(), filter, context);
             }
             if let Some(body) = body {
-                answer =
-                    self.subscriptions
-                        .respond(request, filter, body, &self.settings, context.now);
+                answer = self
+                    .subscriptions
+                    .respond(request, filter, body, &self.settings, context);
             }
         }
         self.finish(answer, context);

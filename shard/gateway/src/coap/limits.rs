@@ -29,8 +29,8 @@ pub(crate) const REQUESTS_MAX: usize = 32;
 /// Bytes of the requests that wait. Full: 5.03.
 pub(crate) const REQUEST_BYTES_MAX: usize = 64 * 1024;
 
-/// Bytes of a request body from an unproven address. Full: the next block is asked for only after
-/// the address has answered a ping.
+/// Bytes of a body that are kept for an unproven address. Full: an upload waits until the address
+/// has answered a ping, and a retained message is read again for its next block.
 pub(crate) const UNPROVEN_BYTES_MAX: usize = 16 * 1024;
 
 /// Observed topic filters. Full: 4.29.

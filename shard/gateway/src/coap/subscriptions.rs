@@ -9,7 +9,7 @@ use wire_mqtt::Publish;
 use super::Coap;
 use super::endpoint::Endpoint;
 use super::limits::{
-    DOWNLOADS_MAX, EXCHANGE_LIFETIME, NOTIFICATIONS_MAX, OBSERVATIONS_MAX,
+    DOWNLOADS_MAX, EXCHANGE_LIFETIME, NOTIFICATIONS_MAX, OBSERVATIONS_MAX, UNPROVEN_BYTES_MAX,
     UNPROVEN_NOTIFICATIONS_MAX,
 };
 use super::reply::response;
@@ -143,22 +143,22 @@ impl Subscriptions {
         receipt.send(context);
     }
 
-    /// The response to a GET whose body is `body`.
+    /// The response to a GET whose body is the retained message `body`.
     pub(super) fn respond(
         &mut self,
         request: &Message,
         filter: &str,
         body: &[u8],
         settings: &Coap,
-        now: Instant,
+        context: &Context<'_>,
     ) -> Message {
-        content(
-            &mut self.downloads,
-            filter,
-            body,
-            block_of(request, settings),
-            now,
-        )
+        let block = block_of(request, settings);
+        let response = content(&mut self.downloads, filter, body, block, context.now);
+        if context.credit != usize::MAX && body.len() > UNPROVEN_BYTES_MAX {
+            // The request for the next block reads it again.
+            self.downloads.retain(|one| &*one.filter != filter);
+        }
+        response
     }
 
     /// A further block of the latest body for `filter`, if that is still here.
