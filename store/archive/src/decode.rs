@@ -5,7 +5,7 @@ use thiserror::Error;
 
 use crate::attachment::{ENTRY, FILE};
 use crate::encode::END;
-use crate::header::{FAMILIES, RECORDS_ONLY, sum, take};
+use crate::header::{RECORDS_ONLY, families, sum, take};
 use crate::limits::FRAME_BYTES_MAX;
 use crate::{ARCHIVE, Attachment, HEADER_BYTES, Header};
 
@@ -113,7 +113,7 @@ pub struct Decoder {
     sum: u32,
     frame: u64,
     records: [u64; Family::ALL.len()],
-    /// The place among [`FAMILIES`] and the key of the record before.
+    /// The place among [`crate::FAMILIES`] and the key of the record before.
     last: Option<(usize, Vec<u8>)>,
     prefix: [u8; 4],
 }
@@ -183,7 +183,7 @@ impl Decoder {
             return Attachment::decode(tag, rest, frame).map(Item::Attachment);
         }
         let unknown = ArchiveError::Unknown { frame, tag };
-        let place = FAMILIES.iter().position(|family| family.tag() == tag);
+        let place = families(self.version).position(|family| family.tag() == tag);
         let place = place.ok_or(unknown)?;
         let family = Family::from_tag(tag).ok_or(unknown)?;
         let (length, rest) = take::<4>(rest)?;
@@ -216,7 +216,7 @@ impl Decoder {
     }
 
     fn end(&self, mut counts: &[u8]) -> Result<(), ArchiveError> {
-        for family in FAMILIES {
+        for family in families(self.version) {
             let (count, rest) = take::<8>(counts)?;
             let wanted = u64::from_be_bytes(count);
             let found = self.records.get(usize::from(family.tag())).copied();

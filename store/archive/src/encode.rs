@@ -2,16 +2,17 @@
 
 use store_model::Family;
 
-use crate::header::{FAMILIES, RECORDS_ONLY};
+use crate::header::{RECORDS_ONLY, families};
 use crate::{Attachment, Header};
 
 /// The tag of the frame that ends an archive; no family's.
 pub(crate) const END: u8 = 0xff;
 
-/// Writes an archive piece by piece: the header, then records in the order of [`FAMILIES`] and of
+/// Writes an archive piece by piece: the header, then records in the order of [`crate::FAMILIES`] and of
 /// their keys, then the end.
 #[derive(Debug)]
 pub struct Encoder {
+    version: u32,
     sum: u32,
     records: [u64; Family::ALL.len()],
 }
@@ -27,6 +28,7 @@ impl Encoder {
         let bytes = header.to_bytes(version);
         out.extend_from_slice(&bytes);
         Self {
+            version,
             sum: crate::header::sum(0, &bytes),
             records: [0; Family::ALL.len()],
         }
@@ -55,9 +57,9 @@ impl Encoder {
 
     /// Ends the archive: appends how many records of each family there are.
     pub fn finish(mut self, out: &mut Vec<u8>) {
-        let records = self.records;
+        let (records, version) = (self.records, self.version);
         self.frame(END, out, |out| {
-            for family in FAMILIES {
+            for family in families(version) {
                 let count = records.get(usize::from(family.tag())).copied();
                 out.extend_from_slice(&count.unwrap_or(0).to_be_bytes());
             }

@@ -10,7 +10,7 @@ use store_model::{
 use thiserror::Error;
 use wire_message::Seed;
 
-use crate::header::FAMILIES;
+use crate::header::{FAMILIES, RECORDS_ONLY, WITH_ATTACHMENTS};
 use crate::limits::KNOWN_BODIES_MAX;
 use crate::{ARCHIVE, Attachment, Encoder, Header};
 
@@ -55,7 +55,8 @@ pub fn export<S: Source, W>(
     write: &mut dyn FnMut(&[u8]) -> Result<(), W>,
 ) -> Result<Exported, ExportError<S::Error, W>> {
     let mut buffer = Vec::new();
-    let encoder = Encoder::new(header(source)?, &mut buffer);
+    let version = version(source, RECORDS_ONLY)?;
+    let encoder = Encoder::of_version(version, header(source)?, &mut buffer);
     records(source, encoder, buffer, Exported::default(), write)
 }
 
@@ -70,13 +71,22 @@ pub fn export_with<S: Source, W>(
     write: &mut dyn FnMut(&[u8]) -> Result<(), W>,
 ) -> Result<Exported, ExportError<S::Error, W>> {
     let (mut buffer, mut exported) = (Vec::new(), Exported::default());
-    let mut encoder = Encoder::of_version(ARCHIVE, header(source)?, &mut buffer);
+    let version = version(source, WITH_ATTACHMENTS)?;
+    let mut encoder = Encoder::of_version(version, header(source)?, &mut buffer);
     let attached = attachments(&mut |attachment| {
         encoder.attachment(attachment, &mut buffer);
         hand_over(&mut buffer, &mut exported, write)
     });
     attached.map_err(ExportError::Write)?;
     records(source, encoder, buffer, exported, write)
+}
+
+/// The lowest version from `least` on that can hold the records of `source`.
+fn version<S: Source, W>(source: &S, least: u32) -> Result<u32, ExportError<S::Error, W>> {
+    let buffered = source.last_key(Family::Buffers, &[]);
+    Ok(buffered
+        .map_err(ExportError::Read)?
+        .map_or(least, |_| ARCHIVE))
 }
 
 /// Writes the records and the end of an archive that has been begun.
@@ -209,6 +219,7 @@ impl<'a, S: Source> Choice<'a, S> {
                 Chosen::Damaged | Chosen::Taken => Chosen::Taken,
             }),
             Stored::Body(..)
+            | Stored::Buffered(..)
             | Stored::Delayed(..)
             | Stored::Dropped(_)
             | Stored::Format(_)

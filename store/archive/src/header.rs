@@ -5,8 +5,11 @@ use wire_message::Seed;
 
 use crate::ArchiveError;
 
-/// The latest version of archives, which has attachments. This program reads it and all earlier ones.
-pub const ARCHIVE: u32 = 2;
+/// The latest version of archives, which has action buffers. This program reads it and all earlier ones.
+pub const ARCHIVE: u32 = 3;
+
+/// The version that adds attachments. An archive has the lowest version that can hold it, for older programs.
+pub(crate) const WITH_ATTACHMENTS: u32 = 2;
 
 /// The version of archives that hold only the records of the store.
 pub(crate) const RECORDS_ONLY: u32 = 1;
@@ -18,7 +21,7 @@ const MAGIC: [u8; 8] = *b"SKEINARC";
 pub const HEADER_BYTES: usize = 36;
 
 /// The families that are in an archive, in their order: all but those by which a store keeps house.
-pub const FAMILIES: [Family; 7] = [
+pub const FAMILIES: [Family; 8] = [
     Family::Sessions,
     Family::Queue,
     Family::Bodies,
@@ -26,7 +29,14 @@ pub const FAMILIES: [Family; 7] = [
     Family::Receipts,
     Family::Retained,
     Family::Delayed,
+    Family::Buffers,
 ];
+
+/// The families of an archive of this version.
+pub(crate) fn families(version: u32) -> impl Iterator<Item = Family> {
+    let has = move |family: &Family| *family != Family::Buffers || version > WITH_ATTACHMENTS;
+    FAMILIES.into_iter().filter(has)
+}
 
 /// What an archive says of the store that it was made of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,10 +51,16 @@ impl Header {
     /// The bytes.
     pub(crate) fn to_bytes(self, version: u32) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
+        // Without action buffers, the records are those of store format 1.
+        let format = if version > WITH_ATTACHMENTS {
+            FORMAT
+        } else {
+            1
+        };
         let parts = MAGIC
             .into_iter()
             .chain(version.to_be_bytes())
-            .chain(FORMAT.to_be_bytes())
+            .chain(format.to_be_bytes())
             .chain(self.seed.0.to_be_bytes())
             .chain(self.next.0.to_be_bytes());
         bytes

@@ -1,8 +1,8 @@
 //! Other numbers for what is in an archive.
 
 use store_model::{
-    BodyKey, DelayedKey, EntryKey, Flight, FlightKey, FlightStage, Number, ReceiptKey, SessionKey,
-    SessionPart, Stored,
+    BodyKey, BufferKey, DelayedKey, EntryKey, Flight, FlightKey, FlightStage, Number, ReceiptKey,
+    SessionKey, SessionPart, Stored,
 };
 
 /// Writes a record of an archive with `by` added to every number in it, into `key` and `value`,
@@ -78,6 +78,11 @@ fn write(stored: &Stored<'_>, by: u64, key: &mut Vec<u8>, value: &mut Vec<u8>) -
             };
             place.write_to(key);
             body.write(key, value);
+        }
+        Stored::Buffered(place, entry) => {
+            let position = add(place.position)?;
+            BufferKey { position, ..*place }.write_to(key);
+            entry.write(key, value);
         }
         Stored::Dropped(_)
         | Stored::Format(_)

@@ -26,11 +26,13 @@ pub enum Family {
     Dropped = 9,
     /// Records that could not be read, as they were found.
     Quarantine = 10,
+    /// Outputs of rules that wait for an external system. Since format 2.
+    Buffers = 11,
 }
 
 impl Family {
     /// Every family, in the order of their tags.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Meta,
         Self::Sessions,
         Self::Queue,
@@ -42,6 +44,7 @@ impl Family {
         Self::Delayed,
         Self::Dropped,
         Self::Quarantine,
+        Self::Buffers,
     ];
 
     /// The name in the database.
@@ -59,6 +62,7 @@ impl Family {
             Self::Delayed => "delayed",
             Self::Dropped => "dropped",
             Self::Quarantine => "quarantine",
+            Self::Buffers => "buffers",
         }
     }
 
@@ -86,6 +90,6 @@ mod tests {
             assert_eq!(Family::from_tag(family.tag()), Some(family));
             assert!(names.insert(family.name()), "{}", family.name());
         }
-        assert_eq!(Family::from_tag(11), None);
+        assert_eq!(Family::from_tag(12), None);
     }
 }

@@ -14,6 +14,7 @@
 
 #![warn(clippy::indexing_slicing)]
 
+mod buffer;
 mod check;
 mod chunk;
 mod event;
@@ -37,6 +38,7 @@ mod upkeep;
 mod writer;
 mod young;
 
+pub use buffer::{Append, BufferEntry, BufferKey, Release, VisitBuffer, walk_buffer};
 pub use check::{Check, Finding, Wrong, check};
 pub use chunk::{
     DelayedChunk, QueueChunk, RetainedChunk, SessionsChunk, StoredDelayed, StoredEntry,

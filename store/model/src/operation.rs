@@ -7,7 +7,7 @@ use wire_message::{ClientId, Message, Qos, TopicName};
 use wire_mqtt::PacketId;
 
 use crate::record::{Flight, Receipt, Stays, Subscription};
-use crate::{EntryKey, Home, Number, Stamp, UnixMillis};
+use crate::{Append, EntryKey, Home, Number, Release, Stamp, UnixMillis};
 
 /// The number of a shard's batch, from 1, one more each time; of one run of the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -34,6 +34,8 @@ pub struct Batch {
 /// not there is removed without a word.
 #[derive(Clone, Debug)]
 pub enum Operation {
+    /// Add an entry to an action's buffer.
+    Append(Box<Append>),
     /// Keep a message to be published at `due`.
     Delay {
         /// Its number, from [`crate::Numbers::take`].
@@ -120,6 +122,8 @@ pub enum Operation {
     PutSubscription(Box<PutSubscription>),
     /// A session's will.
     PutWill(Box<PutWill>),
+    /// Remove entries from an action's buffer.
+    Release(Box<Release>),
     /// An entry is acknowledged, expired or dropped.
     Remove(EntryPlace),
 }

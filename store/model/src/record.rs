@@ -48,20 +48,20 @@ pub enum RecordError {
 const HEADER: usize = 5;
 
 /// Begins a record; [`finish`] must follow once the archive is appended.
-fn begin(version: u8, out: &mut Vec<u8>) {
+pub(crate) fn begin(version: u8, out: &mut Vec<u8>) {
     out.clear();
     out.extend_from_slice(&[version, 0, 0, 0, 0]);
 }
 
 /// Fills in the checksum.
-fn finish(key: &[u8], record: &mut [u8]) {
+pub(crate) fn finish(key: &[u8], record: &mut [u8]) {
     if let Some(([version, checksum @ ..], archive)) = record.split_first_chunk_mut::<HEADER>() {
         *checksum = sum(key, *version, archive).to_le_bytes();
     }
 }
 
 /// The version and archive of a record whose checksum is right.
-fn open<'a>(key: &[u8], value: &'a [u8]) -> Result<(u8, &'a [u8]), RecordError> {
+pub(crate) fn open<'a>(key: &[u8], value: &'a [u8]) -> Result<(u8, &'a [u8]), RecordError> {
     let length = RecordError::Length {
         length: value.len(),
     };

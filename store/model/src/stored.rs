@@ -10,13 +10,15 @@ use crate::key::{
 use crate::record::{
     Body, Entry, Flight, Holders, Receipt, RecordError, Session, Subscription, Will, read_number,
 };
-use crate::{Family, FormatError, Number, Stamp, check_format};
+use crate::{BufferEntry, BufferKey, Family, FormatError, Number, Stamp, check_format};
 
 /// A record with its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stored<'a> {
     /// A message that several entries share.
     Body(Number, Body<'a>),
+    /// An output of a rule that waits for an external system.
+    Buffered(BufferKey<'a>, BufferEntry<'a>),
     /// A message to be published later.
     Delayed(DelayedKey, Body<'a>),
     /// A session that ended and may still have records.
@@ -88,6 +90,9 @@ impl<'a> Stored<'a> {
 fn decode<'a>(family: Family, key: &'a [u8], value: &'a [u8]) -> Result<Stored<'a>, DamageError> {
     Ok(match family {
         Family::Bodies => Stored::Body(BodyKey::decode(key)?.0, Body::read(key, value)?),
+        Family::Buffers => {
+            Stored::Buffered(BufferKey::decode(key)?, BufferEntry::read(key, value)?)
+        }
         Family::Delayed => Stored::Delayed(DelayedKey::decode(key)?, Body::read(key, value)?),
         Family::Dropped => {
             let session = BodyKey::decode(key)?.0;

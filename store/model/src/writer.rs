@@ -16,7 +16,7 @@ use crate::limits::SWEEP_RELEASES;
 use crate::operation::{Operation, Origin, PutSession, PutWill};
 use crate::record::{Body, Flight, Holders, Receipt, Session, Stays, Will, write_number};
 use crate::young::Young;
-use crate::{Family, Home, Number, UnixMillis, WallClock};
+use crate::{Append, BufferKey, Family, Home, Number, Release, UnixMillis, WallClock};
 
 /// What takes writes: the database's batch, or the simulator's.
 ///
@@ -75,6 +75,7 @@ impl Writer {
     /// Writes one operation.
     pub fn apply(&mut self, operation: &Operation, sink: &mut impl Sink) {
         match operation {
+            Operation::Append(append) => self.append(append, sink),
             Operation::Delay {
                 number,
                 due,
@@ -125,6 +126,7 @@ impl Writer {
                 sink.put(Family::Sessions, &self.key, &self.value);
             }
             Operation::PutWill(will) => self.put_will(will, sink),
+            Operation::Release(release) => self.release_entries(release, sink),
             Operation::Remove(place) => self.remove(*place, sink),
         }
     }
@@ -145,6 +147,22 @@ impl Writer {
         self.begin(|out| QuarantineKey { family, key }.write_to(out));
         sink.put(Family::Quarantine, &self.key, value);
         sink.delete(family, key);
+    }
+
+    fn append(&mut self, append: &Append, sink: &mut impl Sink) {
+        let (action, position) = (&*append.action, self.next);
+        self.raise(position);
+        self.begin(|key| BufferKey { action, position }.write_to(key));
+        append.entry().write(&self.key, &mut self.value);
+        sink.put(Family::Buffers, &self.key, &self.value);
+    }
+
+    fn release_entries(&mut self, release: &Release, sink: &mut impl Sink) {
+        let action = &*release.action;
+        for &position in &release.positions {
+            self.begin(|key| BufferKey { action, position }.write_to(key));
+            sink.delete(Family::Buffers, &self.key);
+        }
     }
 
     fn delay(

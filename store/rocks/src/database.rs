@@ -4,13 +4,14 @@ use std::fs::File;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use rocksdb::{ColumnFamily, DB};
 use store_model::{Answer, Family, Read, Reader, Source, Visit, WallClock};
 use tracing::error;
 
+use crate::AppendListener;
 use crate::view::View;
 use crate::{Group, ReadError};
 
@@ -50,6 +51,7 @@ pub struct Database {
     pub(crate) room_seen_ms: AtomicU64,
     /// Whether something is in the log that is not synced.
     pub(crate) has_unsynced: AtomicBool,
+    pub(crate) on_append: OnceLock<AppendListener>,
     _lock: Option<File>,
 }
 
@@ -71,6 +73,7 @@ impl Database {
             opened_at: Instant::now(),
             room_seen_ms: AtomicU64::new(0),
             has_unsynced: AtomicBool::new(false),
+            on_append: OnceLock::new(),
             _lock: lock,
         }
     }
@@ -114,6 +117,8 @@ impl Database {
 
     pub(crate) fn family(&self, family: Family) -> &ColumnFamily {
         let handle = self.rocks.cf_handle(family.name());
+        // A store of format 1 that is opened read-only has no `buffers`; `default` is always empty.
+        let handle = handle.or_else(|| self.rocks.cf_handle("default"));
         handle.expect("every family was opened")
     }
 

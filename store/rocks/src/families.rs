@@ -105,6 +105,7 @@ const fn comes_and_goes(family: Family) -> bool {
             | Family::Holders
             | Family::Flight
             | Family::Receipts
+            | Family::Buffers
             | Family::Delayed
             | Family::Dropped
     )
@@ -113,7 +114,7 @@ const fn comes_and_goes(family: Family) -> bool {
 /// Bytes of one memory table.
 const fn table_bytes(family: Family) -> usize {
     match family {
-        Family::Bodies | Family::Queue => 64 << 20,
+        Family::Bodies | Family::Buffers | Family::Queue => 64 << 20,
         Family::Retained | Family::Sessions => 32 << 20,
         Family::Delayed
         | Family::Dropped

@@ -7,8 +7,9 @@ use crate::{Database, DiskError, Group};
 /// Adds to a group what a store of one format lacks of the next.
 type Step = fn(&Database, &mut Group<'_>) -> Result<(), DiskError>;
 
-/// The steps of this program, each with the format that it begins at. Format 1 is the first.
-const STEPS: &[(u32, Step)] = &[];
+/// The steps of this program, each with the format that it begins at. Format 2 adds the family
+/// `buffers`, which opening the database has created.
+const STEPS: &[(u32, Step)] = &[(1, |_, _| Ok(()))];
 
 /// Brings a store of format `found`, which [`store_model::check_format`] let pass, up to [`FORMAT`].
 pub(crate) fn bring_up(database: &Database, found: u32) -> Result<(), DiskError> {

@@ -17,6 +17,7 @@
 #![allow(clippy::disallowed_methods, reason = "drives I/O")]
 
 mod book;
+mod buffers;
 mod check;
 mod checkpoint;
 mod clock;
@@ -51,6 +52,7 @@ mod wal;
 mod writer;
 
 pub use book::{Book, BookError, Entry};
+pub use buffers::AppendListener;
 pub use check::{Checked, check, check_log};
 pub use checkpoint::CheckpointError;
 pub use data_dir::attachments::RestoredState;

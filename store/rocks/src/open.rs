@@ -190,7 +190,12 @@ impl Database {
         options: Options,
         lock: Option<File>,
     ) -> Result<Self, OpenError> {
-        let (mut all, families) = layout(&options);
+        let (mut all, mut families) = layout(&options);
+        let names = DB::list_cf(&all, path).map_err(|error| database_error(folder, &error))?;
+        let buffers = Family::Buffers.name();
+        if !names.iter().any(|name| name == buffers) {
+            families.retain(|family| family.name() != buffers);
+        }
         all.set_max_open_files(open_files::of_others());
         let rocks = DB::open_cf_descriptors_read_only(&all, path, families, false);
         let rocks = rocks.map_err(|error| database_error(folder, &error))?;

@@ -211,6 +211,7 @@ fn restore_meta(database: &Database) -> Result<(), RepairError> {
                 Ok(Stored::Body(number, _) | Stored::Next(number) | Stored::Session(number, _)) => {
                     number.0
                 }
+                Ok(Stored::Buffered(place, _)) => place.position.0,
                 Ok(Stored::Delayed(place, _)) => place.number.0,
                 Ok(Stored::Entry(place, _)) => place.number.0,
                 Ok(Stored::Flight(_, flight)) => flight.rank.0,

@@ -58,7 +58,8 @@ impl Default for Settings {
 /// A store with its threads. Ends when it is dropped, see [`Self::close`].
 #[derive(Debug)]
 pub struct Store {
-    database: Arc<Database>,
+    pub(crate) database: Arc<Database>,
+    pub(crate) first: Number,
     stop: Arc<AtomicBool>,
     stats: Arc<Mutex<Stats>>,
     writer: Option<JoinHandle<()>>,
@@ -140,6 +141,7 @@ impl Store {
         let thread = writer.thread().clone();
         let mut store = Self {
             database,
+            first: opened.first,
             stop,
             stats,
             writer: Some(writer),

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use store_model::{Read, RequestId, StoreState, Upkeep, Writer as Records};
+use store_model::{Operation, Read, RequestId, StoreState, Upkeep, Writer as Records};
 use tracing::{error, info, warn};
 
 use crate::clock::SharedClock;
@@ -42,6 +42,8 @@ struct Collected {
     operations: usize,
     /// Whether somebody waits for it.
     is_urgent: bool,
+    /// Whether it adds to an action's buffer.
+    appends: bool,
 }
 
 /// The way to the disk and back to the shards.
@@ -146,6 +148,9 @@ impl<D: Disk> Writer<D> {
         }
         self.records.finish_group(group);
         if self.line.commit(group, sync) {
+            if let Some(listener) = self.database.on_append.get().filter(|_| gathered.appends) {
+                listener();
+            }
             if gathered.is_urgent {
                 let waiting = self.line.sides.iter_mut().map(Side::waiting_operations);
                 let (waiting, took) = (waiting.sum(), begun.elapsed());
@@ -192,6 +197,7 @@ impl<D: Disk> Writer<D> {
                         self.records.set_clock(self.clock.now());
                         if self.line.state != StoreState::Failed {
                             for operation in &batch.operations {
+                                collected.appends |= matches!(operation, Operation::Append(_));
                                 self.upkeep.note(operation);
                                 self.records.apply(operation, group);
                             }

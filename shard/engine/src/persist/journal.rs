@@ -298,6 +298,8 @@ fn weigh(operation: &Operation) -> u64 {
             let entries = OPERATION_BYTES * enqueue.entries.len() as u64;
             return entries + enqueue.message.cost_bytes() as u64;
         }
+        Operation::Append(append) => return OPERATION_BYTES + append.output.len() as u64,
+        Operation::Release(release) => return OPERATION_BYTES * release.positions.len() as u64,
         Operation::PutWill(will) => &will.message,
         Operation::DropDelayed { .. }
         | Operation::DropFlight { .. }

@@ -4,8 +4,8 @@ use std::error::Error;
 use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use store_model::StoreState;
-use store_rocks::Store;
+use store_model::{BufferKey, Number, StoreState, VisitBuffer};
+use store_rocks::{AppendListener, Store};
 
 use super::StoreFigures;
 use super::figures::figures;
@@ -38,6 +38,33 @@ impl StoreWatch {
         let store = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let store = store.as_ref()?;
         Some(figures(&store.stats(), store.space().ok().as_ref()))
+    }
+
+    /// Shows `visit` the entries of an action's buffer from `start` on. It reads the disk.
+    ///
+    /// # Errors
+    ///
+    /// Why the store can't be read.
+    pub fn walk_buffer(
+        &self,
+        start: BufferKey<'_>,
+        visit: &mut VisitBuffer<'_>,
+    ) -> Result<(), String> {
+        let store = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let store = store.as_ref().ok_or("the store is being closed")?;
+        store
+            .walk_buffer(start, visit)
+            .map_err(|error| error.to_string())
+    }
+
+    /// Sets the listener for new buffer entries, and returns the position from which they are of this run.
+    #[must_use]
+    pub fn on_append(&self, listener: AppendListener) -> Number {
+        let store = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        store.as_ref().map_or(Number(0), |store| {
+            store.on_append(listener);
+            store.first_position()
+        })
     }
 
     /// Whether the store has failed. Never waits for the disk.

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use store_archive::{Attachment, Item, export_with};
 use store_memory::Image;
-use store_model::{Family, Sink};
+use store_model::{BufferEntry, BufferKey, Family, Number, Sink, UnixMillis};
 
 use crate::record::{archive, read, store};
 
@@ -12,6 +12,8 @@ use crate::record::{archive, read, store};
 const VERSION_1: &str = include_str!("version_1.txt");
 
 const VERSION_2: &str = include_str!("version_2.txt");
+
+const VERSION_3: &str = include_str!("version_3.txt");
 
 fn unhex(line: &str) -> Vec<u8> {
     let digits: Vec<_> = line.chars().map(|digit| digit.to_digit(16)).collect();
@@ -92,4 +94,35 @@ fn an_archive_of_version_2_is_read_with_its_attachments() {
         changed[at] ^= 1;
         assert!(read(&changed, &mut |_| {}).is_err(), "byte {at}");
     }
+}
+
+#[test]
+fn an_archive_of_version_3_has_the_action_buffers() {
+    let (mut store, mut key, mut value) = (store(), Vec::new(), Vec::new());
+    let (action, position) = ("http:a", Number(14));
+    BufferKey { action, position }.write_to(&mut key);
+    let entry = BufferEntry {
+        order_key: 7,
+        created: UnixMillis(1_000),
+        rule: "hot",
+        output: b"\0out",
+    };
+    entry.write(&key, &mut value);
+    store.put(Family::Buffers, &key, &value);
+    let bytes: Vec<u8> = VERSION_3.lines().flat_map(unhex).collect();
+    assert_eq!(archive(&store), bytes);
+    let mut found = Vec::new();
+    read(&bytes, &mut |item| {
+        if let Item::Record {
+            family: Family::Buffers,
+            key,
+            value,
+            ..
+        } = item
+        {
+            found.push((key.to_vec(), value.to_vec()));
+        }
+    })
+    .expect("it is whole");
+    assert_eq!(found, [(key, value)]);
 }

@@ -33,6 +33,9 @@ impl Oracle {
                 let payload = message.payload().to_vec();
                 self.delayed.insert((*due, *number), payload);
             }
+            Operation::Append(_) | Operation::Release(_) => {
+                unreachable!("the scripts have no action buffers")
+            }
             Operation::DropDelayed { due, number } => {
                 self.delayed.remove(&(*due, *number));
             }
@@ -189,6 +192,7 @@ impl Oracle {
             | Stored::Format(_)
             | Stored::Holders(..)
             | Stored::Next(_)
+            | Stored::Buffered(..)
             | Stored::Seed(_) => {}
         }
     }

@@ -174,6 +174,7 @@ where
             Family::Delayed,
             Family::Dropped,
             Family::Quarantine,
+            Family::Buffers,
         ] {
             self.each(family, |walk, key, stored| {
                 if let Stored::Delayed(DelayedKey { number, .. }, _) | Stored::Dropped(number) =

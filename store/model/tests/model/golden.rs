@@ -274,7 +274,11 @@ fn bytes_of(stored: &Stored<'_>) -> (Family, Vec<u8>, Vec<u8>) {
         Stored::Dropped(number) => {
             return dropped(*number);
         }
-        Stored::Format(_) | Stored::Holders(..) | Stored::Quarantine(..) | Stored::Seed(_) => {
+        Stored::Buffered(..)
+        | Stored::Format(_)
+        | Stored::Holders(..)
+        | Stored::Quarantine(..)
+        | Stored::Seed(_) => {
             unreachable!("not among the samples")
         }
     };

@@ -10,6 +10,7 @@ mod answers;
 mod archives;
 mod backups;
 mod books;
+mod buffers;
 mod checks;
 mod copies;
 mod damage;

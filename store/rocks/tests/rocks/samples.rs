@@ -1,6 +1,6 @@
 //! A store of each format there was, as a process left it that was killed: what was once written must be opened for ever.
 //!
-//! `SKEIN_WRITE_SAMPLE=1 cargo test -p store-rocks --test rocks samples` writes that of this program's format, for the
+//! `SKEIN_WRITE_SAMPLE=1 cargo test -p store-rocks samples` writes that of this program's format, for the
 //! commit that raises it. Those of earlier formats stay as they are.
 
 use std::fmt::Write as _;
@@ -12,14 +12,17 @@ use store_model::{FORMAT, Family, Operation};
 use store_rocks::{Database, Existing, Settings, check, import};
 use wire_message::Seed;
 
+use crate::buffers::append;
 use crate::operations::{enqueue, message, put_session};
 use crate::rig::{OPTIONS, image, start, stored, write};
 
 /// A folder for each format, named by its number.
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats");
 
-/// What is in each of them, in this program's format.
-const RECORDS: &str = "records.txt";
+/// What is in a sample, in this program's format.
+fn records_file(format: u32) -> PathBuf {
+    Path::new(SAMPLES).join(format!("{format}.txt"))
+}
 
 /// An archive with a record of each kind.
 const ARCHIVE: &str = include_str!("../../../archive/tests/archive/version_1.txt");
@@ -49,6 +52,10 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
+fn format_line(format: u32) -> String {
+    format!("meta {} {format:08x}", hex(b"format"))
+}
+
 /// A line for each record.
 fn text(image: &Image) -> String {
     let mut text = String::new();
@@ -74,6 +81,7 @@ fn write_sample() {
         put_session(1_000),
         enqueue(1_001, &[1_000, 1], 0),
         Operation::PutRetained(message("logged", b"1")),
+        append("http:a", b"\x00out"),
     ];
     write(&mut ports[0], 1, more);
     let to = sample(FORMAT);
@@ -82,7 +90,7 @@ fn write_sample() {
     let there = tempfile::tempdir().expect("there is room");
     copy(&to, &there.path().join("records"));
     let records = text(&stored(there.path()));
-    fs::write(Path::new(SAMPLES).join(RECORDS), records).expect("there is room");
+    fs::write(records_file(FORMAT), records).expect("there is room");
 }
 
 #[test]
@@ -90,7 +98,7 @@ fn a_store_of_every_format_there_was_is_opened_with_all_that_is_in_it() {
     if std::env::var_os("SKEIN_WRITE_SAMPLE").is_some() {
         write_sample();
     }
-    let records = fs::read_to_string(Path::new(SAMPLES).join(RECORDS)).expect("it is there");
+    let records = fs::read_to_string(records_file(FORMAT)).expect("it is there");
     for family in Family::ALL {
         let is_there = records.lines().any(|line| line.starts_with(family.name()));
         let is_rare = matches!(family, Family::Dropped | Family::Quarantine);
@@ -99,6 +107,10 @@ fn a_store_of_every_format_there_was_is_opened_with_all_that_is_in_it() {
     for format in 1..=FORMAT {
         let folder = tempfile::tempdir().expect("there is room");
         copy(&sample(format), &folder.path().join("records"));
+        let unopened = check(folder.path(), OPTIONS).expect("it can be read as it is");
+        assert!(unopened.is_sound(), "format {format}: {unopened:?}");
+        let records = fs::read_to_string(records_file(format)).expect("it is there");
+        let records = records.replace(&format_line(format), &format_line(FORMAT));
         let opened = Database::open(folder.path(), OPTIONS, Seed(77));
         let (database, opened) = opened.expect("it is sound");
         assert_eq!(opened.seed, Seed(5), "format {format}");

@@ -1,0 +1,35 @@
+//! Reading action buffers beside the shards.
+
+use store_model::{BufferKey, Number, VisitBuffer, walk_buffer};
+
+use crate::view::View;
+use crate::{ReadError, Store};
+
+/// Called on the writer's thread after a group with buffer entries is written. It must not block.
+pub type AppendListener = Box<dyn Fn() + Send + Sync>;
+
+impl Store {
+    /// Shows `visit` the entries of a buffer from `start` on. Not for shards: it reads the disk.
+    ///
+    /// # Errors
+    ///
+    /// [`ReadError`]; some entries may have been shown.
+    pub fn walk_buffer(
+        &self,
+        start: BufferKey<'_>,
+        visit: &mut VisitBuffer<'_>,
+    ) -> Result<(), ReadError> {
+        walk_buffer(&View::of(&self.database), start, visit)
+    }
+
+    /// Entries at lower positions were written by earlier runs.
+    #[must_use]
+    pub const fn first_position(&self) -> Number {
+        self.first
+    }
+
+    /// Sets the listener for new entries. Only the first call has an effect.
+    pub fn on_append(&self, listener: AppendListener) {
+        _ = self.database.on_append.set(listener);
+    }
+}

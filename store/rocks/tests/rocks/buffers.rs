@@ -1,0 +1,82 @@
+//! Action buffers: one order for all shards, across restarts and imports.
+
+use std::ops::ControlFlow;
+use std::sync::mpsc;
+
+use store_model::{Append, BufferKey, Number, Operation, Release, UnixMillis};
+use store_rocks::{Existing, Settings, Store, import};
+
+use crate::rig::{OPTIONS, open, start, write};
+
+pub(crate) fn append(action: &str, output: &[u8]) -> Operation {
+    Operation::Append(Box::new(Append {
+        action: action.into(),
+        order_key: 7,
+        created: UnixMillis(1_000),
+        rule: "hot".into(),
+        output: output.into(),
+    }))
+}
+
+fn entries(store: &Store, action: &str) -> (Vec<Number>, Vec<u8>) {
+    let (mut positions, mut outputs) = (Vec::new(), Vec::new());
+    let position = Number(0);
+    let walked = store.walk_buffer(BufferKey { action, position }, &mut |position, entry| {
+        positions.push(position);
+        outputs.extend(entry.expect("it is whole").output);
+        ControlFlow::Continue(())
+    });
+    walked.expect("the disk is sound");
+    (positions, outputs)
+}
+
+#[test]
+fn entries_stay_in_order_until_they_are_released() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let (store, mut ports) = start(folder.path(), 2, Settings::default());
+    let (told, appended) = mpsc::channel();
+    store.on_append(Box::new(move || _ = told.send(())));
+    write(
+        &mut ports[1],
+        1,
+        vec![append("a", b"1"), append("ab", b"x")],
+    );
+    write(&mut ports[0], 1, vec![append("a", b"2")]);
+    assert_eq!(appended.try_iter().count(), 2);
+    drop(store);
+
+    let (store, mut ports) = start(folder.path(), 1, Settings::default());
+    write(&mut ports[0], 1, vec![append("a", b"3")]);
+    let (positions, outputs) = entries(&store, "a");
+    assert_eq!(outputs, b"123");
+    assert!(positions[1] < store.first_position() && store.first_position() <= positions[2]);
+    let release = Release {
+        action: "a".into(),
+        positions: positions[..2].into(),
+    };
+    write(&mut ports[0], 2, vec![Operation::Release(release.into())]);
+    assert_eq!(entries(&store, "a").1, b"3");
+    assert_eq!(entries(&store, "ab").1, b"x");
+}
+
+#[test]
+fn an_import_adds_entries_behind_those_that_are_there() {
+    let folders = [b"1", b"2"].map(|output| {
+        let folder = tempfile::tempdir().expect("there is room");
+        let (_store, mut ports) = start(folder.path(), 1, Settings::default());
+        write(&mut ports[0], 1, vec![append("a", output)]);
+        folder
+    });
+    let mut archive = Vec::new();
+    let exported = open(folders[1].path()).0.export(&mut archive);
+    exported.expect("the disk is sound");
+    let imported = import(
+        folders[0].path(),
+        OPTIONS,
+        &mut &archive[..],
+        Existing::Keep,
+    );
+    imported.expect("it is whole");
+    let (store, _ports) = start(folders[0].path(), 1, Settings::default());
+    assert_eq!(entries(&store, "a").1, b"12");
+}
