@@ -1,7 +1,7 @@
 //! PUBACK, PUBREC, PUBREL and PUBCOMP from a client.
 
 use shard_session::{Acknowledged, Outbound};
-use wire_message::Instant;
+use wire_message::{Instant, Qos};
 use wire_mqtt::{Ack, AckKind, PacketId, ReasonCode};
 
 use crate::connection::{SessionKey, UNARMED};
@@ -21,6 +21,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Step {
         self.clients.counters.packets_puback_received += 1;
+        self.clients.raise_acked(key, ack, Qos::AtLeastOnce);
         self.note_taking(key, ack.packet_id);
         let step = self.finish_exchange(key, ack.packet_id, Outbound::puback, now, out);
         step.unwrap_or_else(|| {
@@ -37,6 +38,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Step {
         self.clients.counters.packets_pubrec_received += 1;
+        self.clients.raise_acked(key, ack, Qos::ExactlyOnce);
         self.note_taking(key, ack.packet_id);
         let Some((session_key, session)) = self.clients.session_of(key) else {
             return Step::Gone;

@@ -32,6 +32,7 @@ use crate::memory::MemoryGuard;
 use crate::output::Outputs;
 use crate::parcel::index;
 use crate::persist::{Asks, Awaiting, Journal, Packet as Waiting, Quota, Waits, Writing};
+use crate::rules::Tap;
 use crate::session::Session;
 use crate::settings::Settings;
 use crate::slowest::Slowest;
@@ -61,6 +62,9 @@ pub(crate) struct Clients {
     pub(crate) flapping: Flapping,
     /// See [`Settings::allow_quick_publishes`].
     pub(crate) quick: bool,
+    /// Whether an operator traces ACL decisions, which the fast paths do not report.
+    pub(crate) traces_access: bool,
+    pub(crate) rules: Tap,
     pub(crate) seed: Seed,
     pub(crate) here: ShardId,
     /// The time of the call that is under way.
@@ -123,6 +127,7 @@ impl Clients {
     pub(crate) fn new(settings: Arc<Settings>, place: &Place, now: Instant) -> Self {
         let seed = place.seed;
         let access = Arc::clone(&settings.access);
+        let rules = Tap::new(&settings.rules, place);
         Self {
             restricted: !access.permits_all(),
             decisions: Decisions::new(seed, &*access),
@@ -131,7 +136,9 @@ impl Clients {
             clearances: 0,
             denials: Denials::default(),
             flapping: Flapping::new(seed),
-            quick: settings.allow_quick_publishes(),
+            quick: settings.allow_quick_publishes() && !rules.needs_general_path(),
+            traces_access: false,
+            rules,
             quota: Quota::new(settings.waiting_bytes_max),
             listeners: Listeners::new(&settings.listeners),
             settings,

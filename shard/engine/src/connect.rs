@@ -2,6 +2,7 @@
 
 mod accept;
 mod authenticate;
+mod client_id;
 mod inherit;
 mod normalize;
 
@@ -54,7 +55,7 @@ impl Engine {
             Ok(terms) => terms,
             Err(reason) => {
                 let client = ClientId::new(connect.client_id);
-                return self.refuse_client(key, &client, reason, now, out);
+                return self.refuse_client(key, (connect, &client), reason, now, out);
             }
         };
         let client = self.client_id(key, introduction, &terms);
@@ -66,11 +67,13 @@ impl Engine {
             let nobody = (&client, &Granted::default());
             let asker = |clients: &Clients| clients.new_asker(key, connect, nobody);
             self.clients.deny_will(asker, will, reason, out);
-            return self.refuse_client(key, &client, reason, now, out);
+            return self.refuse_client(key, (connect, &client), reason, now, out);
         }
         let granted = match self.let_in(key, connect, &client, introduction, out) {
             None => return Step::Held,
-            Some(Err(reason)) => return self.refuse_client(key, &client, reason, now, out),
+            Some(Err(reason)) => {
+                return self.refuse_client(key, (connect, &client), reason, now, out);
+            }
             Some(Ok(granted)) => granted,
         };
         let renamed = granted.clone();
@@ -198,41 +201,6 @@ impl Engine {
         elsewhere.map_or(Ok(()), |elsewhere| Err(elsewhere.reason))
     }
 
-    /// What a client is called: by who knows it, by its transport, by itself, or by us.
-    fn client_id(
-        &mut self,
-        key: ConnectionKey,
-        introduction: Option<&Introduction>,
-        terms: &Negotiated<'_>,
-    ) -> ClientId {
-        let introduced = introduction.and_then(|introduction| introduction.client_id.as_deref());
-        let granted = self.clients.granted_at(key);
-        let given = granted.and_then(|granted| granted.client_id());
-        match given.or(introduced).or(terms.client_id) {
-            Some(id) => ClientId::new(id),
-            None => self.assigned_client_id(key),
-        }
-    }
-
-    /// An id for a client that brought none, [v5 3.1.3-6]: one that hashes to this shard.
-    fn assigned_client_id(&mut self, key: ConnectionKey) -> ClientId {
-        let Some(connection) = self.clients.connections.get_mut(key) else {
-            return ClientId::new("");
-        };
-        let (place, random) = (&self.place, &mut self.random);
-        let assign = || loop {
-            let id = format!("auto-{:016x}{:016x}", random.next(), random.next());
-            if ClientId::home(&id, place.shards, place.seed) == place.shard {
-                return ClientId::new(&id);
-            }
-        };
-        connection
-            .hold_mut()
-            .client
-            .get_or_insert_with(assign)
-            .clone()
-    }
-
     /// Hands the connection over to the shard where its session lives.
     fn send_home(&mut self, key: ConnectionKey, home: ShardId, out: &mut Outputs) -> Step {
         if !self.links.has_room_for_handover(home) {
@@ -304,18 +272,20 @@ impl Engine {
             };
             self.clients.set_limit(key, limit);
         }
-        self.refuse_client(key, newcomer.0, reason, now, out)
+        self.refuse_client(key, (connect, newcomer.0), reason, now, out)
     }
 
     /// The same as [`Self::refuse_connect`] for a client whose id is known.
     fn refuse_client(
         &mut self,
         key: ConnectionKey,
-        client: &ClientId,
+        (connect, client): (&Connect<'_>, &ClientId),
         reason: ReasonCode,
         now: Instant,
         out: &mut Outputs,
     ) -> Step {
+        self.clients
+            .raise_connack(key, (connect, client.as_str()), reason);
         let cause = (Cause::ConnectRefused, Some(reason));
         let connection = self.clients.connections.get(key);
         let limit = connection.and_then(|connection| connection.hold.as_ref()?.limit);

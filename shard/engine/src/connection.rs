@@ -73,6 +73,8 @@ pub(crate) struct Connection {
     pub(crate) renewed: bool,
     /// Whether the client set the bridge bit of the protocol level.
     pub(crate) is_bridge: bool,
+    /// The Clean Start flag of its CONNECT.
+    pub(crate) clean_start: bool,
 }
 
 /// A connection's token buckets.
@@ -173,6 +175,7 @@ impl Connection {
             silent: false,
             renewed: false,
             is_bridge: false,
+            clean_start: false,
         }
     }
 

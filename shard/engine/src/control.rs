@@ -10,6 +10,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use std::sync::Arc;
 
+use store_model::Release;
 use wire_message::{ClientId, Message, Qos};
 use wire_mqtt::{ReasonCode, Version};
 
@@ -24,6 +25,7 @@ use crate::inquiry::{Finding, Inquiry};
 use crate::introduction::{Certificate, PeerProcess};
 use crate::key::ConnectionKey;
 use crate::memory::MemoryPressure;
+use crate::rules::{RuleEffects, RuleReport, RuleSet};
 use crate::watch::{Sight, Watched};
 
 /// The control side's number for a question, given back in the reply.
@@ -81,6 +83,12 @@ pub enum ControlInput {
     /// Publish in the broker's name, retained if the message says so. Never refused; if the
     /// backlog is full the message is dropped and counted.
     Publish(Arc<Message>),
+    /// Apply what rules have produced on another thread. Answered with [`ControlOutput::Found`] when it is durable.
+    RuleEffects(QuestionId, RuleEffects),
+    /// Remove finished entries from an action's buffer.
+    Release(Box<Release>),
+    /// From now on these rules run.
+    Rules(Arc<RuleSet>),
     /// From now on the packets of these are told, and of no others. Answered, again and again, with
     /// [`ControlOutput::Seen`].
     Watch(Arc<[Watched]>),
@@ -134,6 +142,8 @@ pub enum ControlOutput {
         /// How long clients and messages waited since start.
         delays: Box<Delays>,
     },
+    /// Something about rules.
+    Rule(RuleReport),
     /// What a client that is watched has sent, or is being sent.
     Seen(Box<Sight>),
     /// Every client was told to go and all outputs are out: the answer to [`crate::Input::Stop`].

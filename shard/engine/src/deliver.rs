@@ -1,16 +1,18 @@
 //! Delivering a message to one session: at once, or through its queue.
 
-use shard_session::{Acknowledged, AliasUse, Delivery, DropReason, Resend};
+mod send;
+
+use shard_rules::EventKind;
+use shard_session::{Acknowledged, Delivery, DropReason, Resend};
 use wire_message::{Instant, Qos};
-use wire_mqtt::forward::{Form, size};
 use wire_mqtt::{AckKind, PacketId, ReasonCode};
 
 use crate::clients::Clients;
 use crate::connection::SessionKey;
 use crate::key::ConnectionKey;
 use crate::limits::PUMP_MESSAGES_MAX;
-use crate::output::{Output, Outputs};
-use crate::parcel::{Encoded, Parcel, Wish};
+use crate::output::Outputs;
+use crate::parcel::{Parcel, Wish};
 use crate::persist::Waits;
 use crate::troubles::Cause;
 
@@ -63,6 +65,7 @@ impl Clients {
                 // What most deliveries are: a form that others may share, nothing to look up.
                 let encoded = parcel.encoded(version, wish, &mut out.bytes);
                 self.counters.messages_delivered += 1;
+                self.raise_delivered(connection_key, parcel.message(), (wish.qos, wish.retain));
                 self.emit(connection_key, encoded, None, parcel, wish.qos, out);
             } else {
                 self.send_publish(connection_key, wish, None, parcel, out);
@@ -77,10 +80,23 @@ impl Clients {
             return Delivered::Done;
         }
         let delivery = wish.delivery(parcel);
-        let session = self.sessions.get_mut(key);
-        let id = session.and_then(|session| session.outbound.push(delivery, now));
+        let id = self.put_in_flight(key, delivery, now);
         self.send_publish(connection_key, wish, id, parcel, out);
         Delivered::Done
+    }
+
+    /// Gives a delivery its packet identifier. `message.acked` needs the message, which most sessions do not keep.
+    fn put_in_flight(
+        &mut self,
+        key: SessionKey,
+        delivery: Delivery,
+        now: Instant,
+    ) -> Option<PacketId> {
+        let outbound = &mut self.sessions.get_mut(key)?.outbound;
+        if self.rules.wants(EventKind::Acked) {
+            outbound.set_keeps(true);
+        }
+        outbound.push(delivery, now)
     }
 
     /// Puts a message into a session's queue, by the queue's rules.
@@ -140,6 +156,11 @@ impl Clients {
                     .count_drop(DropReason::Expired, delivery.qos());
                 let topic = delivery.message().topic().as_str();
                 self.note(key, Cause::Expired, Some(topic));
+                self.raise_delivery_dropped(
+                    key,
+                    &(**delivery.message()).as_ref(),
+                    DropReason::Expired,
+                );
                 if delivery.record().is_some() {
                     self.write_removal(number, &delivery, None);
                 }
@@ -207,10 +228,7 @@ impl Clients {
             self.deliver_stored(key, connection, &wish, &mut parcel, out);
             return;
         }
-        let id = self
-            .sessions
-            .get_mut(key)
-            .and_then(|s| s.outbound.push(delivery, now));
+        let id = self.put_in_flight(key, delivery, now);
         self.send_publish(connection, &wish, id, &mut parcel, out);
     }
 
@@ -254,142 +272,5 @@ impl Clients {
         if let Acknowledged::Done(Some(delivery)) = given_up {
             self.write_removal(number, &delivery, Some(id));
         }
-    }
-
-    /// Sends a PUBLISH with DUP, \[v5 3.3.1-1\], \[v311 3.3.1-1\]; false if the client does not
-    /// accept a packet of its size.
-    pub(crate) fn send_again(
-        &mut self,
-        connection: ConnectionKey,
-        id: PacketId,
-        delivery: &Delivery,
-        now: Instant,
-        out: &mut Outputs,
-    ) -> bool {
-        let Some(version) = self.connections.get(connection).map(|c| c.version) else {
-            return true;
-        };
-        let ids: Vec<u32> = delivery.subscription_ids().collect();
-        let wish = Wish::of(delivery, &ids);
-        let mount = self.mount_bytes(connection);
-        let mut parcel = Parcel::shared(delivery.message(), now);
-        if self.is_too_large(connection, &wish, &parcel) {
-            return false;
-        }
-        let form = Form {
-            dup: true,
-            ..parcel.form(version, &wish)
-        };
-        let encoded = parcel.encode(&form, mount, &mut out.bytes);
-        self.emit(
-            connection,
-            encoded,
-            Some(id),
-            &mut parcel,
-            delivery.qos(),
-            out,
-        );
-        true
-    }
-
-    /// Whether the client does not accept the packet: then it counts as delivered and dropped.
-    ///
-    /// # Specification
-    ///
-    /// \[v5 3.1.2-24\], \[v5 3.1.2-25\].
-    pub(crate) fn is_too_large(
-        &mut self,
-        connection: ConnectionKey,
-        wish: &Wish<'_>,
-        parcel: &Parcel<'_>,
-    ) -> bool {
-        let Some(receiver) = self.connections.get(connection) else {
-            return false;
-        };
-        let limit = receiver.packet_bytes_max;
-        if limit == u32::MAX {
-            return false;
-        }
-        let form = parcel.form(receiver.version, wish);
-        // The mount point stays behind.
-        let limit = limit as usize + self.mount_bytes(connection);
-        let too_large = size(parcel.message(), &form) > limit;
-        if too_large {
-            if let Some(session) = receiver.session {
-                let topic = parcel.message().topic.as_str();
-                self.note(session, Cause::TooLarge, Some(topic));
-            }
-            self.counters.delivery_dropped += 1;
-            self.counters.delivery_dropped_too_large += 1;
-        }
-        too_large
-    }
-
-    /// Sends a PUBLISH for the first time, by alias if the client allows.
-    pub(crate) fn send_publish(
-        &mut self,
-        key: ConnectionKey,
-        wish: &Wish<'_>,
-        id: Option<PacketId>,
-        parcel: &mut Parcel<'_>,
-        out: &mut Outputs,
-    ) {
-        let Some(connection) = self.connections.get(key) else {
-            return;
-        };
-        let (version, topic_alias_max) = (connection.version, connection.topic_alias_max);
-        let mounted = connection.mounted;
-        if wish.qos == Qos::AtMostOnce && self.is_too_large(key, wish, parcel) {
-            return;
-        }
-        let mount = if mounted { self.mount_bytes(key) } else { 0 };
-        let alias = (topic_alias_max > 0).then(|| self.alias(key, wish, parcel));
-        let encoded = match alias.flatten() {
-            Some(AliasUse { alias, first_time }) => {
-                let topic_alias = Some((alias.get(), first_time));
-                let form = Form {
-                    topic_alias,
-                    ..parcel.form(version, wish)
-                };
-                parcel.encode(&form, mount, &mut out.bytes)
-            }
-            None if mounted => parcel.encode(&parcel.form(version, wish), mount, &mut out.bytes),
-            None => parcel.encoded(version, wish, &mut out.bytes),
-        };
-        self.counters.messages_delivered += 1;
-        self.emit(key, encoded, id, parcel, wish.qos, out);
-    }
-
-    /// Bytes of the client's mount point, which its deliveries leave out of their topics.
-    pub(crate) fn mount_bytes(&self, key: ConnectionKey) -> usize {
-        let session = self
-            .connections
-            .get(key)
-            .and_then(|connection| connection.session);
-        let session = session.and_then(|session| self.sessions.get(session));
-        session.map_or(0, |session| session.mount().len())
-    }
-
-    /// Has the driver send an encoded PUBLISH.
-    fn emit(
-        &mut self,
-        connection: ConnectionKey,
-        encoded: Encoded,
-        id: Option<PacketId>,
-        parcel: &mut Parcel<'_>,
-        qos: Qos,
-        out: &mut Outputs,
-    ) {
-        out.send(connection, encoded.start..encoded.end, encoded.patch(id));
-        if parcel.has_shared_payload() {
-            let message = parcel.owned().clone();
-            out.actions.push(Output::SendPayload {
-                connection,
-                message,
-            });
-        }
-        self.counters.packets_sent += 1;
-        self.counters.count_publish_sent(qos);
-        self.add_unsent(connection, encoded.packet_bytes);
     }
 }

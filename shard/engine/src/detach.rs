@@ -2,7 +2,7 @@
 
 use shard_topics::SubscriptionId;
 use wire_message::Instant;
-use wire_mqtt::{Disconnect, ReasonCode};
+use wire_mqtt::{Disconnect, DisconnectProperties, ReasonCode};
 
 use crate::connection::SessionKey;
 use crate::engine::Engine;
@@ -56,7 +56,13 @@ impl Engine {
             connection: key,
             goodbye: true,
         });
-        self.forget_connection(key, Detach::Lost, "normal", now, out);
+        self.end_connection(
+            key,
+            Detach::Lost,
+            ("normal", Some(&disconnect.properties)),
+            now,
+            out,
+        );
         Step::Last
     }
 
@@ -146,6 +152,18 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
+        self.end_connection(key, how, (reason, None), now, out);
+    }
+
+    /// The same with the properties of the client's DISCONNECT.
+    fn end_connection(
+        &mut self,
+        key: ConnectionKey,
+        how: Detach,
+        (reason, properties): (&'static str, Option<&DisconnectProperties<'_>>),
+        now: Instant,
+        out: &mut Outputs,
+    ) {
         let Some(connection) = self.clients.connections.remove(key) else {
             return;
         };
@@ -159,7 +177,7 @@ impl Engine {
         };
         self.clients.live -= 1;
         self.clients.counters.client_disconnected += 1;
-        self.tell_disconnected(session_key, &connection, reason);
+        self.tell_disconnected(session_key, &connection, reason, properties);
         self.clients.note_end(session_key, &connection, reason);
         if reason != TAKEN_OVER {
             self.clients.note_departure(session_key, now);

@@ -157,6 +157,7 @@ impl Clients {
             DropReason::Full | DropReason::Qos0 => Cause::QueueFull,
         };
         self.note(key, cause, Some(delivery.message().topic().as_str()));
+        self.raise_delivery_dropped(key, &(**delivery.message()).as_ref(), reason);
         self.give_up(key, id, self.now);
     }
 }

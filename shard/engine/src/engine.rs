@@ -12,11 +12,11 @@ use wire_message::{Instant, Seed, ShardId};
 
 use crate::backlog::Backlog;
 use crate::clients::Clients;
-use crate::cluster::{Behind, Cluster};
+use crate::cluster::Cluster;
 use crate::connection::{Connection, SessionKey};
 use crate::counters::Counters;
 use crate::delayed::Delayed;
-use crate::entry::{Adoption, Answer, Entry};
+use crate::entry::Adoption;
 use crate::group_backlog::GroupBacklog;
 use crate::input::Input;
 use crate::key::ConnectionKey;
@@ -185,6 +185,7 @@ impl Engine {
             clients: Clients::new(settings, &place, now),
             place,
         };
+        engine.routes.set_tapped(engine.clients.rules.filters());
         engine.arm_retained_sweep(now);
         engine
     }
@@ -289,63 +290,6 @@ impl Engine {
         self.settle(now, out);
     }
 
-    // It is large, and would cost all inputs a frame as large as its own.
-    #[inline(never)]
-    fn handle_entry(&mut self, from: ShardId, entry: Entry, now: Instant, out: &mut Outputs) {
-        self.arrivals[from.index()].count += 1;
-        match entry {
-            Entry::Adopt(_) => unreachable!("the driver passes adoptions to `adopted`"),
-            Entry::Backpressure(notice) => self.apply_block(&notice, out),
-            Entry::ExclusiveClaim(id, filter, session) => {
-                let claimed = self.claim(&filter, from, session);
-                Self::answer(from, Answer::Claimed(id, claimed), out);
-            }
-            Entry::ExclusiveRelease(filter, session) => self.release(&filter, from, session),
-            Entry::Fence(id) => self.fence(Behind::Known(from, id), now, out),
-            Entry::GroupBacklog(id, query) => self.answer_backlog(from, id, *query, out),
-            Entry::InterestAdd(id, interested) => {
-                self.add_interest(&interested, from);
-                Self::answer(from, Answer::Known(id), out);
-            }
-            Entry::InterestRemove(interested) => self.remove_interest(&interested, from),
-            Entry::Kept(_) => unreachable!("it goes to another node"),
-            Entry::Letter(post) => self.read_letter(post.address, post.letter, now, out),
-            Entry::NodeBack(peer) => self.compare_replicas_anew(peer),
-            Entry::NodeInterest(tidings) => self.hear(*tidings, out),
-            Entry::Presence(interested) => self.change_presence(&interested, from),
-            Entry::Packets(packets) => {
-                let sent = self.clients.counters.messages_sent;
-                self.packets_forwarded(&packets.borrowed(), now, out);
-                if !packets.is_far {
-                    self.crossed(packets.received_at, sent, now);
-                }
-            }
-            Entry::Publish(publish) => {
-                let sent = self.clients.counters.messages_sent;
-                let received_at = publish.message.arrived_at();
-                self.forwarded(from, publish, now, out);
-                self.crossed(received_at, sent, now);
-            }
-            Entry::RetainedQuery(id, query) => self.answer_retained(from, id, *query, now, out),
-            Entry::RetainedStore(id, message, retaining) => {
-                let answer = match self.store_retained(&message, retaining, now, out) {
-                    Ok(()) => Answer::Stored(id, self.note_written(from, true)),
-                    Err(why) => Answer::NotStored(id, why),
-                };
-                Self::answer(from, answer, out);
-            }
-            Entry::RouteQuery(id, topic) => self.answer_route(from, id, &topic, out),
-            Entry::StoreBehind(is_behind) => self.hear_of_store(from, is_behind, out),
-        }
-    }
-
-    /// Counts how long messages took from another shard to here; `sent` is how many had been sent to clients before.
-    fn crossed(&mut self, received_at: Instant, sent: u64, now: Instant) {
-        let receivers = self.clients.counters.messages_sent - sent;
-        let took = now.since(received_at);
-        self.clients.delays.crossed(took, receivers);
-    }
-
     fn handle_room(&mut self, to: ShardId, slots: usize, out: &mut Outputs) {
         self.links.set_room(to, slots, out);
         self.go_on_towards(to, out);
@@ -365,7 +309,7 @@ impl Engine {
         // One question for each packet, not three.
         let waiting =
             self.refused.len() | self.ready_backlog() | self.clients.backpressure.changes();
-        if waiting != 0 || self.watching.is_some() {
+        if waiting != 0 || self.watching.is_some() || self.clients.rules.is_dirty {
             self.settle_all(now, out);
         }
     }
@@ -377,6 +321,10 @@ impl Engine {
         }
         if self.ready_backlog() > 0 {
             self.run_backlog(now, out);
+            self.disconnect_refused(now, out);
+        }
+        while self.clients.rules.is_dirty {
+            self.settle_events(now, out);
             self.disconnect_refused(now, out);
         }
         self.settle_backpressure(now, out);

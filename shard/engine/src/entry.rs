@@ -8,6 +8,8 @@
 //!
 //! To those who publish, another node of the cluster is one more shard: see `cluster.rs`.
 
+mod handle;
+
 use core::net::SocketAddr;
 use std::sync::Arc;
 

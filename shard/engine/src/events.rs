@@ -1,50 +1,74 @@
-//! What the broker tells about its clients below `$SYS`.
+//! Client and session events. Each is one [`Event`], which goes to the rules and below `$SYS`.
 
 use core::fmt::Write as _;
 use core::net::SocketAddr;
 use std::sync::Arc;
 
+use shard_rules::{Client, Event, EventKind};
 use shard_session::Negotiated;
-use shard_topics::Subscription;
+use shard_topics::{SessionIndex, Subscription, SubscriptionId};
 use wire_message::{
     Expiry, FilterRef, FilterTarget, Message, MessageRef, PublisherId, Qos, TopicRef,
 };
-use wire_mqtt::Version;
+use wire_mqtt::{Connect, DisconnectProperties, SubscribeProperties, UserProperties};
 
-use crate::attributes::ClientAttributes;
 use crate::connection::{Connection, SessionKey};
 use crate::engine::Engine;
 use crate::key::ConnectionKey;
+use crate::rules::ClientView;
+
+/// A message about a client below `$SYS`: the last level of its topic, and the fields that are particular to it.
+type Notice = (&'static str, String);
 
 impl Engine {
+    /// Whether rules want an event, and whether it goes below `$SYS`; `None` if neither is so.
+    #[inline]
+    fn audience(&self, kind: EventKind, is_enabled: bool) -> Option<(bool, bool)> {
+        let audience = (
+            self.clients.rules.wants(kind),
+            is_enabled && self.has_listeners(),
+        );
+        (audience.0 || audience.1).then_some(audience)
+    }
+
     pub(crate) fn tell_connected(
         &mut self,
-        key: SessionKey,
-        connection: ConnectionKey,
+        (connection, key): (ConnectionKey, SessionKey),
+        connect: &Connect<'_>,
         terms: &Negotiated<'_>,
     ) {
-        if !self.clients.settings.events.connected || !self.has_listeners() {
-            return;
-        }
-        let Some(connection) = self.clients.connections.get(connection) else {
+        let Some((to_rules, to_system)) =
+            self.audience(EventKind::Connected, self.clients.settings.events.connected)
+        else {
             return;
         };
-        let mut fields = self.who(key, connection);
-        let _ = write!(
-            fields,
-            ",\"keepalive\":{},\"clean_start\":{},\"expiry_interval\":{},\"connected_at\":{}",
-            terms.keep_alive_s,
-            terms.clean_start,
-            terms.session_expiry.interval_s(),
-            self.unix_s(),
-        );
-        let session = self.clients.sessions.get(key);
-        if let Some(grant) = session.and_then(|session| session.grant())
-            && !grant.attributes.is_empty()
-        {
-            push_attributes(&mut fields, &grant.attributes);
+        let (now_s, clients) = (self.unix_s(), &mut self.clients);
+        let (Some(connection), Some(session)) = (
+            clients.connections.get(connection),
+            clients.sessions.get(key),
+        ) else {
+            return;
+        };
+        let view = ClientView::new(session, Some(connection));
+        let (client, since) = (view.client(), self.place.clock.at(connection.accepted_at));
+        let connection = shard_rules::Connection {
+            keep_alive_s: terms.keep_alive_s,
+            session_expiry_s: terms.session_expiry.interval_s(),
+            receive_maximum: terms.window,
+            mountpoint: Some(session.mount()).filter(|mount| !mount.is_empty()),
+            properties: Some(&connect.properties),
+            ..clients
+                .rules
+                .connection(&client, connection, &clients.listeners, since.0)
+        };
+        let event = Event::Connected(&connection);
+        if to_rules {
+            clients
+                .rules
+                .raise(&event, client.id, &clients.journal, clients.now);
         }
-        self.tell(key, "connected", &fields);
+        let notice = to_system.then(|| notice(&event, now_s)).flatten();
+        self.tell(key, notice);
     }
 
     pub(crate) fn tell_disconnected(
@@ -52,17 +76,37 @@ impl Engine {
         key: SessionKey,
         connection: &Connection,
         reason: &str,
+        properties: Option<&DisconnectProperties<'_>>,
     ) {
-        if !self.clients.settings.events.disconnected || !self.has_listeners() {
+        self.clients.rules.take_subscribe_properties(key);
+        let Some((to_rules, to_system)) = self.audience(
+            EventKind::Disconnected,
+            self.clients.settings.events.disconnected,
+        ) else {
             return;
+        };
+        let (now_s, clients) = (self.unix_s(), &mut self.clients);
+        let Some(session) = clients.sessions.get(key) else {
+            return;
+        };
+        let view = ClientView::new(session, Some(connection));
+        let (client, since) = (view.client(), self.place.clock.at(connection.accepted_at));
+        let connection =
+            &clients
+                .rules
+                .connection(&client, connection, &clients.listeners, since.0);
+        let event = Event::Disconnected {
+            connection,
+            reason,
+            properties,
+        };
+        if to_rules {
+            clients
+                .rules
+                .raise(&event, client.id, &clients.journal, clients.now);
         }
-        let mut fields = self.who(key, connection);
-        let _ = write!(
-            fields,
-            ",\"reason\":\"{reason}\",\"disconnected_at\":{}",
-            self.unix_s()
-        );
-        self.tell(key, "disconnected", &fields);
+        let notice = to_system.then(|| notice(&event, now_s)).flatten();
+        self.tell(key, notice);
     }
 
     /// Tells where a client is now, and where it was.
@@ -75,32 +119,99 @@ impl Engine {
         if !self.clients.settings.events.moved || !self.has_listeners() {
             return;
         }
-        let Some(connection) = self.clients.connections.get(connection) else {
+        let clients = &self.clients;
+        let (Some(connection), Some(session)) = (
+            clients.connections.get(connection),
+            clients.sessions.get(key),
+        ) else {
             return;
         };
-        let mut fields = self.who(key, connection);
+        let view = ClientView::new(session, Some(connection));
+        let mut fields =
+            who(&clients
+                .rules
+                .connection(&view.client(), connection, &clients.listeners, 0));
         let port = SocketAddr::from(connection.peer).port();
         let _ = write!(fields, ",\"port\":{port},\"before\":\"{before}\"");
-        self.tell(key, "moved", &fields);
+        self.tell(key, Some(("moved", fields)));
     }
 
-    pub(crate) fn tell_subscribed(&mut self, key: SessionKey, filter: &str, qos: Qos) {
-        if !self.clients.settings.events.subscribed || !self.has_listeners() {
-            return;
+    pub(crate) fn tell_subscribed(
+        &mut self,
+        key: SessionKey,
+        topic: &str,
+        subscription: Subscription,
+        properties: &[(&str, &str)],
+    ) {
+        if let Some(audience) = self.audience(
+            EventKind::Subscribed,
+            self.clients.settings.events.subscribed,
+        ) {
+            let properties = SubscribeProperties {
+                subscription_id: subscription.identifier.map(Into::into),
+                user_properties: UserProperties::new(properties),
+            };
+            let event = Event::Subscribed {
+                client: &Client::default(),
+                topic,
+                qos: subscription.qos,
+                properties: Some(&properties),
+            };
+            self.tell_of_session(key, event, audience);
         }
-        let mut fields = String::from("\"topic\":");
-        push_json(&mut fields, filter);
-        let _ = write!(fields, ",\"qos\":{}", qos.bits());
-        self.tell(key, "subscribed", &fields);
     }
 
-    pub(crate) fn tell_unsubscribed(&mut self, key: SessionKey, target: FilterTarget<'_>) {
-        if !self.clients.settings.events.unsubscribed || !self.has_listeners() {
-            return;
+    pub(crate) fn tell_unsubscribed(
+        &mut self,
+        key: SessionKey,
+        id: SubscriptionId,
+        (topic, properties): (FilterTarget<'_>, UserProperties<'_>),
+    ) {
+        if let Some(audience) = self.audience(
+            EventKind::Unsubscribed,
+            self.clients.settings.events.unsubscribed,
+        ) {
+            let qos = self
+                .index
+                .subscription(id, SessionIndex(key.index()))
+                .unwrap_or_default()
+                .qos;
+            let event = Event::Unsubscribed {
+                client: &Client::default(),
+                topic: &text_of(topic),
+                qos,
+                properties,
+            };
+            self.tell_of_session(key, event, audience);
         }
-        let mut fields = String::from("\"topic\":");
-        push_json(&mut fields, &text_of(target));
-        self.tell(key, "unsubscribed", &fields);
+    }
+
+    /// Raises a subscription event, with the session's client in place of the event's.
+    fn tell_of_session(
+        &mut self,
+        key: SessionKey,
+        event: Event<'_>,
+        (to_rules, to_system): (bool, bool),
+    ) {
+        let (now_s, clients) = (self.unix_s(), &mut self.clients);
+        if to_rules && let Some(session) = clients.sessions.get(key) {
+            let view = ClientView::new(
+                session,
+                session
+                    .connection
+                    .and_then(|key| clients.connections.get(key)),
+            );
+            let (own, mut event) = (view.client(), event);
+            if let Event::Subscribed { client, .. } | Event::Unsubscribed { client, .. } =
+                &mut event
+            {
+                *client = &own;
+            }
+            clients
+                .rules
+                .raise(&event, own.id, &clients.journal, clients.now);
+        }
+        self.tell(key, to_system.then(|| notice(&event, now_s)).flatten());
     }
 
     /// Whether anybody wants to know. Most brokers have no such client, and most of these messages a
@@ -116,32 +227,10 @@ impl Engine {
             .set_system(self.place.shard, self.subscriptions_system);
     }
 
-    fn who(&self, key: SessionKey, connection: &Connection) -> String {
-        let mut fields = String::from("\"username\":");
-        let username = self
-            .clients
-            .sessions
-            .get(key)
-            .and_then(|session| session.username())
-            .unwrap_or("");
-        push_json(&mut fields, username);
-        let peer = SocketAddr::from(connection.peer);
-        let version = match connection.version {
-            Version::V31 => 3,
-            Version::V311 => 4,
-            Version::V5 => 5,
-        };
-        let _ = write!(
-            fields,
-            ",\"ipaddress\":\"{}\",\"proto_ver\":{version}",
-            peer.ip()
-        );
-        fields
-    }
-
     /// Publishes an event, if the client's id can stand in a topic.
-    fn tell(&mut self, key: SessionKey, event: &str, fields: &str) {
-        let Some(session) = self.clients.sessions.get(key) else {
+    fn tell(&mut self, key: SessionKey, notice: Option<Notice>) {
+        let (Some((event, fields)), Some(session)) = (notice, self.clients.sessions.get(key))
+        else {
             return;
         };
         let node = &self.clients.settings.node;
@@ -160,6 +249,67 @@ impl Engine {
     const fn unix_s(&self) -> u64 {
         self.place.clock.at(self.clients.now).0 / 1000
     }
+}
+
+/// What `$SYS` says about an event.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the others are for rules only"
+)]
+fn notice(event: &Event<'_>, now_s: u64) -> Option<Notice> {
+    let topic_field = |topic| {
+        let mut fields = String::from("\"topic\":");
+        push_json(&mut fields, topic);
+        fields
+    };
+    Some(match *event {
+        Event::Connected(connection) => {
+            let shard_rules::Connection {
+                keep_alive_s,
+                clean_start,
+                session_expiry_s,
+                ..
+            } = connection;
+            let mut fields = who(connection);
+            let _ = write!(
+                fields,
+                ",\"keepalive\":{keep_alive_s},\"clean_start\":{clean_start}"
+            );
+            let _ = write!(
+                fields,
+                ",\"expiry_interval\":{session_expiry_s},\"connected_at\":{now_s}"
+            );
+            if !connection.client.attributes.is_empty() {
+                push_attributes(&mut fields, connection.client.attributes);
+            }
+            ("connected", fields)
+        }
+        Event::Disconnected {
+            connection, reason, ..
+        } => {
+            let fields = who(connection);
+            (
+                "disconnected",
+                format!("{fields},\"reason\":\"{reason}\",\"disconnected_at\":{now_s}"),
+            )
+        }
+        Event::Subscribed { topic, qos, .. } => (
+            "subscribed",
+            format!("{},\"qos\":{}", topic_field(topic), qos.bits()),
+        ),
+        Event::Unsubscribed { topic, .. } => ("unsubscribed", topic_field(topic)),
+        _ => return None,
+    })
+}
+
+fn who(connection: &shard_rules::Connection<'_>) -> String {
+    let mut fields = String::from("\"username\":");
+    push_json(&mut fields, connection.client.username.unwrap_or(""));
+    if let Some(peer) = connection.client.peer {
+        let _ = write!(fields, ",\"ipaddress\":\"{}\"", peer.ip());
+    }
+    let _ = write!(fields, ",\"proto_ver\":{}", connection.protocol_version);
+    fields
 }
 
 /// Whether what the broker tells about itself can match the filter: wildcards in the first level pass
@@ -205,7 +355,7 @@ pub(crate) fn text_as_indexed(target: FilterTarget<'_>, subscription: &Subscript
 }
 
 /// Appends the field with a client's attributes.
-fn push_attributes(fields: &mut String, attributes: &ClientAttributes) {
+fn push_attributes(fields: &mut String, attributes: &[(&str, &str)]) {
     fields.push_str(",\"client_attrs\":{");
     for (place, (name, text)) in attributes.iter().enumerate() {
         if place > 0 {

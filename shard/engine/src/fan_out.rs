@@ -13,6 +13,7 @@ use crate::engine::Engine;
 use crate::entry::GroupPick;
 use crate::output::Outputs;
 use crate::parcel::{Parcel, Wish};
+use crate::rules::Dropped;
 use crate::settings::Overlap;
 
 /// One copy for one session, although several of its subscriptions may match.
@@ -294,6 +295,7 @@ impl Clients {
         if own && (no_local || self.settings.mqtt.ignore_loop_deliver && self.is_v3(key)) {
             self.counters.delivery_dropped += 1;
             self.counters.delivery_dropped_no_local += 1;
+            self.raise_delivery_dropped(key, message, Dropped::NO_LOCAL);
             return None;
         }
         let qos = if self.settings.mqtt.upgrade_qos {

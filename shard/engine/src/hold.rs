@@ -93,6 +93,8 @@ pub(crate) enum Wait {
     Rate(Instant),
     /// Room in a ring.
     Room,
+    /// The messages that rules republish for a PUBLISH that is consumed already.
+    Rules,
     /// What the session has on the disk.
     Loaded,
     /// The owners of a topic's keys.

@@ -311,7 +311,7 @@ impl Engine {
                 qos: posting.qos,
                 retain: posting.retain,
                 expiry: Expiry::after(posting.expiry_s.into_iter().chain(cap).min(), now),
-                received_at: now,
+                received_at: self.clients.rules.stamp(now),
                 publisher: PublisherId::BROKER,
             };
             self.publish_own(message.to_message().into());

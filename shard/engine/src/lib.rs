@@ -71,6 +71,7 @@ mod retained;
 mod review;
 mod rights;
 mod route;
+mod rules;
 mod session;
 mod settings;
 mod sift;
@@ -125,6 +126,10 @@ pub use output::{Output, Outputs};
 pub use overload::OverloadSettings;
 pub use pace::DeliveryRates;
 pub use persist::{Restored, Taking};
+pub use rules::{
+    BufferLevel, BufferTarget, Lineage, RuleAction, RuleCount, RuleCounters, RuleEffects,
+    RuleEntry, RuleMode, RuleOptions, RuleReport, RuleRunner, RuleSet,
+};
 pub use settings::{
     AutoSubscription, DelayedSettings, Durability, EventSettings, ListenerId, ListenerSettings,
     MqttSettings, Overlap, RetainedSettings, RewriteAction, RewriteRule, Settings, SharedSettings,

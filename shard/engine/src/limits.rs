@@ -226,6 +226,30 @@ pub const SHARED_PAYLOAD_MIN: usize = 4096;
 /// route or for room in a ring. Full: timers that would make more are put off.
 pub const BACKLOG_MAX: usize = 65_536;
 
+/// Republish actions in a row. Full: the next is discarded and counted, which ends a cycle of rules.
+pub const RULE_DEPTH_MAX: u8 = 16;
+
+/// Messages that rules republish for one input, or that wait for all events of a shard. Full: more are discarded and
+/// counted.
+pub const RULE_JOB_MESSAGES_MAX: usize = 10_000;
+
+/// Bytes of those messages. Full: more are discarded and counted.
+pub const RULE_JOB_BYTES_MAX: usize = 64 << 20;
+
+/// Errors of rules that a shard reports in one second. Full: more are only counted.
+pub const RULE_ERRORS_PER_SECOND_MAX: u32 = 100;
+
+/// Bytes of the input that is reported with an error. Full: the rest is cut off.
+pub const RULE_INPUT_SHOWN_BYTES_MAX: usize = 4096;
+
+/// Bytes of console outputs and dry-run samples that a shard reports in one second, each counting 1 KiB more than its
+/// size. Full: more are discarded and counted.
+pub const RULE_REPORT_BYTES_PER_SECOND_MAX: usize = 2 << 20;
+
+/// Publishers whose names a node remembers for delivery events. Full: one replaces another, whose events then have an
+/// empty `from_clientid` on other shards.
+pub const PUBLISHER_NAMES_MAX: usize = 1 << 18;
+
 /// Memory that a remembered route may take on average. Full: the least used routes are forgotten.
 pub const ROUTE_BYTES_PER_TOPIC: usize = 1024;
 

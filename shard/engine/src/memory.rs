@@ -71,7 +71,7 @@ impl Clients {
     /// The control side has measured another pressure.
     pub(crate) fn set_pressure(&mut self, pressure: MemoryPressure) {
         self.memory.pressure = pressure;
-        self.quick = self.settings.allow_quick_publishes() && pressure < MemoryPressure::Critical;
+        self.update_quick();
         if pressure > MemoryPressure::Normal && self.memory.sweep.is_none() {
             self.memory.sweep = Some(Sweep {
                 next: 0,

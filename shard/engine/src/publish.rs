@@ -52,8 +52,17 @@ impl Engine {
             Err(reason) => return self.disconnect(key, reason, now, out),
         };
         let arrival = self.arrival(session, publish, now);
+        // A crash may have come between storing the message and storing the outputs of its rules.
+        let is_tapped_again = |id| self.clients.rules.is_active() && self.is_inherited(session, id);
+        let is_repeated =
+            arrival == Arrival::Duplicate && publish.packet_id.is_some_and(is_tapped_again);
         let step = match arrival {
-            Arrival::New => self.new_publish(key, session, publish, topic.as_ref(), now, out),
+            Arrival::Duplicate if is_repeated => {
+                self.new_publish((key, session), publish, (topic.as_ref(), true), now, out)
+            }
+            Arrival::New => {
+                self.new_publish((key, session), publish, (topic.as_ref(), false), now, out)
+            }
             Arrival::Duplicate => {
                 self.clients.counters.packets_publish_inuse += 1;
                 let waits = publish.packet_id.map(|id| self.waits_of(session, id));
@@ -114,15 +123,15 @@ impl Engine {
         }
     }
 
-    fn new_publish(
+    /// The broker's name for the topic of a PUBLISH, or what became of a packet that is refused.
+    fn checked_topic<'t>(
         &mut self,
-        key: ConnectionKey,
-        session: SessionKey,
+        (key, session): (ConnectionKey, SessionKey),
         publish: &Publish<'_>,
-        topic: TopicRef<'_>,
+        topic: TopicRef<'t>,
         now: Instant,
         out: &mut Outputs,
-    ) -> Step {
+    ) -> Result<Named<'t>, Step> {
         let checked = self.check_publish(key, publish, topic);
         let named = checked.and_then(|()| {
             let named = self
@@ -130,11 +139,11 @@ impl Engine {
                 .name_topic(session, topic, RewriteAction::Publish);
             named.map_err(Fault::Refuse)
         });
-        let named = match named {
-            Ok(named) => named,
+        match named {
+            Ok(named) => Ok(named),
             Err(Fault::Disconnect(reason)) => {
                 self.clients.counters.packets_publish_error += 1;
-                return self.disconnect(key, reason, now, out);
+                Err(self.disconnect(key, reason, now, out))
             }
             Err(Fault::Refuse(reason)) => {
                 self.clients.counters.packets_publish_error += 1;
@@ -144,10 +153,30 @@ impl Engine {
                 }
                 self.clients
                     .deny_topic(session, publish, topic, reason, out);
-                return self.refuse_publish(key, publish, reason, out);
+                Err(self.refuse_publish(key, publish, reason, out))
             }
+        }
+    }
+
+    /// A PUBLISH that `is_repeated` has been delivered before, and goes only to the rules.
+    fn new_publish(
+        &mut self,
+        (key, session): (ConnectionKey, SessionKey),
+        publish: &Publish<'_>,
+        (topic, is_repeated): (TopicRef<'_>, bool),
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let named = match self.checked_topic((key, session), publish, topic, now, out) {
+            Ok(named) => named,
+            Err(step) => return step,
         };
+        let check = ("publish", named.as_ref().as_str(), 0);
         let (rights, grounds) = self.rights_to_publish(key, session, publish, named.as_ref(), out);
+        if !rights.allows_all() {
+            self.clients
+                .raise_authorization(session, check, (&rights, grounds));
+        }
         if let Some(step) = self.without_right(key, publish, &rights, now, out) {
             self.clients.counters.count_rights(grounds);
             return step;
@@ -160,17 +189,33 @@ impl Engine {
             qos: publish.qos,
             retain: publish.retain,
             expiry: self.expiry(publish, now),
-            received_at: now,
+            received_at: self.clients.rules.stamp(now),
             publisher: self.publisher(session),
         };
         let step = if self.is_refused_by_store(key) {
             self.refuse_unstored(key, publish, now, out)
+        } else if self.clients.rules.is_active()
+            && !self.is_for_later(message.topic)
+            && let Some(step) = self.admit_to_rules((key, session), publish, &message, now, out)
+        {
+            step
+        } else if is_repeated {
+            self.finish_publish(
+                (key, session),
+                publish,
+                &message,
+                (ReasonCode::Success, Waits::NONE),
+                now,
+                out,
+            )
         } else {
             self.send_publish_on(key, session, publish, message, now, out)
         };
         // One that is held comes again.
         if step == Step::Done {
             self.clients.counters.count_rights(grounds);
+            self.clients
+                .raise_authorization(session, check, (&rights, grounds));
         }
         step
     }
@@ -213,8 +258,8 @@ impl Engine {
         }
         let silent = self.clients.settings.retained.clear_is_silent;
         if publish.retain && publish.payload.is_empty() && silent {
-            self.acknowledge(key, publish, ReasonCode::Success, retained, out);
-            return Step::Done;
+            let outcome = (ReasonCode::Success, retained);
+            return self.finish_publish((key, session), publish, &message, outcome, now, out);
         }
         parcel.taking = self.taking(session, publish, now);
         if let Some(taking) = &mut parcel.taking
@@ -234,8 +279,7 @@ impl Engine {
                 // [v5 3.4.2.1]: told to those who publish, if they can be told.
                 let none = ReasonCode::NoMatchingSubscribers;
                 let reason = if any { ReasonCode::Success } else { none };
-                self.acknowledge(key, publish, reason, waits, out);
-                Step::Done
+                self.finish_publish((key, session), publish, &message, (reason, waits), now, out)
             }
             Routed::Behind => {
                 if let Some(connection) = self.clients.connections.get_mut(key) {

@@ -28,6 +28,7 @@ use crate::engine::Engine;
 use crate::entry::usual_message;
 use crate::key::ConnectionKey;
 use crate::links::Sender;
+use crate::memory::MemoryPressure;
 use crate::output::Outputs;
 use crate::parcel::{Parcel, Wish, index};
 use crate::settings::Settings;
@@ -113,6 +114,14 @@ impl Engine {
 }
 
 impl Clients {
+    /// Turns the fast paths off while anything needs to see every publish.
+    pub(crate) fn update_quick(&mut self) {
+        self.quick = self.settings.allow_quick_publishes()
+            && self.memory.pressure() < MemoryPressure::Critical
+            && !self.traces_access
+            && !self.rules.needs_general_path();
+    }
+
     /// Delivers to one subscriber; the session if its queue is full and it is to go for that. If there are `SEVERAL` publishes,
     /// only who gets them as they came has them after this; the others are set [apart](Self::apart).
     #[expect(

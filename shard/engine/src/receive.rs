@@ -276,6 +276,7 @@ impl Engine {
             Packet::Pingreq => {
                 self.clients.counters.packets_pingreq_received += 1;
                 self.clients.counters.packets_pingresp_sent += 1;
+                self.clients.raise_ping(key);
                 // [v5 3.12.4-1], [v311 3.12.4-1].
                 self.clients.send(key, &Packet::Pingresp, out);
                 Step::Done

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use shard_topics::{SessionIndex, SubscriptionId};
 use wire_message::{FilterTarget, Instant, Qos};
-use wire_mqtt::ReasonCode;
+use wire_mqtt::{ReasonCode, UserProperties};
 
 use crate::access::{Access, Permission};
 use crate::connection::{Connection, SessionKey};
@@ -311,7 +311,7 @@ impl Engine {
             let reason = ReasonCode::NotAuthorized;
             self.clients.deny(key, lost, reason, out);
             let target = FilterTarget::parse(&text).expect("it was subscribed to");
-            self.unsubscribe(key, target, out);
+            self.unsubscribe(key, target, UserProperties::default(), out);
             self.clients.counters.client_revoked += 1;
             self.clients
                 .note(key, Cause::SubscriptionRevoked, Some(&text));

@@ -36,6 +36,11 @@ pub(crate) enum Rights {
 impl Rights {
     const ALL: Self = Self::Known(Vec::new());
 
+    /// Whether everything is known to be allowed.
+    pub(crate) fn allows_all(&self) -> bool {
+        matches!(self, Self::Known(verdicts) if verdicts.iter().all(Result::is_ok))
+    }
+
     fn of(permissions: &[Permission]) -> Self {
         if permissions.contains(&Permission::Disconnect) {
             return Self::Forfeited;

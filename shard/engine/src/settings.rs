@@ -9,6 +9,7 @@ mod topics;
 
 use crate::access::{Access, Open};
 use crate::overload::OverloadSettings;
+use crate::rules::RuleSet;
 
 pub use listener::{Durability, ListenerId, ListenerSettings, Zone};
 pub use mqtt::{MqttSettings, Overlap};
@@ -58,6 +59,8 @@ pub struct Settings {
     pub overload: Option<OverloadSettings>,
     /// What decides about clients until [`crate::ControlInput::Access`] brings something else.
     pub access: Arc<dyn Access>,
+    /// The rules until [`crate::ControlInput::Rules`] brings others.
+    pub rules: Arc<RuleSet>,
 }
 
 impl Settings {
@@ -104,6 +107,7 @@ impl Default for Settings {
             rules_see_mounts: false,
             overload: Some(OverloadSettings::default()),
             access: Arc::new(Open),
+            rules: Arc::default(),
         }
     }
 }

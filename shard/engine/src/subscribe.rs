@@ -96,6 +96,8 @@ impl Engine {
         }
         let (rights, grounds) = self.rights_to_subscribe(key, session, subscribe, out);
         self.clients.counters.count_rights(grounds);
+        self.clients
+            .raise_subscribe(session, subscribe, (&rights, grounds));
         let verdicts = match rights {
             Rights::Asked => return Step::Held,
             Rights::Forfeited => {

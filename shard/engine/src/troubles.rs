@@ -151,6 +151,7 @@ impl Cause {
             | Wait::Inherited
             | Wait::Loaded
             | Wait::Route
+            | Wait::Rules
             | Wait::Stored
             | Wait::Subscribed
             | Wait::Will(_)

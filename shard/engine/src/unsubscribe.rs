@@ -7,6 +7,7 @@ use shard_topics::{Mark, Presence, SessionIndex, SubscriptionId};
 use wire_message::{FilterTarget, Instant, Message};
 use wire_mqtt::{
     Packet, PacketId, ReasonCode, ReasonCodes, ReasonProperties, Unsuback, Unsubscribe,
+    UserProperties,
 };
 
 use crate::connection::SessionKey;
@@ -39,7 +40,7 @@ impl Engine {
             let named = self.clients.name(session, text, RewriteAction::Subscribe);
             let code = match FilterTarget::parse(&named) {
                 Err(_) => ReasonCode::TopicFilterInvalid,
-                Ok(target) => self.unsubscribe(session, target, out),
+                Ok(target) => self.unsubscribe(session, target, unsubscribe.user_properties, out),
             };
             codes.push(code);
         }
@@ -66,6 +67,7 @@ impl Engine {
         &mut self,
         key: SessionKey,
         target: FilterTarget<'_>,
+        properties: UserProperties<'_>,
         out: &mut Outputs,
     ) -> ReasonCode {
         let none = ReasonCode::NoSubscriptionExisted;
@@ -79,7 +81,7 @@ impl Engine {
             return none;
         }
         let mark = session.mark;
-        self.tell_unsubscribed(key, target);
+        self.tell_unsubscribed(key, id, (target, properties));
         self.clients
             .write_unsubscription(key, text_of(target).into());
         self.end_subscription(key, id, mark, out);

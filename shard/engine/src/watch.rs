@@ -125,7 +125,8 @@ impl Engine {
     pub(crate) fn watch(&mut self, wanted: Arc<[Watched]>) {
         let counts = self.counts_of(&wanted);
         let has_rules = wanted.iter().any(|it| matches!(it, Watched::Rule(_)));
-        self.clients.quick = !has_rules && self.clients.settings.allow_quick_publishes();
+        self.clients.traces_access = has_rules;
+        self.clients.update_quick();
         self.watching = (!wanted.is_empty()).then(|| {
             let is_topic =
                 |watched: &Watched| matches!(watched, Watched::Counted(_) | Watched::Topic(_));

@@ -13,6 +13,7 @@ use store_model::{DelayedKey, Number, Operation, StoredDelayed, UnixMillis};
 use wire_message::{Expiry, Instant, MessageRef, PublisherId};
 use wire_mqtt::Connect;
 
+use crate::backlog::ItemKey;
 use crate::clients::Clients;
 use crate::connection::SessionKey;
 use crate::engine::Engine;
@@ -20,6 +21,7 @@ use crate::entry::Retaining;
 use crate::hold::Wait;
 use crate::key::ConnectionKey;
 use crate::output::Outputs;
+use crate::rules::{ClientView, Publisher};
 use crate::session::Session;
 use crate::settings::RewriteAction;
 
@@ -169,7 +171,14 @@ impl Engine {
             } else {
                 Retaining::Internal
             };
-            self.publish_will_of(self.clients.stored(key), &will, retaining, now);
+            let is_tapped = self.clients.rules.is_active();
+            let author = is_tapped.then(|| {
+                Publisher::new(session.publisher, &ClientView::new(session, None).client())
+            });
+            let item = self.publish_will_of(self.clients.stored(key), &will, retaining, now);
+            if let Some(author) = author {
+                self.backlog.set_author(item, Arc::new(author));
+            }
         }
     }
 
@@ -183,7 +192,7 @@ impl Engine {
         will: &Will,
         retaining: Retaining,
         now: Instant,
-    ) {
+    ) -> ItemKey {
         // A will can't be put off: there are no more of them than sessions.
         let message = Arc::new(will.message_at(now).to_message());
         let mut record = record_of(will);
@@ -199,6 +208,7 @@ impl Engine {
             None => self.backlog.push(message, Vec::new()),
         };
         self.backlog.mark_will(item, retaining);
+        item
     }
 
     /// Stops reading a new connection until its client's earlier wills are routed, for at most

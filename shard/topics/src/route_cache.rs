@@ -4,11 +4,13 @@ mod cached;
 mod clock;
 mod places;
 
+use std::sync::Arc;
+
 use wire_message::{Seed, TopicRef};
 
 use self::cached::Cached;
 use self::clock::Clock;
-use crate::{Epochs, FilterId, Index, Interest, Pending, Route, TopicKey};
+use crate::{Epochs, FilterId, FilterSet, Index, Interest, Pending, Route, TopicKey};
 
 /// Bounds of a [`RouteCache`]. Full: an entry that was not used for long makes room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +73,8 @@ enum Refreshed {
 pub struct RouteCache {
     seed: Seed,
     entries: Clock,
+    /// The filters of rules. [`Self::current`] knows no topic that one of them matches.
+    tapped: Option<Arc<FilterSet>>,
 }
 
 impl RouteCache {
@@ -80,7 +84,14 @@ impl RouteCache {
         Self {
             seed,
             entries: Clock::new(limits),
+            tapped: None,
         }
+    }
+
+    /// Has [`Self::current`] decline the topics that match these filters, so that they take the general path.
+    pub fn set_tapped(&mut self, filters: Option<Arc<FilterSet>>) {
+        self.tapped = filters;
+        self.entries.clear();
     }
 
     /// The route of a topic on which a session of this shard publishes.
@@ -118,7 +129,7 @@ impl RouteCache {
         let hash = self.seed.hash(topic);
         let place = self.entries.find_bytes(hash, topic)?;
         let cached = self.entries.get(place);
-        if !cached.is_valid(epochs, interest, index) {
+        if self.entries.is_tapped(place) || !cached.is_valid(epochs, interest, index) {
             return None;
         }
         let (route, local) = cached.known();
@@ -243,7 +254,11 @@ impl RouteCache {
             None => {
                 let mut cached = Box::new(Cached::new(key));
                 cached.set_local(key, index, self.seed);
-                self.entries.insert(key.hash(), cached)
+                let is_tapped = self
+                    .tapped
+                    .as_ref()
+                    .is_some_and(|filters| filters.matches(key.topic()));
+                self.entries.insert(key.hash(), cached, is_tapped)
             }
         }
     }

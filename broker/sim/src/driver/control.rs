@@ -41,6 +41,7 @@ impl Driver {
             ControlOutput::Denied(_)
             | ControlOutput::DeniedMore(_)
             | ControlOutput::Replaced(_)
+            | ControlOutput::Rule(_)
             | ControlOutput::Seen(_) => return,
             ControlOutput::Stopped => {
                 self.has_stopped = true;

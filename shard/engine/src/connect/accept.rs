@@ -48,7 +48,7 @@ impl Engine {
         self.overload.note_client(now);
         self.clients.counters.packets_connect_received += 1;
         self.clients.counters.client_connack += 1;
-        self.count_let_in(key, connect, &granted);
+        self.count_let_in(key, connect, (client, &granted));
         let session_present = old.is_some();
         let identity = self.identity(key, connect, (client, &granted));
         let (session, lost) = match old {
@@ -73,13 +73,16 @@ impl Engine {
         self.hold_behind_will(key, session, now);
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.is_bridge = connect.is_bridge;
+            connection.clean_start = terms.clean_start;
         }
         if session_present {
             self.clients.counters.session_resumed += 1;
             self.disinherit(session, &lost, out);
             self.change_members(session, true, out);
         }
-        self.tell_connected(session, key, terms);
+        self.tell_connected((key, session), connect, terms);
+        self.clients
+            .raise_connack(key, (connect, client.as_str()), ReasonCode::Success);
         self.subscribe_for(key, session, now, out);
         if let Some(interval) = self.retry_interval(session) {
             self.clients.arm_session(session, now + interval);

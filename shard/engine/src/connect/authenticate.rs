@@ -56,6 +56,8 @@ impl Engine {
             Ok(granted) => granted,
             Err(reason) => {
                 self.clients.counters.authentication_failure += 1;
+                self.clients
+                    .raise_authentication(key, (client.as_str(), name), Err(reason));
                 return Some(Err(reason));
             }
         };
@@ -170,7 +172,7 @@ impl Engine {
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
-        granted: &Granted,
+        (client, granted): (&ClientId, &Granted),
     ) {
         let connection = self.clients.connections.get(key);
         let hold = connection.and_then(|connection| connection.hold.as_ref());
@@ -183,6 +185,11 @@ impl Engine {
         let counters = &mut self.clients.counters;
         counters.authentication_success += 1;
         counters.authentication_success_anonymous += u64::from(!is_known);
+        let (names, verdict) = (
+            (client.as_str(), connect.username),
+            (granted.more.as_deref(), !is_known),
+        );
+        self.clients.raise_authentication(key, names, Ok(verdict));
     }
 
     /// Has the control side find out who a client is.

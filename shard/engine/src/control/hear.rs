@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use store_model::Operation;
 use wire_message::{Instant, Message, MessageRef};
 use wire_mqtt::ReasonCode;
 
-use super::{ControlInput, ControlOutput, Occasion};
+use super::{ControlInput, ControlOutput, Occasion, QuestionId};
 use crate::access::{Grant, Granted, Permission};
 use crate::engine::Engine;
 use crate::gauges::Gauges;
@@ -65,18 +66,26 @@ impl Engine {
                 };
                 self.publish_own(Arc::new(message.to_message()));
             }
-            ControlInput::Watch(wanted) => self.watch(wanted),
-            ControlInput::Report(question) => {
-                let counters = Box::new(self.clients.counters.clone());
-                let report = ControlOutput::Report {
-                    question,
-                    counters,
-                    gauges: self.gauges(),
-                    delays: Box::new(self.clients.delays.completed(&self.clients.counters)),
-                };
-                out.actions.push(Output::Control(Box::new(report)));
+            ControlInput::Release(release) => {
+                _ = self.clients.journal.push(Operation::Release(release));
             }
+            ControlInput::RuleEffects(question, effects) => {
+                self.apply_effects(question, effects, now, out);
+            }
+            ControlInput::Rules(set) => self.change_rules(set, out),
+            ControlInput::Watch(wanted) => self.watch(wanted),
+            ControlInput::Report(question) => self.report(question, out),
         }
+    }
+
+    fn report(&self, question: QuestionId, out: &mut Outputs) {
+        let report = ControlOutput::Report {
+            question,
+            counters: Box::new(self.clients.counters.clone()),
+            gauges: self.gauges(),
+            delays: Box::new(self.clients.delays.completed(&self.clients.counters)),
+        };
+        out.actions.push(Output::Control(Box::new(report)));
     }
 
     fn authenticated_as(

@@ -2,7 +2,7 @@
 
 use shard_topics::Subscription;
 use wire_message::{FilterTarget, Instant};
-use wire_mqtt::ReasonCode;
+use wire_mqtt::{ReasonCode, UserProperties};
 
 use crate::engine::Engine;
 use crate::output::Outputs;
@@ -34,7 +34,7 @@ impl Engine {
         let named = self.clients.name(key, filter, RewriteAction::Subscribe);
         Some(match FilterTarget::parse(&named) {
             Err(_) => ReasonCode::TopicFilterInvalid,
-            Ok(target) => self.unsubscribe(key, target, out),
+            Ok(target) => self.unsubscribe(key, target, UserProperties::default(), out),
         })
     }
 }

@@ -99,6 +99,7 @@ impl Clients {
         }
         self.counters.count_publish_sent(wish.qos);
         self.counters.messages_delivered += 1;
+        self.raise_delivered(key, parcel.message(), (wish.qos, wish.retain));
         let packet = Packet::Once(index(out.bytes.len() - start));
         self.stand_in_line(key, waits, packet, start, out);
     }

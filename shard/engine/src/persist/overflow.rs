@@ -145,6 +145,7 @@ impl Clients {
         let is_acknowledged = qos != Qos::AtMostOnce;
         if !is_acknowledged && !limits.store_qos0 {
             self.counters.count_drop(DropReason::Qos0, qos);
+            self.raise_delivery_dropped(key, &message.as_ref(), DropReason::Qos0);
             return Room::Dropped;
         }
         let overflow = limits.overflow;
@@ -158,6 +159,7 @@ impl Clients {
             self.counters.delivery_dropped_waiting_full += 1;
             self.counters.delivery_dropped_acknowledged += u64::from(is_acknowledged);
             self.note(key, Cause::WaitingFull, Some(message.topic().as_str()));
+            self.raise_delivery_dropped(key, &message.as_ref(), DropReason::Full);
             return Room::Dropped;
         }
         let cost = message.cost_bytes() as u64;
@@ -180,6 +182,7 @@ impl Clients {
         }
         self.counters.count_drop(DropReason::Full, qos);
         self.note(key, Cause::QueueFull, Some(message.topic().as_str()));
+        self.raise_delivery_dropped(key, &message.as_ref(), DropReason::Full);
         if overflow == Overflow::Refuse {
             Room::Refused
         } else {
@@ -213,6 +216,7 @@ impl Clients {
                 Cause::QueueFull,
                 Some(victim.message().topic().as_str()),
             );
+            self.raise_delivery_dropped(key, &(**victim.message()).as_ref(), DropReason::Full);
             self.queued -= 1;
             self.write_removal(number, &victim, None);
         }

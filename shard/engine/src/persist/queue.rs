@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use shard_rules::EventKind;
 use shard_session::{Delivery, DropReason, Pushed};
 use store_model::{EntryKey, Number};
 use wire_message::Qos;
@@ -73,6 +74,7 @@ impl Clients {
         let before = session.queue.len() as u64;
         let (online, number) = (session.connection.is_some(), session.number);
         let mut removed = Vec::new();
+        let raises_events = self.rules.wants(EventKind::DeliveryDropped);
         let (counters, troubles, now) = (&mut self.counters, &mut self.troubles, self.now);
         let limits = &self.settings.zone(session.zone).queue;
         if self.memory.pressure() >= MemoryPressure::High
@@ -81,6 +83,7 @@ impl Clients {
         {
             counters.count_drop(DropReason::Full, Qos::AtMostOnce);
             troubles.note_drop(&session.client, DropReason::Full, delivery.message(), now);
+            self.raise_delivery_dropped(key, &(**delivery.message()).as_ref(), DropReason::Full);
             return (Delivered::Done, false);
         }
         let pushed = session
@@ -88,13 +91,17 @@ impl Clients {
             .push(delivery, online, limits, |dropped, reason| {
                 counters.count_drop(reason, dropped.qos());
                 troubles.note_drop(&session.client, reason, dropped.message(), now);
-                if dropped.record().is_some() && dropped.record() != own {
-                    removed.push(dropped);
+                let is_stored = dropped.record().is_some() && dropped.record() != own;
+                if is_stored || raises_events {
+                    removed.push((dropped, reason, is_stored));
                 }
             });
         self.queued = self.queued + session.queue.len() as u64 - before;
-        for dropped in removed {
-            self.write_removal(number, &dropped, None);
+        for (dropped, reason, is_stored) in removed {
+            self.raise_delivery_dropped(key, &(**dropped.message()).as_ref(), reason);
+            if is_stored {
+                self.write_removal(number, &dropped, None);
+            }
         }
         self.note_growth(key);
         match pushed {

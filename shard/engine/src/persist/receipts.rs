@@ -223,6 +223,14 @@ impl Engine {
         exchange.map_or(Waits::NONE, |exchange| exchange.waits.clone())
     }
 
+    /// Whether an exchange was taken over from an earlier run or another node, which may not have run the rules.
+    pub(crate) fn is_inherited(&self, key: SessionKey, id: PacketId) -> bool {
+        let session = self.clients.sessions.get(key);
+        let disk = session.and_then(|session| session.disk.as_ref());
+        let exchange = disk.and_then(|disk| disk.exchanges.get(&id));
+        exchange.is_some_and(|exchange| exchange.waits.is_empty())
+    }
+
     /// Whether the client can't know yet that its message was taken over.
     pub(crate) fn is_premature(&self, key: SessionKey, id: PacketId) -> bool {
         let waits = self.waits_of(key, id);

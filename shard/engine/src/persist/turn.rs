@@ -84,7 +84,7 @@ impl Engine {
                     self.advance_line(key, now, out);
                     self.read_on(key, out);
                 }
-                Waiter::Deferred(key) => self.write_deferred(key),
+                Waiter::Deferred(key) => self.write_deferred(key, out),
                 Waiter::Inlet(key) => self.settle_frames(key),
                 Waiter::Item(key) => self.backlog.make_ready(key),
                 Waiter::Searches => self.answer_searches(now, out),

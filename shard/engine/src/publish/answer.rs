@@ -13,6 +13,7 @@ use crate::output::Outputs;
 use crate::persist::Waits;
 use crate::receive::Step;
 use crate::rights::Rights;
+use crate::rules::Ack;
 use crate::troubles::{Cause, limit};
 
 impl Engine {
@@ -129,7 +130,7 @@ impl Engine {
 
     /// Refuses a message that exceeds `limit`. A 3.x client would take an acknowledgement for
     /// success, so it is disconnected instead.
-    pub(super) fn refuse_over_limit(
+    pub(crate) fn refuse_over_limit(
         &mut self,
         key: ConnectionKey,
         publish: &Publish<'_>,
@@ -149,6 +150,36 @@ impl Engine {
         self.disconnect_over_limit(key, reason, limit, now, out)
     }
 
+    /// Runs the rules on a message that has been routed, and acknowledges it.
+    pub(super) fn finish_publish(
+        &mut self,
+        (key, session): (ConnectionKey, SessionKey),
+        publish: &Publish<'_>,
+        message: &MessageRef<'_>,
+        (reason, waits): (ReasonCode, Waits),
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let (qos, packet_id) = (publish.qos, publish.packet_id);
+        let ack = Ack {
+            qos,
+            packet_id,
+            reason,
+        };
+        if self.clients.rules.is_active() && !self.is_for_later(message.topic) {
+            self.tap_publish(
+                (key, session),
+                (message, publish.dup),
+                (ack, waits),
+                now,
+                out,
+            );
+        } else {
+            self.send_acknowledgement(key, ack, waits, out);
+        }
+        Step::Done
+    }
+
     /// Sends PUBACK or PUBREC, as the quality of service demands, when `waits` allows.
     ///
     /// # Specification
@@ -162,9 +193,32 @@ impl Engine {
         waits: Waits,
         out: &mut Outputs,
     ) {
-        let Some(id) = publish.packet_id else { return };
+        let (qos, packet_id) = (publish.qos, publish.packet_id);
+        self.send_acknowledgement(
+            key,
+            Ack {
+                qos,
+                packet_id,
+                reason,
+            },
+            waits,
+            out,
+        );
+    }
+
+    /// The same when the packet is gone.
+    pub(crate) fn send_acknowledgement(
+        &mut self,
+        key: ConnectionKey,
+        ack: Ack,
+        waits: Waits,
+        out: &mut Outputs,
+    ) {
+        let (Some(id), reason) = (ack.packet_id, ack.reason) else {
+            return;
+        };
         let waits = self.clients.if_strict(key, waits);
-        match publish.qos {
+        match ack.qos {
             Qos::AtMostOnce => {}
             Qos::AtLeastOnce => {
                 if let Some((_, session)) = self.clients.session_of(key) {

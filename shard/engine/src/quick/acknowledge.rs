@@ -1,5 +1,6 @@
 //! The usual acknowledgement: of something that is in flight, in four bytes.
 
+use shard_rules::EventKind;
 use shard_session::Acknowledged;
 use wire_mqtt::{AckKind, PLAIN_ACK_BYTES, ReasonCode, encode_ack, plain_ack};
 
@@ -26,7 +27,7 @@ impl Engine {
         let now = clients.now;
         let connection = clients.connections.get_mut(key)?;
         let session_key = connection.session?;
-        if !connection.is_usual() {
+        if !connection.is_usual() || clients.rules.wants(EventKind::Acked) {
             return None;
         }
         let session = clients.sessions.get_mut(session_key)?;

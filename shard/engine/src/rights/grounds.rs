@@ -36,6 +36,23 @@ pub(crate) struct Grounds {
     unmatched: u64,
 }
 
+impl Grounds {
+    /// What decided, for the column `authz_source`. Of a packet with several filters, the first that applies to any.
+    pub(crate) const fn source(self) -> &'static str {
+        if self.of_superuser > 0 {
+            "superuser"
+        } else if self.asked > 0 {
+            "external"
+        } else if self.remembered > 0 {
+            "cache"
+        } else if self.unmatched < self.allowed + self.denied {
+            "acl"
+        } else {
+            "default"
+        }
+    }
+}
+
 impl Clients {
     /// On what the rights of a packet rest that is decided upon; nothing if somebody is being asked.
     pub(super) fn grounds(

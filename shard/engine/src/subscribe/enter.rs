@@ -202,8 +202,16 @@ impl Engine {
             return;
         };
         self.acknowledge_subscribe(&progress, out);
+        let properties = self
+            .clients
+            .rules
+            .take_subscribe_properties(progress.session);
+        let properties: Vec<_> = properties
+            .iter()
+            .map(|(name, text)| (&**name, &**text))
+            .collect();
         for item in &progress.items {
-            self.after_subscribing(progress.session, item);
+            self.after_subscribing(progress.session, item, &properties);
         }
         self.resume(progress.connection, Wait::Subscribed, out);
         self.pump(progress.session, now, out);
@@ -229,11 +237,11 @@ impl Engine {
         self.promise(progress.connection, &Packet::Suback(suback), out);
     }
 
-    fn after_subscribing(&mut self, session: SessionKey, item: &Item) {
+    fn after_subscribing(&mut self, session: SessionKey, item: &Item, properties: &[(&str, &str)]) {
         if item.code.is_error() {
             return;
         }
-        self.tell_subscribed(session, &item.text, item.subscription.qos);
+        self.tell_subscribed(session, &item.text, item.subscription, properties);
         let Some(id) = item.feed else { return };
         let listed = |s: &crate::session::Session| s.subscriptions.contains(id.to_bits());
         if self.clients.sessions.get(session).is_some_and(listed) {

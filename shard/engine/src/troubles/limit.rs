@@ -5,6 +5,7 @@ use wire_mqtt::ReasonCode;
 use super::Cause;
 use crate::denials::Hindrance;
 
+pub(crate) const ACTION_BUFFER: &str = "`resource_opts.max_buffer_bytes` of a rule's action";
 pub(crate) const ALIAS_BYTES: &str = "1 MiB of topic aliases per connection";
 pub(crate) const AWAITING_REL: &str = "`mqtt.max_awaiting_rel`";
 pub(crate) const DELAY: &str = "a `$delayed` interval of 42,949,670 s";

@@ -28,6 +28,8 @@ struct Entry {
     cached: Box<Cached>,
     /// Whether it was used since the hand last passed.
     used: bool,
+    /// Whether a rule selects the topic.
+    is_tapped: bool,
 }
 
 impl Clock {
@@ -79,6 +81,15 @@ impl Clock {
         &self.entries[place].cached
     }
 
+    #[inline]
+    pub(super) fn is_tapped(&self, place: usize) -> bool {
+        self.entries[place].is_tapped
+    }
+
+    pub(super) fn clear(&mut self) {
+        *self = Self::new(self.limits);
+    }
+
     /// Changes an entry and counts its memory anew.
     pub(super) fn change(&mut self, place: usize, act: impl FnOnce(&mut Cached)) {
         let cached = &mut self.entries[place].cached;
@@ -88,7 +99,7 @@ impl Clock {
     }
 
     /// Adds an entry whose topic is not there; makes room first. Returns its place.
-    pub(super) fn insert(&mut self, hash: u64, cached: Box<Cached>) -> usize {
+    pub(super) fn insert(&mut self, hash: u64, cached: Box<Cached>, is_tapped: bool) -> usize {
         let bytes = cached.bytes() + OVERHEAD;
         while !self.entries.is_empty()
             && (self.entries.len() >= self.limits.entries_max
@@ -103,6 +114,7 @@ impl Clock {
             hash,
             cached,
             used: false,
+            is_tapped,
         });
         self.places.insert(hash, number);
         place

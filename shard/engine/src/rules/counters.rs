@@ -1,0 +1,124 @@
+//! Counters that shards share with the control side: those of a rule, and the level of an action's buffer.
+
+use core::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+
+/// What an entry costs in a buffer besides its output, in bytes.
+const ENTRY_BYTES: u64 = 64;
+
+/// A counter of a rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RuleCount {
+    /// Inputs that gave at least one output.
+    Passed,
+    /// Inputs that gave none.
+    NoResult,
+    /// Inputs for which the statement failed.
+    Exception,
+    /// Outputs times actions.
+    Actions,
+    /// Actions that succeeded.
+    ActionSuccess,
+    /// Actions that failed.
+    ActionFailed,
+    /// Actions that were not tried because their target is disabled or does not exist.
+    ActionOutOfService,
+    /// Actions that were dropped at a limit.
+    ActionDiscarded,
+}
+
+#[derive(Debug, Default)]
+#[repr(align(64))]
+struct Slot([AtomicU64; 8]);
+
+/// The counters of one rule. Each thread adds to a cache line of its own.
+#[derive(Debug)]
+pub struct RuleCounters(Box<[Slot]>);
+
+impl RuleCounters {
+    /// Counters for so many threads, one at the least.
+    #[must_use]
+    pub fn new(slots: usize) -> Self {
+        Self((0..slots.max(1)).map(|_| Slot::default()).collect())
+    }
+
+    /// Adds one in the thread's `slot`, or in the last if there is none of this number.
+    #[inline]
+    pub fn add(&self, slot: usize, count: RuleCount) {
+        self.0[slot.min(self.0.len() - 1)].0[count as usize].fetch_add(1, Relaxed);
+    }
+
+    /// The sum over all threads.
+    #[must_use]
+    pub fn total(&self, count: RuleCount) -> u64 {
+        self.0
+            .iter()
+            .map(|slot| slot.0[count as usize].load(Relaxed))
+            .sum()
+    }
+}
+
+/// How full an action's buffer is. Shards add entries, and the action's consumer removes them.
+///
+/// The amounts are signed because entries of an earlier run can be removed before they have been counted.
+#[derive(Debug, Default)]
+pub struct BufferLevel {
+    entries: AtomicI64,
+    bytes: AtomicI64,
+    appended: AtomicU64,
+    dropped: AtomicU64,
+}
+
+impl BufferLevel {
+    /// What an entry with an output of this length costs.
+    #[must_use]
+    pub const fn cost(output_bytes: usize) -> u64 {
+        ENTRY_BYTES + output_bytes as u64
+    }
+
+    /// Counts a new entry.
+    pub fn append(&self, output_bytes: usize) {
+        self.appended.fetch_add(1, Relaxed);
+        self.add(1, Self::cost(output_bytes));
+    }
+
+    /// Counts entries that were there before.
+    pub fn add(&self, entries: u64, bytes: u64) {
+        self.entries.fetch_add(entries.cast_signed(), Relaxed);
+        self.bytes.fetch_add(bytes.cast_signed(), Relaxed);
+    }
+
+    /// Counts entries that have left.
+    pub fn remove(&self, entries: u64, bytes: u64) {
+        self.entries.fetch_sub(entries.cast_signed(), Relaxed);
+        self.bytes.fetch_sub(bytes.cast_signed(), Relaxed);
+    }
+
+    /// Counts an entry that found no room.
+    pub fn count_dropped(&self) {
+        self.dropped.fetch_add(1, Relaxed);
+    }
+
+    /// Entries now.
+    #[must_use]
+    pub fn entries(&self) -> u64 {
+        self.entries.load(Relaxed).max(0).cast_unsigned()
+    }
+
+    /// Their cost in bytes.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.bytes.load(Relaxed).max(0).cast_unsigned()
+    }
+
+    /// Entries appended since the start.
+    #[must_use]
+    pub fn appended(&self) -> u64 {
+        self.appended.load(Relaxed)
+    }
+
+    /// Entries that found no room since the start.
+    #[must_use]
+    pub fn dropped(&self) -> u64 {
+        self.dropped.load(Relaxed)
+    }
+}

@@ -1,0 +1,157 @@
+//! What follows from running rules.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use shard_rules::Republished;
+use store_model::Append;
+use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId};
+
+use super::RuleSet;
+use crate::limits::{RULE_JOB_BYTES_MAX, RULE_JOB_MESSAGES_MAX};
+
+/// The publisher of a republished message. The IDs of clients are odd.
+pub(super) const REPUBLISHED: PublisherId = PublisherId(2);
+
+/// The publisher of a message that descends from a message event. It raises no such event itself, which would never end.
+pub(super) const FROM_MESSAGE_EVENT: PublisherId = PublisherId(4);
+
+/// How an event came about, as far as rules had a part in it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Lineage {
+    /// Whether it descends from a message that its publisher is promised to be durable.
+    pub is_acknowledged: bool,
+    /// Republish actions that led to it.
+    pub(super) depth: u8,
+    /// The tag of the last of their rules; 0 if there is none.
+    pub(super) last_rule: u64,
+    pub(super) is_from_message_event: bool,
+}
+
+impl Lineage {
+    /// That of an event that no rule caused.
+    #[must_use]
+    pub fn root(is_acknowledged: bool) -> Self {
+        Self {
+            is_acknowledged,
+            ..Self::default()
+        }
+    }
+
+    /// Splits an entry in the buffer of a deferred rule into its lineage and its recorded event.
+    #[must_use]
+    pub fn split(entry: &[u8]) -> Option<(Self, &[u8])> {
+        let ([depth, flags, last_rule @ ..], event) = entry.split_first_chunk::<10>()?;
+        let lineage = Self {
+            is_acknowledged: flags & 1 != 0,
+            depth: *depth,
+            last_rule: u64::from_be_bytes(*last_rule),
+            is_from_message_event: flags & 2 != 0,
+        };
+        Some((lineage, event))
+    }
+
+    pub(super) fn join(self, event: &[u8]) -> Box<[u8]> {
+        let flags = u8::from(self.is_acknowledged) | u8::from(self.is_from_message_event) << 1;
+        [
+            &[self.depth, flags][..],
+            &self.last_rule.to_be_bytes(),
+            event,
+        ]
+        .concat()
+        .into()
+    }
+}
+
+/// Something that a shard tells the control side about rules.
+#[derive(Debug)]
+pub enum RuleReport {
+    /// An entry for an action's buffer, on a node without a store.
+    Append(Append),
+    /// The output of a console action, as JSON.
+    Console {
+        /// The rule's ID.
+        rule: Arc<str>,
+        /// The output.
+        output: Box<[u8]>,
+    },
+    /// A rule or one of its actions failed.
+    Error {
+        /// The rule's ID.
+        rule: Arc<str>,
+        /// Why.
+        error: String,
+        /// The start of the event's columns as JSON.
+        input: Box<[u8]>,
+    },
+    /// The rules that a shard no longer uses. Freeing them takes too long for a shard.
+    Replaced(Arc<RuleSet>),
+    /// An input of a [sampled](super::RuleMode::Sampled) rule.
+    Sample {
+        /// The rule's ID.
+        rule: Arc<str>,
+        /// For [`shard_rules::Event::Recorded`].
+        event: Box<[u8]>,
+    },
+}
+
+/// A message that a rule publishes.
+#[derive(Clone, Debug)]
+pub(super) struct Republication {
+    pub(super) message: Arc<Message>,
+    /// The rule's ID, which is the message's `clientid`, and its lineage. `None`: rules skip the message.
+    pub(super) origin: Option<(Arc<str>, Lineage)>,
+}
+
+/// What remains to be done for the outputs of rules.
+#[derive(Debug, Default)]
+pub struct RuleEffects {
+    pub(super) republications: VecDeque<Republication>,
+    /// Entries for action buffers, whose levels include them already.
+    pub appends: Vec<Append>,
+    /// What the control side is told.
+    pub reports: Vec<RuleReport>,
+    /// Republications and their bytes so far, including those that have been sent.
+    pub(super) used: (usize, usize),
+}
+
+impl RuleEffects {
+    /// Whether nothing remains to be done.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.republications.is_empty() && self.appends.is_empty() && self.reports.is_empty()
+    }
+
+    /// Whether so much has been collected that it should be submitted before more is.
+    #[must_use]
+    pub const fn is_half_full(&self) -> bool {
+        self.used.0 >= RULE_JOB_MESSAGES_MAX / 2 || self.used.1 >= RULE_JOB_BYTES_MAX / 2
+    }
+
+    /// Adds a message that rules skip: that of a fallback action.
+    pub fn republish_directly(&mut self, message: &Republished<'_>) {
+        let message = to_message(message, REPUBLISHED, Instant::ZERO);
+        self.republications.push_back(Republication {
+            message,
+            origin: None,
+        });
+    }
+}
+
+pub(super) fn to_message(
+    message: &Republished<'_>,
+    publisher: PublisherId,
+    now: Instant,
+) -> Arc<Message> {
+    let message = MessageRef {
+        topic: message.topic,
+        payload: message.payload,
+        properties: message.properties,
+        qos: message.qos,
+        retain: message.retain,
+        expiry: Expiry::after(message.expiry_interval_s, now),
+        received_at: now,
+        publisher,
+    };
+    Arc::new(message.to_message())
+}

@@ -1,0 +1,342 @@
+//! Evaluating rules on one event, and turning their outputs into effects. Shards and worker threads share this code.
+
+use std::sync::Arc;
+
+use shard_rules::{Evaluation, Event, EventKind, Output, Republish, Scratch};
+use store_model::{Append, UnixMillis};
+use wire_message::{Instant, Seed};
+
+use super::effects::{FROM_MESSAGE_EVENT, REPUBLISHED, Republication, to_message};
+use super::{
+    BufferTarget, Lineage, RuleAction, RuleCount, RuleEffects, RuleEntry, RuleMode, RuleReport,
+    RuleSet,
+};
+use crate::limits::{
+    RULE_DEPTH_MAX, RULE_ERRORS_PER_SECOND_MAX, RULE_INPUT_SHOWN_BYTES_MAX, RULE_JOB_BYTES_MAX,
+    RULE_JOB_MESSAGES_MAX, RULE_REPORT_BYTES_PER_SECOND_MAX,
+};
+
+/// What a report costs besides its content, in bytes.
+const REPORT_BYTES: usize = 1024;
+
+/// The state that one thread needs to run rules.
+#[derive(Debug)]
+pub struct RuleRunner {
+    scratch: Scratch,
+    state: State,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The thread's slot in [`super::RuleCounters`].
+    slot: usize,
+    now_ns: i64,
+    /// Always zero outside of a shard.
+    now: Instant,
+    last_stamp: Instant,
+    is_store_behind: bool,
+    /// The second that `errors` and `report_bytes` count.
+    second: i64,
+    errors: u32,
+    report_bytes: usize,
+}
+
+/// Why an action was not done.
+enum Failure {
+    Discarded(&'static str),
+    Failed(String),
+    OutOfService,
+}
+
+impl From<shard_rules::EvalError> for Failure {
+    fn from(error: shard_rules::EvalError) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+/// One rule at work on one event.
+struct Run<'a> {
+    entry: &'a RuleEntry,
+    lineage: Lineage,
+    /// What orders the event's entries in buffers.
+    order_by: &'a str,
+    state: &'a mut State,
+    effects: &'a mut RuleEffects,
+}
+
+impl RuleRunner {
+    /// A runner that counts in `slot`. Each needs its own `seed`.
+    #[must_use]
+    pub fn new(slot: usize, seed: [u8; 32]) -> Self {
+        Self {
+            scratch: Scratch::new(seed),
+            state: State {
+                slot,
+                ..State::default()
+            },
+        }
+    }
+
+    /// Sets the Unix time for the next runs.
+    pub const fn set_time(&mut self, now_ns: i64) {
+        self.state.now_ns = now_ns;
+    }
+
+    /// Sets what only a shard knows.
+    pub(super) const fn set_shard_state(&mut self, now: Instant, is_store_behind: bool) {
+        self.state.now = now;
+        self.state.is_store_behind = is_store_behind;
+    }
+
+    /// A time close to `now` that no other message of this thread has. It makes the column `id` unique.
+    pub(super) fn stamp(&mut self, now: Instant) -> Instant {
+        self.state.stamp(now)
+    }
+
+    /// Whether one of `rules` would write to a full buffer that refuses publishes. Nothing is counted.
+    pub fn is_refused(&mut self, set: &RuleSet, rules: &[u32], event: &Event<'_>) -> bool {
+        let environment = set.options.environment(self.state.now_ns);
+        let mut evaluation = self.scratch.begin(event, &environment);
+        rules.iter().any(|number| {
+            let entry = &set.entries[*number as usize];
+            entry.buffers().any(BufferTarget::is_refusing)
+                && (matches!(entry.mode, RuleMode::Deferred(_))
+                    || evaluation
+                        .run(&entry.rule)
+                        .is_ok_and(|outputs| outputs.len() > 0))
+        })
+    }
+
+    /// Runs `rules` of `set` on `event`. Entries with the same `order_by` reach an action's target in order.
+    pub fn run(
+        &mut self,
+        set: &RuleSet,
+        rules: &[u32],
+        (event, order_by): (&Event<'_>, &str),
+        mut lineage: Lineage,
+        effects: &mut RuleEffects,
+    ) {
+        lineage.is_from_message_event |= matches!(
+            event.kind(),
+            EventKind::Delivered
+                | EventKind::Acked
+                | EventKind::Dropped
+                | EventKind::DeliveryDropped
+        );
+        let environment = set.options.environment(self.state.now_ns);
+        let mut evaluation = self.scratch.begin(event, &environment);
+        for number in rules {
+            let mut run = Run {
+                entry: &set.entries[*number as usize],
+                lineage,
+                order_by,
+                state: &mut self.state,
+                effects,
+            };
+            if let Err(error) = run.evaluate(&mut evaluation) {
+                run.report_error(error, &mut evaluation);
+            }
+        }
+    }
+}
+
+impl State {
+    fn stamp(&mut self, now: Instant) -> Instant {
+        self.last_stamp = now.max(Instant::from_nanos(self.last_stamp.as_nanos() + 1));
+        self.last_stamp
+    }
+
+    fn start_second(&mut self) {
+        let second = self.now_ns / 1_000_000_000;
+        if second != self.second {
+            (self.second, self.errors, self.report_bytes) = (second, 0, 0);
+        }
+    }
+
+    /// Whether a report of this size is within the rate limit.
+    fn may_report(&mut self, bytes: usize) -> bool {
+        self.start_second();
+        let may = self.report_bytes < RULE_REPORT_BYTES_PER_SECOND_MAX;
+        self.report_bytes = self.report_bytes.saturating_add(REPORT_BYTES + bytes);
+        may
+    }
+}
+
+impl Run<'_> {
+    fn count(&self, count: RuleCount) {
+        self.entry.counters.add(self.state.slot, count);
+    }
+
+    /// Returns the last error.
+    fn evaluate(&mut self, evaluation: &mut Evaluation<'_>) -> Result<(), String> {
+        let entry = self.entry;
+        let actions = match &entry.mode {
+            RuleMode::Inline(actions) => actions,
+            RuleMode::Deferred(buffer) => return self.defer(buffer, evaluation),
+            RuleMode::Sampled => {
+                self.count(RuleCount::Passed);
+                if let Ok(event) = evaluation.record()
+                    && self.state.may_report(event.len())
+                {
+                    let (rule, event) = (Arc::clone(&entry.id), event.into());
+                    self.effects
+                        .reports
+                        .push(RuleReport::Sample { rule, event });
+                }
+                return Ok(());
+            }
+        };
+        let outputs = evaluation.run(&entry.rule).map_err(|error| {
+            self.count(RuleCount::Exception);
+            error.to_string()
+        })?;
+        self.count(if outputs.len() == 0 {
+            RuleCount::NoResult
+        } else {
+            RuleCount::Passed
+        });
+        let mut result = Ok(());
+        for output in outputs {
+            for action in &**actions {
+                self.count(RuleCount::Actions);
+                let (count, error) = match self.act(action, &output) {
+                    Ok(()) => continue,
+                    Err(Failure::Discarded(why)) => (RuleCount::ActionDiscarded, why.to_owned()),
+                    Err(Failure::Failed(why)) => (RuleCount::ActionFailed, why),
+                    Err(Failure::OutOfService) => (
+                        RuleCount::ActionOutOfService,
+                        "the action is disabled".to_owned(),
+                    ),
+                };
+                self.count(count);
+                result = Err(error);
+            }
+        }
+        result
+    }
+
+    fn defer(
+        &mut self,
+        buffer: &BufferTarget,
+        evaluation: &mut Evaluation<'_>,
+    ) -> Result<(), String> {
+        let recorded = evaluation.record().map(|event| self.lineage.join(event));
+        let error = match recorded.map(|entry| self.append(buffer, entry)) {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(_)) => "the queue of the jq workers is full".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        self.count(RuleCount::Exception);
+        Err(error)
+    }
+
+    /// The consumer of a buffer counts the outcome of its entries.
+    fn act(&mut self, action: &RuleAction, output: &Output<'_>) -> Result<(), Failure> {
+        match action {
+            RuleAction::Buffer(buffer) => return self.append(buffer, output.encode()?.into()),
+            RuleAction::Console => {
+                let output = output.to_json()?;
+                if !self.state.may_report(output.len()) {
+                    return Err(Failure::Discarded(
+                        "console: too many outputs in one second",
+                    ));
+                }
+                let (rule, output) = (Arc::clone(&self.entry.id), output.into());
+                self.effects
+                    .reports
+                    .push(RuleReport::Console { rule, output });
+            }
+            RuleAction::Republish {
+                republish,
+                is_direct,
+            } => self.republish(republish, *is_direct, output)?,
+            RuleAction::Unavailable => return Err(Failure::OutOfService),
+        }
+        self.count(RuleCount::ActionSuccess);
+        Ok(())
+    }
+
+    fn append(&mut self, buffer: &BufferTarget, output: Box<[u8]>) -> Result<(), Failure> {
+        let is_acknowledged = self.lineage.is_acknowledged;
+        if !buffer.has_room(is_acknowledged) {
+            buffer.level.count_dropped();
+            return Err(Failure::Discarded("the action's buffer is full"));
+        }
+        if self.state.is_store_behind && !is_acknowledged {
+            buffer.level.count_dropped();
+            return Err(Failure::Discarded("the store does not keep up"));
+        }
+        buffer.level.append(output.len());
+        self.effects.appends.push(Append {
+            action: Arc::clone(&buffer.name),
+            order_key: Seed(0).hash(self.order_by.as_bytes()),
+            created: UnixMillis((self.state.now_ns / 1_000_000).cast_unsigned()),
+            rule: Arc::clone(&self.entry.id),
+            output,
+        });
+        Ok(())
+    }
+
+    fn republish(
+        &mut self,
+        republish: &Republish,
+        is_direct: bool,
+        output: &Output<'_>,
+    ) -> Result<(), Failure> {
+        let tag = self.entry.tag();
+        if self.lineage.last_rule == tag {
+            return Err(Failure::Discarded(
+                "republish: the rule matches its own message",
+            ));
+        }
+        if self.lineage.depth >= RULE_DEPTH_MAX {
+            return Err(Failure::Discarded(
+                "republish: too many rules in a row; is there a cycle?",
+            ));
+        }
+        let (messages, bytes) = self.effects.used;
+        if messages >= RULE_JOB_MESSAGES_MAX || bytes >= RULE_JOB_BYTES_MAX {
+            return Err(Failure::Discarded(
+                "republish: too many messages follow from one",
+            ));
+        }
+        let message = republish.render(output)?;
+        if message.topic.as_str().starts_with("$SYS/") {
+            return Err(Failure::Failed(
+                "republish: only the broker publishes below `$SYS/`".to_owned(),
+            ));
+        }
+        let lineage = Lineage {
+            depth: self.lineage.depth + 1,
+            last_rule: tag,
+            ..self.lineage
+        };
+        let publisher = if lineage.is_from_message_event {
+            FROM_MESSAGE_EVENT
+        } else {
+            REPUBLISHED
+        };
+        let message = to_message(&message, publisher, self.state.stamp(self.state.now));
+        self.effects.used = (messages + 1, bytes + message.cost_bytes());
+        let origin = (!is_direct).then(|| (Arc::clone(&self.entry.id), lineage));
+        self.effects
+            .republications
+            .push_back(Republication { message, origin });
+        Ok(())
+    }
+
+    #[cold]
+    fn report_error(&mut self, error: String, evaluation: &mut Evaluation<'_>) {
+        self.state.start_second();
+        if self.state.errors >= RULE_ERRORS_PER_SECOND_MAX {
+            return;
+        }
+        self.state.errors += 1;
+        let input = evaluation.columns_json().unwrap_or_default();
+        let input = input[..input.len().min(RULE_INPUT_SHOWN_BYTES_MAX)].into();
+        let rule = Arc::clone(&self.entry.id);
+        self.effects
+            .reports
+            .push(RuleReport::Error { rule, error, input });
+    }
+}

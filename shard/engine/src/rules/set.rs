@@ -1,0 +1,209 @@
+//! The compiled rules of a node: immutable, and shared by all shards.
+
+use core::net::SocketAddr;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use shard_rules::{Environment, EventKind, EventSet, Formats, Republish, Rule, Variables};
+use shard_topics::FilterSet;
+use wire_message::Seed;
+
+use super::publishers::Publishers;
+use super::{BufferLevel, RuleCounters};
+
+/// The events that name both the publisher and the subscriber.
+const DELIVERY_EVENTS: [EventKind; 3] = [
+    EventKind::Delivered,
+    EventKind::Acked,
+    EventKind::DeliveryDropped,
+];
+
+/// A durable queue that a rule writes to.
+#[derive(Clone, Debug)]
+pub struct BufferTarget {
+    /// Its name in the store.
+    pub name: Arc<str>,
+    /// How full it is.
+    pub level: Arc<BufferLevel>,
+    /// From this level on it is full.
+    pub bytes_max: u64,
+    /// Whether a full buffer refuses QoS 1 and 2 publishes. Otherwise it drops their entries.
+    pub refuses: bool,
+}
+
+impl BufferTarget {
+    pub(super) fn is_refusing(&self) -> bool {
+        self.refuses && self.level.bytes() >= self.bytes_max
+    }
+
+    /// An entry that cannot be refused any more, because its message has been accepted, may use as much space again.
+    pub(super) fn has_room(&self, is_acknowledged: bool) -> bool {
+        let factor = if self.refuses && is_acknowledged {
+            2
+        } else {
+            1
+        };
+        self.level.bytes() < self.bytes_max.saturating_mul(factor)
+    }
+}
+
+/// What a rule does with each output.
+#[derive(Clone, Debug)]
+pub enum RuleAction {
+    /// Appends it to the buffer of a bridge's action.
+    Buffer(BufferTarget),
+    /// Writes it to the log.
+    Console,
+    /// Publishes a message.
+    Republish {
+        /// Its templates.
+        republish: Arc<Republish>,
+        /// Whether rules skip the message.
+        is_direct: bool,
+    },
+    /// Nothing: the action is disabled.
+    Unavailable,
+}
+
+/// Where a rule is evaluated.
+#[derive(Clone, Debug)]
+pub enum RuleMode {
+    /// Here, with these actions.
+    Inline(Arc<[RuleAction]>),
+    /// On a worker thread: its inputs are recorded in this buffer.
+    Deferred(BufferTarget),
+    /// By the control side, for a dry run: a sample of its inputs is reported.
+    Sampled,
+}
+
+/// One rule of a [`RuleSet`].
+#[derive(Clone, Debug)]
+pub struct RuleEntry {
+    /// Its ID.
+    pub id: Arc<str>,
+    /// Its statement.
+    pub rule: Arc<Rule>,
+    /// Where it is evaluated.
+    pub mode: RuleMode,
+    /// Its metrics.
+    pub counters: Arc<RuleCounters>,
+}
+
+impl RuleEntry {
+    /// Identifies the rule in a message's [`Lineage`](super::Lineage).
+    pub(super) fn tag(&self) -> u64 {
+        Seed(0).hash(self.id.as_bytes()) | 1
+    }
+
+    pub(super) fn buffers(&self) -> impl Iterator<Item = &BufferTarget> {
+        let (actions, own) = match &self.mode {
+            RuleMode::Inline(actions) => (&actions[..], None),
+            RuleMode::Deferred(buffer) => (&[][..], Some(buffer)),
+            RuleMode::Sampled => (&[][..], None),
+        };
+        own.into_iter()
+            .chain(actions.iter().filter_map(|action| match action {
+                RuleAction::Buffer(buffer) => Some(buffer),
+                RuleAction::Console | RuleAction::Republish { .. } | RuleAction::Unavailable => {
+                    None
+                }
+            }))
+    }
+}
+
+/// What holds for all rules.
+#[derive(Clone, Debug, Default)]
+pub struct RuleOptions {
+    /// The column `node`.
+    pub node: Box<str>,
+    /// Whether rules see messages below `$SYS/`.
+    pub sees_system: bool,
+    /// The offset of the local time zone.
+    pub utc_offset_s: i32,
+    /// What `getenv` reads.
+    pub variables: Variables,
+    /// The schema registry and jq.
+    pub formats: Option<Arc<dyn Formats>>,
+    /// The address of each listener by its name, for the column `sockname`.
+    pub listeners: BTreeMap<Box<str>, SocketAddr>,
+}
+
+impl RuleOptions {
+    /// The environment of a rule that runs at this Unix time.
+    #[must_use]
+    pub fn environment(&self, now_ns: i64) -> Environment<'_> {
+        Environment {
+            node: &self.node,
+            now_ns,
+            utc_offset_s: self.utc_offset_s,
+            variables: &self.variables,
+            formats: self.formats.as_deref(),
+        }
+    }
+}
+
+/// Rules in the order in which they run, indexed by their inputs.
+#[derive(Debug, Default)]
+pub struct RuleSet {
+    pub(super) entries: Vec<RuleEntry>,
+    pub(super) options: RuleOptions,
+    pub(super) topics: Arc<FilterSet>,
+    pub(super) events: EventSet,
+    /// Present if a rule selects delivery events.
+    pub(super) publishers: Option<Publishers>,
+    /// Indexed by [`EventKind`].
+    by_event: Vec<Vec<u32>>,
+}
+
+impl RuleSet {
+    /// Indexes `entries`.
+    #[must_use]
+    pub fn new(entries: Vec<RuleEntry>, options: RuleOptions) -> Self {
+        let (mut topics, mut events) = (FilterSet::default(), EventSet::default());
+        let mut by_event = vec![Vec::new(); EventKind::ALL.len()];
+        for (number, entry) in (0..).zip(&entries) {
+            let inputs = entry.rule.inputs();
+            for filter in inputs.topics() {
+                topics.insert(filter.as_ref(), number);
+            }
+            for kind in inputs.events().kinds() {
+                by_event[kind as usize].push(number);
+            }
+            events = events.union(inputs.events());
+        }
+        let names_publishers = DELIVERY_EVENTS.iter().any(|kind| events.contains(*kind));
+        Self {
+            entries,
+            options,
+            topics: Arc::new(topics),
+            events,
+            publishers: names_publishers.then(Publishers::new),
+            by_event,
+        }
+    }
+
+    /// Its rules. A rule's number is its index here.
+    #[must_use]
+    pub fn entries(&self) -> &[RuleEntry] {
+        &self.entries
+    }
+
+    /// What holds for all of them.
+    #[must_use]
+    pub const fn options(&self) -> &RuleOptions {
+        &self.options
+    }
+
+    /// The numbers of the rules that select a kind of event.
+    #[must_use]
+    pub fn selecting(&self, kind: EventKind) -> &[u32] {
+        self.by_event.get(kind as usize).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether a rule selects events that the fast paths do not raise.
+    pub(super) const fn needs_general_path(&self) -> bool {
+        self.publishers.is_some()
+            || self.events.contains(EventKind::Dropped)
+            || self.events.contains(EventKind::Authorization)
+    }
+}
