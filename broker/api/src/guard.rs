@@ -13,6 +13,7 @@ use axum::http::{HeaderMap, Method, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use broker_control::{Guard, Insider};
+use broker_integration::Integration;
 use ipnet::IpNet;
 use shard_session::Rate;
 use tokio::time::Instant;
@@ -57,6 +58,8 @@ const PATH_BYTES_MAX: usize = 1024;
 pub struct ApiSettings {
     /// Who may ask.
     pub keys: KeyRing,
+    /// The rules, schemas and bridges.
+    pub integration: Integration,
     /// Bytes of a request's body. More: 413.
     pub body_bytes_max: usize,
     /// Requests with one key. More: they wait for up to a second, then 429. None: as many as come.
@@ -99,6 +102,7 @@ pub fn guard(settings: ApiSettings) -> Guard {
             .merge(router::routes(desk))
             .layer(Extension(traces))
             .layer(Extension(counter))
+            .layer(Extension(settings.integration))
             .layer(Extension(door.clone()))
             .layer(DefaultBodyLimit::max(settings.body_bytes_max))
             .layer(middleware::from_fn_with_state(door, admit))

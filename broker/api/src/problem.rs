@@ -62,6 +62,8 @@ catalogue! {
     MethodNotAllowed = "METHOD_NOT_ALLOWED", METHOD_NOT_ALLOWED;
     /// There is no such path or thing
     NotFound = "NOT_FOUND", NOT_FOUND;
+    /// The statement's FROM or WHERE does not match the sample event
+    NotMatch = "NOT_MATCH", PRECONDITION_FAILED;
     /// A shard did not answer within a second, or has no room; try again
     ServiceUnavailable = "SERVICE_UNAVAILABLE", SERVICE_UNAVAILABLE;
     /// Too many requests, or wrong secrets; try again later

@@ -85,6 +85,7 @@ fn described() -> OpenApiRouter<Desk> {
         .merge(kept())
         .merge(access())
         .merge(process())
+        .merge(crate::rule_engine::routes())
         .routes(routes!(nodes::list_nodes))
         .routes(routes!(nodes::show_node))
         .routes(routes!(nodes::show_cluster))

@@ -20,7 +20,7 @@ pub enum Scope {
     ClusterOperations,
     /// Clients, what they want, and messages that are kept for them.
     Connections,
-    /// Nothing here.
+    /// Rules, schemas and bridges.
     DataIntegration,
     /// Nothing here.
     Gateways,
@@ -45,7 +45,7 @@ const COMMON: [&str; 6] = [
 ];
 
 /// What belongs to which part, with all that is below it.
-const PARTS: [(&str, Scope); 34] = [
+const PARTS: &[(&str, Scope)] = &[
     ("/api/v5/alarms", Scope::Monitoring),
     ("/api/v5/audit", Scope::Audit),
     ("/api/v5/authentication", Scope::AccessControl),
@@ -68,6 +68,9 @@ const PARTS: [(&str, Scope); 34] = [
     ("/api/v5/nodes", Scope::ClusterOperations),
     ("/api/v5/prometheus", Scope::Monitoring),
     ("/api/v5/publish", Scope::Publish),
+    ("/api/v5/rule_events", Scope::DataIntegration),
+    ("/api/v5/rule_test", Scope::DataIntegration),
+    ("/api/v5/rules", Scope::DataIntegration),
     ("/api/v5/slow_subscriptions", Scope::Monitoring),
     ("/api/v5/stats", Scope::Monitoring),
     ("/api/v5/store", Scope::System),
@@ -124,7 +127,8 @@ impl Scope {
             Self::Connections => {
                 "Clients, subscriptions, topics, bans, retained and delayed messages"
             }
-            Self::DataIntegration | Self::Gateways | Self::License => {
+            Self::DataIntegration => "Rules, schemas, connectors, actions and sources",
+            Self::Gateways | Self::License => {
                 "Nothing: for files of keys that are for other brokers, too"
             }
             Self::Monitoring => {

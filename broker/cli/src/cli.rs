@@ -2,6 +2,7 @@
 
 mod backup;
 mod operate;
+mod rule_engine;
 mod rules;
 mod running;
 mod users;
@@ -18,6 +19,7 @@ pub use operate::{
     OperateCommand, TopArguments, TopicsArguments, TopicsCommand, TraceArguments, TraceCommand,
     TracePayload,
 };
+pub use rule_engine::{NewRule, RuleEngineCommand, RuleSample};
 pub use rules::{RulesCommand, RulesOf, RulesOrigin};
 pub use running::{
     BanKind, BansCommand, BrokerArguments, ClientState, ClientsCommand, EvacuationArguments,
@@ -72,8 +74,11 @@ pub enum Command {
     /// Ask a running broker for retained messages, or have it forget one
     #[command(subcommand)]
     Retained(RetainedCommand),
-    /// Change what clients of a running broker may do, or translate rules of other brokers
+    /// List, create, delete and test the SQL rules of a running broker
     #[command(subcommand)]
+    RuleEngine(RuleEngineCommand),
+    /// Change the ACL rules of a running broker, or translate those of other brokers
+    #[command(subcommand, visible_alias = "acl")]
     Rules(RulesCommand),
     /// Run the broker until SIGTERM or SIGINT
     Run(RunArguments),

@@ -25,6 +25,7 @@ mod outcome;
 mod private;
 mod publish;
 mod retained;
+mod rule_engine;
 mod rules;
 mod users;
 mod watch;
@@ -38,6 +39,7 @@ pub use cli::{
     RunArguments, SubscriptionsCommand, TopArguments, TopicsArguments, TopicsCommand,
     TraceArguments, TraceCommand, TracePayload, UsersCommand, WatchArguments,
 };
+pub use cli::{NewRule, RuleEngineCommand, RuleSample};
 pub use clients::{clients, subscriptions};
 pub use cluster::cluster;
 pub use config::config;
@@ -52,6 +54,7 @@ pub use operate::operate;
 pub use outcome::Outcome;
 pub use publish::publish;
 pub use retained::retained;
+pub use rule_engine::rule_engine;
 pub use rules::rules;
 pub use users::users;
 pub use watch::watch;

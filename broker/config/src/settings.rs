@@ -44,6 +44,7 @@ impl Config {
     pub fn settings(&self, shards: u16) -> Settings {
         Settings {
             node: self.node.name.as_str().into(),
+            rules: Arc::default(),
             listeners: self
                 .listening()
                 .map(|listener| self.listener_settings(listener))

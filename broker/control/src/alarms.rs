@@ -8,18 +8,20 @@ mod book;
 mod conditions;
 mod damage;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 use std::{fs, io, mem};
 
 use serde_json::json;
 use store_model::UnixMillis;
+use tokio::sync::broadcast;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use self::book::Book;
-use self::conditions::conditions;
+use self::conditions::{Condition, State, conditions};
 use self::damage::Damage;
 use crate::gate::locked;
 use crate::managed::write_private;
@@ -33,6 +35,9 @@ pub(crate) use conditions::Look;
 /// The file in the data folder that outlasts the process.
 const FILE: &str = "alarms.json";
 
+/// Changes of alarms that wait for their rules. Full: the oldest raises no event.
+const CHANGES_MAX: usize = 1024;
+
 /// All alarms, and from when on something is one.
 #[derive(Debug)]
 pub(crate) struct Alarms {
@@ -43,6 +48,9 @@ pub(crate) struct Alarms {
     /// The machine at the last look.
     machine: Mutex<MachineFigures>,
     damage: Damage,
+    /// The problems that other components report, by name.
+    external: Mutex<BTreeMap<Box<str>, String>>,
+    pub(crate) changes: broadcast::Sender<Alarm>,
     file: Option<PathBuf>,
     /// Held while the file is written, so that the last change holds.
     writing: Arc<Mutex<()>>,
@@ -60,6 +68,8 @@ impl Alarms {
             certificates: Mutex::default(),
             machine: Mutex::default(),
             damage: Damage::read(folder),
+            external: Mutex::default(),
+            changes: broadcast::Sender::new(CHANGES_MAX),
             file,
             writing: Arc::default(),
             start: Instant::now(),
@@ -69,6 +79,15 @@ impl Alarms {
     /// Says when the certificates of listeners end.
     pub(crate) fn set_certificates(&self, ends: Vec<(Box<str>, SystemTime)>) {
         *locked(&self.certificates) = ends;
+    }
+
+    /// Notes a problem of another component, or that it is over.
+    pub(crate) fn set_external(&self, name: &str, message: Option<String>) {
+        let mut external = locked(&self.external);
+        match message {
+            Some(message) => external.insert(name.into(), message),
+            None => external.remove(name),
+        };
     }
 
     /// Takes in how everything is. Gives what is to be published of it.
@@ -83,9 +102,24 @@ impl Alarms {
         let now = u64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
         let mut conditions = conditions(look, machines, &certificates, limits);
         conditions.extend(self.damage.condition());
+        conditions.extend(
+            locked(&self.external)
+                .iter()
+                .map(|(name, message)| Condition {
+                    name: name.clone(),
+                    state: State::Bad,
+                    patience: Duration::ZERO,
+                    message: message.clone(),
+                    details: BTreeMap::new(),
+                }),
+        );
         let news = locked(&self.book).judge(conditions, UnixMillis(now), self.start.elapsed());
         if !news.is_empty() {
             self.keep();
+        }
+        for alarm in &news {
+            // Nobody needs to listen.
+            _ = self.changes.send(alarm.clone());
         }
         let node = &look.now.node.name;
         news.iter().map(|alarm| tell(alarm, node)).collect()

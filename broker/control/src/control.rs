@@ -100,7 +100,8 @@ pub(crate) struct Shared {
     /// When an operator last had all rights asked for again, on any node: milliseconds since 1970; 0: never.
     clearances: watch::Sender<u64>,
     pub(crate) shards: usize,
-    store: Option<StoreWatch>,
+    pub(crate) store: Option<StoreWatch>,
+    pub(crate) metrics_sources: Mutex<Vec<crate::MetricsSource>>,
     checkpoints: Checkpoints,
     pub(crate) archives: Archives,
     pub(crate) memory: Memory,
@@ -169,6 +170,7 @@ impl Control {
             denials,
             shards,
             store: settings.store,
+            metrics_sources: Mutex::default(),
             checkpoints: settings.checkpoints,
             archives: Archives::new(settings.operating.data_dir.as_deref()),
             memory: Memory::open(settings.operating.data_dir.as_deref()),

@@ -1,6 +1,7 @@
 //! What operators may ask of the running broker, and have it do.
 
 mod archives;
+mod rules;
 
 use core::time::Duration;
 use std::io;
@@ -16,6 +17,7 @@ use store_model::UnixMillis;
 use tokio::sync::broadcast;
 use wire_message::{ShardId, TopicFilter};
 
+pub use self::rules::MetricsSource;
 use crate::control::Shared;
 use crate::metrics::Family;
 use crate::{

@@ -5,17 +5,19 @@
 
 use core::time::Duration;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use shard_engine::{
-    Access, ControlInput, ControlOutput, Finding, Inquiry, MemoryPressure, QuestionId, Watched,
+    Access, ControlInput, ControlOutput, Finding, Inquiry, MemoryPressure, QuestionId, RuleEffects,
+    RuleReport, RuleSet, Watched,
 };
+use store_model::Release;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use wire_message::{Message, ShardId, TopicFilter};
 
 use crate::denials::Denials;
-use crate::gate::Gate;
+use crate::gate::{Gate, locked};
 use crate::mailbox::Mailboxes;
 use crate::rights::{Court, Petition};
 use crate::watchers::{Sights, Watchers};
@@ -47,9 +49,12 @@ impl Reports {
 enum Request {
     Access(Arc<dyn Access>, Judges),
     Count(Vec<TopicFilter>),
+    Effects(ShardId, RuleEffects, oneshot::Sender<Finding>),
     Inquire(ShardId, Inquiry, oneshot::Sender<Finding>),
     MemoryPressure(MemoryPressure),
     Publish(Arc<Message>),
+    Release(Box<Release>),
+    Rules(Arc<RuleSet>),
     Report(oneshot::Sender<Arc<Reports>>),
     Watch(Watched, oneshot::Sender<Option<Sights>>),
 }
@@ -58,6 +63,7 @@ enum Request {
 #[derive(Clone)]
 pub(crate) struct HubHandle {
     requests: mpsc::Sender<Request>,
+    rule_reports: Arc<Mutex<Option<mpsc::UnboundedReceiver<RuleReport>>>>,
 }
 
 impl HubHandle {
@@ -93,6 +99,38 @@ impl HubHandle {
         }
     }
 
+    /// Gives all shards these rules, and waits until each has them or is silent.
+    pub(crate) async fn set_rules(&self, set: Arc<RuleSet>) {
+        // Without a hub the process is ending.
+        let _ = self.requests.send(Request::Rules(set)).await;
+        // Shards hear everything in order. The first question may have been out before.
+        for _ in 0..2 {
+            self.reports().await;
+        }
+    }
+
+    /// Waits until a shard has applied `effects` durably; false if the hub is gone.
+    pub(crate) async fn apply_effects(&self, shard: ShardId, effects: RuleEffects) -> bool {
+        let (answer, answered) = oneshot::channel();
+        let asked = self
+            .requests
+            .send(Request::Effects(shard, effects, answer))
+            .await;
+        asked.is_ok() && answered.await.is_ok()
+    }
+
+    pub(crate) async fn release(&self, release: Release) {
+        // Without a hub the process is ending, and the entries are sent again after the next start.
+        let _ = self
+            .requests
+            .send(Request::Release(Box::new(release)))
+            .await;
+    }
+
+    pub(crate) fn take_rule_reports(&self) -> Option<mpsc::UnboundedReceiver<RuleReport>> {
+        locked(&self.rule_reports).take()
+    }
+
     /// What goes between the broker and a client, until the receiver is dropped; `None` if too many are watched.
     pub(crate) async fn watch(&self, watched: Watched) -> Option<Sights> {
         let (answer, answered) = oneshot::channel();
@@ -126,6 +164,8 @@ impl HubHandle {
 /// Starts the hub on the current runtime.
 pub(crate) fn start(mailboxes: Mailboxes, gate: Gate, court: Court, denials: Denials) -> HubHandle {
     let (requests, inbox) = mpsc::channel(REQUESTS_MAX);
+    // Bounded by the shards, which limit the rate of reports and the bytes of buffers.
+    let (rule_reports, reported) = mpsc::unbounded_channel();
     tokio::spawn(
         Hub {
             mailboxes,
@@ -138,10 +178,14 @@ pub(crate) fn start(mailboxes: Mailboxes, gate: Gate, court: Court, denials: Den
             inquiry: QuestionId(0),
             inquiries: BTreeMap::new(),
             watchers: Watchers::default(),
+            rule_reports,
         }
         .run(inbox),
     );
-    HubHandle { requests }
+    HubHandle {
+        requests,
+        rule_reports: Arc::new(Mutex::new(Some(reported))),
+    }
 }
 
 struct Hub {
@@ -159,6 +203,7 @@ struct Hub {
     /// when the next one comes.
     inquiries: BTreeMap<QuestionId, oneshot::Sender<Finding>>,
     watchers: Watchers,
+    rule_reports: mpsc::UnboundedSender<RuleReport>,
 }
 
 /// The question that is out.
@@ -192,7 +237,18 @@ impl Hub {
                         self.tell_watched().await;
                     }
                     Some(Request::Inquire(shard, inquiry, asker)) => {
-                        self.pass_on(shard, inquiry, asker).await;
+                        let question = self.expect_answer(asker);
+                        self.tell(shard, ControlInput::Inquire { question, inquiry }).await;
+                    }
+                    Some(Request::Effects(shard, effects, asker)) => {
+                        let question = self.expect_answer(asker);
+                        self.tell(shard, ControlInput::RuleEffects(question, effects)).await;
+                    }
+                    Some(Request::Release(release)) => {
+                        self.tell(ShardId(0), ControlInput::Release(release)).await;
+                    }
+                    Some(Request::Rules(set)) => {
+                        self.tell_all(|| ControlInput::Rules(Arc::clone(&set))).await;
                     }
                     Some(Request::Report(asker)) => {
                         self.tell_watched().await;
@@ -240,13 +296,11 @@ impl Hub {
         }
     }
 
-    async fn pass_on(&mut self, shard: ShardId, inquiry: Inquiry, asker: oneshot::Sender<Finding>) {
+    fn expect_answer(&mut self, asker: oneshot::Sender<Finding>) -> QuestionId {
         self.inquiries.retain(|_, asker| !asker.is_closed());
         self.inquiry.0 += 1;
-        let question = self.inquiry;
-        self.inquiries.insert(question, asker);
-        self.tell(shard, ControlInput::Inquire { question, inquiry })
-            .await;
+        self.inquiries.insert(self.inquiry, asker);
+        self.inquiry
     }
 
     /// Tells the shards whom to watch, if that has changed.
@@ -285,6 +339,8 @@ impl Hub {
                     self.answer();
                 }
             }
+            // Nobody listens only when the process ends.
+            ControlOutput::Rule(report) => _ = self.rule_reports.send(report),
             ControlOutput::Seen(sight) => {
                 self.watchers.show(&Arc::from(sight));
                 self.tell_watched().await;

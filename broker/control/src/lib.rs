@@ -61,7 +61,7 @@ pub use cluster::{
 };
 pub use control::{Control, ControlSettings, StartError};
 pub use denials::DenialEvent;
-pub use desk::{Desk, Guard, Insider};
+pub use desk::{Desk, Guard, Insider, MetricsSource};
 pub use gate::{GateSettings, VisitFigures};
 pub use judges::Judges;
 pub use log_level::LogLevels;

@@ -9,6 +9,7 @@ use anyhow::Context as _;
 use broker_cli::StartProblems;
 use broker_config::Config;
 use broker_config::value::ListenAddress;
+use broker_integration::Integration;
 
 use crate::api_keys::ApiKeys;
 use crate::{access, cluster, cores, listeners, logging, telemetry, transports};
@@ -41,6 +42,9 @@ pub(crate) fn problems(config: &Config) -> StartProblems {
         cluster,
         api.map_or(Ok(()), |address| is_local("api.bind", address)),
         ApiKeys::new(config, [0; 32]).map(drop),
+        Integration::new(config, 1, [])
+            .map(drop)
+            .map_err(anyhow::Error::msg),
     ];
     let sockets = config.listening().map(|listener| {
         let key = format!("{}.bind", listener.path());

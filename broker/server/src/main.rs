@@ -61,70 +61,52 @@ fn main() -> ExitCode {
 }
 
 fn command(command: Command) -> anyhow::Result<Outcome> {
-    let mut out = Escaped::for_command(io::stdout().lock(), &command, io::stdout().is_terminal());
-    let mut complaints = Escaped::new(io::stderr());
+    let mut stdout =
+        Escaped::for_command(io::stdout().lock(), &command, io::stdout().is_terminal());
+    let (out, errors) = (&mut stdout, &mut Escaped::new(io::stderr()));
     let written = match command {
         Command::Run(arguments) => {
-            drop(out);
+            drop(stdout);
             return run::run(&arguments);
         }
-        Command::Bans(command) => {
-            broker_cli::bans(&command, environment(), &mut out, &mut complaints)
+        Command::Bans(command) => broker_cli::bans(&command, environment(), out, errors),
+        Command::Clients(command) => broker_cli::clients(&command, environment(), out, errors),
+        Command::Cluster(command) => {
+            broker_cli::cluster(&command, chance()?, environment(), out, errors)
         }
-        Command::Clients(command) => {
-            broker_cli::clients(&command, environment(), &mut out, &mut complaints)
-        }
-        Command::Cluster(command) => broker_cli::cluster(
-            &command,
-            chance()?,
-            environment(),
-            &mut out,
-            &mut complaints,
-        ),
         Command::Config(command) => {
             let check = config_check::problems;
-            broker_cli::config(&command, environment(), check, &mut out, &mut complaints)
+            broker_cli::config(&command, environment(), check, out, errors)
         }
-        Command::Data(command) => {
-            broker_cli::data(&command, environment(), &mut out, &mut complaints)
-        }
-        Command::Describe(command) => broker_cli::describe(&command, &mut out, &mut complaints),
-        Command::Keys(command) => broker_cli::keys(&command, chance()?, &mut out, &mut complaints),
+        Command::Data(command) => broker_cli::data(&command, environment(), out, errors),
+        Command::Describe(command) => broker_cli::describe(&command, out, errors),
+        Command::Keys(command) => broker_cli::keys(&command, chance()?, out, errors),
         Command::Listeners(arguments) => {
-            broker_cli::listeners(&arguments, environment(), &mut out, &mut complaints)
+            broker_cli::listeners(&arguments, environment(), out, errors)
         }
-        Command::Operate(command) => {
-            broker_cli::operate(&command, environment(), &mut out, &mut complaints)
+        Command::Operate(command) => broker_cli::operate(&command, environment(), out, errors),
+        Command::Publish(message) => {
+            broker_cli::publish(&message, environment(), &mut io::stdin(), out, errors)
         }
-        Command::Publish(message) => broker_cli::publish(
-            &message,
-            environment(),
-            &mut io::stdin(),
-            &mut out,
-            &mut complaints,
-        ),
-        Command::Retained(command) => {
-            broker_cli::retained(&command, environment(), &mut out, &mut complaints)
+        Command::Retained(command) => broker_cli::retained(&command, environment(), out, errors),
+        Command::RuleEngine(command) => {
+            broker_cli::rule_engine(&command, environment(), out, errors)
         }
-        Command::Rules(command) => broker_cli::rules(
-            &command,
-            environment(),
-            &mut io::stdin(),
-            &mut out,
-            &mut complaints,
-        ),
+        Command::Rules(command) => {
+            broker_cli::rules(&command, environment(), &mut io::stdin(), out, errors)
+        }
         Command::Subscriptions(command) => {
-            broker_cli::subscriptions(&command, environment(), &mut out, &mut complaints)
+            broker_cli::subscriptions(&command, environment(), out, errors)
         }
         Command::Users(command) => broker_cli::users(
             &command,
             chance()?,
             environment(),
             &mut io::stdin().lock(),
-            &mut out,
-            &mut complaints,
+            out,
+            errors,
         ),
-        Command::Watch(whom) => broker_cli::watch(&whom, environment(), &mut out, &mut complaints),
+        Command::Watch(whom) => broker_cli::watch(&whom, environment(), out, errors),
     };
     match written.and_then(|outcome| out.flush().map(|()| outcome)) {
         // Whoever reads, `head` for one, has seen enough.

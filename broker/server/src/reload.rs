@@ -2,6 +2,7 @@
 //! else waits for the next start.
 
 mod changes;
+mod report;
 mod restart;
 #[cfg(test)]
 mod tests;
@@ -14,13 +15,15 @@ use std::sync::Arc;
 use anyhow::{Context as _, anyhow, bail};
 use broker_access::Amendment;
 use broker_api::Keys;
-use broker_config::{Config, Effective, Listener, Loaded, NodeConfig, Written};
+use broker_config::{Config, Effective, Loaded, NodeConfig, Written};
 use broker_control::{ConfigWish, Control, ReloadRequest};
+use broker_integration::Integration;
 use shard_runtime::{BoundListener, ListenerPlan, Listeners};
 use tokio::signal::unix::Signal;
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
+use self::report::{Report, changed_listeners};
 use crate::access::Access;
 use crate::api_keys::ApiKeys;
 use crate::listeners::plans;
@@ -45,23 +48,11 @@ pub(crate) struct Reload {
     access: Access,
     api_keys: ApiKeys,
     certificates: Certificates,
+    integration: Integration,
     fetcher: Fetcher,
     list_fetcher: ListFetcher,
     /// None while they are being changed.
     listeners: Option<Listeners>,
-}
-
-/// What a reading has changed.
-#[derive(Debug, Default)]
-struct Report {
-    /// Listeners that are not as before.
-    changed: Vec<String>,
-    /// Keys whose values wait for the next start.
-    waiting: Vec<String>,
-    /// What waits in the file until it is read again, in words.
-    unread: Option<String>,
-    /// It has changed nothing: that is what it would do.
-    is_trial: bool,
 }
 
 /// What becomes of users, rules, bans and keys in files that the configuration names.
@@ -79,7 +70,7 @@ impl Reload {
         file: Option<&Path>,
         loaded: &Loaded,
         (access, api_keys, certificates): (Access, ApiKeys, Certificates),
-        listeners: Option<Listeners>,
+        (listeners, integration): (Option<Listeners>, Integration),
     ) -> Self {
         Self {
             file: file.map(Path::to_owned),
@@ -90,6 +81,7 @@ impl Reload {
             access,
             api_keys,
             certificates,
+            integration,
             fetcher: Fetcher::default(),
             list_fetcher: ListFetcher::default(),
             listeners,
@@ -257,6 +249,11 @@ impl Reload {
         } = loaded;
         let (config, report) = self.compared(config, &values)?;
         let api_keys = self.read_keys(&config, named)?;
+        let catalog = self
+            .integration
+            .prepare(&config)
+            .await
+            .map_err(anyhow::Error::msg)?;
         let (transports, certificates) = transports(&config, Some(&self.certificates))?;
         let has_plans = !report.changed.is_empty();
         let planned = has_plans.then(|| plans(&config, transports)).transpose()?;
@@ -289,6 +286,7 @@ impl Reload {
         if let Some(api_keys) = api_keys {
             self.api_keys.ring.replace(api_keys);
         }
+        self.integration.apply(catalog).await;
         control.keep_slow(slow).await;
         self.change_cluster(control);
         if log_level != self.log_level {
@@ -358,42 +356,5 @@ fn tell_amendments(former: &Access, present: &Access) {
             let Amendment { new, gone } = amendment;
             info!(code = "access_changed", what, %new, %gone, "Files say something else of clients than before");
         }
-    }
-}
-
-/// The names of listeners that are new, gone or different.
-fn changed_listeners(before: &Config, after: &Config) -> Vec<String> {
-    let (before, after) = (&before.listeners.0, &after.listeners.0);
-    let name = ToString::to_string;
-    let same = |one: &&Listener, others: &[Listener]| others.contains(one);
-    let new = after.iter().filter(|listener| !same(listener, before));
-    let is_there = |name: &Listener| {
-        let known = |other: &Listener| other.kind == name.kind && other.name == name.name;
-        after.iter().any(known)
-    };
-    let gone = before.iter().filter(|listener| !is_there(listener));
-    new.chain(gone).map(name).collect()
-}
-
-impl core::fmt::Display for Report {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        if self.is_trial {
-            f.write_str("nothing is changed yet; this would follow: ")?;
-        }
-        match &*self.changed {
-            [] => f.write_str("no listener has changed")?,
-            names => write!(f, "changed: {}", names.join(", "))?,
-        }
-        if !self.waiting.is_empty() {
-            write!(
-                f,
-                "; takes effect at the next start: {}",
-                self.waiting.join(", ")
-            )?;
-        }
-        if let Some(unread) = &self.unread {
-            write!(f, "; {unread}")?;
-        }
-        Ok(())
     }
 }

@@ -18,6 +18,7 @@ use broker_control::{
     AlarmLimits, Checkpoints, Control, ControlSettings, GateSettings, Judges, LogLevels, Mailboxes,
     Managed, Node, OperatingSettings, Pages, ReloadRequest, chance,
 };
+use broker_integration::Integration;
 use ipnet::IpNet;
 use shard_runtime::{ClusterPorts, Listeners, Shards, ShardsSettings, SharedTls, StartError};
 use tokio::signal::unix::{SignalKind, signal};
@@ -126,7 +127,10 @@ async fn serve(
     let access = access::load(config, &managed, None)?;
     let api_keys = ApiKeys::new(config, chance()?)?;
     let decides = managed.bans.before(Arc::clone(&access.policy) as _);
-    let mut settings = shards_settings(config, cores, transports, decides)?;
+    let integration =
+        Integration::new(config, cores.shards.len(), environment()).map_err(anyhow::Error::msg)?;
+    let mut settings =
+        shards_settings(config, cores, transports, (decides, integration.rule_set()))?;
     settings.cluster = membership.as_ref().map(|it| it.settings(config));
     let Some(mut shards) = start_shards(settings, config, &mut signals).await? else {
         return Ok(());
@@ -137,7 +141,7 @@ async fn serve(
     let (reload, mut reloads) = mpsc::channel(1);
     let asking = (reload, access.judges.clone());
     let ports = membership.zip(shards.take_cluster());
-    let guarding = (&api_keys, certificates.endpoint());
+    let guarding = (&api_keys, certificates.endpoint(), &integration);
     let started = control(config, node, log_levels, asking, guarding, &mut shards);
     let started = join_cluster(config, started.await, ports).await;
     let mut ended = tokio::task::spawn_blocking(move || shards.join());
@@ -151,7 +155,8 @@ async fn serve(
         }
     };
     let decides = (access, api_keys, certificates);
-    let reload = Reload::new(file, loaded, decides, listeners);
+    let reload = Reload::new(file, loaded, decides, (listeners, integration.clone()));
+    integration.start(control.desk()).await;
     control.set_config(loaded.values.clone());
     control.set_ready(true);
     info!(code = "broker_ready", "Skein is ready");
@@ -164,6 +169,7 @@ async fn serve(
             info!(code = "broker_stopping", signal, grace_s = grace.as_secs_f64(), "Skein stops; a second signal stops it at once");
             service::stopping();
             control.set_ready(false);
+            integration.stop().await;
             let end = End { stop: &stop, grace, ended: &mut ended, signals: &mut signals };
             end.come(&control).await
         }
@@ -241,7 +247,7 @@ async fn control(
     mut node: Node,
     log_levels: LogLevels,
     (reload, judges): (mpsc::Sender<ReloadRequest>, Judges),
-    (api_keys, tls): (&ApiKeys, Option<SharedTls>),
+    (api_keys, tls, integration): (&ApiKeys, Option<SharedTls>, &Integration),
     shards: &mut Shards,
 ) -> anyhow::Result<Control> {
     let scheme = if tls.is_some() { "https" } else { "http" };
@@ -254,6 +260,7 @@ async fn control(
         api: config.api.enable.then_some(config.api.bind.0),
         guard: broker_api::guard(ApiSettings {
             keys: api_keys.ring.clone(),
+            integration: integration.clone(),
             body_bytes_max: usize::try_from(config.api.max_request_size.0).unwrap_or(usize::MAX),
             request_rate: config.api.request_rate(),
             figures_for: networks(&config.api.metrics_without_key),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use broker_config::Config;
 use broker_config::value::Auto;
 use nix::sys::statvfs::statvfs;
-use shard_engine::Access;
+use shard_engine::{Access, RuleSet};
 use shard_runtime::{ShardsSettings, StoreSettings, TransportSettings};
 use shard_uring::DriverSettings;
 
@@ -24,11 +24,12 @@ pub(crate) fn shards_settings(
     config: &Config,
     cores: Assignment,
     transports: Vec<TransportSettings>,
-    access: Arc<dyn Access>,
+    (access, rules): (Arc<dyn Access>, Arc<RuleSet>),
 ) -> anyhow::Result<ShardsSettings> {
     let shards = u16::try_from(cores.shards.len()).unwrap_or(u16::MAX);
     let mut engine = config.settings(shards);
     engine.access = access;
+    engine.rules = rules;
     if config.store.max_waiting_bytes == Auto::Auto
         && let Some(bytes) = disk_bytes(Path::new(&config.node.data_dir))
     {

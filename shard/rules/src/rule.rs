@@ -8,6 +8,7 @@ use crate::{Diagnostic, Formats, Inputs, Statement};
 pub struct Rule {
     id: Box<str>,
     inputs: Inputs,
+    is_foreach: bool,
     warnings: Vec<Diagnostic>,
     pub(crate) plan: Plan,
 }
@@ -30,6 +31,7 @@ impl Rule {
         Ok(Self {
             id: id.into(),
             inputs,
+            is_foreach: statement.each.is_some(),
             warnings,
             plan,
         })
@@ -45,6 +47,12 @@ impl Rule {
     #[must_use]
     pub const fn inputs(&self) -> &Inputs {
         &self.inputs
+    }
+
+    /// Whether it is a `FOREACH` statement.
+    #[must_use]
+    pub const fn is_foreach(&self) -> bool {
+        self.is_foreach
     }
 
     /// Whether it calls `jq`, which blocks, so that it must not run on a shard.

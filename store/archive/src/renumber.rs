@@ -54,11 +54,8 @@ fn write(stored: &Stored<'_>, by: u64, key: &mut Vec<u8>, value: &mut Vec<u8>) -
             body.write(key, value);
         }
         Stored::Flight(place, flight) => {
-            let place = FlightKey {
-                session: add(place.session)?,
-                ..*place
-            };
-            place.write_to(key);
+            let session = add(place.session)?;
+            FlightKey { session, ..*place }.write_to(key);
             in_flight(*flight, add)?.write(key, value);
         }
         Stored::Receipt(place, receipt) => {

@@ -70,6 +70,12 @@ pub(crate) async fn start(shards: Shards, silent: &'static [u8]) -> Broker {
         api: Some("127.0.0.1:0".parse().unwrap()),
         guard: guard(ApiSettings {
             keys: Keys::parse(&keys()).unwrap().into(),
+            integration: broker_integration::Integration::new(
+                &broker_config::load(None, []).unwrap().config,
+                1,
+                [],
+            )
+            .unwrap(),
             body_bytes_max: 10_000,
             request_rate: None,
             figures_for: Vec::new(),

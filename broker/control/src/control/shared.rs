@@ -15,6 +15,7 @@ use wire_message::ShardId;
 
 use super::{Judging, Shared};
 use crate::checkpoints::{Checkpoint, CheckpointError};
+use crate::gate::locked;
 use crate::hub::HubHandle;
 use crate::judges::wall_time;
 use crate::managed::News;
@@ -55,6 +56,11 @@ impl Shared {
         if let Some(cluster) = self.cluster.get() {
             all.extend(metrics::of_cluster(&cluster.view(), &snapshot.delays()));
         }
+        all.extend(
+            locked(&self.metrics_sources)
+                .iter()
+                .flat_map(|source| source()),
+        );
         all
     }
 

@@ -33,7 +33,13 @@ impl Place {
         let access = access::load(config, &managed, None).unwrap();
         let keys = ApiKeys::new(config, [7; 32]).unwrap();
         let (_, certificates) = transports(config, None).unwrap();
-        let reload = Reload::new(Some(&file), &loaded, (access, keys, certificates), None);
+        let integration = Integration::new(&loaded.config, 1, []).unwrap();
+        let reload = Reload::new(
+            Some(&file),
+            &loaded,
+            (access, keys, certificates),
+            (None, integration),
+        );
         Self { folder, reload }
     }
 

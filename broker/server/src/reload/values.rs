@@ -33,6 +33,11 @@ impl Reload {
     ) -> anyhow::Result<Report> {
         let (file, former) = (self.changes_file(), self.former_changes()?);
         let possible = self.changed(former.as_deref(), wanted)?;
+        // Before it is written: the broker could not start again with a mistake in it.
+        self.integration
+            .prepare(&possible.loaded.config)
+            .await
+            .map_err(anyhow::Error::msg)?;
         write_private(&file, possible.changes.to_string().as_bytes())?;
         let log_level = self.log_level.clone();
         if changes::names(wanted, "log.level") {
@@ -61,6 +66,10 @@ impl Reload {
         let (config, report) = self.compared(loaded.config, &loaded.values)?;
         let_go(self.read_access(&config, Named::Stay).await?);
         self.read_keys(&config, Named::Stay)?;
+        self.integration
+            .prepare(&config)
+            .await
+            .map_err(anyhow::Error::msg)?;
         let (transports, _) = transports(&config, Some(&self.certificates))?;
         if !report.changed.is_empty() {
             plans(&config, transports)?;

@@ -1,0 +1,67 @@
+//! Changing one named document of the configuration: a rule, a schema, a connector, an action or a source.
+
+use std::collections::BTreeMap;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use broker_control::{ConfigChange, Desk};
+use broker_integration::Integration;
+use serde_json::Value;
+
+use crate::keys::Opened;
+use crate::problem::{ErrorCode, Problem};
+use crate::time;
+
+/// Changes documents in the name of whoever sent the request. Hold [`Integration::edit`] from reading one to changing it.
+pub(crate) struct Documents {
+    pub(crate) integration: Integration,
+    desk: Desk,
+    author: String,
+}
+
+impl FromRequestParts<Desk> for Documents {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, desk: &Desk) -> Result<Self, Problem> {
+        let found = parts
+            .extensions
+            .get::<Integration>()
+            .zip(parts.extensions.get::<Opened>());
+        let (integration, opened) =
+            found.ok_or_else(|| Problem::new(ErrorCode::BadApiKeyOrSecret, "send an API key"))?;
+        Ok(Self {
+            integration: integration.clone(),
+            desk: desk.clone(),
+            author: opened.name.to_string(),
+        })
+    }
+}
+
+impl Documents {
+    /// Creates or replaces the document `name` below `section`. It is durable and in force when this returns.
+    pub(crate) async fn put(
+        &self,
+        section: &str,
+        name: &str,
+        document: &Value,
+    ) -> Result<(), Problem> {
+        let checked = broker_config::check_document_name(name);
+        checked.map_err(|why| Problem::bad_request(format!("`{name}`: {why}")))?;
+        let change = ConfigChange {
+            values: BTreeMap::from([(format!("{section}.{name}"), Some(document.to_string()))]),
+            by: self.author.clone(),
+            at: time::whole(time::now()),
+            is_trial: false,
+        };
+        self.desk
+            .change_config(change)
+            .await
+            .map(drop)
+            .map_err(Problem::bad_request)
+    }
+
+    /// Deletes it, also if the configuration file defines it.
+    pub(crate) async fn delete(&self, section: &str, name: &str) -> Result<(), Problem> {
+        self.put(section, name, &Value::Null).await
+    }
+}

@@ -1,0 +1,150 @@
+//! `skein rule-engine`: the SQL rules of a running broker.
+
+use std::io::{self, Write};
+
+use serde_json::{Map, Value, json};
+
+use crate::broker::{Broker, Query, Undone, encoded, outcome};
+use crate::{NewRule, Outcome, RuleEngineCommand, RuleSample};
+
+const RULES: &str = "/api/v5/rules";
+
+/// Runs the command.
+///
+/// # Errors
+///
+/// Only if a stream fails.
+pub fn rule_engine(
+    command: &RuleEngineCommand,
+    environment: impl IntoIterator<Item = (String, String)>,
+    out: &mut dyn Write,
+    errors: &mut dyn Write,
+) -> io::Result<Outcome> {
+    let (RuleEngineCommand::Add(NewRule { broker, .. })
+    | RuleEngineCommand::Delete { broker, .. }
+    | RuleEngineCommand::List(broker)
+    | RuleEngineCommand::Show { broker, .. }
+    | RuleEngineCommand::Test(RuleSample { broker, .. })) = command;
+    let (json, path) = (broker.json, |id: &str| format!("{RULES}/{}", encoded(id)));
+    let done = Broker::of(broker, environment).and_then(|broker| match command {
+        RuleEngineCommand::Add(rule) => add(&broker, rule, out),
+        RuleEngineCommand::Delete { id, .. } => broker.ask("DELETE", &path(id), "").map(drop),
+        RuleEngineCommand::List(_) => list(&broker, json, out),
+        RuleEngineCommand::Show { id, .. } => show(&broker, &path(id), json, out),
+        RuleEngineCommand::Test(sample) => test(&broker, sample, out),
+    });
+    outcome(done, errors)
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or("-")
+}
+
+/// The items of `from` or of `actions` by name.
+fn names(list: &Value) -> String {
+    let names = items(list).map(|item| item.as_str().unwrap_or_else(|| text(&item["function"])));
+    names.collect::<Vec<_>>().join(", ")
+}
+
+fn add(broker: &Broker, rule: &NewRule, out: &mut dyn Write) -> Result<(), Undone> {
+    let republish = rule.republish.as_ref().map(|topic| {
+        let payload = rule.payload.as_deref().unwrap_or_default();
+        json!({"function": "republish", "args": {"topic": topic, "payload": payload, "qos": rule.qos, "retain": rule.retain}})
+    });
+    let console = rule.console.then(|| json!({"function": "console"}));
+    let actions: Vec<_> = republish
+        .into_iter()
+        .chain(console)
+        .chain(rule.action.iter().map(|name| json!(name)))
+        .collect();
+    let body = json!({"id": rule.id, "sql": rule.sql, "actions": actions, "description": rule.description});
+    let said = broker.ask("POST", RULES, &body.to_string())?;
+    if rule.broker.json {
+        return Ok(writeln!(out, "{said}")?);
+    }
+    writeln!(out, "rule {} is in force", rule.id)?;
+    let created: Value = serde_json::from_str(&said).unwrap_or_default();
+    for warning in items(&created["warnings"]) {
+        writeln!(out, "warning: {}", text(warning))?;
+    }
+    Ok(())
+}
+
+fn list(broker: &Broker, json: bool, out: &mut dyn Write) -> Result<(), Undone> {
+    if !json {
+        writeln!(
+            out,
+            "{:<24} {:<8} {:<32} ACTIONS",
+            "RULE", "ENABLED", "FROM"
+        )?;
+    }
+    let mut query = Query::default();
+    // More than a configuration can hold.
+    query.add("limit", Some("10000"));
+    for rule in items(&broker.read(&query.behind(RULES))?["data"]) {
+        if json {
+            writeln!(out, "{rule}")?;
+        } else {
+            let enabled = if rule["enable"] == true { "yes" } else { "no" };
+            let (id, from, actions) = (
+                text(&rule["id"]),
+                names(&rule["from"]),
+                names(&rule["actions"]),
+            );
+            writeln!(out, "{id:<24} {enabled:<8} {from:<32} {actions}")?;
+        }
+    }
+    Ok(())
+}
+
+fn show(broker: &Broker, path: &str, json: bool, out: &mut dyn Write) -> Result<(), Undone> {
+    let mut rule = broker.read(path)?;
+    rule["metrics"] = broker.read(&format!("{path}/metrics"))?["metrics"].take();
+    rule["errors"] = broker.read(&format!("{path}/errors"))?;
+    if json {
+        return Ok(writeln!(out, "{rule}")?);
+    }
+    writeln!(out, "{:<20} {}", "id", text(&rule["id"]))?;
+    writeln!(out, "{:<20} {}", "enable", rule["enable"])?;
+    writeln!(out, "{:<20} {}", "sql", text(&rule["sql"]))?;
+    writeln!(out, "{:<20} {}", "actions", names(&rule["actions"]))?;
+    for name in [
+        "matched",
+        "passed",
+        "failed.no_result",
+        "failed.exception",
+        "actions.success",
+        "actions.failed",
+        "actions.discarded",
+    ] {
+        writeln!(out, "{name:<20} {}", rule["metrics"][name])?;
+    }
+    for error in items(&rule["errors"]) {
+        writeln!(out, "{:<20} {}", "error", text(&error["error"]))?;
+        writeln!(out, "{:<20} {}", "  input", text(&error["input"]))?;
+    }
+    Ok(())
+}
+
+fn test(broker: &Broker, sample: &RuleSample, out: &mut dyn Write) -> Result<(), Undone> {
+    let context = serde_json::from_str::<Map<_, _>>(&sample.columns);
+    let mut context = context
+        .map_err(|error| Undone::Refused(format!("--columns is no JSON object: {error}")))?;
+    for (name, value) in [
+        ("event_type", Some(&sample.event)),
+        ("topic", sample.topic.as_ref()),
+        ("payload", sample.payload.as_ref()),
+    ] {
+        context.extend(value.map(|value| (name.to_owned(), json!(value))));
+    }
+    let body = json!({"sql": sample.sql, "context": context});
+    Ok(writeln!(
+        out,
+        "{}",
+        broker.ask("POST", "/api/v5/rule_test", &body.to_string())?
+    )?)
+}

@@ -1,0 +1,343 @@
+//! The reading end of action buffers: in the store, or in memory on a node without one.
+
+use core::ops::ControlFlow;
+use core::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use async_trait::async_trait;
+use broker_connectors::{Buffer, Depth, Entry};
+use broker_control::Desk;
+use bytes::Bytes;
+use shard_engine::BufferLevel;
+use shard_runtime::StoreWatch;
+use store_model::{Append, BufferEntry, BufferKey, Number, Release};
+use tokio::sync::{Notify, OnceCell, watch};
+use tracing::warn;
+
+use crate::lock;
+
+/// How long finished entries are collected before the store removes them together.
+const RELEASE_DELAY: Duration = Duration::from_millis(20);
+
+/// Positions in one operation of the store. Full: the others go into the next.
+const RELEASED_MAX: usize = 4096;
+
+/// How long a purge waits for an entry that is counted and not yet written.
+const PURGE_PATIENCE: Duration = Duration::from_secs(2);
+
+/// All buffers of a node by name.
+#[derive(Debug, Default)]
+pub(crate) struct Buffers {
+    queues: Mutex<BTreeMap<Arc<str>, Arc<Queue>>>,
+    common: Arc<Common>,
+}
+
+#[derive(Debug, Default)]
+struct Common {
+    /// The store, and the position from which its entries are of this run. Set before the first read.
+    store: OnceLock<(StoreWatch, Number)>,
+    /// Changes when any buffer has new entries.
+    appended: watch::Sender<()>,
+    released: Notify,
+}
+
+/// One buffer.
+#[derive(Debug)]
+pub(crate) struct Queue {
+    pub(crate) name: Arc<str>,
+    pub(crate) level: Arc<BufferLevel>,
+    common: Arc<Common>,
+    /// Set when `level` includes the entries of earlier runs.
+    counted: OnceCell<()>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Entries before this position are finished.
+    released_below: u64,
+    /// The entries before this position have been read at least once.
+    read_below: u64,
+    /// Position and cost of those that are read and not finished.
+    open: VecDeque<(u64, u64)>,
+    /// Finished entries that the store still has.
+    finished: Vec<Number>,
+    /// The entries themselves, on a node without a store.
+    memory: VecDeque<Entry>,
+    next_in_memory: u64,
+}
+
+impl Buffers {
+    /// Has the buffers be those of `store`.
+    pub(crate) fn attach(&self, store: StoreWatch) {
+        let appended = self.common.appended.clone();
+        let first = store.on_append(Box::new(move || appended.send_replace(())));
+        _ = self.common.store.set((store, first));
+    }
+
+    pub(crate) fn queue(&self, name: &str) -> Arc<Queue> {
+        let mut queues = lock(&self.queues);
+        if let Some(queue) = queues.get(name) {
+            return Arc::clone(queue);
+        }
+        let queue = Arc::new(Queue {
+            name: name.into(),
+            level: Arc::default(),
+            common: Arc::clone(&self.common),
+            counted: OnceCell::new(),
+            state: Mutex::default(),
+        });
+        queues.insert(Arc::clone(&queue.name), Arc::clone(&queue));
+        queue
+    }
+
+    /// Keeps an entry in memory.
+    pub(crate) fn push(&self, append: &Append) {
+        let queue = self.queue(&append.action);
+        let mut state = lock(&queue.state);
+        state.next_in_memory += 1;
+        let entry = to_entry(state.next_in_memory, &append.entry());
+        state.memory.push_back(entry);
+        self.common.appended.send_replace(());
+    }
+
+    /// Has the store remove finished entries, for ever.
+    pub(crate) async fn remove_released(&self, desk: &Desk) {
+        loop {
+            self.common.released.notified().await;
+            tokio::time::sleep(RELEASE_DELAY).await;
+            self.flush(desk).await;
+        }
+    }
+
+    /// Has the store remove the entries that are finished by now.
+    pub(crate) async fn flush(&self, desk: &Desk) {
+        let queues: Vec<_> = lock(&self.queues).values().cloned().collect();
+        for queue in queues {
+            let finished = core::mem::take(&mut lock(&queue.state).finished);
+            for positions in finished.chunks(RELEASED_MAX) {
+                let (action, positions) = (Arc::clone(&queue.name), positions.into());
+                desk.release_entries(Release { action, positions }).await;
+            }
+        }
+    }
+}
+
+fn to_entry(position: u64, entry: &BufferEntry<'_>) -> Entry {
+    Entry {
+        position,
+        key: entry.order_key,
+        created_ms: entry.created.0,
+        rule: entry.rule.into(),
+        output: Bytes::copy_from_slice(entry.output),
+    }
+}
+
+impl Queue {
+    /// Adds the entries of earlier runs to the level, once.
+    pub(crate) async fn count(&self) -> Result<(), String> {
+        let count = async || {
+            let Some((store, first)) = self.common.store.get().cloned() else {
+                return Ok(());
+            };
+            let name = Arc::clone(&self.name);
+            let (entries, bytes) = blocking(move || {
+                let (mut entries, mut bytes) = (0, 0);
+                store.walk_buffer(
+                    BufferKey {
+                        action: &name,
+                        position: Number(0),
+                    },
+                    &mut |position, entry| {
+                        if position >= first {
+                            return ControlFlow::Break(());
+                        }
+                        entries += 1;
+                        bytes += BufferLevel::cost(entry.map_or(0, |entry| entry.output.len()));
+                        ControlFlow::Continue(())
+                    },
+                )?;
+                Ok((entries, bytes))
+            })
+            .await?;
+            self.level.add(entries, bytes);
+            Ok(())
+        };
+        self.counted.get_or_try_init(count).await.copied()
+    }
+
+    /// Discards all entries, because their action or rule is deleted.
+    pub(crate) async fn purge(&self) {
+        while self.count().await.is_ok() && self.level.entries() > 0 {
+            let read =
+                tokio::time::timeout(PURGE_PATIENCE, self.read(0, RELEASED_MAX, 16 << 20)).await;
+            let Some(last) = read
+                .ok()
+                .and_then(Result::ok)
+                .and_then(|mut entries| entries.pop())
+            else {
+                return;
+            };
+            self.release(last.position + 1);
+        }
+    }
+
+    /// The entries from `from` on that are there now.
+    async fn read_now(
+        &self,
+        from: u64,
+        max_entries: usize,
+        max_bytes: usize,
+    ) -> Result<Vec<Entry>, String> {
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let mut take = move |entries: &mut Vec<Entry>, entry: Entry| {
+            bytes += entry.output.len();
+            let fits = entries.is_empty() || entries.len() < max_entries && bytes <= max_bytes;
+            entries.extend(fits.then_some(entry));
+            if fits {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        };
+        let Some((store, _)) = self.common.store.get().cloned() else {
+            let memory = &lock(&self.state).memory;
+            let start = memory.partition_point(|entry| entry.position < from);
+            _ = memory
+                .range(start..)
+                .try_for_each(|entry| take(&mut entries, entry.clone()));
+            return Ok(entries);
+        };
+        let name = Arc::clone(&self.name);
+        blocking(move || {
+            store.walk_buffer(BufferKey { action: &name, position: Number(from) }, &mut |position, entry| {
+                // An entry without an output fails in its action, and is counted and released like any other.
+                let entry = entry.unwrap_or_else(|error| {
+                    warn!(code = "buffer_entry_damaged", action = &*name, %error, "An entry of an action's buffer is damaged");
+                    BufferEntry { order_key: 0, created: store_model::UnixMillis(0), rule: "", output: &[] }
+                });
+                take(&mut entries, to_entry(position.0, &entry))
+            })?;
+            Ok(entries)
+        })
+        .await
+    }
+}
+
+#[async_trait]
+impl Buffer for Queue {
+    async fn read(
+        &self,
+        from: u64,
+        max_entries: usize,
+        max_bytes: usize,
+    ) -> Result<Vec<Entry>, String> {
+        self.count().await?;
+        let mut appended = self.common.appended.subscribe();
+        loop {
+            let (from, may_have_more) = {
+                let state = lock(&self.state);
+                let from = from.max(state.released_below);
+                (
+                    from,
+                    from < state.read_below || self.level.entries() > state.open.len() as u64,
+                )
+            };
+            let entries = if may_have_more {
+                self.read_now(from, max_entries, max_bytes).await?
+            } else {
+                Vec::new()
+            };
+            if !entries.is_empty() {
+                let mut state = lock(&self.state);
+                for entry in &entries {
+                    if entry.position >= state.read_below {
+                        state
+                            .open
+                            .push_back((entry.position, BufferLevel::cost(entry.output.len())));
+                        state.read_below = entry.position + 1;
+                    }
+                }
+                return Ok(entries);
+            }
+            appended
+                .changed()
+                .await
+                .map_err(|error| error.to_string())?;
+        }
+    }
+
+    fn release(&self, below: u64) {
+        let state = &mut *lock(&self.state);
+        state.released_below = state.released_below.max(below.min(state.read_below));
+        let count = state
+            .open
+            .partition_point(|(position, _)| *position < below);
+        let mut bytes = 0;
+        for (position, cost) in state.open.drain(..count) {
+            bytes += cost;
+            if state.memory.pop_front().is_none() {
+                state.finished.push(Number(position));
+            }
+        }
+        self.level.remove(count as u64, bytes);
+        self.common.released.notify_one();
+    }
+
+    fn depth(&self) -> Depth {
+        Depth {
+            entries: self.level.entries(),
+            bytes: self.level.bytes(),
+            appended: self.level.appended(),
+            dropped: self.level.dropped(),
+        }
+    }
+}
+
+/// Runs `work` on a thread that may block.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, String> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|error| error.to_string())?
+}
+
+#[cfg(test)]
+mod tests {
+    use store_model::UnixMillis;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_new_reader_starts_at_the_first_unfinished_entry() {
+        let buffers = Buffers::default();
+        let queue = buffers.queue("a");
+        for output in [b"1", b"2", b"3"] {
+            queue.level.append(output.len());
+            let (action, rule) = ("a".into(), "r".into());
+            buffers.push(&Append {
+                action,
+                order_key: 0,
+                created: UnixMillis(0),
+                rule,
+                output: output[..].into(),
+            });
+        }
+        let outputs = |entries: &[Entry]| {
+            entries
+                .iter()
+                .map(|entry| entry.output[0])
+                .collect::<Vec<_>>()
+        };
+        let first = queue.read(0, 2, 100).await.unwrap();
+        assert_eq!(outputs(&first), b"12");
+        queue.release(first[1].position);
+        assert_eq!(queue.depth().entries, 2);
+        assert_eq!(outputs(&queue.read(0, 10, 0).await.unwrap()), b"2");
+        assert_eq!(outputs(&queue.read(0, 10, 100).await.unwrap()), b"23");
+        queue.purge().await;
+        assert_eq!((queue.depth().entries, queue.depth().bytes), (0, 0));
+    }
+}

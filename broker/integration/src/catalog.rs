@@ -1,0 +1,287 @@
+//! The rules, schemas and bridges of one configuration, compiled and checked against each other.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_config::value::ListenAddress;
+use broker_config::{Config, Document};
+use broker_connectors::Plan;
+use broker_formats::{JqPool, Registry};
+use serde::Deserialize as _;
+use serde_json::Value;
+use shard_engine::RuleOptions;
+use shard_rules::{Diagnostic, Rule, Variables};
+
+use crate::definition::Action;
+use crate::{RuleDefinition, RuleState, now_ns};
+
+/// A compiled rule with its metrics.
+#[derive(Debug)]
+pub struct ManagedRule {
+    /// Its ID.
+    pub id: Arc<str>,
+    /// Its document.
+    pub definition: RuleDefinition,
+    /// Its statement.
+    pub rule: Arc<Rule>,
+    /// Its metrics and errors, which outlast changes.
+    pub state: Arc<RuleState>,
+    pub(crate) actions: Vec<Action>,
+}
+
+impl ManagedRule {
+    /// The actions of bridges that it uses, as `type:name`.
+    pub fn bridge_actions(&self) -> impl Iterator<Item = &str> {
+        self.actions.iter().filter_map(|action| match action {
+            Action::Bridge(name) => Some(name.as_str()),
+            Action::BuiltIn(_) => None,
+        })
+    }
+}
+
+/// Everything that a configuration says about data integration.
+#[derive(Default)]
+pub struct Catalog {
+    /// The rules by ID, which is the order in which they run.
+    pub rules: BTreeMap<String, Arc<ManagedRule>>,
+    /// The documents of the schemas by name.
+    pub schemas: BTreeMap<String, Value>,
+    /// The connectors, actions and sources.
+    pub plan: Plan,
+    /// The documents that `plan` was made of.
+    bridges: [BTreeMap<String, Value>; 3],
+    registry: Registry,
+    pub(crate) options: RuleOptions,
+}
+
+/// What a process compiles all of its catalogs with.
+#[derive(Debug)]
+pub(crate) struct Compiler {
+    pub(crate) node: Box<str>,
+    pub(crate) shards: usize,
+    pub(crate) variables: Variables,
+    pub(crate) jq: Arc<JqPool>,
+}
+
+fn values(documents: &BTreeMap<String, Document>) -> BTreeMap<String, Value> {
+    documents
+        .iter()
+        .map(|(name, document)| (name.clone(), document.value.clone()))
+        .collect()
+}
+
+impl Compiler {
+    /// Compiles what differs from `former`. It may block for some milliseconds per rule.
+    pub(crate) fn compile(&self, config: &Config, former: &Catalog) -> Result<Catalog, String> {
+        let schemas = values(&config.schema_registry.schemas.0);
+        let registry = if schemas == former.schemas {
+            former.registry.clone()
+        } else {
+            let documents = schemas.iter().map(|(name, value)| (name.as_str(), value));
+            let named = |error: broker_formats::Error| {
+                format!(
+                    "`schema_registry.schemas.{}`: {}",
+                    error.schema, error.message
+                )
+            };
+            Registry::compile(documents).map_err(named)?
+        };
+        let bridges = [&config.connectors, &config.actions, &config.sources]
+            .map(|documents| values(&documents.0));
+        let plan = Plan::compile(&bridges[0], &bridges[1], &bridges[2])
+            .map_err(|error| error.to_string())?;
+        let mut catalog = Catalog {
+            rules: BTreeMap::new(),
+            schemas,
+            plan,
+            bridges,
+            options: self.options(config, &registry),
+            registry,
+        };
+        for (id, document) in &config.rule_engine.rules.0 {
+            let rule = self.rule(id, &document.value, &catalog, former.rules.get(id));
+            let rule = rule.map_err(|why| format!("`{}`: {why}", document.path))?;
+            catalog.rules.insert(id.clone(), rule);
+        }
+        Ok(catalog)
+    }
+
+    fn options(&self, config: &Config, registry: &Registry) -> RuleOptions {
+        let listeners = config
+            .listening()
+            .filter_map(|listener| match listener.config.bind {
+                ListenAddress::Internet(address) => Some((listener.to_string().into(), address)),
+                ListenAddress::Unix(_) => None,
+            });
+        RuleOptions {
+            node: self.node.clone(),
+            sees_system: !config.rule_engine.ignore_sys_message,
+            utc_offset_s: utc_offset_s(),
+            variables: self.variables.clone(),
+            formats: Some(Arc::new(registry.clone().with_jq(Arc::clone(&self.jq)))),
+            listeners: listeners.collect(),
+        }
+    }
+
+    fn rule(
+        &self,
+        id: &str,
+        document: &Value,
+        catalog: &Catalog,
+        former: Option<&Arc<ManagedRule>>,
+    ) -> Result<Arc<ManagedRule>, String> {
+        let definition =
+            RuleDefinition::deserialize(document).map_err(|error| error.to_string())?;
+        let rule = match former {
+            Some(former) if former.definition == definition => Arc::clone(former),
+            Some(_) | None => Arc::new(ManagedRule {
+                id: id.into(),
+                rule: Arc::new(
+                    catalog
+                        .compile(id, &definition.sql)
+                        .map_err(|error| format!("sql: {error}"))?,
+                ),
+                actions: definition.compile_actions()?,
+                definition,
+                state: former.map_or_else(
+                    || Arc::new(RuleState::new(self.shards)),
+                    |former| Arc::clone(&former.state),
+                ),
+            }),
+        };
+        let [_, actions, sources] = &catalog.bridges;
+        let missing = |what: &str, known: &BTreeMap<String, Value>, name: &str| {
+            (!known.contains_key(name))
+                .then(|| format!("the rule needs the {what} `{name}`, which would not exist"))
+        };
+        let missing = (rule
+            .bridge_actions()
+            .find_map(|name| missing("action", actions, name)))
+        .or_else(|| {
+            rule.rule
+                .inputs()
+                .sources()
+                .iter()
+                .find_map(|name| missing("source", sources, name))
+        })
+        .or_else(|| {
+            rule.rule
+                .schemas()
+                .iter()
+                .find_map(|name| missing("schema", &catalog.schemas, name))
+        });
+        missing.map_or(Ok(rule), Err)
+    }
+}
+
+impl Catalog {
+    /// Compiles a statement and its jq programs, which blocks.
+    pub(crate) fn compile(&self, id: &str, sql: &str) -> Result<Rule, Diagnostic> {
+        let rule = Rule::compile(id, sql)?;
+        if let Some(formats) = &self.options.formats {
+            rule.check_jq(&**formats)?;
+        }
+        Ok(rule)
+    }
+
+    /// Whether putting it into force after `former` would change nothing.
+    pub(crate) fn is_like(&self, former: &Self) -> bool {
+        let (own, other) = (&self.options, &former.options);
+        let same = |(own, other)| Arc::ptr_eq(own, other);
+        self.rules.len() == former.rules.len()
+            && self.rules.values().zip(former.rules.values()).all(same)
+            && self.schemas == former.schemas
+            // Bridges read their certificates and secrets again.
+            && self.bridges.iter().chain(&former.bridges).all(BTreeMap::is_empty)
+            && (self.rules.is_empty() || own.sees_system == other.sees_system && own.listeners == other.listeners)
+    }
+}
+
+/// The offset of the local time zone now.
+pub(crate) fn utc_offset_s() -> i32 {
+    let now = jiff::Timestamp::from_nanosecond(now_ns().into()).unwrap_or_default();
+    jiff::tz::TimeZone::system().to_offset(now).seconds()
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use serde_json::json;
+
+    use super::*;
+
+    fn compile(rule: &Value, former: &Catalog) -> Result<Catalog, String> {
+        let variables = [("SKEIN__RULE_ENGINE__RULES__R".to_owned(), rule.to_string())];
+        let compiler = Compiler {
+            node: "n".into(),
+            shards: 1,
+            variables: Variables::default(),
+            jq: Arc::new(JqPool::new(Duration::from_secs(1))),
+        };
+        compiler.compile(
+            &broker_config::load(None, variables).unwrap().config,
+            former,
+        )
+    }
+
+    #[test]
+    fn a_mistake_names_its_rule_and_its_cause() {
+        let sql = "SELECT * FROM \"t\"";
+        let republish =
+            |args| json!({"sql": sql, "actions": [{"function": "republish", "args": args}]});
+        for (rule, expected) in [
+            (json!({}), "missing field `sql`"),
+            (json!({"sql": sql, "action": []}), "unknown field `action`"),
+            (json!({"sql": "SELECT FROM"}), "sql: line 1, column 8"),
+            (
+                json!({"sql": sql, "actions": ["http:a"]}),
+                "needs the action `http:a`",
+            ),
+            (
+                json!({"sql": "SELECT * FROM \"$bridges/mqtt:a\""}),
+                "needs the source `mqtt:a`",
+            ),
+            (
+                json!({"sql": "SELECT schema_decode('s', payload) AS x FROM \"t\""}),
+                "needs the schema `s`",
+            ),
+            (
+                json!({"sql": sql, "actions": [{"function": "print"}]}),
+                "actions[0]: unknown function `print`",
+            ),
+            (
+                json!({"sql": sql, "actions": vec![json!({"function": "console"}); 65]}),
+                "at most 64",
+            ),
+            (republish(json!({})), "missing field `topic`"),
+            (
+                republish(json!({"topic": "a/#"})),
+                "actions[0]: args: topic: ",
+            ),
+            (
+                republish(json!({"topic": "a", "qos": 3})),
+                "actions[0]: args: qos: ",
+            ),
+        ] {
+            let error = compile(&rule, &Catalog::default()).err().unwrap();
+            assert!(
+                error.starts_with("`rule_engine.rules.r`: ") && error.contains(expected),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_changed_rule_keeps_its_metrics_and_an_unchanged_one_is_not_compiled_again() {
+        let rule = json!({"sql": "SELECT * FROM \"t\""});
+        let first = compile(&rule, &Catalog::default()).unwrap();
+        assert!(compile(&rule, &first).unwrap().is_like(&first));
+        let changed = compile(&json!({"sql": "SELECT qos FROM \"t\""}), &first).unwrap();
+        assert!(!changed.is_like(&first));
+        assert!(Arc::ptr_eq(
+            &changed.rules["r"].state,
+            &first.rules["r"].state
+        ));
+    }
+}

@@ -1,0 +1,312 @@
+//! Putting a catalog into force: on the shards, on the workers and in the bridges.
+
+use core::fmt;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock};
+
+use broker_config::Config;
+use broker_connectors::{Bridges, BufferFull};
+use broker_control::Desk;
+use broker_formats::JqPool;
+use shard_engine::{
+    BufferTarget, RuleAction, RuleCounters, RuleEffects, RuleEntry, RuleMode, RuleOptions, RuleSet,
+};
+use shard_rules::{Rule, Variables};
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
+use wire_message::{Seed, ShardId};
+
+use crate::buffer::{Buffers, blocking};
+use crate::catalog::{Compiler, utc_offset_s};
+use crate::definition::Action;
+use crate::host::BridgeHost;
+use crate::limits::DEFERRED_BYTES_MAX;
+use crate::trial::Trials;
+use crate::{Catalog, ManagedRule, lock, metrics, reports, worker};
+
+pub(crate) const STOPPING: &str = "the broker is stopping";
+
+/// Runs before all other rules, so that they can resolve the aliases of Sparkplug B metrics.
+const BIRTHS: &str =
+    r#"SELECT spb_decode(payload) AS birth FROM "spBv1.0/+/NBIRTH/#", "spBv1.0/+/DBIRTH/#""#;
+
+/// The rules, schemas and bridges of a node. Clones are the same.
+#[derive(Clone)]
+pub struct Integration(pub(crate) Arc<Shared>);
+
+pub(crate) struct Shared {
+    compiler: Compiler,
+    pub(crate) catalog: watch::Sender<Arc<Catalog>>,
+    /// The rules as workers run them: none is deferred.
+    worker_set: Mutex<Arc<RuleSet>>,
+    pub(crate) buffers: Arc<Buffers>,
+    bridges: Bridges,
+    pub(crate) trials: Trials,
+    pub(crate) desk: OnceLock<Desk>,
+    /// The tasks of deferred rules by the name of their buffer. Locked while shards are told, so that the last set holds.
+    deferred: tokio::sync::Mutex<BTreeMap<String, AbortHandle>>,
+    editing: tokio::sync::Mutex<()>,
+}
+
+impl fmt::Debug for Integration {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Integration").finish_non_exhaustive()
+    }
+}
+
+impl Integration {
+    /// Compiles `config` for a node with so many shards. Nothing runs before [`Self::start`].
+    ///
+    /// # Errors
+    ///
+    /// The first mistake, with its key.
+    pub fn new(
+        config: &Config,
+        shards: usize,
+        environment: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<Self, String> {
+        let compiler = Compiler {
+            node: config.node.name.as_str().into(),
+            shards,
+            variables: Variables::new(environment),
+            jq: Arc::new(JqPool::new(
+                config.rule_engine.jq_function_default_timeout.0,
+            )),
+        };
+        let catalog = compiler.compile(config, &Catalog::default())?;
+        let buffers = Arc::new(Buffers::default());
+        Ok(Self(Arc::new_cyclic(|shared| {
+            let host = BridgeHost {
+                shared: shared.clone(),
+                buffers: Arc::clone(&buffers),
+                workers: Mutex::default(),
+            };
+            Shared {
+                bridges: Bridges::new(Arc::new(host), &compiler.node),
+                compiler,
+                catalog: watch::Sender::new(Arc::new(catalog)),
+                worker_set: Mutex::default(),
+                buffers,
+                trials: Trials::default(),
+                desk: OnceLock::new(),
+                deferred: tokio::sync::Mutex::default(),
+                editing: tokio::sync::Mutex::default(),
+            }
+        })))
+    }
+
+    /// The rules that the shards start with.
+    #[must_use]
+    pub fn rule_set(&self) -> Arc<RuleSet> {
+        self.0.rule_set(&self.catalog(), true)
+    }
+
+    /// Starts the workers and the bridges on the current runtime.
+    pub async fn start(&self, desk: Desk) {
+        let shared = &self.0;
+        if let Some(store) = desk.store() {
+            shared.buffers.attach(store);
+        }
+        reports::start(shared, &desk);
+        let catalogs = shared.catalog.subscribe();
+        desk.add_metrics(Box::new(move || metrics::families(&catalogs.borrow())));
+        _ = shared.desk.set(desk);
+        shared.run(&self.catalog()).await;
+    }
+
+    /// Compiles `config` without changing anything.
+    ///
+    /// # Errors
+    ///
+    /// The first mistake, with its key.
+    pub async fn prepare(&self, config: &Config) -> Result<Catalog, String> {
+        let (shared, config) = (Arc::clone(&self.0), config.clone());
+        blocking(move || shared.compiler.compile(&config, &shared.catalog())).await
+    }
+
+    /// Puts `catalog` into force. It holds for every message that arrives after this returns.
+    pub async fn apply(&self, catalog: Catalog) {
+        let (shared, former) = (&self.0, self.catalog());
+        if catalog.is_like(&former) {
+            return;
+        }
+        let catalog = Arc::new(catalog);
+        shared.catalog.send_replace(Arc::clone(&catalog));
+        shared.run(&catalog).await;
+        shared.distribute().await;
+        let actions = former.plan.actions().map(|(name, _)| name);
+        let actions =
+            actions.filter(|name| catalog.plan.actions().all(|(other, _)| other != *name));
+        let rules = former
+            .rules
+            .iter()
+            .filter(|(id, _)| !catalog.rules.contains_key(*id));
+        let deleted: Vec<_> = actions
+            .map(str::to_owned)
+            .chain(rules.map(|(id, _)| deferred_buffer(id)))
+            .collect();
+        for buffer in deleted {
+            if let Some(task) = shared.deferred.lock().await.remove(&buffer) {
+                task.abort();
+            }
+            shared.buffers.queue(&buffer).purge().await;
+        }
+    }
+
+    /// Stops the bridges. What they have finished is not sent again after the next start.
+    pub async fn stop(&self) {
+        self.0.bridges.shutdown();
+        if let Some(desk) = self.0.desk.get() {
+            self.0.buffers.flush(desk).await;
+            // The shards have taken the removals when they answer.
+            desk.snapshot().await;
+        }
+    }
+
+    /// What is in force.
+    #[must_use]
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.0.catalog()
+    }
+
+    /// The running connectors, actions and sources.
+    #[must_use]
+    pub fn bridges(&self) -> &Bridges {
+        &self.0.bridges
+    }
+
+    /// To be held from reading a document until its change is answered.
+    pub async fn edit(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.0.editing.lock().await
+    }
+}
+
+/// The name of the buffer in which the inputs of a rule wait for a worker.
+fn deferred_buffer(rule: &str) -> String {
+    format!("$rule:{rule}")
+}
+
+impl Shared {
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        Arc::clone(&self.catalog.borrow())
+    }
+
+    pub(crate) fn worker_set(&self) -> Arc<RuleSet> {
+        Arc::clone(&lock(&self.worker_set))
+    }
+
+    /// Starts what `catalog` needs beside the shards.
+    async fn run(self: &Arc<Self>, catalog: &Catalog) {
+        *lock(&self.worker_set) = self.rule_set(catalog, false);
+        for (name, _) in catalog.plan.actions() {
+            // The action reports a store that can't be read.
+            _ = self.buffers.queue(name).count().await;
+        }
+        self.bridges.apply(catalog.plan.clone());
+        let mut tasks = self.deferred.lock().await;
+        // A task stays when its rule no longer calls jq, to finish the inputs that wait.
+        for rule in catalog
+            .rules
+            .values()
+            .filter(|rule| rule.rule.needs_worker())
+        {
+            tasks
+                .entry(deferred_buffer(&rule.id))
+                .or_insert_with_key(|buffer| {
+                    tokio::spawn(worker::serve_deferred(Arc::clone(self), buffer.clone()))
+                        .abort_handle()
+                });
+        }
+    }
+
+    /// Gives shards and workers the current rules and dry runs.
+    pub(crate) async fn distribute(&self) {
+        let _one_at_a_time = self.deferred.lock().await;
+        let catalog = self.catalog();
+        *lock(&self.worker_set) = self.rule_set(&catalog, false);
+        if let Some(desk) = self.desk.get() {
+            desk.set_rules(self.rule_set(&catalog, true)).await;
+        }
+    }
+
+    /// Has a shard apply `effects`, and returns when they are durable. Those of one `stream` use one shard.
+    pub(crate) async fn submit(&self, stream: &str, effects: RuleEffects) -> Result<(), String> {
+        let shard = Seed(0).hash(stream.as_bytes()) % self.compiler.shards.max(1) as u64;
+        let (desk, shard) = (
+            self.desk.get().ok_or(STOPPING)?,
+            ShardId(u8::try_from(shard).unwrap_or(0)),
+        );
+        let is_done = effects.is_empty() || desk.apply_effects(shard, effects).await;
+        is_done.then_some(()).ok_or_else(|| STOPPING.to_owned())
+    }
+
+    /// The buffer of an action, unless that is disabled.
+    pub(crate) fn target(&self, catalog: &Catalog, action: &str) -> Option<BufferTarget> {
+        let (_, policy) = catalog
+            .plan
+            .actions()
+            .find(|(name, policy)| *name == action && policy.enable)?;
+        Some(self.buffer(
+            action,
+            policy.max_bytes,
+            policy.when_full == BufferFull::Refuse,
+        ))
+    }
+
+    fn buffer(&self, name: &str, bytes_max: u64, refuses: bool) -> BufferTarget {
+        let queue = self.buffers.queue(name);
+        BufferTarget {
+            name: Arc::clone(&queue.name),
+            level: Arc::clone(&queue.level),
+            bytes_max,
+            refuses,
+        }
+    }
+
+    fn rule_set(&self, catalog: &Catalog, is_for_shards: bool) -> Arc<RuleSet> {
+        let enabled = || catalog.rules.values().filter(|rule| rule.definition.enable);
+        let births = enabled()
+            .any(|rule| rule.rule.uses_sparkplug())
+            .then(|| RuleEntry {
+                id: "$sparkplug".into(),
+                rule: Arc::new(
+                    Rule::compile("$sparkplug", BIRTHS).expect("the statement is valid"),
+                ),
+                mode: RuleMode::Inline(Arc::new([])),
+                counters: Arc::new(RuleCounters::new(1)),
+            });
+        let rules = enabled().map(|rule| self.entry(catalog, rule, is_for_shards));
+        let entries = births
+            .into_iter()
+            .chain(rules)
+            .chain(self.trials.samplers())
+            .collect();
+        Arc::new(RuleSet::new(
+            entries,
+            RuleOptions {
+                utc_offset_s: utc_offset_s(),
+                ..catalog.options.clone()
+            },
+        ))
+    }
+
+    fn entry(&self, catalog: &Catalog, rule: &ManagedRule, is_for_shards: bool) -> RuleEntry {
+        let action = |action: &Action| match action {
+            Action::Bridge(name) => self
+                .target(catalog, name)
+                .map_or(RuleAction::Unavailable, RuleAction::Buffer),
+            Action::BuiltIn(action) => action.clone(),
+        };
+        let mode = if is_for_shards && rule.rule.needs_worker() {
+            RuleMode::Deferred(self.buffer(&deferred_buffer(&rule.id), DEFERRED_BYTES_MAX, true))
+        } else {
+            RuleMode::Inline(rule.actions.iter().map(action).collect())
+        };
+        RuleEntry {
+            id: Arc::clone(&rule.id),
+            rule: Arc::clone(&rule.rule),
+            mode,
+            counters: Arc::clone(&rule.state.counters),
+        }
+    }
+}

@@ -1,0 +1,22 @@
+//! The bounds of data integration on the control side.
+
+/// Actions of one rule. Full: the rule is refused.
+pub const ACTIONS_MAX: usize = 64;
+
+/// Errors that are remembered for each rule. Full: the oldest is forgotten.
+pub const ERRORS_MAX: usize = 10;
+
+/// Bytes of the inputs that wait for one rule that calls `jq`. Full: QoS 1 and 2 publishes are refused, others skip the rule.
+pub const DEFERRED_BYTES_MAX: u64 = 256 << 20;
+
+/// Inputs that a worker takes at once. Full: the others wait for the next batch.
+pub const WORKER_BATCH_MAX: usize = 256;
+
+/// Dry runs at the same time. Full: another is refused.
+pub const DRY_RUNS_MAX: usize = 8;
+
+/// Inputs that one dry run compares. Full: further inputs are only counted.
+pub const DRY_RUN_SAMPLES_MAX: usize = 2000;
+
+/// Differences that a dry run returns. Full: more are only counted.
+pub const DIFFERENCES_MAX: usize = 20;

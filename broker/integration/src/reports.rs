@@ -1,0 +1,84 @@
+//! The background tasks: what shards report about rules, alarm events, and rates.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use broker_control::{Alarm, Desk};
+use shard_engine::RuleReport;
+use tokio::sync::broadcast::{self, error::RecvError};
+use tokio::time::{Instant, sleep};
+use tracing::info;
+
+use crate::catalog::utc_offset_s;
+use crate::integration::Shared;
+use crate::worker::{Input, Worker};
+use crate::{RuleError, now_ns};
+
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(crate) fn start(shared: &Arc<Shared>, desk: &Desk) {
+    if let Some(mut reports) = desk.take_rule_reports() {
+        let shared = Arc::clone(shared);
+        tokio::spawn(async move {
+            while let Some(report) = reports.recv().await {
+                handle(&shared, report);
+            }
+        });
+    }
+    let (buffers, releasing) = (Arc::clone(&shared.buffers), desk.clone());
+    tokio::spawn(async move { buffers.remove_released(&releasing).await });
+    tokio::spawn(raise_alarm_events(Arc::clone(shared), desk.alarm_changes()));
+    tokio::spawn(sample(Arc::clone(shared)));
+}
+
+fn handle(shared: &Shared, report: RuleReport) {
+    match report {
+        RuleReport::Append(append) => shared.buffers.push(&append),
+        RuleReport::Console { rule, output } => {
+            let output = String::from_utf8_lossy(&output);
+            info!(code = "rule_output", rule = &*rule, %output, "Output of a rule's console action");
+        }
+        RuleReport::Error { rule, error, input } => {
+            if let Some(rule) = shared.catalog().rules.get(&*rule) {
+                let (at, input) = (
+                    now_ns().cast_unsigned() / 1_000_000,
+                    String::from_utf8_lossy(&input).into_owned(),
+                );
+                rule.state.add_error(RuleError { at, error, input });
+            }
+        }
+        RuleReport::Replaced(set) => drop(tokio::task::spawn_blocking(move || drop(set))),
+        RuleReport::Sample { rule, event } => shared.trials.add_sample(&rule, event),
+    }
+}
+
+async fn raise_alarm_events(shared: Arc<Shared>, mut changes: broadcast::Receiver<Alarm>) {
+    loop {
+        match changes.recv().await {
+            // It fails only when the broker stops.
+            Ok(alarm) => _ = Worker::new().run(&shared, "", [Input::Alarm(alarm)]).await,
+            Err(RecvError::Lagged(_)) => {}
+            Err(RecvError::Closed) => return,
+        }
+    }
+}
+
+/// Updates the rates of rules, and follows daylight saving time. Sleeps while there are no rules.
+async fn sample(shared: Arc<Shared>) {
+    let mut catalogs = shared.catalog.subscribe();
+    let mut offset_s = utc_offset_s();
+    while catalogs
+        .wait_for(|catalog| !catalog.rules.is_empty())
+        .await
+        .is_ok()
+    {
+        let started = Instant::now();
+        sleep(SAMPLE_INTERVAL).await;
+        for rule in shared.catalog().rules.values() {
+            rule.state.sample(started.elapsed());
+        }
+        if core::mem::replace(&mut offset_s, utc_offset_s()) != offset_s {
+            shared.distribute().await;
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! What a reload or a change of the configuration has done.
+
+use broker_config::{Config, Listener};
+
+/// What a reading has changed.
+#[derive(Debug, Default)]
+pub(super) struct Report {
+    /// Listeners that are not as before.
+    pub(super) changed: Vec<String>,
+    /// Keys whose values wait for the next start.
+    pub(super) waiting: Vec<String>,
+    /// What waits in the file until it is read again, in words.
+    pub(super) unread: Option<String>,
+    /// It has changed nothing: that is what it would do.
+    pub(super) is_trial: bool,
+}
+
+/// The names of listeners that are new, gone or different.
+pub(super) fn changed_listeners(before: &Config, after: &Config) -> Vec<String> {
+    let (before, after) = (&before.listeners.0, &after.listeners.0);
+    let name = ToString::to_string;
+    let same = |one: &&Listener, others: &[Listener]| others.contains(one);
+    let new = after.iter().filter(|listener| !same(listener, before));
+    let is_there = |name: &Listener| {
+        let known = |other: &Listener| other.kind == name.kind && other.name == name.name;
+        after.iter().any(known)
+    };
+    let gone = before.iter().filter(|listener| !is_there(listener));
+    new.chain(gone).map(name).collect()
+}
+
+impl core::fmt::Display for Report {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        if self.is_trial {
+            f.write_str("nothing is changed yet; this would follow: ")?;
+        }
+        match &*self.changed {
+            [] => f.write_str("no listener has changed")?,
+            names => write!(f, "changed: {}", names.join(", "))?,
+        }
+        if !self.waiting.is_empty() {
+            write!(
+                f,
+                "; takes effect at the next start: {}",
+                self.waiting.join(", ")
+            )?;
+        }
+        if let Some(unread) = &self.unread {
+            write!(f, "; {unread}")?;
+        }
+        Ok(())
+    }
+}
