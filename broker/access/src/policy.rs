@@ -1,5 +1,6 @@
 //! The snapshot that shards hold.
 
+mod admission;
 mod changes;
 mod edition;
 mod ground;
@@ -90,6 +91,9 @@ pub struct PolicySettings {
     pub has_attributes: bool,
     /// Listeners whose clients are not asked who they are: `tcp:default`.
     pub open_listeners: Vec<Box<str>>,
+    /// Listeners of gateways with a chain of their own, which is asked about every client that its
+    /// transport has not identified. `anonymous` and `authenticated` are not about them.
+    pub own_chain_listeners: Vec<Box<str>>,
     /// Who does not come in.
     pub bans: Bans,
     /// What clients may do: the first that knows decides. None: everything.
@@ -370,28 +374,6 @@ impl Policy {
             Welcome::Refuse(ReasonCode::Banned)
         } else {
             word
-        }
-    }
-
-    fn word_without_bans(&self, who: &Who<'_>, proof: Proof) -> Welcome {
-        if self.is_open(who.listener) {
-            return Welcome::Accept;
-        }
-        // A certificate stands for a password that is not there, and for none that is.
-        let is_claim = match proof {
-            Proof::Both | Proof::Password => true,
-            Proof::Nothing => who.username.is_some(),
-            Proof::Transport => false,
-        };
-        let is_known = matches!(proof, Proof::Both | Proof::Transport);
-        if self.settings.authenticated && is_claim {
-            Welcome::Ask
-        } else if is_known || self.lets_in_unknown(who) {
-            Welcome::Accept
-        } else if self.settings.authenticated && self.settings.asks_unproved {
-            Welcome::Ask
-        } else {
-            Welcome::Refuse(ReasonCode::NotAuthorized)
         }
     }
 }

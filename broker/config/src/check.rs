@@ -8,7 +8,7 @@ use regex::Regex;
 use wire_message::{FilterRef, TopicRef};
 
 use crate::value::{Auto, Durability, ListenAddress, literal};
-use crate::{Config, Effective, Finding, ListenerKind, Origin, ZonesConfig};
+use crate::{Config, Effective, Finding, Origin, ZonesConfig};
 
 /// Automatic subscriptions at the most; more would delay every CONNACK.
 const AUTO_SUBSCRIBE_MAX: usize = 30;
@@ -179,7 +179,7 @@ fn listeners(config: &Config, findings: &mut Findings<'_>) {
     for listener in &config.listeners.0 {
         let path = listener.path();
         transport::check(listener, findings);
-        let over_udp = listener.kind == ListenerKind::Quic;
+        let over_udp = listener.kind.is_over_udp();
         let listener = &listener.config;
         if TopicRef::new(&listener.mountpoint).is_err() && !listener.mountpoint.is_empty() {
             findings.add(

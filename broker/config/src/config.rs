@@ -9,9 +9,10 @@ use crate::reading::Reading;
 use crate::section::{
     AlarmsConfig, ApiConfig, AuthenticationConfig, AuthenticationSettingsConfig,
     AuthorizationConfig, AutoSubscribeConfig, BannedConfig, BrokerConfig, ClusterConfig,
-    DelayedConfig, FlappingDetectConfig, ListenersConfig, LogConfig, MqttConfig, NodeConfig,
-    OpentelemetryConfig, OverloadProtectionConfig, RetainerConfig, RewriteConfig, ShutdownConfig,
-    SlowSubsConfig, StatsdConfig, StoreConfig, SysTopicsConfig, TenantsConfig, ZonesConfig,
+    DelayedConfig, FlappingDetectConfig, GatewaysConfig, ListenersConfig, LogConfig, MqttConfig,
+    NodeConfig, OpentelemetryConfig, OverloadProtectionConfig, RetainerConfig, RewriteConfig,
+    ShutdownConfig, SlowSubsConfig, StatsdConfig, StoreConfig, SysTopicsConfig, TenantsConfig,
+    ZonesConfig,
 };
 use crate::section::{RuleEngineConfig, SchemaRegistryConfig};
 use crate::{
@@ -26,6 +27,8 @@ section! {
         node: NodeConfig,
         /// Where clients connect.
         listeners: ListenersConfig,
+        /// Protocols other than MQTT.
+        gateway: GatewaysConfig,
         /// How clients prove who they are.
         authentication: Vec<AuthenticationConfig>,
         /// What holds for all authentication.
@@ -221,7 +224,8 @@ fn read_all(
     ZonesConfig::complete(&mut tree);
     let mut reading = Reading::new(keys());
     let fields = reading.fields(Some(tree));
-    let config = Config::read(fields, &mut reading);
+    let mut config = Config::read(fields, &mut reading);
+    config.gather_listeners();
     findings.append(&mut reading.findings);
     let values = reading.values;
     let loaded = Loaded {

@@ -32,7 +32,12 @@ fn variables(more: Option<(String, String)>) -> impl Iterator<Item = (String, St
             "false".to_owned(),
         )
     };
-    ["SSL", "WSS", "QUIC"].map(disabled).into_iter().chain(more)
+    let gateways = broker_config::GATEWAYS.iter().map(|gateway| {
+        let name = gateway.name.to_uppercase();
+        (format!("SKEIN__GATEWAY__{name}__ENABLE"), "true".to_owned())
+    });
+    let listeners = ["SSL", "WSS", "QUIC"].map(disabled);
+    listeners.into_iter().chain(gateways).chain(more)
 }
 
 /// Neither in a list nor a document.
@@ -43,6 +48,7 @@ fn is_scalar(key: &Key) -> bool {
 /// A key of a listener whose kind has it.
 fn example(path: &str) -> String {
     path.replace("<kind>", "tcp")
+        .replace("<gateway>", "stomp")
         .replace("<ssl, wss or quic>", "ssl")
         .replace("<ws or wss>", "wss")
         .replace("<name>", "default")

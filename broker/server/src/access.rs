@@ -53,15 +53,12 @@ pub(crate) fn load(
     managed: &Managed,
     former: Option<&Policy>,
 ) -> anyhow::Result<Access> {
-    let chain = config.authentication.iter().enumerate();
+    let chain = config.authenticators();
     let chain = chain.filter(|(_, authentication)| authentication.enable);
     let mut backends = Backends::default();
     let attributes = attributes(config)?;
     let chain: Vec<_> = chain
-        .map(|(index, authentication)| {
-            let path = format!("authentication[{index}]");
-            link(&path, authentication, &attributes, &mut backends)
-        })
+        .map(|(path, authentication)| link(&path, authentication, &attributes, &mut backends))
         .collect::<Result<_, _>>()?;
     let chain = Chain::from_iter(chain);
     let listeners = config.listening();
@@ -69,7 +66,8 @@ pub(crate) fn load(
     let cache = &config.authorization.cache;
     let settings = PolicySettings {
         anonymous: anonymous(config),
-        authenticated: !chain.is_empty(),
+        authenticated: config.authentication.iter().any(|entry| entry.enable),
+        own_chain_listeners: config.listeners_with_own_chain().map(Into::into).collect(),
         asks_unproved: chain.asks_unproved(),
         own_rules: chain.brings_rules(),
         has_attributes: !attributes.is_empty(),

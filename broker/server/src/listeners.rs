@@ -19,9 +19,9 @@ use crate::reset_secret::reset_secret;
 /// Where the numbers of groups stand.
 const GROUPS: &str = "/etc/group";
 
-/// Receive buffer in the kernel of a shard's socket for QUIC, unless the operator chose one: a few milliseconds of
+/// Receive buffer in the kernel of a shard's socket for UDP, unless the operator chose one: a few milliseconds of
 /// a fast network. Full: the kernel drops datagrams, and clients send again.
-const QUIC_RECEIVE_BYTES: u32 = 8 << 20;
+const UDP_RECEIVE_BYTES: u32 = 8 << 20;
 
 /// Bytes of the headers of IPv6 and UDP, which are part of what networks limit; IPv4's is shorter.
 const HEADERS_BYTES: u16 = 48;
@@ -60,6 +60,18 @@ pub(crate) fn socket(listener: &Listener, data_dir: &str) -> anyhow::Result<Sock
     let config = &listener.config;
     let path = match &config.bind {
         ListenAddress::Internet(address) => {
+            if let Some(options) = listener
+                .gateway
+                .as_ref()
+                .and_then(|it| it.udp_options.as_ref())
+            {
+                return Ok(SocketSettings::Datagram(DatagramSettings {
+                    fragments: true,
+                    send_buffer_bytes: buffer_bytes(options.sndbuf),
+                    receive_buffer_bytes: buffer_bytes(options.recbuf).or(Some(UDP_RECEIVE_BYTES)),
+                    ..DatagramSettings::new(*address)
+                }));
+            }
             return Ok(match &listener.quic_options {
                 Some(options) => {
                     let secret = reset_secret(Path::new(data_dir))?;
@@ -119,7 +131,7 @@ fn quic(
         socket: DatagramSettings {
             send_buffer_bytes: buffer_bytes(listener.tcp_options.sndbuf),
             receive_buffer_bytes: buffer_bytes(listener.tcp_options.recbuf)
-                .or(Some(QUIC_RECEIVE_BYTES)),
+                .or(Some(UDP_RECEIVE_BYTES)),
             ..DatagramSettings::new(address)
         },
         endpoint: EndpointSettings {

@@ -17,6 +17,7 @@ mod config_check;
 mod cores;
 mod data_dir;
 mod end;
+mod gateways;
 mod listeners;
 mod logging;
 mod ocsp;

@@ -122,6 +122,9 @@ fn reachable(name: &str, listener: &Listener, config: &Config) {
         .iter()
         .any(|source| source.enable);
     let is_authenticated = config.authentication.iter().any(|way| way.enable);
+    if listener.config.enable_authn && config.listeners_with_own_chain().any(|it| it == name) {
+        return;
+    }
     if !listener.config.enable_authn || anonymous(config) == Anonymous::Anywhere {
         let may = if is_restricted {
             "what the rules allow to all"

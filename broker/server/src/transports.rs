@@ -2,6 +2,7 @@
 
 mod check;
 mod fetched;
+mod gateway;
 mod secrets;
 #[cfg(test)]
 mod tests;
@@ -13,9 +14,9 @@ use std::time::{Duration, SystemTime};
 use anyhow::Context as _;
 use broker_config::value::{AccessRule, CertificateName, List};
 use broker_config::{
-    ApiConfig, ClusterConfig, Config, Listener, SslOptionsConfig, WebSocketConfig,
+    ApiConfig, ClusterConfig, Config, Listener, ListenerKind, SslOptionsConfig, WebSocketConfig,
 };
-use shard_runtime::{AccessRules, SharedTls, TransportSettings, WebSocketTransport};
+use shard_runtime::{AccessRules, SharedDtls, SharedTls, TransportSettings, WebSocketTransport};
 use shard_tls::{CertificateFiles, Staple, TlsAcceptor, TlsSettings, TlsSettingsError, TlsVersion};
 use tracing::{info, warn};
 use wire_framing::{Origins, WebSocketSettings};
@@ -53,6 +54,8 @@ struct Watched {
     options: Option<SslOptionsConfig>,
     settings: TlsSettings,
     tls: SharedTls,
+    /// On a DTLS listener, what is made of the same files.
+    dtls: Option<SharedDtls>,
     /// When the files were changed last.
     stamps: Vec<Option<SystemTime>>,
     /// OCSP responses that are fetched.
@@ -101,6 +104,8 @@ impl Certificates {
         let tls = listener.ssl_options.as_ref();
         let protocol = if listener.websocket.is_some() {
             "http/1.1"
+        } else if let Some(gateway) = &listener.gateway {
+            broker_config::GATEWAYS[gateway.number].name
         } else {
             "mqtt"
         };
@@ -119,10 +124,11 @@ impl Certificates {
             access: access_rules(&config.access_rules),
             uid_as_username: config.peer_uid_as_username,
             tls: tls.transpose()?,
+            gateway: self.gateway(listener)?,
             web_socket: listener
                 .websocket
                 .as_ref()
-                .map(|options| WebSocketTransport::new(web_socket(options))),
+                .map(|options| WebSocketTransport::new(web_socket(options, listener))),
             username: certificate_name(config.peer_cert_as_username),
             client_id: certificate_name(config.peer_cert_as_clientid),
         })
@@ -139,7 +145,7 @@ impl Certificates {
             self.0.push(former.clone());
             return Ok(former.tls.clone());
         }
-        let place = || format!("`{}.ssl_options`", listener.path());
+        let place = || format!("`{}`", listener.tls_path());
         let mut settings = tls_settings(options, protocol);
         settings.listener = listener.to_string();
         if listener.quic_options.is_some() && settings.versions.contains(&TlsVersion::Tls13) {
@@ -152,7 +158,9 @@ impl Certificates {
             .then(|| revocation_lists::folder(data_dir, &listener.to_string()));
         let read = Watched::read(listener.to_string(), settings, former).with_context(place)?;
         let tls = read.tls.clone();
+        let dtls = (listener.kind == ListenerKind::Dtls).then(|| read.read_dtls());
         let watched = Watched {
+            dtls: dtls.transpose().with_context(place)?,
             options: Some(options.clone()),
             wanted,
             ..read
@@ -264,6 +272,7 @@ impl Watched {
             options: None,
             settings,
             tls: SharedTls::new(acceptor),
+            dtls: None,
             stamps,
             wanted: Vec::new(),
             noted: None,
@@ -303,7 +312,8 @@ impl Watched {
     }
 
     fn renew(&self) {
-        match self.reload(&self.settings, SystemTime::now()) {
+        let read = self.reload(&self.settings, SystemTime::now());
+        match read.and_then(|acceptor| self.renew_dtls(acceptor)) {
             Ok(acceptor) => {
                 warn_of_staples(&self.listener, &acceptor);
                 self.write_secrets();
@@ -347,7 +357,7 @@ fn access_rules(List(rules): &List<AccessRule>) -> AccessRules {
     AccessRules(rules.iter().map(rule).collect())
 }
 
-fn web_socket(options: &WebSocketConfig) -> WebSocketSettings {
+fn web_socket(options: &WebSocketConfig, listener: &Listener) -> WebSocketSettings {
     let List(subprotocols) = &options.supported_subprotocols;
     let frame_bytes_max = options
         .max_frame_size
@@ -368,6 +378,7 @@ fn web_socket(options: &WebSocketConfig) -> WebSocketSettings {
         frame_bytes_max,
         message_bytes_max: frame_bytes_max,
         compression: options.compress,
+        text_allowed: listener.gateway.is_some(),
         ..WebSocketSettings::default()
     }
 }

@@ -57,6 +57,13 @@ pub enum Inquiry {
     ForgetRights(Option<Box<str>>),
     /// The slow clients that are kept are to be forgotten. Answered with [`Finding::Done`].
     ForgetSlow,
+    /// Asks the translators of gateway clients. The driver answers, with [`Finding::Gateway`].
+    Gateway {
+        /// Client IDs, at most [`INQUIRY_ROWS_MAX`].
+        clients: Vec<Box<str>>,
+        /// A command's name and its arguments as a JSON object; `None` asks for the protocol's fields.
+        command: Option<(Box<str>, Box<str>)>,
+    },
     /// Slow clients are to be kept from now on, or not. Answered with [`Finding::Done`].
     KeepSlow(Option<SlowSettings>),
     /// Slow clients that are kept. Answered with [`Finding::KeptSlow`].
@@ -97,6 +104,8 @@ pub enum Finding {
     Delayed(Vec<DelayedView>),
     /// Whether there was such a thing here.
     Done(bool),
+    /// For each client that is connected here, its ID and a JSON result or an error message.
+    Gateway(Vec<(Box<str>, Result<String, String>)>),
     /// All, in no order.
     KeptSlow(Vec<SlowView>),
     /// The next ones, [`INQUIRY_ROWS_MAX`] at the most; `None`: there is no such client here.
@@ -237,6 +246,7 @@ impl Engine {
                 Finding::Done(self.forget_rights_of(&client, now, out))
             }
             Inquiry::ForgetSlow => Finding::Done(self.forget_slow()),
+            Inquiry::Gateway { .. } => Finding::Gateway(Vec::new()),
             Inquiry::KeepSlow(settings) => {
                 self.keep_slow(settings);
                 Finding::Done(true)

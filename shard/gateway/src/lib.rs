@@ -9,6 +9,7 @@ mod context;
 mod counter;
 pub mod lwm2m;
 pub mod mqtt_sn;
+pub mod stomp;
 mod translator;
 mod upstream;
 

@@ -37,7 +37,8 @@ pub enum Route {
 
 /// The protocol state of one device.
 ///
-/// On a stream, it lives as long as the socket and has one MQTT connection. On datagrams, it has
+/// On a stream, it lives as long as the socket and has one MQTT connection; until CONNACK it
+/// sends to the device only to close, because the socket may still move to another shard. On datagrams, it has
 /// any number of MQTT connections, one after the other, and lives until it calls [`Context::close`]
 /// or has had no accepted MQTT connection for the gateway's `idle_timeout`.
 pub trait Translator: Send {
@@ -50,6 +51,11 @@ pub trait Translator: Send {
     /// Handles the end of the current MQTT connection, which the broker closed or refused to open.
     /// A CONNACK or DISCONNECT with the reason, if there is one, was delivered before.
     fn disconnected(&mut self, context: &mut Context<'_>);
+
+    /// Whether a stream should not be read until the broker has answered. Not asked on datagrams.
+    fn is_congested(&self) -> bool {
+        false
+    }
 
     /// When [`Self::handle_timeout`] is due. It is read after every call.
     fn next_timeout(&self) -> Option<Instant>;

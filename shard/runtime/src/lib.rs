@@ -21,6 +21,7 @@ mod clock;
 mod cluster;
 mod connections;
 mod entropy;
+mod gateway;
 mod handshakes;
 mod limits;
 mod lingering;
@@ -49,6 +50,7 @@ pub use cluster::{
     ClusterFigures, ClusterOrder, ClusterPort, ClusterPorts, ClusterSettings, NodeConnection,
     NodeStream, Unreadable,
 };
+pub use gateway::{GatewayFigures, GatewayTransport, SharedDtls};
 pub use listeners::{BoundListener, ChangeError, ListenerPlan, Listeners};
 pub use listening::{ListenAddress, SocketSettings};
 pub use mailbox::{Bell, Mailbox};

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use shard_engine::ListenerId;
-use shard_uring::ListenerSettings;
+use shard_uring::{DatagramSettings, ListenerSettings};
 
 use crate::clock::Clock;
 use crate::quic::{QuicGroup, QuicListener, QuicListenerSettings, quic_tls};
@@ -28,6 +28,8 @@ const AGAIN: Duration = Duration::from_millis(20);
 /// Where a listener listens, and how.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SocketSettings {
+    /// On a UDP address for a gateway, with a socket for each shard.
+    Datagram(DatagramSettings),
     /// On an address, with a socket for each shard.
     Internet(ListenerSettings),
     /// On an address for QUIC, with a socket for each shard that all its clients share.
@@ -100,6 +102,7 @@ impl SocketSettings {
     #[must_use]
     pub fn address(&self) -> ListenAddress {
         match self {
+            Self::Datagram(settings) => ListenAddress::Internet(settings.address),
             Self::Internet(settings) => ListenAddress::Internet(settings.address),
             Self::Quic(settings) => ListenAddress::Internet(settings.socket.address),
             Self::Unix(settings) => ListenAddress::Unix(settings.path.clone()),
@@ -109,6 +112,7 @@ impl SocketSettings {
     /// Sees whether the listener could be opened, without letting anybody in.
     pub(crate) fn check(&self) -> Result<(), StartError> {
         let checked = patiently(|| match self {
+            Self::Datagram(settings) => settings.open().map(drop),
             Self::Internet(settings) => settings.check(),
             Self::Quic(settings) => settings.socket.open().map(drop),
             Self::Unix(settings) => settings.check(),
@@ -119,7 +123,7 @@ impl SocketSettings {
     /// Sees whether a listener that is open can follow changed settings, and has its file follow them.
     pub(crate) fn permit(&self, transport: &TransportSettings) -> Result<(), StartError> {
         let permitted = match self {
-            Self::Internet(_) => Ok(()),
+            Self::Datagram(_) | Self::Internet(_) => Ok(()),
             Self::Quic(settings) => {
                 let address = settings.socket.address;
                 return quic_tls(transport, address).map(drop);
@@ -137,6 +141,13 @@ impl SocketSettings {
         leaving: &[SocketAddr],
     ) -> Result<Opened, StartError> {
         let opened = match self {
+            Self::Datagram(settings) => {
+                let group = patiently(|| settings.open_group(site.shards, &[]));
+                group.map(|(sockets, address)| Opened {
+                    sockets: sockets.into_iter().enumerate().collect(),
+                    ..Opened::new(ListenAddress::Internet(address))
+                })
+            }
             Self::Internet(settings) => open_all(settings, site.shards, leaving),
             Self::Quic(settings) => {
                 let (group, address, parts) = QuicGroup::open(settings, site)?;

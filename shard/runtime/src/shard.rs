@@ -2,6 +2,7 @@
 
 mod cluster;
 mod feed;
+mod gateway;
 mod lanes;
 mod layers;
 mod leave;
@@ -11,6 +12,7 @@ mod newcomers;
 mod perform;
 mod quic;
 mod receive;
+mod stage;
 mod stop;
 mod store;
 mod streams;
@@ -19,7 +21,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use shard_engine::{ConnectionKey, ControlInput, Engine, Input, Output, Outputs};
+use shard_engine::{ConnectionKey, ControlInput, Engine, Input, Inquiry, Output, Outputs};
 use shard_uring::{Driver, Event};
 use store_model::WallClock;
 use tracing::error;
@@ -29,6 +31,7 @@ use crate::by_connection::ByConnection;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::connections::Connections;
+use crate::gateway::Gateways;
 use crate::handshakes::Handshakes;
 use crate::limits::{CONTROL_PER_TURN_MAX, HEARTBEAT, READ_BYTES};
 use crate::lingering::{InLeave, LingeringSockets};
@@ -78,6 +81,8 @@ pub(crate) struct State {
     transports: Transports,
     /// Those connections that are QUIC's.
     clients: ByConnection<QuicClient>,
+    /// Datagram peers, and the timers of all translators.
+    gateways: Gateways,
     /// QUIC clients that are over for the engine.
     leaving_clients: InLeave<Box<QuicClient>>,
     /// What an endpoint tells, kept for its memory.
@@ -122,6 +127,7 @@ impl State {
             connections: Connections::default(),
             transports: Transports::default(),
             clients: ByConnection::default(),
+            gateways: Gateways::default(),
             leaving_clients: InLeave::new(),
             told: Vec::new(),
             hellos: VecDeque::new(),
@@ -157,6 +163,7 @@ impl Shard {
                 // What was said since then.
                 self.end_turn();
                 self.send_datagrams();
+                self.send_gateway_datagrams();
                 _ = self.driver.submit();
                 return;
             }
@@ -175,6 +182,9 @@ impl Shard {
         self.look_at_wall_clock();
         self.take_events();
         self.take_datagrams();
+        if !self.listening.datagrams.is_empty() {
+            self.take_gateway_datagrams();
+        }
         self.take_store_events();
         self.serve_ready();
         self.take_entries();
@@ -189,8 +199,12 @@ impl Shard {
         self.report_room();
         self.end_turn();
         self.flush_nodes();
+        if self.state.gateways.next_timeout().is_some() {
+            self.run_gateway_timers();
+        }
         self.seal_staged();
         self.send_datagrams();
+        self.send_gateway_datagrams();
         // Other threads can work on their part while this one is in the kernel.
         self.wake_peers();
         self.driver.flush();
@@ -246,6 +260,7 @@ impl Shard {
             self.state.watched.front().map(|(due, _)| *due),
             self.leave_deadline(),
             self.hellos_due(),
+            self.state.gateways.next_timeout(),
         ];
         let quic = self.quic.iter();
         let quic = quic.filter_map(|listener| listener.endpoint.next_timeout());
@@ -259,6 +274,13 @@ impl Shard {
                 return;
             };
             let is_inquiry = matches!(*input, ControlInput::Inquire { .. });
+            if let ControlInput::Inquire {
+                question,
+                inquiry: Inquiry::Gateway { clients, command },
+            } = &*input
+            {
+                return self.inquire_translators(*question, clients, command.as_ref());
+            }
             self.tell(Input::Control(input));
             // However many ask for lists, clients are served between one part and the next.
             if is_inquiry {

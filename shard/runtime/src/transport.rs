@@ -12,6 +12,7 @@ use shard_tls::{Progress, TlsConnection, TlsError};
 use wire_framing::{FrameError, ProxyHeader, WebSocket, WebSocketError};
 
 use crate::by_connection::ByConnection;
+use crate::gateway::Stream;
 use crate::handshakes::Answered;
 use crate::limits::ANSWERS_BYTES_MAX;
 use crate::unread::Unread;
@@ -29,9 +30,11 @@ pub(crate) type Transports = ByConnection<Transport>;
 pub(crate) struct Transport {
     settings: Arc<TransportSettings>,
     /// A proxy's header is to come; what has come of it.
-    proxy: Option<Vec<u8>>,
+    proxy: Option<Box<[u8]>>,
     tls: Option<Box<TlsConnection>>,
     web_socket: Option<WebSocket>,
+    /// The translator, on a gateway's listener. The layers above carry its protocol then.
+    pub(crate) gateway: Option<Box<Stream>>,
     /// Who the client is as far as is known; none once the engine was told.
     introduction: Option<Box<Introduction>>,
     /// Whether the socket's peer may say whom it speaks for.
@@ -97,7 +100,7 @@ impl Transport {
     /// The layers of a connection that `peer` opened; none if there are none for it.
     pub(crate) fn new(settings: &Arc<TransportSettings>, peer: SocketAddr) -> Option<Box<Self>> {
         let trusted = settings.trusts(peer.ip());
-        let proxy = (settings.proxy_protocol && trusted).then(Vec::new);
+        let proxy = (settings.proxy_protocol && trusted).then(Box::default);
         if proxy.is_none() && settings.is_bare() {
             return None;
         }
@@ -106,6 +109,10 @@ impl Transport {
             proxy,
             tls: settings.tls.as_ref().map(|tls| Box::new(tls.accept())),
             web_socket: settings.web_socket.is_some().then(WebSocket::new),
+            gateway: settings
+                .gateway
+                .as_ref()
+                .map(|gateway| Box::new(Stream::new(gateway, peer))),
             introduction: Some(Box::default()),
             trusted,
             admitted: settings.access.admit(peer.ip()),
@@ -139,6 +146,11 @@ impl Transport {
     /// Whether it needs another turn although nothing may have been received.
     pub(crate) const fn is_unfinished(&self) -> bool {
         self.over || self.packed.is_some()
+    }
+
+    /// Takes nothing more from the peer.
+    pub(crate) const fn end(&mut self) {
+        self.over = true;
     }
 
     /// Whether a WebSocket frame exceeded the limit.
@@ -194,7 +206,7 @@ impl Transport {
         if self.over {
             return Passed::On;
         }
-        let Some(mut header) = self.proxy.take() else {
+        let Some(mut header) = self.proxy.take().map(Vec::from) else {
             return self.open(bytes, scratch);
         };
         header.extend_from_slice(bytes);
@@ -213,7 +225,7 @@ impl Transport {
                 }
             }
             Ok(None) => {
-                self.proxy = Some(header);
+                self.proxy = Some(header.into());
                 Passed::On
             }
             Err(error) => self.fail(&error),

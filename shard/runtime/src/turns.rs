@@ -5,8 +5,12 @@ mod times;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use shard_gateway::Counter;
 use times::Tallies;
 pub use times::TurnTimes;
+
+use crate::GatewayFigures;
+use crate::limits::GATEWAYS_MAX;
 
 /// Turns of one shard's loop, and how many of them ended asleep; a shard that turns much more often
 /// than it sleeps is busy.
@@ -20,6 +24,7 @@ pub struct Turns {
     handshakes: AtomicU64,
     handshakes_refused: AtomicU64,
     quic: QuicTallies,
+    gateways: [[AtomicU64; Counter::ALL.len()]; GATEWAYS_MAX],
     times: Tallies,
     is_overloaded: AtomicBool,
 }
@@ -49,6 +54,17 @@ struct QuicTallies {
 }
 
 impl Turns {
+    /// What gateways have counted.
+    #[must_use]
+    pub fn gateways(&self) -> GatewayFigures {
+        let read = |tally: &AtomicU64| tally.load(Ordering::Relaxed);
+        GatewayFigures(self.gateways.each_ref().map(|row| row.each_ref().map(read)))
+    }
+
+    pub(crate) fn count_gateway(&self, gateway: usize, counter: Counter, more: usize) {
+        add(&self.gateways[gateway][counter as usize], more as u64);
+    }
+
     /// Turns since the start.
     #[must_use]
     pub fn turns(&self) -> u64 {

@@ -147,6 +147,16 @@ impl TlsAcceptor {
         Ok(shared.check_again(&chain)?)
     }
 
+    /// Verifies a client's certificate chain against the authorities and revocation lists.
+    pub(crate) fn verify_client(&self, chain: &[CertificateDer<'_>]) -> Result<(), TlsError> {
+        if let Kind::Certificates(shared) = &self.0
+            && let (Some(verifier), [own, others @ ..]) = (&shared.verifier, chain)
+        {
+            return Ok(verifier.verify(own, others, UnixTime::now())?);
+        }
+        Err(TlsError::ClientCertificate("none is expected".to_owned()))
+    }
+
     /// When the first certificate of the server expires, from which on clients refuse it; none with shared keys.
     #[must_use]
     pub fn valid_until(&self) -> Option<SystemTime> {

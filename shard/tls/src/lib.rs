@@ -18,6 +18,7 @@ mod client_verifier;
 mod connection;
 mod crl;
 mod direction;
+mod dtls;
 mod ecdsa;
 mod error;
 mod files;
@@ -47,6 +48,7 @@ mod x509;
 
 pub use acceptor::TlsAcceptor;
 pub use connection::{Progress, TlsConnection};
+pub use dtls::{DtlsAcceptor, DtlsHello, DtlsOutput, DtlsSession, DtlsState, random};
 pub use error::{TlsError, TlsSettingsError};
 pub use files::read_certificates;
 pub use list_source::{ListError, ListSource};

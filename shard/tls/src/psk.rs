@@ -4,6 +4,7 @@
 //! rustls cannot do it, so OpenSSL does these handshakes, in memory. What follows them is this crate's own,
 //! as with rustls: an idle connection costs no more, and there is one place where records are made.
 
+pub(crate) mod dtls;
 mod handshake;
 mod identities;
 mod key_block;

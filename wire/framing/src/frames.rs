@@ -40,6 +40,8 @@ pub(crate) struct Limits {
     pub(crate) message: u64,
     /// Bytes that a compressed message unpacks to.
     pub(crate) unpacked: u64,
+    /// Whether text messages count as binary ones.
+    pub(crate) text_allowed: bool,
 }
 
 impl Limits {
@@ -47,6 +49,7 @@ impl Limits {
         frame: u64::MAX,
         message: u64::MAX,
         unpacked: u64::MAX,
+        text_allowed: false,
     };
 }
 
@@ -224,7 +227,7 @@ impl Frames {
 
     #[inline]
     fn begin_data(&mut self, head: &Head, limits: Limits) -> Result<(), FrameError> {
-        if head.opcode == Opcode::Text {
+        if head.opcode == Opcode::Text && !limits.text_allowed {
             return Err(FrameError::Text);
         }
         if self.is_fragmented != (head.opcode == Opcode::Continuation) {

@@ -36,6 +36,9 @@ pub struct WebSocketSettings {
     /// Whatever it is, [`WebSocket::receive`](crate::WebSocket::receive) passes on about 256 KiB at a
     /// time.
     pub unpacked_bytes_max: u64,
+    /// Whether text messages are passed on like binary ones, without UTF-8 validation. MQTT forbids
+    /// them. `false`.
+    pub text_allowed: bool,
 }
 
 /// The pages that may connect, by the origin that their browser tells.
@@ -73,6 +76,7 @@ impl Default for WebSocketSettings {
             frame_bytes_max: u64::MAX,
             message_bytes_max: u64::MAX,
             compression: false,
+            text_allowed: false,
             unpacked_bytes_max: 16 << 20,
         }
     }

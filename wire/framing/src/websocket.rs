@@ -111,6 +111,7 @@ impl WebSocket {
                 frame: settings.frame_bytes_max,
                 message: settings.message_bytes_max,
                 unpacked: settings.unpacked_bytes_max,
+                text_allowed: settings.text_allowed,
             };
             let result = frames.receive(&mut bytes, limits, None, plain, reply);
             if result != Ok(None) {

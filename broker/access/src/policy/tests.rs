@@ -21,6 +21,7 @@ fn settings() -> PolicySettings {
         own_rules: false,
         has_attributes: false,
         open_listeners: Vec::new(),
+        own_chain_listeners: Vec::new(),
         bans: Bans::default(),
         sources: Vec::new(),
         no_match: Effect::Deny,

@@ -10,9 +10,8 @@ use crate::{AuthenticationConfig, Config, DatabaseConfig, HttpConfig, LdapConfig
 const FOR_CLIENTS: [&str; 2] = ["${clientid}", "${username}"];
 
 pub(super) fn check(config: &Config, findings: &mut Findings<'_>) {
-    for (index, authentication) in config.authentication.iter().enumerate() {
+    for (path, authentication) in config.authenticators() {
         if authentication.enable {
-            let path = format!("authentication[{index}]");
             authenticator(&path, authentication, findings);
             let (http, ldap) = (&authentication.http, &authentication.ldap);
             identities(&path, (http, &authentication.database, ldap), findings);
@@ -25,8 +24,12 @@ pub(super) fn check(config: &Config, findings: &mut Findings<'_>) {
                 findings.add(&format!("{path}.bootstrap_file"), problem);
             }
             let mut listeners = authentication.listeners.0.iter();
-            let is_known =
-                |name: &String| config.listeners.0.iter().any(|it| it.to_string() == *name);
+            // A gateway's chain is for its own listeners only.
+            let gateway = path.rsplit_once("authentication[").unwrap_or_default().0;
+            let is_known = |name: &String| {
+                let mut all = config.listeners.0.iter();
+                all.any(|it| it.to_string() == *name && it.path().starts_with(gateway))
+            };
             if let Some(unknown) = listeners.find(|name| !is_known(name)) {
                 let problem = format!("names `{unknown}`, and there is no such listener");
                 findings.add(&format!("{path}.listeners"), &problem);

@@ -22,13 +22,17 @@ pub(super) fn check(listener: &Listener, findings: &mut Findings<'_>) {
     if listener.kind == ListenerKind::Quic {
         quic(listener, findings);
     }
+    if matches!(listener.kind, ListenerKind::Udp | ListenerKind::Dtls) {
+        datagrams(listener, findings);
+    }
     let Some(tls) = &listener.ssl_options else {
         return;
     };
+    let place = listener.tls_path();
     let is_used = listener.config.enable;
     let mut needs = |is_needed: bool, key: &str, value: &str| {
         if is_used && is_needed && value.is_empty() {
-            findings.add(&format!("{path}.ssl_options.{key}"), "is required");
+            findings.add(&format!("{place}.{key}"), "is required");
         }
     };
     let is_certified = tls.psk_file.is_empty();
@@ -45,18 +49,18 @@ pub(super) fn check(listener: &Listener, findings: &mut Findings<'_>) {
         needs(true, &format!("sni[{index}].keyfile"), &sni.keyfile);
     }
     if tls.enable_crl_check && tls.verify != Verify::Peer {
-        let key = format!("{path}.ssl_options.enable_crl_check");
+        let key = format!("{place}.enable_crl_check");
         findings.add(&key, "needs `verify = verify_peer`");
     }
-    staples(tls, &format!("{path}.ssl_options"), findings);
+    staples(tls, &place, findings);
     if !is_certified
         && (!tls.certfile.is_empty() || !tls.sni.is_empty() || tls.verify == Verify::Peer)
     {
-        let shared = format!("{path}.ssl_options.psk_file");
+        let shared = format!("{place}.psk_file");
         findings.add(&shared, "excludes certificates: they need another listener");
     }
     if tls.versions.0.is_empty() {
-        let versions = format!("{path}.ssl_options.versions");
+        let versions = format!("{place}.versions");
         findings.add(&versions, "must name a version");
     }
 }
@@ -113,5 +117,36 @@ fn quic(listener: &Listener, findings: &mut Findings<'_>) {
             "ssl_options.versions",
             "must have `tlsv1.3`, the only one for QUIC",
         );
+    }
+}
+
+/// What gateways over UDP and DTLS don't support.
+fn datagrams(listener: &Listener, findings: &mut Findings<'_>) {
+    let path = listener.path();
+    if listener.config.proxy_protocol {
+        findings.add(
+            &format!("{path}.proxy_protocol"),
+            "is not supported over UDP",
+        );
+    }
+    if listener.config.bind.internet().is_none() {
+        findings.add(&format!("{path}.bind"), "must be an address with a port");
+    }
+    let Some(tls) = &listener.ssl_options else {
+        return;
+    };
+    for (key, is_empty) in [
+        ("ciphers", tls.ciphers.0.is_empty()),
+        ("ocsp_file", tls.ocsp_file.is_empty()),
+        ("ocsp_responder", tls.ocsp_responder.is_empty()),
+        ("sni", tls.sni.is_empty()),
+        ("sslkeylogfile", tls.sslkeylogfile.is_empty()),
+    ] {
+        if !is_empty {
+            findings.add(
+                &format!("{}.{key}", listener.tls_path()),
+                "is not supported with DTLS",
+            );
+        }
     }
 }

@@ -1,12 +1,16 @@
 //! `listeners`: where clients connect, by kind and name.
 
 use core::fmt;
+use std::collections::BTreeMap;
 
-use super::{ListenerConfig, QuicOptionsConfig, SslOptionsConfig, WebSocketConfig};
+use super::gateway::set_default;
+use super::{
+    GATEWAYS, ListenerConfig, ListenerGateway, QuicOptionsConfig, SslOptionsConfig, WebSocketConfig,
+};
 use crate::Key;
 use crate::field::{Field, Section, join};
 use crate::key::Declaration;
-use crate::node::{Content, Node, Scalar};
+use crate::node::Node;
 use crate::reading::Reading;
 
 /// What stands between the sockets of a listener and MQTT.
@@ -22,6 +26,10 @@ pub enum ListenerKind {
     Wss,
     /// QUIC, which has TLS inside and UDP below.
     Quic,
+    /// UDP, for gateways.
+    Udp,
+    /// DTLS, for gateways.
+    Dtls,
 }
 
 impl ListenerKind {
@@ -37,14 +45,30 @@ impl ListenerKind {
             Self::Ws => "ws",
             Self::Wss => "wss",
             Self::Quic => "quic",
+            Self::Udp => "udp",
+            Self::Dtls => "dtls",
+        }
+    }
+
+    /// Whether it listens on a UDP port.
+    #[must_use]
+    pub const fn is_over_udp(self) -> bool {
+        matches!(self, Self::Quic | Self::Udp | Self::Dtls)
+    }
+
+    /// The key of its TLS options.
+    const fn tls_key(self) -> &'static str {
+        match self {
+            Self::Dtls => "dtls_options",
+            Self::Tcp | Self::Ssl | Self::Ws | Self::Wss | Self::Quic | Self::Udp => "ssl_options",
         }
     }
 
     const fn has_tls(self) -> bool {
-        matches!(self, Self::Ssl | Self::Wss | Self::Quic)
+        matches!(self, Self::Ssl | Self::Wss | Self::Quic | Self::Dtls)
     }
 
-    const fn has_web_socket(self) -> bool {
+    pub(super) const fn has_web_socket(self) -> bool {
         matches!(self, Self::Ws | Self::Wss)
     }
 
@@ -56,6 +80,8 @@ impl ListenerKind {
             Self::Ws => "127.0.0.1:8083",
             Self::Wss => "127.0.0.1:8084",
             Self::Quic => "127.0.0.1:14567",
+            // Each gateway has its own.
+            Self::Udp | Self::Dtls => "127.0.0.1:0",
         }
     }
 }
@@ -75,6 +101,8 @@ pub struct Listener {
     pub websocket: Option<WebSocketConfig>,
     /// QUIC, for the kind that is.
     pub quic_options: Option<QuicOptionsConfig>,
+    /// Its gateway, unless it is for MQTT.
+    pub gateway: Option<ListenerGateway>,
 }
 
 impl Listener {
@@ -82,38 +110,53 @@ impl Listener {
     #[must_use]
     pub fn path(&self) -> String {
         let name = crate::check::segment(&self.name);
-        format!("listeners.{}.{name}", self.kind.word())
+        let own = format!("listeners.{}.{name}", self.kind.word());
+        match &self.gateway {
+            Some(gateway) => format!("gateway.{}.{own}", GATEWAYS[gateway.number].name),
+            None => own,
+        }
     }
 
-    fn read(kind: ListenerKind, name: &str, node: Node, reading: &mut Reading) -> Self {
-        let mut fields = reading.fields(Some(node));
+    /// The place of its TLS options: `listeners.ssl.default.ssl_options`.
+    #[must_use]
+    pub fn tls_path(&self) -> String {
+        join(&self.path(), self.kind.tls_key())
+    }
+
+    pub(super) fn read(
+        kind: ListenerKind,
+        name: &str,
+        mut fields: BTreeMap<String, Node>,
+        reading: &mut Reading,
+    ) -> Self {
         let mut below = |has: bool, field: &str| has.then(|| fields.remove(field));
-        let ssl_options = below(kind.has_tls(), "ssl_options");
+        let ssl_options = below(kind.has_tls(), kind.tls_key());
         let websocket = below(kind.has_web_socket(), "websocket");
         let quic_options = below(kind == ListenerKind::Quic, "quic_options");
-        fields.entry("bind".to_owned()).or_insert_with(|| Node {
-            content: Content::Scalar(Scalar::text(kind.usual_bind())),
-            origin: crate::Origin::Default,
-        });
+        set_default(&mut fields, "bind", kind.usual_bind());
         Self {
             kind,
+            gateway: None,
             name: name.to_owned(),
             config: Section::read(fields, reading),
-            ssl_options: ssl_options.map(|node| section("ssl_options", node, reading)),
+            ssl_options: ssl_options.map(|node| section(kind.tls_key(), node, reading)),
             websocket: websocket.map(|node| section("websocket", node, reading)),
             quic_options: quic_options.map(|node| section("quic_options", node, reading)),
         }
     }
 }
 
-/// Kind and name: `tcp:default`.
+/// Kind and name: `tcp:default`; for a gateway, `stomp:tcp:default`.
 impl fmt::Display for Listener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(gateway) = &self.gateway {
+            write!(f, "{}:", GATEWAYS[gateway.number].name)?;
+        }
         write!(f, "{}:{}", self.kind.word(), self.name)
     }
 }
 
-/// All listeners, by kind and name. There is one called `tcp:default` unless it is disabled.
+/// All listeners, by kind and name, those of gateways last. There is one called `tcp:default` unless it is disabled.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListenersConfig(pub Vec<Listener>);
 
@@ -137,8 +180,9 @@ impl Field for ListenersConfig {
                 let named = kinds.remove(kind.word());
                 reading.at(kind.word(), |reading| {
                     for (name, node) in reading.fields(named) {
-                        let read =
-                            |reading: &mut Reading| Listener::read(kind, &name, node, reading);
+                        let read = |reading: &mut Reading| {
+                            Listener::read(kind, &name, reading.fields(Some(node)), reading)
+                        };
                         listeners.push(reading.at(&name, read));
                     }
                 });
@@ -150,7 +194,7 @@ impl Field for ListenersConfig {
 }
 
 /// The section `name` of a listener.
-fn section<T: Section>(name: &str, node: Option<Node>, reading: &mut Reading) -> T {
+pub(super) fn section<T: Section>(name: &str, node: Option<Node>, reading: &mut Reading) -> T {
     reading.at(name, |reading| {
         let fields = reading.fields(node);
         T::read(fields, reading)

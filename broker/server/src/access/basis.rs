@@ -14,7 +14,10 @@ pub(crate) fn agree(one: &Config, other: &Config) -> bool {
         let all = config.listeners.0.iter();
         all.filter_map(listener).collect::<Vec<_>>()
     };
-    one.authentication == other.authentication
+    one.authenticators().eq(other.authenticators())
+        && one
+            .listeners_with_own_chain()
+            .eq(other.listeners_with_own_chain())
         && one.authentication_settings == other.authentication_settings
         && one.authorization == other.authorization
         && one.banned == other.banned

@@ -27,8 +27,8 @@ struct Named<'a> {
 }
 
 /// The entries that ask the built-in database, with their places.
-fn asking(config: &Config) -> impl Iterator<Item = (usize, &AuthenticationConfig)> {
-    let ways = config.authentication.iter().enumerate();
+fn asking(config: &Config) -> impl Iterator<Item = (String, &AuthenticationConfig)> {
+    let ways = config.authenticators();
     ways.filter(|(_, way)| {
         let has_passwords = matches!(way.mechanism, Mechanism::PasswordBased | Mechanism::Scram);
         way.enable && has_passwords && way.backend == PasswordBackend::BuiltInDatabase
@@ -112,12 +112,9 @@ impl Named<'_> {
 /// Each bootstrap file, after how messages name it.
 fn files(config: &Config) -> impl Iterator<Item = (String, &str)> {
     let entries = asking(config).filter(|(_, way)| !way.bootstrap_file.is_empty());
-    entries.map(|(index, way)| {
+    entries.map(|(path, way)| {
         let file = way.bootstrap_file.as_str();
-        (
-            format!("`authentication[{index}].bootstrap_file`: {file}"),
-            file,
-        )
+        (format!("`{path}.bootstrap_file`: {file}"), file)
     })
 }
 

@@ -15,9 +15,8 @@ pub(crate) fn problems(config: &Config, warnings: &mut Vec<String>) -> Vec<anyho
     problems.push(first);
     let mut backends = Backends::default();
     if let Ok(attributes) = attributes(config) {
-        let chain = config.authentication.iter().enumerate();
-        for (index, entry) in chain.filter(|(_, entry)| entry.enable) {
-            let path = format!("authentication[{index}]");
+        let chain = config.authenticators();
+        for (path, entry) in chain.filter(|(_, entry)| entry.enable) {
             problems.extend(link(&path, entry, &attributes, &mut backends).err());
         }
     }

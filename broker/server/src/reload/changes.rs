@@ -95,6 +95,7 @@ pub(super) fn in_force(started: &[Effective], read: Vec<Effective>) -> Vec<Effec
 fn is_followed(path: &str) -> bool {
     let sections = [
         "listeners.",
+        "gateway.",
         "authentication[",
         "authorization.",
         "banned.",

@@ -21,10 +21,7 @@ pub(super) fn changed_listeners(before: &Config, after: &Config) -> Vec<String> 
     let name = ToString::to_string;
     let same = |one: &&Listener, others: &[Listener]| others.contains(one);
     let new = after.iter().filter(|listener| !same(listener, before));
-    let is_there = |name: &Listener| {
-        let known = |other: &Listener| other.kind == name.kind && other.name == name.name;
-        after.iter().any(known)
-    };
+    let is_there = |one: &Listener| after.iter().any(|other| other.path() == one.path());
     let gone = before.iter().filter(|listener| !is_there(listener));
     new.chain(gone).map(name).collect()
 }

@@ -16,7 +16,7 @@ pub(crate) fn problems(config: &Config) -> Vec<anyhow::Error> {
         let Err(first) = Certificates(Vec::new()).transport(listener, None, data_dir) else {
             continue;
         };
-        let (place, reported) = (listener.path(), format!("{first:#}"));
+        let (place, reported) = (listener.tls_path(), format!("{first:#}"));
         problems.push(first);
         let Some(options) = &listener.ssl_options else {
             continue;
@@ -26,7 +26,7 @@ pub(crate) fn problems(config: &Config) -> Vec<anyhow::Error> {
             if let Err(error) = File::open(file)
                 && !reported.contains(&format!(" {name}"))
             {
-                problems.push(anyhow!("`{place}.ssl_options`: can't read {name}: {error}"));
+                problems.push(anyhow!("`{place}`: can't read {name}: {error}"));
             }
         }
     }

@@ -3,13 +3,14 @@
 use core::net::{IpAddr, SocketAddr};
 
 use store_model::UnixMillis;
-use wire_message::ClientId;
+use wire_message::{ClientId, ShardId};
 use wire_mqtt::Version;
 
 use super::{Bookmark, FAR, NEAR, Part, Search, Wanted};
 use crate::attributes::ClientAttributes;
 use crate::connection::Connection;
 use crate::engine::Engine;
+use crate::key::ConnectionKey;
 use crate::session::Session;
 
 /// Which sessions are wanted: everything that is given has to hold.
@@ -25,7 +26,7 @@ pub struct ClientFilter {
     pub username_part: Option<Box<str>>,
     /// Where the client is.
     pub address: Option<IpAddr>,
-    /// The listener it came through: `tcp:default`.
+    /// The listener it came through: `tcp:default`; or all listeners of a gateway: `stomp:`.
     pub listener: Option<Box<str>>,
     /// What it speaks.
     pub version: Option<Version>,
@@ -101,6 +102,19 @@ pub struct ConnectionView {
 }
 
 impl Engine {
+    /// The connection of a client, if it is connected to this shard.
+    #[must_use]
+    pub fn connection_of_client(&self, client: &str) -> Option<ConnectionKey> {
+        let session = self.clients.find(client)?;
+        self.clients.sessions.get(session)?.connection
+    }
+
+    /// The shard that has the session of a client ID.
+    #[must_use]
+    pub fn home_of_client(&self, client: &str) -> ShardId {
+        ClientId::home(client, self.place.shards, self.place.seed)
+    }
+
     pub(super) fn list_clients(&self, wanted: &Wanted<ClientFilter>) -> Part<ClientView> {
         let mut search = Search::new(wanted);
         let sessions = &self.clients.sessions;
@@ -162,8 +176,10 @@ impl Engine {
         self.connection_of(session).is_some_and(|connection| {
             let listener = &self.clients.listeners.of(connection.listener).name;
             let came = self.place.clock.at(connection.accepted_at);
+            let names =
+                |it: &str| it == &**listener || it.ends_with(':') && listener.starts_with(it);
             filter.address.is_none_or(|it| it == connection.peer.ip())
-                && filter.listener.as_ref().is_none_or(|it| it == listener)
+                && filter.listener.as_deref().is_none_or(names)
                 && filter.version.is_none_or(|it| it == connection.version)
                 && filter.since.is_none_or(|it| it <= came)
                 && filter.until.is_none_or(|it| came <= it)

@@ -1,4 +1,4 @@
-//! What shards tell each other about QUIC, in rings of their own.
+//! What shards tell each other about QUIC and datagram gateways, in rings of their own.
 //!
 //! A client's datagrams may come faster than the engines' entries, and unlike those they may be dropped.
 
@@ -9,12 +9,15 @@ use shard_engine::Adoption;
 use shard_quic::{Departed, EndpointMessage};
 
 use super::QuicClient;
+use crate::gateway::PeerMessage;
 use crate::limits::CROSSINGS;
 
 /// What goes through the ring.
 pub(crate) enum Crossing {
     /// A connection on its way to its home.
     Adopt(Box<QuicTransfer>),
+    /// About a peer of a datagram gateway.
+    Gateway(Box<PeerMessage>),
     /// For the endpoint of the QUIC listener with this number.
     Message(usize, EndpointMessage),
 }
@@ -59,7 +62,12 @@ impl Crossings {
         } else {
             crossing
         };
-        if matches!(&refused, Crossing::Message(_, message) if message.may_be_dropped()) {
+        let may_be_dropped = match &refused {
+            Crossing::Adopt(_) => false,
+            Crossing::Gateway(message) => message.may_be_dropped(),
+            Crossing::Message(_, message) => message.may_be_dropped(),
+        };
+        if may_be_dropped {
             return false;
         }
         self.waiting.push_back(refused);

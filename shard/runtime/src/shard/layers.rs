@@ -1,7 +1,5 @@
 //! Connections with layers between the socket and MQTT: their bytes in, their handshakes, their bytes out.
 
-use core::ops::Range;
-
 use shard_engine::{ConnectionKey, Input};
 use shard_uring::SocketKey;
 use tracing::debug;
@@ -123,6 +121,9 @@ impl Shard {
         if passed == Passed::HelloWaiting {
             return self.wait_for_hello(connection);
         }
+        if transport.gateway.is_some() {
+            return self.translate_received(connection, source);
+        }
         // Looked at again when the engine has taken what there is.
         io.readable |= transport.is_unfinished();
         let plain = source.bytes(&state.buffer, &state.scratch.plain);
@@ -198,7 +199,7 @@ impl Shard {
     }
 
     /// Tells the engine who the client is, before its first packet.
-    fn introduce(&mut self, connection: ConnectionKey) {
+    pub(super) fn introduce(&mut self, connection: ConnectionKey) {
         let transport = self.state.transports.get_mut(connection);
         if let Some(introduction) = transport.and_then(Transport::take_introduction) {
             self.engine.introduce(connection, introduction);
@@ -243,60 +244,6 @@ impl Shard {
         }
     }
 
-    /// Keeps packets that the engine has encoded for the end of the turn, when all that the connection is sent
-    /// leaves as one message.
-    pub(super) fn stage_packets(
-        &mut self,
-        connection: ConnectionKey,
-        range: Range<usize>,
-        packet_id: Option<(usize, [u8; 2])>,
-    ) {
-        let State {
-            transports,
-            clients,
-            out,
-            spare,
-            ..
-        } = &mut self.state;
-        let bytes = &out.bytes[range];
-        let is_first = if let Some(transport) = transports.get_mut(connection) {
-            let is_first = !transport.has_staged();
-            transport.stage(bytes, packet_id, spare);
-            is_first
-        } else if let Some(client) = clients.get_mut(connection) {
-            let is_first = client.outgoing.is_empty();
-            let place = client.outgoing.push(bytes, spare);
-            if let Some((at, id)) = packet_id {
-                client.outgoing.patch(place + at, id);
-            }
-            is_first
-        } else {
-            false
-        };
-        if is_first {
-            self.state.staged.push(connection);
-        }
-    }
-
-    /// The same for a payload.
-    pub(super) fn stage_payload(&mut self, connection: ConnectionKey, payload: &[u8]) {
-        let state = &mut self.state;
-        let is_first = if let Some(transport) = state.transports.get_mut(connection) {
-            let is_first = !transport.has_staged();
-            transport.stage(payload, None, &mut state.spare);
-            is_first
-        } else if let Some(client) = state.clients.get_mut(connection) {
-            let is_first = client.outgoing.is_empty();
-            client.outgoing.push(payload, &mut state.spare);
-            is_first
-        } else {
-            false
-        };
-        if is_first {
-            self.state.staged.push(connection);
-        }
-    }
-
     /// Does what the layers of a connection have to do before it is read; true if it is not to be read now.
     pub(super) fn serve_layers(&mut self, connection: ConnectionKey) -> bool {
         let state = &mut self.state;
@@ -306,6 +253,14 @@ impl Shard {
         ) else {
             return false;
         };
+        if transport
+            .gateway
+            .as_ref()
+            .is_some_and(|it| it.is_congested())
+            && !io.broken
+        {
+            return true;
+        }
         if transport.is_over() {
             self.layers_over(connection);
             return true;
@@ -325,7 +280,12 @@ impl Shard {
             let io = self.state.connections.get_mut(connection);
             match io.map(|io| io.socket) {
                 Some(SocketKey::VOID) => self.write_stream(connection),
-                Some(_) => self.seal(connection),
+                Some(_) => {
+                    let is_translated = self.seal(connection);
+                    if is_translated {
+                        self.flush_translated(connection);
+                    }
+                }
                 None => {}
             }
         }
@@ -334,23 +294,31 @@ impl Shard {
         self.state.staged = staged;
     }
 
-    fn seal(&mut self, connection: ConnectionKey) {
+    /// Hands what is staged to the socket. Returns whether the connection has a translator, whose input is
+    /// not part of that.
+    #[inline]
+    pub(super) fn seal(&mut self, connection: ConnectionKey) -> bool {
         let state = &mut self.state;
-        let Some(io) = state.connections.get_mut(connection) else {
-            return;
+        let (Some(io), Some(transport)) = (
+            state.connections.get_mut(connection),
+            state.transports.get_mut(connection),
+        ) else {
+            return false;
         };
-        if let Some(transport) = state.transports.get_mut(connection)
-            && transport.has_staged()
+        if transport.has_staged()
             && let Some(outbox) = self.driver.outbox(io.socket, transport.staged_bytes())
         {
             let buffer = transport.seal(outbox, &mut state.scratch);
             keep_spare(&mut state.spare, buffer);
         }
+        transport.gateway.is_some()
     }
 
     /// Lets the layers of a connection say goodbye, behind all that the engine had to say.
     pub(super) fn close_layers(&mut self, connection: ConnectionKey) {
-        self.seal(connection);
+        if self.seal(connection) {
+            self.end_translated(connection);
+        }
         let state = &mut self.state;
         let (Some(io), Some(mut transport)) = (
             state.connections.get_mut(connection),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{ListenerId, Refused};
-use shard_uring::{Driver, ListenerKey, peer_address};
+use shard_uring::{DatagramKey, Driver, ListenerKey, peer_address};
 use tracing::{debug, error, warn};
 use wire_message::Instant;
 
@@ -32,6 +32,8 @@ pub(crate) struct Listening {
     open: Vec<Option<ListenerKey>>,
     /// Whose each socket is or was, in the order of the driver's keys.
     owners: Vec<ListenerId>,
+    /// The open sockets of datagram gateways.
+    pub(super) datagrams: Vec<(ListenerId, DatagramKey)>,
     /// When the next warning about the limit on open files may be logged.
     warn_from: Option<Instant>,
 }
@@ -43,6 +45,7 @@ impl Listening {
             transports: transports.to_vec(),
             open: vec![None; transports.len()],
             owners: Vec::new(),
+            datagrams: Vec::new(),
             warn_from: None,
         }
     }
@@ -53,6 +56,17 @@ impl Listening {
 
     /// Accepts from `socket` for a listener, and no more from the one that it had.
     pub(crate) fn open(&mut self, listener: ListenerId, socket: OwnedFd, driver: &mut Driver) {
+        let gateway = self.transport(listener).gateway.as_ref();
+        if gateway.is_some_and(|gateway| gateway.is_datagram) {
+            self.close(listener, driver);
+            match driver.attach_datagrams(socket) {
+                Ok(key) => self.datagrams.push((listener, key)),
+                Err(error) => {
+                    error!(code = "gateway_socket_missing", listener = listener.0, %error, "A gateway listener cannot receive datagrams");
+                }
+            }
+            return;
+        }
         let key = driver.listen_on(socket);
         debug_assert_eq!(key.index(), self.owners.len(), "the driver numbers sockets");
         self.owners.push(listener);
@@ -62,6 +76,9 @@ impl Listening {
     }
 
     fn close(&mut self, listener: ListenerId, driver: &mut Driver) {
+        for (_, key) in self.datagrams.extract_if(.., |(id, _)| *id == listener) {
+            driver.close_datagrams(key);
+        }
         if let Some(key) = self.open[usize::from(listener.0)].take() {
             driver.close_listener(key);
         }

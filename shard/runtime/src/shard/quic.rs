@@ -119,6 +119,9 @@ impl Shard {
         for _ in 0..CROSSINGS_PER_TURN_MAX {
             match self.links[link].crossings.into.pop() {
                 Ok(Crossing::Adopt(transfer)) => self.adopt_client(*transfer),
+                Ok(Crossing::Gateway(message)) => {
+                    self.take_peer_message(self.links[link].peer, *message);
+                }
                 Ok(Crossing::Message(listener, message)) => {
                     let from = self.links[link].peer;
                     // Goodbyes may come later than the end of a listener.

@@ -146,7 +146,11 @@ impl Shard {
         match self.driver.attach_unwatched(socket, connection.to_bits()) {
             Ok(socket) => {
                 let io = self.state.connections.insert(connection, socket);
-                if let Some(transport) = transport {
+                if let Some(mut transport) = transport {
+                    if let Some(stream) = &mut transport.gateway {
+                        // Timers stay behind on a handover.
+                        stream.armed = None;
+                    }
                     io.layered = true;
                     // What its layers have begun on another shard goes on here.
                     io.readable = transport.is_unfinished();

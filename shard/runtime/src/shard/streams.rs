@@ -25,8 +25,11 @@ impl Shard {
     /// Feeds the engine what the client's stream has, as [`Self::serve_ready`] does with sockets. What is not
     /// read holds the client back.
     pub(super) fn serve_stream(&mut self, connection: ConnectionKey) {
-        let client = self.state.clients.get_mut(connection);
-        if let Some(ending) = client.and_then(|client| client.ending) {
+        let Some(client) = self.state.clients.get_mut(connection) else {
+            // A datagram gateway's connection is readable only when its translator has ended it.
+            return self.transport_closed(connection, false);
+        };
+        if let Some(ending) = client.ending {
             return self.transport_closed(connection, ending == Ending::Finished);
         }
         if self.open_lanes(connection) {
@@ -111,7 +114,7 @@ impl Shard {
     pub(super) fn write_stream(&mut self, connection: ConnectionKey) {
         let state = &mut self.state;
         let Some(client) = state.clients.get_mut(connection) else {
-            return;
+            return self.flush_peer(connection);
         };
         let endpoint = &mut self.quic[client.listener].endpoint;
         let (engine, now) = (&mut self.engine, state.now);
@@ -144,7 +147,7 @@ impl Shard {
     /// Delivers the last bytes of a client that is over for the engine, then closes its connection.
     pub(super) fn leave_client(&mut self, connection: ConnectionKey) {
         let Some(client) = self.state.clients.remove(connection) else {
-            return;
+            return self.state.gateways.disconnect(connection, self.state.now);
         };
         let Some(quic) = client.quic else {
             return;
@@ -199,7 +202,7 @@ impl Shard {
         adoption: Adoption,
     ) {
         let Some(mut client) = self.state.clients.remove(connection) else {
-            return;
+            return self.hand_over_peer(connection, io, to, adoption);
         };
         let endpoint = &mut self.quic[client.listener].endpoint;
         let departed = client.quic.take().and_then(|quic| {

@@ -32,11 +32,7 @@ impl Transport {
 
     pub(super) fn introduce_certified(&mut self, peer: &Peer) {
         if let Some(identity) = &peer.identity {
-            let name = |wanted| {
-                let is_wanted = wanted == CertificateName::CommonName;
-                is_wanted.then(|| identity.to_string())
-            };
-            self.introduce_named(self.settings.introduction(name, Vec::new()));
+            self.introduce_named(self.settings.introduce_identity(identity));
         }
         if let Some(certificate) = &peer.certificate {
             self.introduce_named(self.settings.introduce(certificate));
@@ -78,6 +74,12 @@ impl Transport {
 }
 
 impl TransportSettings {
+    /// Who a client is by the identity of its pre-shared key.
+    pub(crate) fn introduce_identity(&self, identity: &str) -> Introduction {
+        let name = |wanted| (wanted == CertificateName::CommonName).then(|| identity.to_owned());
+        self.introduction(name, Vec::new())
+    }
+
     /// Who a client is by its certificate.
     pub(crate) fn introduce(&self, certificate: &ClientCertificate) -> Introduction {
         let others = certificate.alternative_names();

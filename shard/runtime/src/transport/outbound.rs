@@ -115,7 +115,10 @@ impl Transport {
             length(bytes).min(self.unsent)
         };
         self.unsent -= sent;
-        sent
+        match &mut self.gateway {
+            Some(stream) => stream.sent(sent, self.unsent),
+            None => sent,
+        }
     }
 
     /// Says goodbye in every layer that can, and why in WebSocket.

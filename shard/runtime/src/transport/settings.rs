@@ -11,6 +11,7 @@ use shard_tls::{TlsAcceptor, TlsConnection};
 use wire_framing::WebSocketSettings;
 
 use crate::access_rules::AccessRules;
+use crate::gateway::GatewayTransport;
 
 /// What the clients of a listener speak below MQTT; by default nothing but TCP.
 #[derive(Clone, Debug, Default)]
@@ -28,6 +29,8 @@ pub struct TransportSettings {
     pub tls: Option<SharedTls>,
     /// WebSocket, if clients speak it.
     pub web_socket: Option<WebSocketTransport>,
+    /// The gateway, if clients speak another protocol than MQTT.
+    pub gateway: Option<GatewayTransport>,
     /// What of a client's certificate stands in place of its user name.
     pub username: Option<CertificateName>,
     /// What of a client's certificate stands in place of its client id.
@@ -65,7 +68,7 @@ pub struct WebSocketTransport {
 impl TransportSettings {
     /// Whether there is nothing but TCP, apart from a proxy's header.
     pub(crate) const fn is_bare(&self) -> bool {
-        self.tls.is_none() && self.web_socket.is_none()
+        self.tls.is_none() && self.web_socket.is_none() && self.gateway.is_none()
     }
 
     /// Whether a connection from `peer` is closed at once. Who speaks for others is asked for whom first.

@@ -26,13 +26,15 @@ pub struct FilterInstruction {
 /// Datagram sockets and their options.
 ///
 /// All of them tell the receiver where a datagram arrived and its ECN bits, take datagrams of one
-/// peer together (GRO), and never fragment.
+/// peer together (GRO), and by default never fragment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DatagramSettings {
     /// Address to bind; port 0 lets the kernel choose.
     pub address: SocketAddr,
     /// Whether an IPv6 wildcard address takes IPv6 only.
     pub ipv6_only: bool,
+    /// Whether datagrams larger than the path's MTU are sent in IP fragments.
+    pub fragments: bool,
     /// Send buffer in the kernel, bytes; `None` leaves the system's default.
     pub send_buffer_bytes: Option<u32>,
     /// Receive buffer in the kernel, bytes; `None` leaves the system's default. More than
@@ -48,6 +50,7 @@ impl DatagramSettings {
         Self {
             address,
             ipv6_only: false,
+            fragments: false,
             send_buffer_bytes: None,
             receive_buffer_bytes: None,
         }
@@ -137,7 +140,14 @@ impl DatagramSettings {
             ]
         };
         for &(level, name, value) in options {
-            socket_option::set(socket.as_fd(), level, name, &value)?;
+            let forbids_fragments = matches!(
+                (level, name),
+                (libc::IPPROTO_IP, libc::IP_MTU_DISCOVER)
+                    | (libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER)
+            );
+            if !(forbids_fragments && self.fragments) {
+                socket_option::set(socket.as_fd(), level, name, &value)?;
+            }
         }
         socket_option::set(socket.as_fd(), libc::SOL_UDP, libc::UDP_GRO, &1)?;
         socket.bind(&self.address.into())?;

@@ -1,0 +1,48 @@
+//! What a shard keeps for gateways: translators on streams, and the peers of datagram listeners.
+
+mod device;
+mod peer;
+mod peers;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use shard_gateway::{Counter, Gateway};
+use shard_tls::DtlsAcceptor;
+
+pub(crate) use device::{Device, Stream, Timer, packets};
+pub(crate) use peer::{Peer, PeerKey, PeerMessage, Remote, Sender};
+pub(crate) use peers::{Gateways, Place, Waiting};
+
+use crate::limits::GATEWAYS_MAX;
+
+/// The gateway of a listener.
+#[derive(Clone, Debug)]
+pub struct GatewayTransport {
+    /// The protocol with its settings.
+    pub protocol: Arc<dyn Gateway>,
+    /// Under which number it counts; less than 8.
+    pub number: usize,
+    /// Whether the listener's sockets are for UDP.
+    pub is_datagram: bool,
+    /// DTLS, if clients speak it.
+    pub dtls: Option<SharedDtls>,
+    /// How long a datagram peer is kept without an accepted MQTT connection.
+    pub idle_timeout: Duration,
+}
+
+/// The DTLS of a listener, on all shards. New sessions get what was stored last.
+pub type SharedDtls = Arc<ArcSwap<DtlsAcceptor>>;
+
+/// The counters of all gateways on one shard.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GatewayFigures(pub(crate) [[u64; Counter::ALL.len()]; GATEWAYS_MAX]);
+
+impl GatewayFigures {
+    /// A counter of the gateway with this [`GatewayTransport::number`].
+    #[must_use]
+    pub const fn of(&self, gateway: usize, counter: Counter) -> u64 {
+        self.0[gateway][counter as usize]
+    }
+}

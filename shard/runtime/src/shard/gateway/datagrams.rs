@@ -1,0 +1,185 @@
+//! Datagrams between gateways' sockets and peers.
+
+use std::sync::Arc;
+
+use shard_gateway::{Context, Counter, Route};
+use shard_uring::Datagrams;
+
+use super::sink::Sink;
+use crate::gateway::{Device, Peer, PeerKey, PeerMessage, Place, Remote, Sender};
+use crate::limits::{ARRIVALS_PER_TURN_MAX, PEER_UNREAD_BYTES_MAX};
+use crate::shard::Shard;
+
+impl Shard {
+    /// Takes what has arrived on the sockets of datagram gateways.
+    #[inline(never)]
+    pub(in crate::shard) fn take_gateway_datagrams(&mut self) {
+        self.state.gateways.hellos = 0;
+        let mut buffer = self.state.spare.pop().unwrap_or_default();
+        for index in 0..self.listening.datagrams.len() {
+            let (listener, socket) = self.listening.datagrams[index];
+            for _ in 0..ARRIVALS_PER_TURN_MAX {
+                let mut header = None;
+                self.driver.take_datagrams(socket, 1, |datagrams| {
+                    buffer.extend_from_slice(datagrams.bytes);
+                    header = Some(datagrams.header);
+                });
+                let Some(header) = header else { break };
+                let sender = Sender {
+                    listener,
+                    address: header.peer,
+                    local: header.local,
+                    origin: self.id,
+                };
+                let bytes = &buffer;
+                for datagram in (Datagrams { header, bytes }).iter() {
+                    self.count_for(sender, Counter::DatagramsReceived);
+                    self.receive_datagram(sender, datagram);
+                }
+                buffer.clear();
+            }
+        }
+        crate::quic::keep_spare(&mut self.state.spare, buffer);
+    }
+
+    /// Sends the datagrams for which the driver had no room.
+    #[inline]
+    pub(in crate::shard) fn send_gateway_datagrams(&mut self) {
+        if !self.state.gateways.waiting.datagrams.is_empty() {
+            self.sink().flush();
+        }
+    }
+
+    pub(super) fn receive_datagram(&mut self, sender: Sender, datagram: &[u8]) {
+        let key = match self.state.gateways.addresses.get(&sender.key()).copied() {
+            Some(Place::There(shard)) => {
+                if !self.tell_shard(shard, PeerMessage::Datagram(sender, datagram.to_vec())) {
+                    self.count_for(sender, Counter::DatagramsDropped);
+                }
+                return;
+            }
+            Some(Place::Here(key)) => Some(key),
+            None => None,
+        };
+        let settings = self.listening.transport(sender.listener);
+        let Some(gateway) = &settings.gateway else {
+            return;
+        };
+        if key.is_none() {
+            // Messages about new peers cannot be dropped, so none is taken in while such wait for room.
+            let is_behind = self.links.iter().any(|link| link.crossings.has_waiting());
+            if is_behind || !settings.access.admit(sender.address.ip()) {
+                return self.count_for(sender, Counter::DatagramsDropped);
+            }
+        }
+        if let Some(dtls) = &gateway.dtls {
+            let acceptor = dtls.load_full();
+            self.receive_dtls(&acceptor, sender, key, datagram);
+        } else if let Some(key) = key {
+            self.receive_plain(key, datagram);
+        } else {
+            let remote = self.new_remote(sender);
+            self.route(remote, datagram);
+        }
+    }
+
+    pub(super) fn new_remote(&self, sender: Sender) -> Remote {
+        Remote {
+            sender,
+            settings: Arc::clone(self.listening.transport(sender.listener)),
+            dtls: None,
+            identity: None,
+            credit: 0,
+        }
+    }
+
+    /// Gives a known peer's datagram, decrypted if it was not plain, to its translator.
+    pub(super) fn receive_plain(&mut self, key: PeerKey, datagram: &[u8]) {
+        self.catch_up(key);
+        let state = &mut self.state;
+        let Some(peer) = state.gateways.peers.get_mut(key) else {
+            return;
+        };
+        if peer.device.is_none() {
+            if let Some(peer) = self.remove_peer(key) {
+                self.route(peer.remote, datagram);
+            }
+            return;
+        }
+        let (number, io) = (peer.remote.gateway().number, peer.connection);
+        let unread = io.and_then(|it| state.connections.get_mut(it)?.unread.as_ref());
+        if unread.is_some_and(|unread| unread.as_slice().len() >= PEER_UNREAD_BYTES_MAX) {
+            return self.count(number, Counter::DatagramsDropped, 1);
+        }
+        peer.heard = state.now;
+        peer.remote.earn(datagram.len());
+        self.count(number, Counter::BytesReceived, datagram.len());
+        self.call_peer(key, |translator, context| {
+            translator.receive(datagram, context);
+        });
+    }
+
+    /// Has the gateway decide about a datagram from an address without a translator.
+    fn route(&mut self, mut remote: Remote, datagram: &[u8]) {
+        let credit = remote.credit;
+        remote.earn(datagram.len());
+        let mut effects = core::mem::take(&mut self.state.gateways.effects);
+        let mut context = Context {
+            now: self.state.now,
+            peer: remote.sender.address,
+            is_new_address: false,
+            credit: remote.credit,
+            random: &mut shard_tls::random,
+            effects: &mut effects,
+        };
+        let gateway = remote.gateway();
+        let (route, number) = (
+            gateway.protocol.route(datagram, &mut context),
+            gateway.number,
+        );
+        if route == Route::Done {
+            self.count(number, Counter::BytesReceived, datagram.len());
+            self.sink().send(&mut remote, &effects);
+        }
+        self.recycle(number, effects);
+        // Whoever takes the datagram credits it.
+        remote.credit = credit;
+        match route {
+            Route::Done => self.keep_session(remote),
+            Route::New => self.begin_peer(remote, datagram),
+            Route::Client(client) => self.visit(remote, client, datagram),
+        }
+    }
+
+    /// Makes a translator for an address, and gives it its first datagram.
+    pub(super) fn begin_peer(&mut self, remote: Remote, datagram: &[u8]) {
+        let mut peer = Peer::new(remote, self.state.now);
+        peer.device = Some(Device::new(peer.remote.gateway()));
+        let key = self.add_peer(peer);
+        self.receive_plain(key, datagram);
+    }
+
+    /// Keeps the DTLS session of an address without a translator, if it has one.
+    pub(super) fn keep_session(&mut self, remote: Remote) {
+        if remote.dtls.is_some() {
+            self.add_peer(Peer::new(remote, self.state.now));
+        }
+    }
+
+    pub(super) fn transmit(&mut self, to: Sender, datagram: &[u8]) {
+        self.sink().transmit(to, datagram);
+    }
+
+    pub(super) fn count_for(&mut self, sender: Sender, counter: Counter) {
+        self.sink().count(sender, counter, 1);
+    }
+
+    fn sink(&mut self) -> Sink<'_> {
+        Sink {
+            driver: &mut self.driver,
+            listening: &self.listening,
+            waiting: &mut self.state.gateways.waiting,
+            turns: self.mailbox.turns(),
+        }
+    }
+}

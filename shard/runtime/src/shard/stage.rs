@@ -1,0 +1,74 @@
+//! MQTT for connections with layers, kept until the end of the turn.
+
+use core::ops::Range;
+
+use shard_engine::ConnectionKey;
+
+use super::{Shard, State};
+
+impl Shard {
+    /// Keeps packets that the engine has encoded for the end of the turn, when all that the connection is sent
+    /// leaves as one message.
+    pub(super) fn stage_packets(
+        &mut self,
+        connection: ConnectionKey,
+        range: Range<usize>,
+        packet_id: Option<(usize, [u8; 2])>,
+    ) {
+        let State {
+            transports,
+            clients,
+            gateways,
+            out,
+            spare,
+            ..
+        } = &mut self.state;
+        let bytes = &out.bytes[range];
+        let is_first = if let Some(transport) = transports.get_mut(connection) {
+            if let Some(stream) = &mut transport.gateway {
+                stream.device.stage(bytes, packet_id, spare)
+            } else {
+                let is_first = !transport.has_staged();
+                transport.stage(bytes, packet_id, spare);
+                is_first
+            }
+        } else if let Some(client) = clients.get_mut(connection) {
+            let is_first = client.outgoing.is_empty();
+            let place = client.outgoing.push(bytes, spare);
+            if let Some((at, id)) = packet_id {
+                client.outgoing.patch(place + at, id);
+            }
+            is_first
+        } else {
+            gateways.stage(connection, bytes, packet_id, spare)
+        };
+        if is_first {
+            self.state.staged.push(connection);
+        }
+    }
+
+    /// The same for a payload.
+    pub(super) fn stage_payload(&mut self, connection: ConnectionKey, payload: &[u8]) {
+        let state = &mut self.state;
+        let is_first = if let Some(transport) = state.transports.get_mut(connection) {
+            if let Some(stream) = &mut transport.gateway {
+                stream.device.stage(payload, None, &mut state.spare)
+            } else {
+                let is_first = !transport.has_staged();
+                transport.stage(payload, None, &mut state.spare);
+                is_first
+            }
+        } else if let Some(client) = state.clients.get_mut(connection) {
+            let is_first = client.outgoing.is_empty();
+            client.outgoing.push(payload, &mut state.spare);
+            is_first
+        } else {
+            state
+                .gateways
+                .stage(connection, payload, None, &mut state.spare)
+        };
+        if is_first {
+            self.state.staged.push(connection);
+        }
+    }
+}
