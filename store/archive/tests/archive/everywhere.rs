@@ -129,7 +129,7 @@ fn what_is_no_archive_of_this_version_is_told_as_such() {
         read(&bytes, &mut |_| ()).map(|_| ())
     };
     assert_eq!(changed(0, b'X'), Err(ArchiveError::Magic));
-    assert_eq!(changed(11, 3), Err(ArchiveError::Version { version: 3 }));
+    assert_eq!(changed(11, 4), Err(ArchiveError::Version { version: 4 }));
     let newer = FormatError::Newer { found: 9 };
     assert_eq!(changed(15, 9), Err(ArchiveError::Store(newer)));
 }
