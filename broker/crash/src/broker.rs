@@ -30,6 +30,8 @@ pub(crate) struct Launch {
     pub(crate) folder: PathBuf,
     pub(crate) shards: u32,
     pub(crate) durability: Durability,
+    /// More of its configuration.
+    pub(crate) more: String,
     /// Where its calls are recorded, if they are.
     pub(crate) recording: Option<PathBuf>,
 }
@@ -96,9 +98,10 @@ impl Launch {
         format!(
             "listeners.tcp.default.bind = \"127.0.0.1:{port}\"\napi.enable = false\n\
              node.data_dir = \"{}\"\nnode.shards = {}\n\
-             store.memory_bytes = 8MB\n{durability}",
+             store.memory_bytes = 8MB\n{durability}{}",
             self.data().display(),
-            self.shards
+            self.shards,
+            self.more
         )
     }
 }

@@ -29,6 +29,7 @@ mod recording;
 mod round;
 mod settings;
 mod stage;
+mod target;
 mod told;
 
 pub use cluster::{ClusterSettings, play_cluster};

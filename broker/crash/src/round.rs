@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::audit::{audit, missing, tell};
+use crate::audit::{Violation, Wrong, audit, missing, tell};
 use crate::broker::{Broker, Launch};
 use crate::cast::cast;
 use crate::chance::Chance;
@@ -14,6 +14,7 @@ use crate::look::Look;
 use crate::part::{Mode, Part};
 use crate::power::{Cut, Ledger, cut};
 use crate::stage::{QUIET, Stage};
+use crate::target::{self, Target};
 use crate::{Ending, Outcome, Settings, recording};
 
 /// What publishers may need to finish what they began.
@@ -43,6 +44,8 @@ struct Round<'a> {
     /// Whether it was being synced then.
     was_syncing: bool,
     looks: usize,
+    /// The server behind the bridge, if there is one, and the seed that its payloads carry.
+    target: Option<(Target, u64)>,
 }
 
 /// Plays the round of `seed`.
@@ -55,9 +58,18 @@ pub fn play(settings: &Settings, seed: u64) -> Result<Outcome, String> {
     let folder = tempfile::Builder::new().prefix("skein-crash-").tempdir();
     let folder = folder.map_err(|error| format!("make a folder: {error}"))?;
     let mut round = Round::new(settings, seed, folder.path().to_owned());
+    if settings.has_bridge {
+        let target =
+            Target::start().map_err(|error| format!("start the bridge's target: {error}"))?;
+        round.launch.more = target.config();
+        round.target = Some((target, seed));
+    }
     let played = round.play();
     let history = &round.stage.log.history;
-    let violations = played.as_ref().map(|()| audit(history)).unwrap_or_default();
+    let violations = played
+        .as_ref()
+        .map(|()| [audit(history), round.bridge_violations()].concat());
+    let violations = violations.unwrap_or_default();
     let mut told = violations.len();
     let log = fs::read_to_string(round.launch.log()).unwrap_or_default();
     let alarms: Vec<_> = log.lines().filter(|line| is_alarm(line)).collect();
@@ -101,6 +113,7 @@ impl<'a> Round<'a> {
             folder,
             shards: 1,
             durability: settings.durability,
+            more: String::new(),
         };
         let stage = Stage {
             log,
@@ -120,6 +133,7 @@ impl<'a> Round<'a> {
             unsynced_since: None,
             was_syncing: false,
             looks: 0,
+            target: None,
         }
     }
 
@@ -167,6 +181,10 @@ impl<'a> Round<'a> {
     fn begin(&mut self, life: usize, broker: &Broker) {
         self.stage.addresses = vec![broker.address];
         self.stage.life = life;
+        if let Some((target, _)) = &self.target {
+            // An outage, a backlog that drains, another outage.
+            target.set_up(life % 2 == 1);
+        }
         let shards = self.launch.shards;
         self.stage.log.note(Event::Started { shards });
     }
@@ -314,7 +332,28 @@ impl<'a> Round<'a> {
             quiet > LOST_AFTER || quiet > QUIET && missing(&stage.log.history).is_empty()
         })?;
         self.stage.mode = Mode::Pause;
+        if let Some((target, _)) = &self.target {
+            target.set_up(true);
+        }
+        let until = Instant::now() + FINISH_WITHIN;
+        while Instant::now() < until
+            && self
+                .bridge_violations()
+                .iter()
+                .any(|it| it.wrong == Wrong::Lost)
+        {
+            self.go_on(broker, QUIET, |_| false)?;
+        }
         self.look(broker)
+    }
+
+    fn bridge_violations(&self) -> Vec<Violation> {
+        let history = &self.stage.log.history;
+        self.target
+            .as_ref()
+            .map_or_else(Vec::new, |(server, seed)| {
+                target::audit(history, &server.arrivals(*seed))
+            })
     }
 
     /// New clients look at all retained messages, while nobody else does anything.

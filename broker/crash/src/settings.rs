@@ -48,6 +48,8 @@ pub struct Settings {
     pub ending: Ending,
     /// When it syncs.
     pub durability: Durability,
+    /// Whether a rule sends messages through a bridge to a server that is down in some lives.
+    pub has_bridge: bool,
 }
 
 impl Settings {

@@ -25,11 +25,16 @@ fn first_seed() -> u64 {
 
 /// Plays the round of a seed.
 fn round(ending: Ending, durability: Durability, seed: u64) -> Outcome {
+    round_with(ending, durability, seed, false)
+}
+
+fn round_with(ending: Ending, durability: Durability, seed: u64, has_bridge: bool) -> Outcome {
     let binary = std::env::var_os("SKEIN_BIN").map(PathBuf::from);
     let settings = Settings {
         binary: binary.expect("SKEIN_BIN names the binary `skein`"),
         ending,
         durability,
+        has_bridge,
     };
     println!("{ending:?}, {durability:?}, CRASH_SEED={seed}");
     let outcome = play(&settings, seed).unwrap_or_else(|error| panic!("{error}"));
@@ -64,6 +69,16 @@ fn nothing_acknowledged_is_lost_when_the_broker_is_killed() {
 #[test]
 fn nothing_acknowledged_is_lost_when_the_power_fails() {
     keeps_through_power_losses(Durability::Strict);
+}
+
+#[test]
+fn a_bridge_loses_nothing_through_outages_kills_and_power_failures() {
+    let (first, count) = (first_seed(), number("CRASH_ROUNDS").unwrap_or(3));
+    for ending in [Ending::Kill, Ending::PowerLoss] {
+        let outcomes =
+            (first..first + count).map(|seed| round_with(ending, Durability::Strict, seed, true));
+        assert_kept(&outcomes.collect::<Vec<_>>());
+    }
 }
 
 fn keeps_through_power_losses(durability: Durability) {

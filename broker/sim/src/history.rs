@@ -231,6 +231,8 @@ pub(crate) struct History {
     pub(crate) drops: BTreeMap<ClientNumber, u64>,
     /// Others, of which it is not known whose they were.
     pub(crate) drops_untold: u64,
+    /// The entries of the rules' buffer, if there is no store.
+    pub(crate) buffered: Vec<Box<[u8]>>,
     /// When nothing went wrong any more, and everybody was connected again.
     pub(crate) calm: Option<Seq>,
 }

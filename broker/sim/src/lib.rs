@@ -25,6 +25,7 @@ mod plan;
 mod process;
 mod property;
 mod rings;
+mod rules;
 mod run;
 mod stats;
 mod storage;

@@ -112,6 +112,10 @@ impl Plan {
         store_settings(store.as_ref(), &mut settings);
         if defect.is_none() {
             vary_queues(seed, &mut settings.mqtt.queue);
+            // Only some runs, since rules keep messages off the fast paths.
+            if seed % 5 == 1 {
+                settings.rules = crate::rules::chain();
+            }
         }
         settings.overload = Some(OverloadSettings {
             delay_max: Duration::from_millis(100),

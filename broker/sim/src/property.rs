@@ -11,6 +11,7 @@ mod ordered;
 mod retained;
 mod returned;
 mod shared;
+mod tapped;
 mod unasked;
 mod wills;
 
@@ -18,6 +19,7 @@ use shard_engine::Counters;
 
 pub(crate) use self::entries::check as check_entries;
 pub(crate) use self::retained::check as check_retained;
+pub(crate) use self::tapped::check as check_tapped;
 use crate::history::History;
 use crate::outside::Outside;
 use crate::violation::Violation;

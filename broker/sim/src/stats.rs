@@ -64,6 +64,8 @@ stats! {
     retained,
     /// Messages that should have been delivered, and that the properties looked for.
     owed,
+    /// Messages that rules should have seen, and that the properties looked for.
+    tapped,
     /// Processes that were killed.
     killed,
     /// Processes that lost their power.

@@ -100,6 +100,8 @@ impl World {
         let counters = self.counters()?;
         let owed = crate::property::check(&self.outside.history, &self.outside, &counters)?;
         self.outside.stats.owed = owed;
+        self.outside.stats.tapped =
+            crate::property::check_tapped(&self.outside.history, &self.outside)?;
         Ok(())
     }
 

@@ -23,6 +23,8 @@
 //! | `--batch N` | 1 | packets of a publisher that come at once |
 //! | `--stored 0\|1` | 0 | 1: sessions outlive connections, in a store that takes no time |
 //! | `--remembered 0\|1` | 0 | 1: others have said who may publish, and that is remembered |
+//! | `--rules N` | 0 | rules that read a field of each message, which is JSON then, and let none pass |
+//! | `--other-rules N` | 0 | rules for other topics |
 //! | `--plant 1\|2` | 0 | waste for each message: 1 an allocation, 2 a loop; the gate must notice |
 
 #![allow(
@@ -69,6 +71,8 @@ fn main() {
             ("--subscribers", _) => settings.subscribers = value.max(1),
             ("--stored", _) => settings.stored = value == 1,
             ("--remembered", _) => settings.remembered = value == 1,
+            ("--rules", _) => settings.rules = value,
+            ("--other-rules", _) => settings.other_rules = value,
             ("--batch", _) => settings.batch = value.max(1),
             _ => unreachable!("{USAGE}"),
         }

@@ -20,6 +20,21 @@ fn a_qos_0_publish_to_one_subscriber_of_the_same_shard_allocates_nothing() {
     }
 }
 
+#[test]
+fn rules_that_let_nothing_pass_allocate_nothing() {
+    let mut lane = Lane::new(LaneSettings {
+        rules: 10,
+        ..LaneSettings::new(Version::V5, 1)
+    });
+    lane.run(100);
+    let counted = measure(|| lane.run(1_000));
+    assert_eq!(
+        (lane.delivered(), counted.count_total),
+        (1_100, 0),
+        "{counted:?}"
+    );
+}
+
 /// A message that goes to another shard is copied once, whatever its receivers there.
 #[test]
 fn a_publish_to_another_shard_allocates_the_message_and_nothing_else() {

@@ -43,6 +43,7 @@ mod rates;
 mod real_clients;
 mod reviewing;
 mod rights;
+mod rules;
 mod runs;
 mod sessions;
 mod sharing;

@@ -85,6 +85,8 @@ mod repeating;
 mod reviewing;
 #[path = "engine/rights.rs"]
 mod rights;
+#[path = "engine/rules.rs"]
+mod rules;
 #[path = "engine/runs.rs"]
 mod runs;
 #[path = "engine/sessions.rs"]

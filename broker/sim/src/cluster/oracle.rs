@@ -10,6 +10,7 @@
 //! | `retained` | every node has the same retained messages, one that was published on each topic |
 //! | `shared` | a message for a shared subscription reaches one of its members at least, and in the end one only |
 //! | `single` | each client has one session and one connection in the whole cluster |
+//! | `tapped` | in the end a rule sees each message once in the whole cluster |
 //!
 //! A client that has to begin anew may miss what was published between the fault and its new session. So may groups that it is a
 //! member of; and until all see each other, if it changes its node while just two nodes do not. After the loss of a node nothing
@@ -18,12 +19,12 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use shard_engine::Gauges;
+use shard_engine::{Gauges, RuleCount};
 use wire_message::Qos;
 
 use super::node::Node;
 use super::person::Person;
-use super::world::World;
+use super::world::{COUNTED, World};
 use crate::violation::{Checked, ensure};
 
 /// Whether a filter of the simulation wants a topic.
@@ -203,6 +204,24 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// Messages that the rule has seen on all nodes.
+    pub(super) fn tapped(&self) -> u64 {
+        self.rules.entries()[0].counters.total(RuleCount::Passed)
+    }
+
+    /// `before` is [`Self::tapped`] before the probes.
+    pub(super) fn check_tapped(&self, before: u64) -> Checked {
+        let probes = &self.messages[self.probed_from.unwrap_or_default()..];
+        let sent = probes
+            .iter()
+            .filter(|message| message.topic == COUNTED)
+            .count();
+        let seen = self.tapped() - before;
+        ensure(seen == sent as u64, "tapped", || {
+            format!("the rule saw {seen} of {sent} messages")
+        })
     }
 
     pub(super) fn check_retained(&self, readers: &[Person]) -> Checked {

@@ -343,6 +343,7 @@ impl World {
         self.wait("all clients are served in the end", Self::is_served)?;
         self.wait("each client has one session in the end", Self::is_single)?;
         self.probed_from = Some(self.messages.len());
+        let tapped = self.tapped();
         for round in 0..20 {
             for number in 0..self.persons.len() {
                 let topic = format!("t/{}", round % TOPICS);
@@ -353,6 +354,7 @@ impl World {
         }
         self.go_on(Duration::from_secs(2), false);
         self.check_probes()?;
+        self.check_tapped(tapped)?;
         self.check_shares()
     }
 

@@ -2,9 +2,10 @@
 
 use core::time::Duration;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use cluster_link::Peer;
-use shard_engine::{Counters, Entry, Origin, Outlet, Placed, Settings};
+use shard_engine::{Counters, Entry, Origin, Outlet, Placed, RuleSet, Settings};
 use store_memory::{Disk, Rng};
 use store_model::{UnixMillis, WallClock};
 use wire_message::{Instant, Qos, ShardId};
@@ -18,6 +19,9 @@ use super::node::{Known, News, Node, id};
 use super::person::Person;
 use super::plan::{ClusterDefect, ClusterPlan, Fault};
 use crate::trace::Trace;
+
+/// The topic that a rule selects.
+pub(super) const COUNTED: &str = "t/0";
 
 /// How often nodes compare what they know of each other.
 const COMPARE: Duration = Duration::from_secs(30);
@@ -79,6 +83,8 @@ pub(super) struct World {
     pub(super) lost: Option<Loss>,
     /// The first of the messages by which all is tried in the end.
     pub(super) probed_from: Option<usize>,
+    /// The rules of all nodes, which count the messages of one topic together.
+    pub(super) rules: Arc<RuleSet>,
     pub(super) lines: usize,
     compared_at: Instant,
     pub(super) trace: Trace,
@@ -106,6 +112,7 @@ impl World {
             blind: Vec::new(),
             lost: None,
             probed_from: None,
+            rules: crate::rules::counting(COUNTED),
             lines: 0,
             compared_at: now,
             trace: Trace::new(true),
@@ -131,7 +138,10 @@ impl World {
         if self.plan.defect == Some(ClusterDefect::DiskLost) {
             disk = Disk::new();
         }
-        let mut settings = Settings::default();
+        let mut settings = Settings {
+            rules: Arc::clone(&self.rules),
+            ..Settings::default()
+        };
         if self.plan.seed.is_multiple_of(3) {
             // Queues of connected clients continue on the disk after a few messages.
             settings.mqtt.queue.spill_bytes = 200;

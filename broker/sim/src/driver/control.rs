@@ -1,6 +1,6 @@
 //! The control side: it answers questions late, allows everything, and keeps the rest.
 
-use shard_engine::{ControlInput, ControlOutput, Grant, Input, Permission};
+use shard_engine::{ControlInput, ControlOutput, Grant, Input, Permission, RuleReport};
 use wire_message::Instant;
 
 use super::Driver;
@@ -36,6 +36,9 @@ impl Driver {
                     verdicts,
                     lasts: outside.plan.control_delay,
                 }
+            }
+            ControlOutput::Rule(RuleReport::Append(append)) => {
+                return outside.history.buffered.push(append.output);
             }
             // Nobody is watched.
             ControlOutput::Denied(_)

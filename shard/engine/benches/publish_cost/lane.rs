@@ -2,6 +2,7 @@
 
 mod crowd;
 mod link;
+mod rules;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -46,6 +47,10 @@ pub(crate) struct LaneSettings {
     pub(crate) stored: bool,
     /// Whether others say who may do what, once for all messages.
     pub(crate) remembered: bool,
+    /// Rules that read each message and let none pass.
+    pub(crate) rules: usize,
+    /// Rules for other topics.
+    pub(crate) other_rules: usize,
 }
 
 impl LaneSettings {
@@ -62,6 +67,8 @@ impl LaneSettings {
             batch: 1,
             stored: false,
             remembered: false,
+            rules: 0,
+            other_rules: 0,
         }
     }
 }
@@ -112,6 +119,7 @@ impl Lane {
                 connecting: false,
                 acting: settings.remembered,
             }),
+            rules: rules::rule_set(settings.rules, settings.other_rules),
             ..Settings::default()
         });
         let shards = settings.shards;
@@ -149,26 +157,31 @@ impl Lane {
             greeted: 0,
         };
         lane.meet();
+        lane.add_clients();
+        lane
+    }
+
+    fn add_clients(&mut self) {
+        let (settings, shards) = (self.settings, self.settings.shards);
         let several = settings.publishers > 1;
         for number in 0..settings.subscribers {
-            let client = lane.connect(shards - 1, &format!("s{number}-"));
+            let client = self.connect(shards - 1, &format!("s{number}-"));
             let filter = if several {
                 "site/plant7/+/t1"
             } else {
                 "site/plant7/line3/t1"
             };
-            lane.subscribe(client, filter);
+            self.subscribe(client, filter);
         }
         for number in 0..settings.publishers {
-            let client = lane.connect(0, &format!("p{number}-"));
+            let client = self.connect(0, &format!("p{number}-"));
             let topic = if several {
                 format!("site/plant7/line{number}/t1")
             } else {
                 "site/plant7/line3/t1".into()
             };
-            lane.add_publisher(client, &topic);
+            self.add_publisher(client, &topic);
         }
-        lane
     }
 
     /// Publishes `messages` times, by one publisher after the other; every batch is delivered, and
@@ -385,7 +398,12 @@ impl Lane {
     }
 
     fn add_publisher(&mut self, client: usize, topic: &str) {
-        let mut publish = Publish::new(TopicRef::new(topic).expect("valid"), &PAYLOAD);
+        let payload = if self.settings.rules > 0 {
+            rules::PAYLOAD
+        } else {
+            &PAYLOAD
+        };
+        let mut publish = Publish::new(TopicRef::new(topic).expect("valid"), payload);
         publish.qos = self.settings.qos;
         if publish.qos != Qos::AtMostOnce {
             publish.packet_id = PacketId::new(1);

@@ -1,0 +1,68 @@
+//! Rules see each message once, and what they make of an acknowledged one is as durable as the message.
+//!
+//! Exception: after a restart, a message that its publisher repeats is seen again, also at QoS 2.
+
+use core::ops::ControlFlow;
+use std::collections::BTreeMap;
+
+use shard_rules::{Environment, Scratch, Template};
+use store_model::{BufferKey, Number, walk_buffer};
+use wire_message::Qos;
+
+use crate::history::{History, PublishId, number_in};
+use crate::outside::Outside;
+use crate::rules::BUFFER;
+use crate::violation::{Violation, ensure};
+
+/// How often each message is in the buffer.
+fn buffered(outside: &Outside) -> BTreeMap<PublishId, usize> {
+    let (mut scratch, environment) = (Scratch::new([1; 32]), Environment::default());
+    let template = Template::compile("${payload}").expect("it is valid");
+    let mut counts = BTreeMap::new();
+    let mut count = |output: &[u8]| {
+        let output = scratch
+            .restore(output, &environment)
+            .expect("a rule wrote it");
+        if let Some(id) = number_in(template.render(&output).expect("it is short")) {
+            *counts.entry(id).or_default() += 1;
+        }
+    };
+    outside
+        .history
+        .buffered
+        .iter()
+        .for_each(|output| count(output));
+    if let Some(storage) = &outside.storage {
+        let start = BufferKey {
+            action: BUFFER,
+            position: Number(0),
+        };
+        _ = walk_buffer(storage.image(), start, &mut |_, entry| {
+            count(entry.expect("nothing damages it").output);
+            ControlFlow::Continue(())
+        });
+    }
+    counts
+}
+
+/// Checks the property if the run has rules, and returns how many messages it looked for.
+pub(crate) fn check(history: &History, outside: &Outside) -> Result<u64, Violation> {
+    if outside.plan.settings.rules.entries().is_empty() {
+        return Ok(0);
+    }
+    let (counts, mut owed) = (buffered(outside), 0);
+    for (number, message) in history.published.iter().enumerate() {
+        let id = PublishId(number);
+        let is_promised = message.qos != Qos::AtMostOnce || outside.storage.is_none();
+        let is_due = message.delay_s.is_none() && message.payload_bytes > 0;
+        let least = usize::from(is_promised && is_due && message.is_certain());
+        let most = history.copies(id)
+            + history.starts_since(message.first_sent()) * message.transmissions.len().max(1);
+        let count = counts.get(&id).copied().unwrap_or(0);
+        ensure((least..=most).contains(&count), "tapped", || {
+            format!("rules saw {id:?} {count} times instead of {least} to {most}: {message:?}")
+        })?;
+        owed += least as u64;
+    }
+    Ok(owed)
+}
