@@ -144,7 +144,7 @@ pub(crate) fn run(options: &HandshakesOptions) -> Result<ExitCode> {
 }
 
 /// Does something, and has what it starts stay at the last processor: the load comes from the first.
-fn on_last_processor<T: Send>(start: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+pub(crate) fn on_last_processor<T: Send>(start: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     let last = available_cores().pop().context("there is a processor")?;
     thread::scope(|scope| {
         let started = scope.spawn(move || {

@@ -34,6 +34,7 @@ mod metrics;
 mod process;
 mod relay;
 mod rest;
+mod rules;
 mod scale;
 mod start;
 mod statistics;
@@ -66,6 +67,7 @@ enum Command {
     /// Describes this machine as reports do
     Machine,
     Relay(relay::RelayOptions),
+    Rules(rules::RulesOptions),
     Scale(scale::ScaleOptions),
     Start(start::StartOptions),
 }
@@ -95,6 +97,7 @@ fn run(command: &Command) -> Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
         Command::Relay(options) => relay::run(options),
+        Command::Rules(options) => rules::run(options),
         Command::Scale(options) => scale::run(options),
         Command::Start(options) => start::run(options),
     }

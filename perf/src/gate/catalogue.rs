@@ -70,6 +70,7 @@ pub(crate) fn sources() -> Vec<Source> {
     sources.extend(cluster());
     sources.extend(rules());
     sources.extend(engine());
+    sources.extend(rule_engine());
     sources.extend(forwarding());
     sources.extend(quic());
     sources.extend(dormant());
@@ -137,6 +138,19 @@ fn rules() -> Vec<Source> {
                 &["--remembered", "1", "--messages"],
             ),
         ),
+    ]
+}
+
+/// To be compared with `publish-qos0`.
+fn rule_engine() -> Vec<Source> {
+    let source = |name, arguments| marked(counted(name, "message", ENGINE, arguments));
+    vec![
+        source(
+            "publish-beside-10000-rules",
+            &["--other-rules", "10000", "--messages"],
+        ),
+        source("publish-through-1-rule", &["--rules", "1", "--messages"]),
+        source("publish-through-10-rules", &["--rules", "10", "--messages"]),
     ]
 }
 
