@@ -1,5 +1,8 @@
 //! From the configuration to the gateways of listeners.
 
+mod coap;
+mod lwm2m;
+mod mqtt_sn;
 mod stomp;
 
 use anyhow::anyhow;
@@ -18,6 +21,9 @@ pub(crate) fn transport(
     let kind = &GATEWAYS[config.number];
     let protocol = match &config.protocol {
         ProtocolConfig::Stomp(config) => stomp::gateway(config),
+        ProtocolConfig::MqttSn(config) => mqtt_sn::gateway(config),
+        ProtocolConfig::Coap(config) => coap::gateway(config),
+        ProtocolConfig::Lwm2m(config) => lwm2m::gateway(config),
     };
     Ok(GatewayTransport {
         protocol: protocol.map_err(|why| anyhow!("`gateway.{}`: {why}", kind.name))?,

@@ -1,9 +1,15 @@
 //! `gateway`: protocols other than MQTT, each with its own listeners and authenticators.
 
+mod coap;
+mod lwm2m;
+mod mqtt_sn;
 mod stomp;
 
 use std::collections::BTreeMap;
 
+pub use coap::{BlockwiseConfig, CoapConfig};
+pub use lwm2m::{BootstrapConfig, Lwm2mConfig, Lwm2mTopicConfig, Lwm2mTopicsConfig};
+pub use mqtt_sn::{MqttSnConfig, PredefinedTopicConfig};
 pub use stomp::{StompConfig, StompFrameConfig};
 
 use super::listeners::section as read_section;
@@ -22,18 +28,53 @@ type Fields = BTreeMap<String, Node>;
 pub enum ProtocolConfig {
     /// STOMP.
     Stomp(StompConfig),
+    /// MQTT-SN.
+    MqttSn(MqttSnConfig),
+    /// CoAP.
+    Coap(CoapConfig),
+    /// `LwM2M`.
+    Lwm2m(Box<Lwm2mConfig>),
 }
 
 /// All gateways. The index of each is its number, under which shards count for it.
-pub const GATEWAYS: &[GatewayKind] = &[GatewayKind {
-    name: "stomp",
-    protocol_name: "STOMP",
-    is_datagram: false,
-    port: 61613,
-    mountpoint: "",
-    keys: <StompConfig as Section>::keys,
-    read: |fields, reading| ProtocolConfig::Stomp(Section::read(fields, reading)),
-}];
+pub const GATEWAYS: &[GatewayKind] = &[
+    GatewayKind {
+        name: "stomp",
+        protocol_name: "STOMP",
+        is_datagram: false,
+        port: 61613,
+        mountpoint: "",
+        keys: <StompConfig as Section>::keys,
+        read: |fields, reading| ProtocolConfig::Stomp(Section::read(fields, reading)),
+    },
+    GatewayKind {
+        name: "mqttsn",
+        protocol_name: "MQTT-SN",
+        is_datagram: true,
+        port: 1884,
+        mountpoint: "",
+        keys: <MqttSnConfig as Section>::keys,
+        read: |fields, reading| ProtocolConfig::MqttSn(Section::read(fields, reading)),
+    },
+    GatewayKind {
+        name: "coap",
+        protocol_name: "CoAP",
+        is_datagram: true,
+        port: 5683,
+        mountpoint: "",
+        keys: <CoapConfig as Section>::keys,
+        read: |fields, reading| ProtocolConfig::Coap(Section::read(fields, reading)),
+    },
+    GatewayKind {
+        name: "lwm2m",
+        protocol_name: "LwM2M",
+        is_datagram: true,
+        port: 5783,
+        mountpoint: "lwm2m/${endpoint_name}/",
+        keys: <Lwm2mConfig as Section>::keys,
+        read: |fields, reading| ProtocolConfig::Lwm2m(Box::new(Section::read(fields, reading))),
+    },
+];
 
 /// A protocol for which there is a gateway.
 #[derive(Debug)]

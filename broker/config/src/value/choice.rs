@@ -49,8 +49,10 @@ macro_rules! choice {
 
 // Declared below the macro, which it uses.
 mod backend;
+mod gateway;
 
 pub use backend::{HttpMethod, LdapMethod, RedisType};
+pub use gateway::{CoapQos, NotifyType, UpdateCondition, ValidateAddress};
 
 choice! {
     /// Which clients need not say who they are.
