@@ -2,15 +2,16 @@
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Uri};
 use broker_access::BannedBy;
 use broker_control::{Ban, BanError, Desk};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use store_model::UnixMillis;
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::audit::{About, Names};
-use crate::input::{Body, Named};
+use crate::input::{Body, Named, Parameters};
+use crate::listing::{PageMeta, Span, page_of};
 use crate::problem::{ErrorCode, Problem};
 use crate::time;
 
@@ -26,11 +27,19 @@ pub(crate) struct BanView {
     by: String,
     /// Who
     who: String,
-    /// When it ends, such as `2027-01-31T12:00:00Z`; missing, or `infinity`: never
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// When it ends, such as `2027-01-31T12:00:00Z`, or a number of seconds or milliseconds since 1970; missing, or `infinity`: never
+    #[serde(
+        default,
+        deserialize_with = "time_text",
+        skip_serializing_if = "Option::is_none"
+    )]
     until: Option<String>,
     /// Since when; missing: from now on
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(
+        default,
+        deserialize_with = "time_text",
+        skip_serializing_if = "Option::is_none"
+    )]
     at: Option<String>,
     /// Who wanted it
     #[serde(default, rename = "by")]
@@ -38,6 +47,74 @@ pub(crate) struct BanView {
     /// Why
     #[serde(default)]
     reason: String,
+}
+
+/// A number below this counts seconds, as in EMQX: as milliseconds it would lie before 1974.
+const SECONDS_MAX: u64 = 100_000_000_000;
+
+/// A time as text; a number becomes milliseconds.
+fn time_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected a time as text, or seconds since 1970")]
+    enum Time {
+        Number(u64),
+        Text(String),
+    }
+    Ok(Option::deserialize(deserializer)?.map(|time| match time {
+        Time::Number(seconds) if seconds < SECONDS_MAX => (seconds * 1000).to_string(),
+        Time::Number(millis) => millis.to_string(),
+        Time::Text(text) => text,
+    }))
+}
+
+/// Which bans are wanted. Everything that is given has to hold.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct BansQuery {
+    /// Which page, from 1. Without this and `limit`, all bans are on one page
+    #[param(minimum = 1)]
+    page: Option<u32>,
+    /// Rows of a page
+    #[param(minimum = 1, maximum = 10_000)]
+    limit: Option<usize>,
+    /// The ban of this client ID
+    clientid: Option<String>,
+    /// The ban of this user name
+    username: Option<String>,
+    /// The ban of this address
+    peerhost: Option<String>,
+    /// Bans of client IDs, or of patterns for them, that contain this
+    like_clientid: Option<String>,
+    /// The same for user names
+    like_username: Option<String>,
+    /// The same for addresses
+    like_peerhost: Option<String>,
+    /// The same for networks
+    like_peerhost_net: Option<String>,
+}
+
+impl BansQuery {
+    fn matches(&self, ban: &Ban) -> bool {
+        let (kind, who) = (ban.by.name(), &*ban.who);
+        let exact = [
+            ("clientid", &self.clientid),
+            ("username", &self.username),
+            ("peerhost", &self.peerhost),
+        ];
+        let parts = [
+            ("clientid", &self.like_clientid),
+            ("username", &self.like_username),
+            ("peerhost", &self.like_peerhost),
+            ("peerhost_net", &self.like_peerhost_net),
+        ];
+        let has_part = |of, part: &str| kind.trim_end_matches("_re") == of && who.contains(part);
+        exact
+            .into_iter()
+            .all(|(of, text)| text.as_ref().is_none_or(|text| kind == of && who == text))
+            && parts
+                .into_iter()
+                .all(|(of, part)| part.as_ref().is_none_or(|part| has_part(of, part)))
+    }
 }
 
 impl About for BanView {
@@ -56,6 +133,7 @@ impl About for BanView {
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Bans {
     data: Vec<BanView>,
+    meta: PageMeta,
 }
 
 /// What has come of many bans
@@ -115,12 +193,40 @@ impl From<BanError> for Problem {
 /// List bans that operators have made here
 ///
 /// Those of the file that `banned.file` names are not among them.
-#[utoipa::path(get, path = "/banned", tag = "Bans", responses((status = 200, body = Bans)))]
-pub(crate) async fn list_bans(State(desk): State<Desk>) -> Json<Bans> {
-    let bans = desk.bans(time::now()).into_iter();
-    Json(Bans {
-        data: bans.map(BanView::from).collect(),
-    })
+#[utoipa::path(get, path = "/banned", tag = "Bans", params(BansQuery), responses((status = 200, body = Bans)))]
+pub(crate) async fn list_bans(
+    State(desk): State<Desk>,
+    Parameters(query): Parameters<BansQuery>,
+) -> Result<Json<Bans>, Problem> {
+    let mut bans = desk.bans(time::now());
+    bans.retain(|ban| query.matches(ban));
+    let (bans, meta) = if query.page.is_some() || query.limit.is_some() {
+        page_of(bans, query.page, query.limit)?
+    } else {
+        let all = Span {
+            limit: bans.len().max(1),
+            page: Some(1),
+            ..Span::everything()
+        };
+        let mut meta = all.meta(None);
+        meta.count = Some(bans.len() as u64);
+        (bans, meta)
+    };
+    let data = bans.into_iter().map(BanView::from).collect();
+    Ok(Json(Bans { data, meta }))
+}
+
+/// Lift all bans that operators have made
+#[utoipa::path(delete, path = "/banned", tag = "Bans", responses((status = 204, description = "Lifted")))]
+pub(crate) async fn unban_all(State(desk): State<Desk>, uri: Uri) -> Result<StatusCode, Problem> {
+    // Somebody who adds a filter does not mean all bans.
+    if uri.query().is_some() {
+        return Err(Problem::bad_request(
+            "this lifts all bans and takes no filter",
+        ));
+    }
+    desk.unban_all().await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Ban somebody, who is disconnected if he is there

@@ -1,6 +1,7 @@
 //! Clients: who they are, what they have subscribed to, and their end.
 
-use core::net::IpAddr;
+mod query;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -8,69 +9,19 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use broker_control::Desk;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::{Map, Value};
 use shard_engine::{ClientFilter, ClientView, Finding, Inquiry, Part, SubscriptionFilter};
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::Schema;
-use utoipa::{IntoParams, PartialSchema, ToSchema};
-use wire_mqtt::Version;
+use utoipa::{PartialSchema, ToSchema};
 
-use crate::input::{Body, Named, Parameters};
+use self::query::ClientsQuery;
+use crate::input::{Body, Named};
 use crate::listing::{PageMeta, Span, done, gather};
 use crate::problem::{ErrorCode, Problem};
 use crate::subscriptions::{self, Subscription};
 use crate::{nodes, time};
-
-/// Which clients are wanted. Everything that is given has to hold.
-#[derive(Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct ClientsQuery {
-    /// Where to begin: `cursor` of the page before
-    cursor: Option<String>,
-    /// Which page, from 1. Far ones take longer than by `cursor`
-    #[param(minimum = 1)]
-    page: Option<u32>,
-    /// Rows of a page
-    #[param(minimum = 1, maximum = 10_000, default = 100)]
-    limit: Option<usize>,
-    /// The name of the node that is asked: it knows its own clients
-    node: Option<String>,
-    /// Names of fields with commas between them: rows have these only. `all`: every field
-    fields: Option<String>,
-    /// The client id
-    clientid: Option<String>,
-    /// A part of the client id
-    like_clientid: Option<String>,
-    /// The user name. Clients that are away have none
-    username: Option<String>,
-    /// A part of the user name
-    like_username: Option<String>,
-    /// Where the client is, without port
-    #[param(value_type = Option<String>)]
-    ip_address: Option<IpAddr>,
-    /// The listener it came through, such as `tcp:default`
-    listener: Option<String>,
-    /// Whether it is there
-    #[param(inline)]
-    conn_state: Option<ConnectionState>,
-    /// What it speaks: 3 is MQTT 3.1, 4 is 3.1.1, 5 is 5.0
-    #[param(minimum = 3, maximum = 5)]
-    proto_ver: Option<u8>,
-    /// Those that are there and came at this time or later, such as `2026-02-28T23:59:59Z`
-    gte_connected_at: Option<String>,
-    /// Those that are there and came at this time or earlier
-    lte_connected_at: Option<String>,
-}
-
-/// Whether a client is there.
-#[derive(Clone, Copy, Deserialize, PartialEq, Eq, ToSchema)]
-#[serde(rename_all = "lowercase")]
-enum ConnectionState {
-    Connected,
-    Disconnected,
-}
 
 /// A session and its client
 #[derive(Serialize, ToSchema)]
@@ -249,40 +200,23 @@ impl Row {
 #[utoipa::path(get, path = "/clients", tag = "Clients", params(ClientsQuery), responses((status = 200, body = ClientsPage)))]
 pub(crate) async fn list_clients(
     State(desk): State<Desk>,
-    Parameters(query): Parameters<ClientsQuery>,
+    query: ClientsQuery,
 ) -> Result<Json<ClientsPage>, Problem> {
     nodes::check(&desk, query.node.as_deref())?;
-    let span = Span::new(query.cursor.as_deref(), query.page, query.limit)?;
-    let text = |text: Option<String>| text.map(String::into_boxed_str);
-    let filter = ClientFilter {
-        client: text(query.clientid),
-        client_part: text(query.like_clientid),
-        username: text(query.username),
-        username_part: text(query.like_username),
-        address: query.ip_address,
-        listener: text(query.listener),
-        version: query.proto_ver.map(version).transpose()?,
-        connected: query
-            .conn_state
-            .map(|state| state == ConnectionState::Connected),
-        since: time::wanted("gte_connected_at", query.gte_connected_at.as_deref())?,
-        until: time::wanted("lte_connected_at", query.lte_connected_at.as_deref())?,
-    };
-    let wants_all = filter == ClientFilter::default();
-    let (views, mut meta) = gather(&desk, span, filter, Inquiry::Clients, clients).await?;
-    if wants_all {
-        meta.count = Some(desk.snapshot().await.gauges().sessions);
-    }
+    let (views, meta) = query.gather(&desk).await?;
     let node = desk.node().name;
     let row = |view| Row::new(Client::new(&node, view), query.fields.as_deref());
     let data = views.into_iter().map(row).collect();
     Ok(Json(ClientsPage { data, meta }))
 }
 
-fn version(level: u8) -> Result<Version, Problem> {
-    let versions = [Version::V31, Version::V311, Version::V5];
-    let version = versions.into_iter().find(|it| it.level() == level);
-    version.ok_or_else(|| Problem::bad_request("`proto_ver` is none of 3, 4 and 5"))
+/// List clients, under the path that EMQX has for paging by cursor
+#[utoipa::path(get, path = "/clients_v2", tag = "Clients", params(ClientsQuery), responses((status = 200, body = ClientsPage)))]
+pub(crate) async fn list_clients_v2(
+    desk: State<Desk>,
+    query: ClientsQuery,
+) -> Result<Json<ClientsPage>, Problem> {
+    list_clients(desk, query).await
 }
 
 fn clients(finding: Finding) -> Option<Part<ClientView>> {

@@ -1,6 +1,7 @@
 //! The configuration: what holds, who said so, and changes that hold at once.
 
 pub(crate) mod section;
+pub(crate) mod settings;
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use utoipa::{IntoParams, ToSchema};
 use crate::input::{Body, Parameters};
 use crate::keys::{Opened, Role};
 use crate::problem::{ErrorCode, Problem};
-use crate::time;
+use crate::{accounts, time};
 
 /// A key with the value that holds
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -118,6 +119,14 @@ pub(crate) async fn change(
     values: BTreeMap<String, Option<String>>,
     is_trial: bool,
 ) -> Result<Json<ConfigReport>, Problem> {
+    if !asker.scopes.are_all()
+        && values
+            .iter()
+            .any(|(key, value)| touches_accounts(key, value.as_deref()))
+    {
+        let message = "a key with scopes may not change users or API keys";
+        return Err(Problem::new(ErrorCode::ApiKeyNotAllow, message));
+    }
     let change = ConfigChange {
         values,
         by: asker.name.into(),
@@ -125,6 +134,41 @@ pub(crate) async fn change(
         is_trial,
     };
     report(desk.change_config(change).await)
+}
+
+/// The same for routes in EMQX's shapes, where a refused value is a bad request.
+pub(crate) async fn set(
+    desk: &Desk,
+    asker: Opened,
+    values: BTreeMap<String, Option<String>>,
+) -> Result<(), Problem> {
+    match change(desk, asker, values, false).await {
+        Err(problem) if problem.code == ErrorCode::UpdateFailed => {
+            {
+                // What is in force at once would fail before any start.
+                let cause = problem
+                    .message
+                    .strip_prefix("the broker could not start again: ");
+                let cause = cause.filter(|cause| cause.starts_with("`authorization."));
+                Err(Problem::bad_request(cause.unwrap_or(&problem.message)))
+            }
+        }
+        changed => changed.map(drop),
+    }
+}
+
+/// Whether a change could add, alter or remove a user or an API key.
+fn touches_accounts(key: &str, value: Option<&str>) -> bool {
+    let key = broker_config::Changes::key(key).unwrap_or_default();
+    [accounts::KEYS, accounts::USERS]
+        .into_iter()
+        .any(|collection| {
+            let (section, field) = collection.split_once('.').unwrap_or_default();
+            let names_field =
+                |text| broker_config::json_of(text).is_ok_and(|value| value.get(field).is_some());
+            broker_config::is_part(&key, collection)
+                || key == section && value.is_none_or(names_field)
+        })
 }
 
 /// What has changed, or why nothing has.
@@ -153,7 +197,7 @@ fn without_secrets(value: &Effective) -> Effective {
 }
 
 /// Text with what stands before the hosts of URLs, and with their queries, hidden.
-fn without_credentials(text: &str) -> String {
+pub(crate) fn without_credentials(text: &str) -> String {
     let mut parts = text.split("://");
     let mut shown = parts.next().unwrap_or_default().to_owned();
     for part in parts {

@@ -10,8 +10,11 @@ use broker_control::{Desk, metrics as exposition};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::input::Parameters;
+use crate::input::{Named, Parameters};
+use crate::nodes;
 use crate::problem::Problem;
+
+const GRAFANA_DASHBOARD: &str = include_str!("../../docs/observability/grafana-dashboard.json");
 
 /// How figures are wanted.
 #[derive(Deserialize, IntoParams)]
@@ -94,5 +97,45 @@ pub(crate) async fn stats(
 #[utoipa::path(get, path = "/prometheus/stats", tag = "Figures", responses((status = 200, body = String, content_type = "text/plain")))]
 pub(crate) async fn prometheus(State(desk): State<Desk>) -> impl IntoResponse {
     let kind = [(header::CONTENT_TYPE, exposition::CONTENT_TYPE)];
-    (kind, exposition::text(&desk.figures().await))
+    (kind, exposition::text(&desk.scrape().await))
+}
+
+/// The metrics of authenticators and ACL sources for Prometheus, under EMQX's names
+#[utoipa::path(get, path = "/prometheus/auth", tag = "Figures", responses((status = 200, body = String, content_type = "text/plain")))]
+pub(crate) async fn prometheus_auth(State(desk): State<Desk>) -> impl IntoResponse {
+    let kind = [(header::CONTENT_TYPE, exposition::CONTENT_TYPE)];
+    (kind, exposition::text(&desk.scrape_access().await))
+}
+
+/// Download a dashboard to import into Grafana
+#[utoipa::path(get, path = "/prometheus/grafana_dashboard", tag = "Figures", responses((status = 200, body = Object)))]
+pub(crate) async fn grafana_dashboard() -> impl IntoResponse {
+    let headers = [
+        (header::CONTENT_TYPE, "application/json"),
+        (
+            header::CONTENT_DISPOSITION,
+            "attachment; filename=\"skein-grafana-dashboard.json\"",
+        ),
+    ];
+    (headers, GRAFANA_DASHBOARD)
+}
+
+/// The counters of one node, as one object
+#[utoipa::path(get, path = "/nodes/{node}/metrics", tag = "Figures", params(("node" = String, Path,)), responses((status = 200, body = Figures)))]
+pub(crate) async fn node_metrics(
+    State(desk): State<Desk>,
+    Named(node): Named,
+) -> Result<Json<Figures>, Problem> {
+    nodes::check(&desk, Some(&node))?;
+    metrics(State(desk), Parameters(FiguresQuery { aggregate: true })).await
+}
+
+/// The gauges of one node, as one object
+#[utoipa::path(get, path = "/nodes/{node}/stats", tag = "Figures", params(("node" = String, Path,)), responses((status = 200, body = Figures)))]
+pub(crate) async fn node_stats(
+    State(desk): State<Desk>,
+    Named(node): Named,
+) -> Result<Json<Figures>, Problem> {
+    nodes::check(&desk, Some(&node))?;
+    stats(State(desk), Parameters(FiguresQuery { aggregate: true })).await
 }

@@ -12,15 +12,17 @@ use axum::http::uri::PathAndQuery;
 use axum::http::{HeaderMap, Method, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
-use broker_control::{Guard, Insider};
+use broker_control::{Desk, Guard, Insider};
 use broker_integration::Integration;
 use ipnet::IpNet;
 use shard_session::Rate;
 use tokio::time::Instant;
 use tracing::info;
 
+use crate::accounts::Lockout;
 use crate::audit::{Audit, AuditEntry, Names, Subjects};
 use crate::keys::{CHANCE_CHARACTERS, KeyRing, Opened, Role, name_and_secret};
+use crate::live::LiveConfig;
 use crate::pace::Pace;
 use crate::places::Places;
 use crate::problem::{ErrorCode, Problem};
@@ -39,13 +41,34 @@ const EXPORTS: [&str; 2] = [
 ];
 
 /// Where anybody is told who gets here whether the broker takes clients, and more if he has a key.
-const STATES: [&str; 2] = ["/api/v5/status", "/status"];
+const STATES: [&str; 3] = [
+    "/api/v5/load_rebalance/availability_check",
+    "/api/v5/status",
+    "/status",
+];
 
 /// Where keys are exchanged for tokens.
 const LOGIN: &str = "/api/v5/login";
 
+/// Where a one-time link is exchanged for an administrator.
+const SETUP: &str = "/api/v5/setup";
+
 /// What monitoring systems may ask without a key, if the settings say so.
 const FIGURES: &str = "/metrics";
+const SCRAPED: [&str; 3] = [
+    FIGURES,
+    "/api/v5/prometheus/auth",
+    "/api/v5/prometheus/stats",
+];
+
+/// What tells everybody who they are.
+const CURRENT_USER: &str = "/api/v5/current_user";
+
+/// What viewers may do for themselves; the handler sees to that.
+const CHANGE_PASSWORD: &str = "/api/v5/users/{username}/change_pwd";
+
+/// What only administrators may read.
+const API_KEYS: [&str; 2] = ["/api/v5/api_key", "/api/v5/api_key/{name}"];
 
 /// What everybody may ask who has a key: he ends nothing but his own token.
 const LOGOUT: &str = "/api/v5/logout";
@@ -60,6 +83,10 @@ pub struct ApiSettings {
     pub keys: KeyRing,
     /// The rules, schemas and bridges.
     pub integration: Integration,
+    /// The users and keys of the configuration, and its access lists.
+    pub live: LiveConfig,
+    /// Whether the web dashboard answers the paths that are not the API's.
+    pub serves_dashboard: bool,
     /// Bytes of a request's body. More: 413.
     pub body_bytes_max: usize,
     /// Requests with one key. More: they wait for up to a second, then 429. None: as many as come.
@@ -71,9 +98,12 @@ pub struct ApiSettings {
 }
 
 /// What decides who gets in. Clones are the same.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Door {
+    desk: Desk,
     pub(crate) keys: KeyRing,
+    pub(crate) live: LiveConfig,
+    pub(crate) lockout: Arc<Lockout>,
     pub(crate) tokens: Tokens,
     pub(crate) pace: Arc<Pace>,
     pub(crate) audit: Audit,
@@ -91,21 +121,29 @@ pub fn guard(settings: ApiSettings) -> Guard {
         let counter = TopicCounter::open(desk.clone(), folder);
         let audit = Audit::open(folder, &desk);
         let door = Door {
+            desk: desk.clone(),
             keys: settings.keys,
+            live: settings.live,
+            lockout: Arc::default(),
             tokens: Tokens::default(),
             pace: Arc::new(Pace::new(settings.request_rate)),
             audit,
             places: Places::default(),
             figures_for: settings.figures_for.into(),
         };
-        routes
+        let guarded = routes
             .merge(router::routes(desk))
             .layer(Extension(traces))
             .layer(Extension(counter))
             .layer(Extension(settings.integration))
             .layer(Extension(door.clone()))
             .layer(DefaultBodyLimit::max(settings.body_bytes_max))
-            .layer(middleware::from_fn_with_state(door, admit))
+            .layer(middleware::from_fn_with_state(door, admit));
+        if settings.serves_dashboard {
+            guarded.fallback(broker_dashboard::serve)
+        } else {
+            guarded
+        }
     })
 }
 
@@ -136,7 +174,8 @@ impl Door {
         name: &str,
         secret: &str,
     ) -> Result<Option<Opened>, Problem> {
-        let look = || self.keys.open(name, secret, time::now());
+        let stored = || self.live.accounts().keys.open(name, secret, time::now());
+        let look = || self.keys.open(name, secret, time::now()).or_else(stored);
         // What was made by chance is found by nobody who tries, and whoever has it is not to be shut out by them.
         if secret.len() >= CHANCE_CHARACTERS {
             return Ok(look());
@@ -144,12 +183,23 @@ impl Door {
         self.pace.guess(address, name, look)
     }
 
+    /// The user or key that a token stands for, with the rights that it has now.
+    fn holder(&self, token: &str) -> Option<Opened> {
+        let (accounts, now) = (self.live.accounts(), time::now());
+        match self.tokens.look_up(token, self.pace.now()) {
+            None => accounts.verify(token, now),
+            Some(user) if user.is_user => accounts.is_still(&user),
+            Some(key) => self
+                .keys
+                .is_still(&key, now)
+                .or_else(|| accounts.keys.is_still(&key, now)),
+        }
+    }
+
     /// Who comes with a request.
     fn recognise(&self, headers: &HeaderMap, address: Option<IpAddr>) -> Result<Opened, Problem> {
         if let Some(token) = bearer(headers) {
-            let opened = self.tokens.look_up(token, self.pace.now());
-            // The key may have gone, or be another by now.
-            let opened = opened.and_then(|opened| self.keys.is_still(&opened, time::now()));
+            let opened = self.holder(token);
             let message = "the token is none, or has ended: log in again";
             return opened.ok_or_else(|| Problem::new(ErrorCode::BadApiKeyOrSecret, message));
         }
@@ -177,12 +227,20 @@ async fn admit(State(door): State<Door>, mut request: Request, next: Next) -> Re
         }
         return next.run(request).await;
     }
-    if is_open(path, address, &door.figures_for) {
+    let is_public = || door.desk.is_set_to("prometheus.enable_basic_auth", "false");
+    if is_open(path, address, &door.figures_for) || SCRAPED.contains(&path) && is_public() {
         return next.run(request).await;
     }
     let opened = match door.recognise(request.headers(), address) {
         Ok(opened) => opened,
-        Err(problem) => return problem.into_response(),
+        Err(problem) => {
+            let mut response = problem.into_response();
+            if bearer(request.headers()).is_some() {
+                // A challenge would open the browser's dialog over the login page.
+                response.headers_mut().remove(header::WWW_AUTHENTICATE);
+            }
+            return response;
+        }
     };
     if let Err(problem) = door.pace.turn(&opened.name).await {
         return problem.into_response();
@@ -204,7 +262,7 @@ fn is_open(path: &str, address: Option<IpAddr>, figures_for: &[IpNet]) -> bool {
     // An address of the old kind may come as one of the new.
     let address = address.map(|address| address.to_canonical());
     let is_known = |address| figures_for.iter().any(|net| net.contains(&address));
-    path == LOGIN || path == FIGURES && address.is_some_and(is_known)
+    [LOGIN, SETUP].contains(&path) || SCRAPED.contains(&path) && address.is_some_and(is_known)
 }
 
 /// Does what is wanted, if the key is for that.
@@ -270,10 +328,11 @@ async fn change(
 
 fn allows(role: Role, method: &Method, path: &str) -> bool {
     match role {
-        _ if path == LOGOUT => true,
+        _ if path == LOGOUT || path == CURRENT_USER => true,
         Role::Administrator => true,
         Role::Publisher => *method == Method::POST && PUBLISHING.contains(&path),
-        Role::Viewer => method.is_safe() && !EXPORTS.contains(&path),
+        Role::Viewer if path == CHANGE_PASSWORD => true,
+        Role::Viewer => method.is_safe() && !EXPORTS.contains(&path) && !API_KEYS.contains(&path),
     }
 }
 
@@ -304,6 +363,9 @@ mod tests {
             (Method::PUT, "/log/level", "a"),
             (Method::GET, EXPORTS[0], "a"),
             (Method::GET, EXPORTS[1], "a"),
+            (Method::GET, API_KEYS[0], "a"),
+            (Method::GET, CURRENT_USER, "apv"),
+            (Method::POST, CHANGE_PASSWORD, "av"),
             (Method::GET, "", "av"),
         ] {
             for role in Role::ALL {

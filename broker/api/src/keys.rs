@@ -3,6 +3,8 @@
 //! Kept are hashes only. One round of SHA-256 is enough for secrets that are made by chance, as [`KeyLine::new`]
 //! does, and costs nothing for each request.
 
+mod opened;
+
 use core::fmt;
 use core::str::FromStr;
 use std::collections::BTreeMap;
@@ -14,11 +16,12 @@ use ring::digest;
 use store_model::UnixMillis;
 use subtle::ConstantTimeEq as _;
 
+pub(crate) use self::opened::Opened;
 use crate::scopes::{Scope, Scopes};
 use crate::time;
 
 /// What stands before a hash in place of a secret.
-const HASHED: &str = "sha256$";
+pub(crate) const HASHED: &str = "sha256$";
 
 /// Characters of a secret that [`KeyLine::new`] makes.
 pub(crate) const CHANCE_CHARACTERS: usize = 43;
@@ -138,6 +141,26 @@ impl KeyLine {
         };
         let name = name.into();
         Ok((Self { name, key }, secret))
+    }
+
+    /// A key of which the hash is known.
+    pub(crate) fn hashed(
+        name: &str,
+        hash: &str,
+        (role, scopes): (Role, Scopes),
+        until: Option<&str>,
+    ) -> Result<Self, KeyProblem> {
+        let key = Key {
+            hash: hash
+                .strip_prefix(HASHED)
+                .and_then(from_hex)
+                .ok_or(KeyProblem::Secret)?,
+            role,
+            scopes: suiting(role, scopes)?,
+            until: until.map(end).transpose()?,
+        };
+        let name = name.into();
+        Ok(Self { name, key })
     }
 }
 
@@ -285,12 +308,13 @@ impl Keys {
             name: name.clone(),
             role: key.role,
             scopes: key.scopes,
+            is_user: false,
             hash,
         })
     }
 
     /// Who has opened before, as the key is now, if it has the same secret and is still good.
-    fn is_still(&self, before: &Opened, now: UnixMillis) -> Option<Opened> {
+    pub(crate) fn is_still(&self, before: &Opened, now: UnixMillis) -> Option<Opened> {
         let key = self.0.get(&before.name)?;
         let is_good = key.hash == before.hash && key.until.is_none_or(|until| now < until);
         is_good.then(|| Opened {
@@ -298,24 +322,6 @@ impl Keys {
             scopes: key.scopes,
             ..before.clone()
         })
-    }
-}
-
-/// Whoever has opened with a key. It never shows what that looks like.
-#[derive(Clone)]
-pub(crate) struct Opened {
-    /// The key's name.
-    pub(crate) name: Box<str>,
-    /// What it is good for.
-    pub(crate) role: Role,
-    /// For which parts of the API.
-    pub(crate) scopes: Scopes,
-    hash: [u8; 32],
-}
-
-impl fmt::Debug for Opened {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Opened").field(&self.name).finish()
     }
 }
 
@@ -338,6 +344,15 @@ impl KeyRing {
     /// Has these be good from now on, and no others.
     pub fn replace(&self, keys: Keys) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = keys;
+    }
+
+    /// Whether a key has this name.
+    pub(crate) fn contains(&self, name: &str) -> bool {
+        self.0
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .0
+            .contains_key(name)
     }
 
     /// As [`Keys::open`].

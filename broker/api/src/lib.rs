@@ -8,7 +8,7 @@
 //! Names and shapes are those that scripts in the field use already. A field that the broker does not know is left
 //! out, never made up.
 //!
-//! Invariants: nothing here answers without a key; whatever is refused has a code of the catalogue in `problem.rs`.
+//! Invariants: nothing but health checks, login and the dashboard's files answers without a key; whatever is refused has a code of the catalogue in `problem.rs`.
 //!
 //! Start with `router.rs`, then `clients.rs`.
 
@@ -21,6 +21,8 @@
     reason = "what describes parameters writes paths out"
 )]
 
+mod access;
+mod accounts;
 mod alarms;
 mod archives;
 mod arrivals;
@@ -39,6 +41,7 @@ mod keys;
 mod lines;
 mod listeners;
 mod listing;
+mod live;
 mod login;
 mod messages;
 mod monitor;
@@ -67,9 +70,11 @@ mod why;
 mod wishes;
 mod witnesses;
 
+pub use accounts::{AccountError, Accounts};
 pub use configs::{ConfigOrigin, ConfigValue};
 pub use guard::{ApiSettings, guard};
 pub use keys::{KeyLine, KeyProblem, KeyRing, Keys, Role};
+pub use live::LiveConfig;
 pub use problem::ErrorCode;
 pub use router::document;
 pub use rules::{OwnRules, RuleRecord, is_rules_table};

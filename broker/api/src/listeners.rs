@@ -1,11 +1,13 @@
 //! Where clients connect.
 
+pub(crate) mod create;
+
 use std::collections::BTreeMap;
 
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use broker_config::{Effective, Origin};
+use broker_config::{Changes, Effective, Origin};
 use broker_control::Desk;
 use broker_control::status::has_records;
 use serde::Serialize;
@@ -34,21 +36,33 @@ pub(crate) struct Listener {
     /// Whether it is to be open
     enable: bool,
     status: ListenerStatus,
+    /// The same, by node
+    node_status: Vec<NodeListenerStatus>,
+}
+
+/// What a listener does on one node
+#[derive(Serialize, ToSchema)]
+struct NodeListenerStatus {
+    node: String,
+    status: ListenerStatus,
 }
 
 /// What a listener does
-#[derive(Serialize, ToSchema)]
+#[derive(Clone, Serialize, ToSchema)]
 struct ListenerStatus {
     running: bool,
     /// Clients that came through it and are there
     current_connections: u32,
+    /// A number, or `infinity`
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_connections: Option<Value>,
     /// For TLS over TCP, with or without WebSocket, while the listener is open
     #[serde(skip_serializing_if = "Option::is_none")]
     tls: Option<TlsMode>,
 }
 
 /// Who encrypts
-#[derive(Serialize, ToSchema)]
+#[derive(Clone, Serialize, ToSchema)]
 struct TlsMode {
     /// Who makes the records: always `broker`
     records_by: &'static str,
@@ -68,12 +82,14 @@ impl Listener {
             status: ListenerStatus {
                 running: true,
                 current_connections: listener.door.connections(),
+                max_connections: None,
                 tls: has_records(&listener).then_some(TlsMode {
                     records_by: "broker",
                     kernel_available,
                 }),
             },
             id: listener.name,
+            node_status: Vec::new(),
         }
     }
 }
@@ -104,11 +120,31 @@ fn all(desk: &Desk) -> Vec<Listener> {
             status: ListenerStatus {
                 running: false,
                 current_connections: 0,
+                max_connections: None,
                 tls: None,
             },
+            node_status: Vec::new(),
         });
     }
+    for listener in &mut all {
+        let max = setting(&config, &listener.id, "max_connections");
+        listener.status.max_connections = max.map(|text| {
+            text.parse::<u64>()
+                .map_or_else(|_| text.into(), Value::from)
+        });
+        let (node, status) = (node.name.clone(), listener.status.clone());
+        listener
+            .node_status
+            .push(NodeListenerStatus { node, status });
+    }
     all
+}
+
+/// The value in force of a listener's key, without quotes.
+pub(crate) fn setting<'a>(config: &'a [Effective], id: &str, name: &str) -> Option<&'a str> {
+    let path = Changes::key(&format!("{}.{name}", key(id).ok()?))?;
+    let value = config.iter().find(|value| value.path == path)?;
+    Some(value.text.trim_matches('"'))
 }
 
 /// The kind and name of a listener, if that is the value that says whether it is to be open.

@@ -21,6 +21,9 @@ const LIMIT: usize = 100;
 /// Rows of a page at the most. More: refused.
 const LIMIT_MAX: usize = 10_000;
 
+/// Rows that [`gather_if`] fetches in one step.
+const SCAN_ROWS: usize = 1000;
+
 /// A place in a list that spans shards, as text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cursor {
@@ -204,6 +207,45 @@ pub(crate) async fn gather<F: Clone, T>(
         }
     }
     Ok((rows, span.meta(next)))
+}
+
+/// Gathers a page of the rows that `keep` accepts, for conditions that shards can't evaluate. Pages have no cursor.
+pub(crate) async fn gather_if<F: Clone, T>(
+    desk: &Desk,
+    span: Span,
+    (filter, keep): (F, impl Fn(&T) -> bool),
+    ask: fn(Wanted<F>) -> Inquiry,
+    answer: fn(Finding) -> Option<Part<T>>,
+) -> Result<(Vec<T>, PageMeta), Problem> {
+    if span.page.is_none() {
+        return Err(Problem::bad_request(
+            "this filter can't be combined with `cursor`; use `page`",
+        ));
+    }
+    let (mut rows, mut skip) = (Vec::new(), span.skip as usize);
+    let mut next = Some(Cursor::default());
+    while let Some(from) = next.filter(|_| rows.len() <= span.limit) {
+        let step = Span {
+            from,
+            limit: SCAN_ROWS,
+            ..Span::everything()
+        };
+        let (mut found, meta) = gather(desk, step, filter.clone(), ask, answer).await?;
+        found.retain(&keep);
+        let skipped = skip.min(found.len());
+        skip -= skipped;
+        rows.extend(found.into_iter().skip(skipped));
+        next = meta.cursor.as_deref().map(str::parse).transpose()?;
+    }
+    let hasnext = rows.len() > span.limit;
+    rows.truncate(span.limit);
+    Ok((
+        rows,
+        PageMeta {
+            hasnext,
+            ..span.meta(None)
+        },
+    ))
 }
 
 /// Has the shards do something, one after the other, until one of them says that it had to; whether one did.

@@ -45,11 +45,22 @@ struct NodeFigures {
     open_fds: u64,
     /// Bytes of memory that the process has
     memory_used: u64,
+    /// Bytes of memory that it may have: the machine's, or its cgroup's limit
+    memory_total: u64,
+    /// Always `Opensource`
+    edition: &'static str,
+    /// The machine's load average over one minute
+    load1: f64,
+    /// Over five minutes
+    load5: f64,
+    /// Over fifteen minutes
+    load15: f64,
 }
 
 impl From<&Snapshot> for Node {
     fn from(snapshot: &Snapshot) -> Self {
         let gauges = snapshot.gauges();
+        let (load, memory_total) = Desk::machine();
         Self {
             name: snapshot.node.name.clone(),
             // It answers, also while it gives its clients away.
@@ -62,6 +73,11 @@ impl From<&Snapshot> for Node {
                 max_fds: snapshot.node.open_files_max,
                 open_fds: snapshot.process.open_files,
                 memory_used: snapshot.process.resident_bytes,
+                memory_total,
+                edition: "Opensource",
+                load1: load[0],
+                load5: load[1],
+                load15: load[2],
             }),
         }
     }
@@ -126,6 +142,12 @@ pub(crate) async fn status(
     };
     let node = insider.map(|_| desk.node().name);
     (code, Json(StatusView { node, status }))
+}
+
+/// The same for load balancers that were set up for EMQX: 503 while the node is drained. Needs no key
+#[utoipa::path(get, path = "/load_rebalance/availability_check", tag = "Nodes", security(()), responses((status = 200, body = StatusView), (status = 503, body = StatusView)))]
+pub(crate) async fn availability_check(desk: State<Desk>) -> (StatusCode, Json<StatusView>) {
+    status(desk, None).await
 }
 
 /// List the nodes, the one that is asked first

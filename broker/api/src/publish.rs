@@ -74,6 +74,9 @@ pub(crate) struct Message {
     retain: bool,
     #[serde(default)]
     properties: Properties,
+    /// Ignored, as in EMQX 5: the message is the broker's own
+    #[serde(rename = "clientid")]
+    _client: Option<String>,
 }
 
 impl About for Message {}

@@ -1,5 +1,7 @@
 //! All paths, and the document that describes them.
 
+mod administration;
+
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::http::header;
@@ -84,6 +86,7 @@ fn described() -> OpenApiRouter<Desk> {
         .routes(routes!(publish::publish_bulk))
         .merge(kept())
         .merge(access())
+        .merge(administration::all())
         .merge(process())
         .merge(crate::rule_engine::routes())
         .routes(routes!(nodes::list_nodes))

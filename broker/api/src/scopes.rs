@@ -35,10 +35,11 @@ pub enum Scope {
 }
 
 /// What every key may ask for, as far as its role goes. There is nothing behind the first.
-const COMMON: [&str; 6] = [
+const COMMON: &[&str] = &[
     "",
     "/api-docs",
     "/api/v5/api_key_scopes",
+    "/api/v5/current_user",
     "/api/v5/error_codes",
     "/api/v5/logout",
     "/api/v5/openapi.json",
@@ -52,11 +53,13 @@ const PARTS: &[(&str, Scope)] = &[
     ("/api/v5/authorization", Scope::AccessControl),
     ("/api/v5/banned", Scope::Connections),
     ("/api/v5/clients", Scope::Connections),
+    ("/api/v5/clients_v2", Scope::Connections),
     ("/api/v5/cluster", Scope::ClusterOperations),
     ("/api/v5/config", Scope::System),
     ("/api/v5/configs", Scope::System),
     ("/api/v5/data", Scope::System),
     ("/api/v5/listeners", Scope::System),
+    ("/api/v5/listeners_status", Scope::System),
     ("/api/v5/load_rebalance", Scope::ClusterOperations),
     ("/api/v5/log", Scope::System),
     ("/api/v5/metrics", Scope::Monitoring),
@@ -66,6 +69,7 @@ const PARTS: &[(&str, Scope)] = &[
     ("/api/v5/mqtt/retainer", Scope::Connections),
     ("/api/v5/mqtt/topic_metrics", Scope::Monitoring),
     ("/api/v5/nodes", Scope::ClusterOperations),
+    ("/api/v5/opentelemetry", Scope::System),
     ("/api/v5/prometheus", Scope::Monitoring),
     ("/api/v5/publish", Scope::Publish),
     ("/api/v5/rule_events", Scope::DataIntegration),
@@ -73,6 +77,7 @@ const PARTS: &[(&str, Scope)] = &[
     ("/api/v5/rules", Scope::DataIntegration),
     ("/api/v5/slow_subscriptions", Scope::Monitoring),
     ("/api/v5/stats", Scope::Monitoring),
+    ("/api/v5/statsd", Scope::System),
     ("/api/v5/store", Scope::System),
     ("/api/v5/subscriptions", Scope::Connections),
     ("/api/v5/topics", Scope::Connections),
@@ -147,6 +152,9 @@ impl Scope {
             let rest = path.strip_prefix(part);
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         };
+        if path == "/api/v5/load_rebalance/availability_check" {
+            return None;
+        }
         let found = PARTS.iter().find(|(part, _)| is_below(part));
         found.map(|(_, scope)| *scope)
     }

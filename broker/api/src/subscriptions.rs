@@ -6,10 +6,10 @@ use broker_control::Desk;
 use serde::{Deserialize, Serialize};
 use shard_engine::{Finding, Inquiry, Part, SubscriptionFilter, SubscriptionView};
 use utoipa::{IntoParams, ToSchema};
-use wire_message::Qos;
+use wire_message::{FilterRef, Qos, TopicRef};
 
 use crate::input::Parameters;
-use crate::listing::{PageMeta, Span, gather};
+use crate::listing::{PageMeta, Span, gather, gather_if};
 use crate::nodes;
 use crate::problem::Problem;
 
@@ -32,6 +32,8 @@ pub(crate) struct SubscriptionsQuery {
     clientid: Option<String>,
     /// The topic filter, as it stands in answers
     topic: Option<String>,
+    /// A topic: subscriptions whose filter matches it. Pages are then chosen by `page`
+    match_topic: Option<String>,
     /// The group of a shared subscription
     share_group: Option<String>,
     /// Quality of service
@@ -79,6 +81,23 @@ pub(crate) async fn list_subscriptions(
         group: query.share_group.map(String::into_boxed_str),
         qos: query.qos.map(quality).transpose()?,
     };
+    if let Some(topic) = &query.match_topic {
+        let topic = TopicRef::new(topic)
+            .map_err(|error| Problem::bad_request(format!("`match_topic`: {error}")))?;
+        let keep = |view: &SubscriptionView| {
+            FilterRef::new(unshared(&view.filter)).is_ok_and(|filter| filter.matches(topic))
+        };
+        let (views, meta) = gather_if(
+            &desk,
+            span,
+            (filter, keep),
+            Inquiry::Subscriptions,
+            subscriptions,
+        )
+        .await?;
+        let data = rows(&desk, views);
+        return Ok(Json(SubscriptionsPage { data, meta }));
+    }
     let wants_all = filter == SubscriptionFilter::default();
     let (data, mut meta) = read(&desk, span, filter).await?;
     if wants_all {
@@ -94,6 +113,20 @@ pub(crate) async fn read(
     filter: SubscriptionFilter,
 ) -> Result<(Vec<Subscription>, PageMeta), Problem> {
     let (views, meta) = gather(desk, span, filter, Inquiry::Subscriptions, subscriptions).await?;
+    Ok((rows(desk, views), meta))
+}
+
+/// A topic filter without the prefix of a shared or exclusive subscription.
+pub(crate) fn unshared(filter: &str) -> &str {
+    let rest = match filter.split_once('/') {
+        Some(("$share", rest)) => rest.split_once('/').map(|(_, rest)| rest),
+        Some(("$exclusive" | "$queue", rest)) => Some(rest),
+        _ => None,
+    };
+    rest.unwrap_or(filter)
+}
+
+fn rows(desk: &Desk, views: Vec<SubscriptionView>) -> Vec<Subscription> {
     let node = desk.node().name;
     let subscription = |view: SubscriptionView| Subscription {
         node: node.clone(),
@@ -105,7 +138,7 @@ pub(crate) async fn read(
         rh: view.subscription.retain_handling as u8,
         durable: view.subscription.persistent,
     };
-    Ok((views.into_iter().map(subscription).collect(), meta))
+    views.into_iter().map(subscription).collect()
 }
 
 /// A quality of service by its number.

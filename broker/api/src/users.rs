@@ -1,6 +1,7 @@
 //! Users who come and go while the broker runs.
 
 pub(crate) mod import;
+mod upload;
 
 use std::io;
 use std::sync::Arc;
@@ -105,7 +106,7 @@ pub(crate) struct UsersPage<T> {
 
 /// The users of that authenticator, and how their passwords are kept.
 async fn users(desk: &Desk, authenticator: &str) -> Result<(Arc<ManagedUsers>, HashForm), Problem> {
-    if authenticator != AUTHENTICATOR {
+    if authenticator != AUTHENTICATOR && authenticator != "scram:built_in_database" {
         let message = format!("only {AUTHENTICATOR} has users that can be changed");
         return Err(Problem::new(ErrorCode::NotFound, message));
     }

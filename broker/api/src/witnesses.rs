@@ -1,14 +1,20 @@
 //! Who is asked about clients: authenticators and sources of rules in their order, and what they have said.
 
-use axum::Json;
+use std::collections::BTreeMap;
+
 use axum::extract::State;
+use axum::{Extension, Json};
 use broker_access::Purpose;
 use broker_backends::BackendFigures;
 use broker_control::{Desk, Witness};
 use serde::Serialize;
+use serde_json::Value;
 use utoipa::ToSchema;
 
+use crate::access::List;
+use crate::guard::Door;
 use crate::input::Named;
+use crate::keys::Opened;
 use crate::problem::{ErrorCode, Problem};
 
 /// Somebody who knows who clients are
@@ -25,6 +31,9 @@ pub(crate) struct AuthenticatorView {
     enable: bool,
     /// Where he stands in the configuration
     config: Box<str>,
+    /// Its settings under EMQX's flat keys, with `******` for secrets
+    #[serde(flatten)]
+    settings: BTreeMap<String, Value>,
 }
 
 /// Somebody who knows what clients may do
@@ -38,6 +47,9 @@ pub(crate) struct SourceView {
     enable: bool,
     /// Where he stands in the configuration
     config: Box<str>,
+    /// Its settings under EMQX's flat keys, with `******` for secrets
+    #[serde(flatten)]
+    settings: BTreeMap<String, Value>,
 }
 
 /// All who know what clients may do
@@ -47,7 +59,7 @@ pub(crate) struct SourcesView {
 }
 
 /// How somebody is who is asked about clients
-#[derive(Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum Condition {
     /// He answers
@@ -65,10 +77,33 @@ pub(crate) struct AuthenticatorStatus {
     metrics: AuthenticatorMetrics,
     #[serde(skip_serializing_if = "Option::is_none")]
     resource_metrics: Option<ResourceMetrics>,
+    node_status: [NodeCondition; 1],
+    node_metrics: [NodeAuthenticatorMetrics; 1],
+}
+
+/// The health of an authenticator or ACL source on one node
+#[derive(Serialize, ToSchema)]
+struct NodeCondition {
+    node: String,
+    status: Condition,
+}
+
+/// An authenticator's counts on one node
+#[derive(Serialize, ToSchema)]
+struct NodeAuthenticatorMetrics {
+    node: String,
+    metrics: AuthenticatorMetrics,
+}
+
+/// An ACL source's counts on one node
+#[derive(Serialize, ToSchema)]
+struct NodeSourceMetrics {
+    node: String,
+    metrics: SourceMetrics,
 }
 
 /// What an authenticator has said about clients since the start
-#[derive(Serialize, ToSchema)]
+#[derive(Clone, Copy, Serialize, ToSchema)]
 pub(crate) struct AuthenticatorMetrics {
     total: u64,
     /// They are who they say
@@ -94,10 +129,13 @@ pub(crate) struct SourceStatus {
     metrics: Option<SourceMetrics>,
     #[serde(skip_serializing_if = "Option::is_none")]
     resource_metrics: Option<ResourceMetrics>,
+    node_status: [NodeCondition; 1],
+    /// Empty where `metrics` is missing
+    node_metrics: Vec<NodeSourceMetrics>,
 }
 
 /// What a source of rules has said about clients' wishes since the start
-#[derive(Serialize, ToSchema)]
+#[derive(Clone, Copy, Serialize, ToSchema)]
 pub(crate) struct SourceMetrics {
     total: u64,
     allow: u64,
@@ -141,8 +179,8 @@ impl From<BackendFigures> for ResourceMetrics {
     }
 }
 
-impl From<Witness> for AuthenticatorView {
-    fn from(witness: Witness) -> Self {
+impl AuthenticatorView {
+    fn new(witness: Witness, door: &Door, asker: &Opened) -> Self {
         let (mechanism, backend) = match witness.kind.split_once(':') {
             Some((mechanism, backend)) => (mechanism, Some(backend.to_owned())),
             None => (&*witness.kind, None),
@@ -150,6 +188,7 @@ impl From<Witness> for AuthenticatorView {
         Self {
             mechanism: mechanism.to_owned(),
             backend,
+            settings: List::Authenticators.settings(&door.live, asker, &witness.id),
             id: witness.id,
             enable: witness.is_enabled,
             config: witness.key,
@@ -157,9 +196,10 @@ impl From<Witness> for AuthenticatorView {
     }
 }
 
-impl From<Witness> for SourceView {
-    fn from(witness: Witness) -> Self {
+impl SourceView {
+    fn new(witness: Witness, door: &Door, asker: &Opened) -> Self {
         Self {
+            settings: List::Sources.settings(&door.live, asker, &witness.id),
             id: witness.id,
             kind: witness.kind,
             enable: witness.is_enabled,
@@ -194,22 +234,29 @@ async fn find(
 }
 
 /// List those who know who clients are, in the order in which they are asked
-///
-/// The order is that of `authentication` in the configuration, which `PUT /configs` changes.
 #[utoipa::path(get, path = "/authentication", tag = "Access", responses((status = 200, body = [AuthenticatorView])))]
-pub(crate) async fn list_authenticators(State(desk): State<Desk>) -> Json<Vec<AuthenticatorView>> {
+pub(crate) async fn list_authenticators(
+    State(desk): State<Desk>,
+    Extension(door): Extension<Door>,
+    Extension(asker): Extension<Opened>,
+) -> Json<Vec<AuthenticatorView>> {
     let all = desk.witnesses(Purpose::Authentication).await.into_iter();
-    Json(all.map(|(witness, _)| witness.into()).collect())
+    Json(
+        all.map(|(witness, _)| AuthenticatorView::new(witness, &door, &asker))
+            .collect(),
+    )
 }
 
 /// Show one of them
 #[utoipa::path(get, path = "/authentication/{id}", tag = "Access", params(("id" = String, Path,)), responses((status = 200, body = AuthenticatorView)))]
 pub(crate) async fn show_authenticator(
     State(desk): State<Desk>,
+    Extension(door): Extension<Door>,
+    Extension(asker): Extension<Opened>,
     Named(id): Named,
 ) -> Result<Json<AuthenticatorView>, Problem> {
     let (witness, _) = find(&desk, Purpose::Authentication, &id).await?;
-    Ok(Json(witness.into()))
+    Ok(Json(AuthenticatorView::new(witness, &door, &asker)))
 }
 
 /// Show how an authenticator is, and what it has said
@@ -220,28 +267,39 @@ pub(crate) async fn authenticator_status(
 ) -> Result<Json<AuthenticatorStatus>, Problem> {
     let (witness, backend) = find(&desk, Purpose::Authentication, &id).await?;
     let (words, rates) = (witness.words(), witness.rates());
+    let metrics = AuthenticatorMetrics {
+        total: words.allowed + words.denied + words.unsure,
+        success: words.allowed,
+        failed: words.denied,
+        nomatch: words.unsure,
+        rate: rates.last,
+        rate_last5m: rates.last_five_minutes,
+        rate_max: rates.highest,
+    };
+    let (node, status) = (desk.node().name, condition(&witness, backend.as_ref()));
     Ok(Json(AuthenticatorStatus {
-        status: condition(&witness, backend.as_ref()),
-        metrics: AuthenticatorMetrics {
-            total: words.allowed + words.denied + words.unsure,
-            success: words.allowed,
-            failed: words.denied,
-            nomatch: words.unsure,
-            rate: rates.last,
-            rate_last5m: rates.last_five_minutes,
-            rate_max: rates.highest,
-        },
+        status,
+        metrics,
         resource_metrics: backend.map(Into::into),
+        node_metrics: [NodeAuthenticatorMetrics {
+            node: node.clone(),
+            metrics,
+        }],
+        node_status: [NodeCondition { node, status }],
     }))
 }
 
 /// List those who know what clients may do, in the order in which they are asked
-///
-/// The order is that of `authorization.sources` in the configuration, which `PUT /configs` changes.
 #[utoipa::path(get, path = "/authorization/sources", tag = "Access", responses((status = 200, body = SourcesView)))]
-pub(crate) async fn list_sources(State(desk): State<Desk>) -> Json<SourcesView> {
+pub(crate) async fn list_sources(
+    State(desk): State<Desk>,
+    Extension(door): Extension<Door>,
+    Extension(asker): Extension<Opened>,
+) -> Json<SourcesView> {
     let all = desk.witnesses(Purpose::Authorization).await.into_iter();
-    let sources = all.map(|(witness, _)| witness.into()).collect();
+    let sources = all
+        .map(|(witness, _)| SourceView::new(witness, &door, &asker))
+        .collect();
     Json(SourcesView { sources })
 }
 
@@ -249,10 +307,12 @@ pub(crate) async fn list_sources(State(desk): State<Desk>) -> Json<SourcesView> 
 #[utoipa::path(get, path = "/authorization/sources/{id}", tag = "Access", params(("id" = String, Path,)), responses((status = 200, body = SourceView)))]
 pub(crate) async fn show_source(
     State(desk): State<Desk>,
+    Extension(door): Extension<Door>,
+    Extension(asker): Extension<Opened>,
     Named(id): Named,
 ) -> Result<Json<SourceView>, Problem> {
     let (witness, _) = find(&desk, Purpose::Authorization, &id).await?;
-    Ok(Json(witness.into()))
+    Ok(Json(SourceView::new(witness, &door, &asker)))
 }
 
 /// Show how a source of rules is, and what it has said
@@ -272,9 +332,17 @@ pub(crate) async fn source_status(
         rate_last5m: rates.last_five_minutes,
         rate_max: rates.highest,
     };
+    let (node, status) = (desk.node().name, condition(&witness, backend.as_ref()));
+    let metrics = backend.is_some().then_some(metrics);
+    let of_node = |metrics| NodeSourceMetrics {
+        node: node.clone(),
+        metrics,
+    };
     Ok(Json(SourceStatus {
-        status: condition(&witness, backend.as_ref()),
-        metrics: backend.is_some().then_some(metrics),
+        status,
+        metrics,
         resource_metrics: backend.map(Into::into),
+        node_metrics: metrics.map(of_node).into_iter().collect(),
+        node_status: [NodeCondition { node, status }],
     }))
 }

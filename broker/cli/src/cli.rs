@@ -1,6 +1,7 @@
 //! The grammar of the command line.
 
 mod backup;
+mod dashboard;
 mod operate;
 mod rule_engine;
 mod rules;
@@ -15,6 +16,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
 pub use backup::BackupCommand;
+pub use dashboard::DashboardCommand;
 pub use operate::{
     OperateCommand, TopArguments, TopicsArguments, TopicsCommand, TraceArguments, TraceCommand,
     TracePayload,

@@ -3,6 +3,7 @@
 mod alarms;
 mod audit;
 mod authenticators;
+mod dashboard;
 mod history;
 mod level;
 mod metrics;
@@ -16,7 +17,7 @@ mod why;
 use std::io::{self, Write};
 
 use crate::broker::{Broker, Undone, outcome};
-use crate::{BrokerArguments, OperateCommand, Outcome};
+use crate::{BrokerArguments, DashboardCommand, OperateCommand, Outcome};
 
 /// A time as the API tells it, up to its second.
 fn to_second(time: &str) -> String {
@@ -50,6 +51,11 @@ pub fn operate(
         OperateCommand::Authenticators { broker } => ask(broker, environment, |asked| {
             authenticators::authenticators(asked, broker.json, out)
         }),
+        OperateCommand::Dashboard(DashboardCommand::Login { broker }) => {
+            ask(broker, environment, |asked| {
+                dashboard::login(asked, broker.json, out)
+            })
+        }
         OperateCommand::History { last, broker } => ask(broker, environment, |asked| {
             history::history(asked, last.0, broker.json, out)
         }),

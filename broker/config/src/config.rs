@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use crate::access_lists::AccessLists;
 use crate::field::{Section, section};
 use crate::node::Node;
 use crate::reading::Reading;
@@ -14,6 +15,7 @@ use crate::section::{
     ShutdownConfig, SlowSubsConfig, StatsdConfig, StoreConfig, SysTopicsConfig, TenantsConfig,
     ZonesConfig,
 };
+use crate::section::{DashboardConfig, PrometheusConfig};
 use crate::section::{RuleEngineConfig, SchemaRegistryConfig};
 use crate::{
     CHANGES_FILE, Changes, Effective, Finding, Key, LoadError, Origin, TypedDocuments, Written,
@@ -81,6 +83,10 @@ section! {
         log: LogConfig,
         /// The control endpoint.
         api: ApiConfig,
+        /// The web dashboard and its users.
+        dashboard: DashboardConfig,
+        /// Metrics for Prometheus.
+        prometheus: PrometheusConfig,
         /// Figures for a system that is told them.
         statsd: StatsdConfig,
         /// Figures and log records for a collector.
@@ -109,6 +115,8 @@ pub struct Loaded {
     pub values: Vec<Effective>,
     /// What the file had to do with it.
     pub written: Written,
+    /// The authenticators and ACL sources as they were written.
+    pub access_lists: AccessLists,
 }
 
 /// Reads the built-in defaults, then `file` over them, then the variables of `environment` over both.
@@ -222,6 +230,7 @@ fn read_all(
         }
     }
     ZonesConfig::complete(&mut tree);
+    let access_lists = AccessLists::of(&tree);
     let mut reading = Reading::new(keys());
     let fields = reading.fields(Some(tree));
     let mut config = Config::read(fields, &mut reading);
@@ -232,6 +241,7 @@ fn read_all(
         config,
         values,
         written,
+        access_lists,
     };
     (loaded, findings)
 }

@@ -10,6 +10,7 @@
 //! Files are read in `read.rs` and nowhere else; the environment is an argument. All mistakes are
 //! reported at once, each with file and line. Start with `config.rs`.
 
+mod access_lists;
 mod changes;
 mod check;
 mod config;
@@ -35,6 +36,7 @@ mod suggest;
 pub mod value;
 mod written;
 
+pub use access_lists::AccessLists;
 pub use changes::{CHANGES_FILE, Change, Changes, is_part};
 pub use check::has_port;
 pub use config::{

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use crate::check::segment;
 use crate::node::{Content, Node};
 use crate::suggest::{TYPO_EDITS, namesake, nearest};
-use crate::value::{Value, literal};
-use crate::{Effective, Finding, Key, Origin};
+use crate::value::{Value, is_pem, literal};
+use crate::{Effective, Finding, Key, Origin, REDACTED};
 
 /// Where a reading stands in the tree, and what it has gathered.
 pub(crate) struct Reading {
@@ -57,7 +57,10 @@ impl Reading {
 
     /// Notes the value in force at the current place.
     pub(crate) fn accept(&mut self, value: &impl Value, origin: &Origin) {
-        let text = value.to_string();
+        let mut text = value.to_string();
+        if is_pem(&text) && text.contains("PRIVATE KEY") {
+            REDACTED.clone_into(&mut text);
+        }
         self.values.push(Effective {
             path: self.path(),
             text: literal(&text),

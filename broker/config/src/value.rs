@@ -17,6 +17,7 @@ mod number;
 mod pairs;
 mod priorities;
 mod rate;
+mod secret;
 mod server_keepalive;
 mod tcp_keepalive;
 mod text;
@@ -46,6 +47,7 @@ pub use network::Network;
 pub use pairs::Pairs;
 pub use priorities::{DefaultPriority, Priorities};
 pub use rate::{ByteRate, Rate};
+pub use secret::{Secret, is_pem};
 pub use server_keepalive::ServerKeepAlive;
 pub use tcp_keepalive::TcpKeepAlive;
 

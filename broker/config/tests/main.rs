@@ -7,4 +7,5 @@ mod documents;
 mod limits;
 mod load;
 mod reference;
+mod secrets;
 mod settings;

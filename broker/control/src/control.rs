@@ -15,6 +15,7 @@ use shard_engine::Gauges;
 use shard_runtime::{BoundListener, ClusterPorts, SharedTls, StoreWatch, Turns};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
+use tokio::task::AbortHandle;
 
 use crate::alarms::Alarms;
 use crate::archives::Archives;
@@ -80,6 +81,8 @@ pub enum StartError {
 /// The running control side. It ends with the tokio runtime that it was started on.
 pub struct Control {
     shared: Arc<Shared>,
+    /// The tasks that push metrics and spans.
+    exporters: Mutex<Vec<AbortHandle>>,
     /// Where HTTP is served, with the real port.
     pub api: Option<SocketAddr>,
 }
@@ -199,7 +202,15 @@ impl Control {
                 settings.pages,
             ));
         }
-        Ok(Self { shared, api })
+        Ok(Self::new(shared, api))
+    }
+
+    fn new(shared: Arc<Shared>, api: Option<SocketAddr>) -> Self {
+        Self {
+            shared,
+            exporters: Mutex::default(),
+            api,
+        }
     }
 
     /// A way to the running broker, for those who serve operators.
@@ -212,6 +223,17 @@ impl Control {
     pub fn set_config(&self, values: Vec<Effective>) {
         let config = self.shared.config.write();
         *config.unwrap_or_else(PoisonError::into_inner) = values.into();
+    }
+
+    /// Stops the tasks that have pushed metrics and spans so far, and remembers these in their place.
+    pub fn set_exporters(&self, tasks: Vec<AbortHandle>) {
+        let mut exporters = self
+            .exporters
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        for former in core::mem::replace(&mut *exporters, tasks) {
+            former.abort();
+        }
     }
 
     /// The level that the log has.

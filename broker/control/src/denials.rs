@@ -20,7 +20,7 @@ use crate::Judges;
 use crate::judges::wall_time;
 use digest::Digest;
 
-pub(crate) use explain::refused;
+pub(crate) use explain::{forbidden as deciding_rule, refused};
 
 /// Denials that wait to be told. Full: they are counted.
 const WAITING_MAX: usize = 1024;

@@ -1,6 +1,8 @@
 //! What operators may ask of the running broker, and have it do.
 
+mod access;
 mod archives;
+mod monitoring;
 mod rules;
 
 use core::time::Duration;

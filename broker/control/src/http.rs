@@ -87,7 +87,7 @@ async fn status_page(
 }
 
 async fn metrics_page(State(desk): State<Desk>, headers: HeaderMap) -> Response {
-    let families = desk.figures().await;
+    let families = desk.scrape().await;
     let accepted = headers.get_all(header::ACCEPT).iter();
     let accepted: Vec<_> = accepted.filter_map(|value| value.to_str().ok()).collect();
     if metrics::wants_protobuf(&accepted.join(",")) {

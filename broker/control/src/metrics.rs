@@ -7,6 +7,7 @@
 
 mod access;
 mod cluster;
+pub(crate) mod emqx;
 mod family;
 mod protobuf;
 mod store;

@@ -57,15 +57,17 @@ impl Pages {
 async fn refuse(State(pages): State<Pages>, request: Request, next: Next) -> Response {
     let headers = request.headers();
     let mut origins = headers.get_all(header::ORIGIN).iter();
-    if origins.all(|origin| pages.admits(origin, headers)) {
+    // Browsers name the origin when they load the dashboard's own scripts, which are public.
+    let is_public = request.method() == Method::GET && request.uri().path().starts_with("/assets/");
+    if is_public || origins.all(|origin| pages.admits(origin, headers)) {
         return next.run(request).await;
     }
     let why = "this endpoint is not for that web page: see `api.allowed_origins`\n";
     (StatusCode::FORBIDDEN, why).into_response()
 }
 
-/// Whether a page came from this endpoint. Only if it was asked for by its address, or as `localhost`: any other name may
-/// be a stranger's, who has it lead here once his page is loaded.
+/// Whether a page came from this endpoint. Without TLS only if it was asked for by its address, or as `localhost`:
+/// any other name may be an attacker's (DNS rebinding).
 fn is_own(origin: &str, headers: &HeaderMap) -> bool {
     let host = headers.get(header::HOST).and_then(|it| it.to_str().ok());
     let page = origin
@@ -78,7 +80,7 @@ fn is_own(origin: &str, headers: &HeaderMap) -> bool {
         return false;
     };
     let name = authority.host().trim_matches(['[', ']']);
-    name == "localhost" || name.parse::<IpAddr>().is_ok()
+    origin.starts_with("https:") || name == "localhost" || name.parse::<IpAddr>().is_ok()
 }
 
 #[cfg(test)]
@@ -94,6 +96,7 @@ mod tests {
             ("https://dash.example.org:444", "10.0.0.1:18083", false),
             ("http://127.0.0.1:18083", "127.0.0.1:18083", true),
             ("https://127.0.0.1:18083", "127.0.0.1:18083", true),
+            ("https://mqtt.example.org", "mqtt.example.org", true),
             ("ftp://127.0.0.1:18083", "127.0.0.1:18083", false),
             ("http://[::1]:18083", "[::1]:18083", true),
             ("http://localhost:18083", "localhost:18083", true),

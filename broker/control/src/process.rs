@@ -67,6 +67,13 @@ fn cpu(stat: &str) -> Option<Duration> {
     Some(Duration::from_millis((user + system) * 10))
 }
 
+/// The load averages over 1, 5 and 15 minutes; what can't be read is zero.
+pub(crate) fn load() -> [f64; 3] {
+    let text = fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    let mut fields = text.split_whitespace().map(str::parse);
+    [(); 3].map(|()| fields.next().and_then(Result::ok).unwrap_or_default())
+}
+
 /// Memory and processor time of the machine; what can't be read is zero.
 pub(crate) fn machine() -> MachineFigures {
     let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();

@@ -308,14 +308,20 @@ fn tokens(config: &AuthenticationConfig, place: &mut Place<'_>) -> anyhow::Resul
         let (backend, request) = place.keys(&config.endpoint, &config.http, lasts)?;
         return Ok(Tokens::published(backend, request, settings));
     }
-    let (name, file) = if config.secret_file.is_empty() {
-        ("public_key_file", &config.public_key_file)
+    let is_public = config.secret_file.is_empty() && config.secret.0.is_empty();
+    let (name, inline, file) = if is_public {
+        ("public_key", &config.public_key, &config.public_key_file)
     } else {
-        ("secret_file", &config.secret_file)
+        ("secret", &config.secret.0, &config.secret_file)
     };
-    let key = format!("{}.{name}", place.path);
-    let text = read(&key, file)?;
-    let token_key = if config.secret_file.is_empty() {
+    let mut key = format!("{}.{name}", place.path);
+    let (text, file) = if file.is_empty() {
+        (inline.clone(), "the value")
+    } else {
+        key.push_str("_file");
+        (read(&key, file)?, file.as_str())
+    };
+    let token_key = if is_public {
         TokenKey::public(&text)
     } else if config.secret_base64_encoded {
         TokenKey::encoded_secret(&text)

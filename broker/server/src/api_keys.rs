@@ -1,11 +1,14 @@
 //! Who may use the control endpoint: keys from a file, and one for whoever may read the data folder.
 
+use core::net::{Ipv4Addr, SocketAddr};
 use std::fs;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow};
-use broker_api::{KeyLine, KeyRing, Keys, Role, Scopes};
+use broker_api::{Accounts, KeyLine, KeyRing, Keys, LiveConfig, Role, Scopes};
 use broker_config::Config;
+use broker_config::value::LogFormat;
 use broker_control::write_private;
 
 /// Name of the key that is made at each start.
@@ -17,6 +20,8 @@ pub(crate) struct ApiKeys {
     secret: String,
     place: PathBuf,
     pub(crate) ring: KeyRing,
+    /// The users and keys that the configuration itself holds.
+    pub(crate) live: LiveConfig,
 }
 
 impl ApiKeys {
@@ -33,8 +38,10 @@ impl ApiKeys {
             secret,
             place: Path::new(&config.node.data_dir).join(broker_config::API_KEY_FILE),
             ring: KeyRing::default(),
+            live: LiveConfig::default(),
         };
         keys.ring.replace(keys.read(config)?);
+        keys.live.set_accounts(Accounts::read(config)?);
         Ok(keys)
     }
 
@@ -73,6 +80,31 @@ impl ApiKeys {
                 .with_context(|| format!("write {}", file.display()))?;
         }
         Ok(())
+    }
+
+    /// Prints a link that creates the first administrator, if there is none.
+    ///
+    /// It goes to standard output, so that it reaches neither log files nor a collector.
+    pub(crate) fn print_setup_link(&self, config: &Config, scheme: &str, mut address: SocketAddr) {
+        if !config.dashboard.enable || !config.log.console.enable {
+            return;
+        }
+        let Some(path) = self.live.first_setup_link() else {
+            return;
+        };
+        if address.ip().is_unspecified() {
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        let url = format!("{scheme}://{address}{path}");
+        let message = "Open this one-time link to create the dashboard's administrator";
+        let line = match config.log.format {
+            LogFormat::Json => format!(
+                r#"{{"level":"INFO","code":"setup_link","message":"{message}","url":"{url}"}}"#
+            ),
+            LogFormat::Text => format!("{message}: {url}"),
+        };
+        // `skein dashboard login` prints another if nobody reads this one.
+        _ = io::stdout().write_all(format!("{line}\n").as_bytes());
     }
 
     /// Removes the address of an earlier run, as this one has none.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
 use broker_access::Amendment;
-use broker_api::Keys;
+use broker_api::{Accounts, Keys};
 use broker_config::{Config, Effective, Loaded, NodeConfig, Written};
 use broker_control::{ConfigWish, Control, ReloadRequest};
 use broker_integration::Integration;
@@ -30,7 +30,7 @@ use crate::listeners::plans;
 use crate::ocsp::Fetcher;
 use crate::revocation_lists::ListFetcher;
 use crate::transports::{Certificates, LOOK_INTERVAL, transports};
-use crate::{access, cluster, environment, service, startup_log};
+use crate::{access, cluster, environment, service, startup_log, telemetry};
 
 /// What can change while the broker runs.
 pub(crate) struct Reload {
@@ -72,6 +72,7 @@ impl Reload {
         (access, api_keys, certificates): (Access, ApiKeys, Certificates),
         (listeners, integration): (Option<Listeners>, Integration),
     ) -> Self {
+        api_keys.live.set_access_lists(loaded.access_lists.clone());
         Self {
             file: file.map(Path::to_owned),
             started: loaded.values.clone(),
@@ -246,6 +247,7 @@ impl Reload {
             config,
             values,
             written,
+            access_lists,
         } = loaded;
         let (config, report) = self.compared(config, &values)?;
         let api_keys = self.read_keys(&config, named)?;
@@ -254,6 +256,8 @@ impl Reload {
             .prepare(&config)
             .await
             .map_err(anyhow::Error::msg)?;
+        let accounts = Accounts::read(&config)?;
+        telemetry::check(&config)?;
         let (transports, certificates) = transports(&config, Some(&self.certificates))?;
         let has_plans = !report.changed.is_empty();
         let planned = has_plans.then(|| plans(&config, transports)).transpose()?;
@@ -278,6 +282,9 @@ impl Reload {
             }
             control.set_listeners(bound);
         }
+        telemetry::follow(&self.config, &config, control)?;
+        self.api_keys.live.set_accounts(accounts);
+        self.api_keys.live.set_access_lists(access_lists);
         self.certificates = certificates;
         (self.config, self.written) = (config, written);
         let former = mem::replace(&mut self.access, access);

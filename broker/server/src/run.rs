@@ -261,6 +261,8 @@ async fn control(
         guard: broker_api::guard(ApiSettings {
             keys: api_keys.ring.clone(),
             integration: integration.clone(),
+            live: api_keys.live.clone(),
+            serves_dashboard: config.dashboard.enable,
             body_bytes_max: usize::try_from(config.api.max_request_size.0).unwrap_or(usize::MAX),
             request_rate: config.api.request_rate(),
             figures_for: networks(&config.api.metrics_without_key),
@@ -302,11 +304,12 @@ async fn control(
     if let Some(budget) = memory_budget(config) {
         control.limit_memory(budget);
     }
-    telemetry::start(config, &control)?;
+    telemetry::start(config, &control, false)?;
     startup_log::listeners(&node.listeners, config);
     if let Some(address) = control.api {
         api_keys.write(&format!("{scheme}://{address}"))?;
         info!(code = "control_open", %address, port = address.port(), "Control endpoint is open");
+        api_keys.print_setup_link(config, scheme, address);
     } else {
         api_keys.withdraw();
     }

@@ -50,25 +50,39 @@ pub(crate) fn log_tap(config: &Config) -> anyhow::Result<Option<(LogTap, LogTapG
     tap.map(Some).context("`opentelemetry.logs`")
 }
 
-/// Has figures be told from now on.
+/// Pushes metrics and spans from now on, in place of earlier exporters. `is_change`: the broker was running before.
 ///
 /// # Errors
 ///
 /// In one sentence which certificates can't be used.
-pub(crate) fn start(config: &Config, control: &Control) -> anyhow::Result<()> {
+pub(crate) fn start(config: &Config, control: &Control, is_change: bool) -> anyhow::Result<()> {
+    let mut tasks = Vec::new();
     let metrics = &config.opentelemetry.metrics;
     if metrics.enable {
-        collector(config)?.tell_figures(control.desk(), metrics.interval.0);
+        tasks.push(collector(config)?.tell_figures(control.desk(), metrics.interval.0));
     }
     for text in &config.opentelemetry.trace_topics.0 {
         let topics =
             TopicFilter::try_from(text.as_str()).context("`opentelemetry.trace_topics`")?;
-        collector(config)?.tell_spans(control.desk(), topics);
+        tasks.push(collector(config)?.tell_spans(control.desk(), topics));
     }
     if config.statsd.enable {
-        statsd(&config.statsd).start(control.desk());
+        tasks.push(statsd(&config.statsd).start(control.desk(), is_change));
     }
+    control.set_exporters(tasks);
     Ok(())
+}
+
+/// Restarts the exporters if their settings have changed.
+///
+/// # Errors
+///
+/// As [`start`].
+pub(crate) fn follow(before: &Config, after: &Config, control: &Control) -> anyhow::Result<()> {
+    if before.statsd == after.statsd && before.opentelemetry == after.opentelemetry {
+        return Ok(());
+    }
+    start(after, control, true)
 }
 
 fn statsd(config: &StatsdConfig) -> Statsd {

@@ -13,6 +13,7 @@ use broker_backends::{Trust, agent};
 use broker_control::{Desk, Sights};
 use serde_json::{Value, json};
 use shard_engine::{Sight, Watched};
+use tokio::task::AbortHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 use ureq::Agent;
 use wire_message::TopicFilter;
@@ -74,9 +75,10 @@ impl Collector {
         }
     }
 
-    /// Tells it all figures from now on, on the current tokio runtime, until that ends.
-    pub fn tell_figures(self, desk: Desk, every: Duration) {
-        tokio::spawn(async move {
+    /// Tells it all figures from now on, on the current tokio runtime, until the task is aborted.
+    #[must_use]
+    pub fn tell_figures(self, desk: Desk, every: Duration) -> AbortHandle {
+        let task = tokio::spawn(async move {
             let mut reach = Reach::new(self.endpoint.clone());
             let mut beat = interval(every);
             beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -88,12 +90,14 @@ impl Collector {
                 self.tell("/v1/metrics", said, &mut reach).await;
             }
         });
+        task.abort_handle()
     }
 
     /// Tells it, on the current tokio runtime, how messages of these topics pass through the broker, if their publishers
     /// take part in a trace. Whatever is published is looked at more closely then.
-    pub fn tell_spans(self, desk: Desk, topics: TopicFilter) {
-        tokio::spawn(async move {
+    #[must_use]
+    pub fn tell_spans(self, desk: Desk, topics: TopicFilter) -> AbortHandle {
+        let task = tokio::spawn(async move {
             let mut reach = Reach::new(self.endpoint.clone());
             let mut spans = Spans::default();
             loop {
@@ -110,6 +114,7 @@ impl Collector {
                 sleep(AGAIN).await;
             }
         });
+        task.abort_handle()
     }
 
     /// Sends one request from a thread that may wait, then pauses if the collector asks for that.

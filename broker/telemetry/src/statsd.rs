@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use broker_control::Desk;
 use tokio::net::{UdpSocket, lookup_host};
+use tokio::task::AbortHandle;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 pub use self::lines::StatsdForm;
@@ -29,13 +30,20 @@ pub struct Statsd {
 }
 
 impl Statsd {
-    /// Tells him all figures from now on, on the current tokio runtime, until that ends.
-    pub fn start(self, desk: Desk) {
-        tokio::spawn(self.run(desk));
+    /// Sends all metrics from now on, on the current tokio runtime, until the task is aborted.
+    ///
+    /// With `skips_past`, what was counted so far is left out: an earlier task may have sent it.
+    #[must_use]
+    pub fn start(self, desk: Desk, skips_past: bool) -> AbortHandle {
+        tokio::spawn(self.run(desk, skips_past)).abort_handle()
     }
 
-    async fn run(self, desk: Desk) {
+    async fn run(self, desk: Desk, skips_past: bool) {
         let mut teller = Teller::new(self.form);
+        if skips_past {
+            let (_, stand) = teller.tell(&desk.figures().await);
+            teller.told(stand);
+        }
         let mut reach = Reach::new(self.server.clone());
         let mut beat = interval(self.interval);
         beat.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -50,7 +50,7 @@ fn place<'a>(mut tree: &'a mut Value, path: &str) -> &'a mut Value {
 }
 
 /// All values below a key as one; `None`: there is no such key.
-fn tree(root: &str, values: impl Iterator<Item = ConfigValue>) -> Option<Value> {
+pub(super) fn tree(root: &str, values: impl Iterator<Item = ConfigValue>) -> Option<Value> {
     let mut tree = None;
     for ConfigValue { key, value, .. } in values {
         let below = key.strip_prefix(root);

@@ -3,16 +3,18 @@
 use std::collections::BTreeSet;
 
 use axum::Json;
-use axum::extract::State;
+use axum::body::Bytes;
+use axum::extract::{FromRequest, Request, State};
+use axum::http::header;
 use broker_access::{HashForm, Newcomer, Secret};
 use broker_control::{Desk, UserChange};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use utoipa::{IntoParams, ToSchema};
 
-use super::{unkept, user, users, work};
-use crate::audit::{About, Names};
-use crate::input::{Body, Named, Parameters};
+use super::{unkept, upload, user, users, work};
+use crate::audit::{About, Names, Subjects};
+use crate::input::{Body, Named, Parameters, unread};
 use crate::problem::Problem;
 
 /// Users of an import at the most. More: refused.
@@ -57,10 +59,42 @@ impl About for ImportedUser {
     }
 }
 
+/// The users of a request: a JSON array, or an uploaded file.
+pub(crate) struct ImportedUsers(Vec<ImportedUser>);
+
+impl<S: Send + Sync> FromRequest<S> for ImportedUsers {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+        let kind = request.headers().get(header::CONTENT_TYPE);
+        let kind = kind
+            .and_then(|kind| kind.to_str().ok())
+            .unwrap_or_default()
+            .to_owned();
+        if !kind.starts_with("multipart/form-data") {
+            return Body::from_request(request, state)
+                .await
+                .map(|Body(users)| Self(users));
+        }
+        let subjects = request.extensions().get::<Subjects>().cloned();
+        let body = Bytes::from_request(request, state).await;
+        let body = body.map_err(|error| unread(error.status(), error.body_text()))?;
+        let users = work(move || upload::users(&kind, &body)).await?;
+        subjects.unwrap_or_default().note(&users);
+        Ok(Self(users))
+    }
+}
+
 /// How many users came in
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Imported {
     total: usize,
+    /// Always `total`: an import is atomic
+    success: usize,
+    /// Always 0
+    failed: usize,
+    /// Always 0
+    skipped: usize,
     /// How bare digests were interpreted, such as `sha256 with the salt as prefix`
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
@@ -121,12 +155,13 @@ impl DigestQuery {
 /// Take over users, all or none
 ///
 /// Those who are there already are replaced. With hashes there may be 10000 at once, with passwords that take time to hash 100.
+/// The body may also be a `multipart/form-data` upload of a CSV or JSON file.
 #[utoipa::path(post, path = "/authentication/{id}/import_users", tag = "Users", params(("id" = String, Path,), DigestQuery), request_body = [ImportedUser], responses((status = 200, body = Imported)))]
 pub(crate) async fn import_users(
     State(desk): State<Desk>,
     Named(id): Named,
     Parameters(digests): Parameters<DigestQuery>,
-    Body(records): Body<Vec<ImportedUser>>,
+    ImportedUsers(records): ImportedUsers,
 ) -> Result<Json<Imported>, Problem> {
     let (users, form) = users(&desk, &id).await?;
     let total = records.len();
@@ -163,6 +198,9 @@ pub(crate) async fn import_users(
     .await?;
     Ok(Json(Imported {
         total,
+        success: total,
+        failed: 0,
+        skipped: 0,
         assumed_hashes,
     }))
 }

@@ -50,9 +50,12 @@ async fn without_a_good_key_only_the_state_is_shown() {
         for pair in wrong.chain([format!("nobody{number}:one")]) {
             let (status, body) = broker.request(&pair, method, path, "{}").await;
             match path.as_str() {
-                "/api/v5/status" => assert_eq!(status, 200, "{body}"),
+                "/api/v5/load_rebalance/availability_check" | "/api/v5/status" => {
+                    assert_eq!(status, 200, "{body}");
+                }
+                "/api/v5/setup" if method == "GET" => assert_eq!(body, r#"{"required":true}"#),
                 // What is sent there is no name and secret.
-                "/api/v5/login" => assert_eq!(status, 400, "{body}"),
+                "/api/v5/login" | "/api/v5/setup" => assert_eq!(status, 400, "{body}"),
                 _ => {
                     assert_eq!(status, 401, "{method} {path} with {pair:?}: {body}");
                     assert!(body.contains("BAD_API_KEY_OR_SECRET"), "{body}");

@@ -9,7 +9,7 @@ use super::shards::Shards;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_access::{PenaltySettings, Purpose};
-use broker_api::{ApiSettings, Keys, Scope, guard};
+use broker_api::{ApiSettings, Keys, LiveConfig, Scope, guard};
 use broker_control::{
     AlarmLimits, Checkpoints, Control, ControlSettings, GateSettings, Judges, LogLevels, Node,
     OperatingSettings, Pages, Roll,
@@ -76,6 +76,8 @@ pub(crate) async fn start(shards: Shards, silent: &'static [u8]) -> Broker {
                 [],
             )
             .unwrap(),
+            live: LiveConfig::default(),
+            serves_dashboard: true,
             body_bytes_max: 10_000,
             request_rate: None,
             figures_for: Vec::new(),

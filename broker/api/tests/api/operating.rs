@@ -269,7 +269,9 @@ async fn who_is_asked_about_clients_is_listed_in_his_order() {
     let none = json!({"total": 0, "success": 0, "failed": 0, "nomatch": 0, "rate": 0, "rate_last5m": 0.0, "rate_max": 0});
     for (id, status) in [("jwt", "connected"), ("password_based:http", "stopped")] {
         let found = broker.get(&format!("/authentication/{id}/status")).await;
-        assert_eq!(found, json!({"status": status, "metrics": none}));
+        let expected = json!({"status": status, "metrics": none, "node_status": [{"node": "skein@here", "status": status}],
+            "node_metrics": [{"node": "skein@here", "metrics": none}]});
+        assert_eq!(found, expected);
     }
     let sources = broker.get("/authorization/sources").await;
     let sources = sources["sources"].as_array().unwrap();
@@ -280,7 +282,11 @@ async fn who_is_asked_about_clients_is_listed_in_his_order() {
         &sources[1]
     );
     let rules = broker.get("/authorization/sources/file/status").await;
-    assert_eq!(rules, json!({"status": "connected"}));
+    let here = json!([{"node": "skein@here", "status": "connected"}]);
+    assert_eq!(
+        rules,
+        json!({"status": "connected", "node_status": here, "node_metrics": []})
+    );
     let gone = (404, "NOT_FOUND".to_owned());
     for path in [
         "/authentication/scram",

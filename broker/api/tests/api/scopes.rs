@@ -6,12 +6,25 @@ use serde_json::{Value, json};
 use super::harness::usual;
 
 /// What needs no key, or any.
-const COMMON: [&str; 5] = [
+const COMMON: [&str; 8] = [
     "/api_key_scopes",
+    "/current_user",
     "/error_codes",
+    "/load_rebalance/availability_check",
     "/login",
     "/logout",
+    "/setup",
     "/status",
+];
+
+/// What only keys without scopes may use: it hands out access to everything.
+const ACCOUNTS: [&str; 6] = [
+    "/api_key",
+    "/api_key/{name}",
+    "/setup_links",
+    "/users",
+    "/users/{username}",
+    "/users/{username}/change_pwd",
 ];
 
 #[tokio::test]
@@ -22,14 +35,19 @@ async fn a_key_opens_its_part_of_the_api_and_no_other() {
     for (path, methods) in document["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
             let scope = operation["security"][0]["api_key"][0].as_str();
-            assert_eq!(scope.is_none(), COMMON.contains(&path.as_str()), "{path}");
+            let is_account = ACCOUNTS.contains(&path.as_str());
+            assert_eq!(
+                scope.is_none(),
+                is_account || COMMON.contains(&path.as_str()),
+                "{path}"
+            );
             used.extend(scope);
             for known in Scope::ALL.map(Scope::name) {
                 let (method, path) = (method.to_uppercase(), format!("/api/v5{path}"));
                 let pair = format!("{known}:five");
                 // Whatever is asked for with that, there is no such thing.
                 let (status, body) = broker.request(&pair, &method, &path, "!").await;
-                let is_open = scope.is_none_or(|scope| scope == known);
+                let is_open = !is_account && scope.is_none_or(|scope| scope == known);
                 let question = format!("{method} {path} with {known}: {status} {body}");
                 assert_eq!(status == 403, !is_open, "{question}");
                 if !is_open {

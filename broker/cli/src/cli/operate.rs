@@ -5,7 +5,7 @@ use core::net::IpAddr;
 use broker_config::value::Interval;
 use clap::{Args, Subcommand, ValueEnum};
 
-use crate::BrokerArguments;
+use crate::{BrokerArguments, DashboardCommand};
 
 /// Asks how a running broker is and was.
 #[derive(Debug, Subcommand)]
@@ -34,6 +34,9 @@ pub enum OperateCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
+    /// Get access to the web dashboard of a running broker
+    #[command(subcommand)]
+    Dashboard(DashboardCommand),
     /// Show what a running broker did lately, at the most in the last seven days
     History {
         /// How far back, such as 30m, 12h or 7d

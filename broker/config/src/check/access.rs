@@ -44,6 +44,7 @@ pub(super) fn check(config: &Config, findings: &mut Findings<'_>) {
     for (index, source) in config.authorization.sources.iter().enumerate() {
         let (key, value) = match source.r#type {
             SourceType::BuiltInDatabase => continue,
+            SourceType::File if source.path.is_empty() => ("path", &source.rules),
             SourceType::File => ("path", &source.path),
             SourceType::Http => ("http.url", &source.http.url),
             SourceType::Ldap => ("ldap.base_dn", &source.ldap.base_dn),
@@ -57,6 +58,12 @@ pub(super) fn check(config: &Config, findings: &mut Findings<'_>) {
             findings.add(&format!("{path}.{key}"), "is required");
         }
         if source.enable {
+            either(
+                &path,
+                ("rules", &source.rules),
+                ("path", &source.path),
+                findings,
+            );
             let is_mysql = source.r#type == SourceType::MySql;
             database(&path, &source.database, is_mysql, findings);
             identities(
@@ -85,12 +92,40 @@ fn database(path: &str, config: &DatabaseConfig, is_mysql: bool, findings: &mut 
     }
 }
 
-/// What the broker proves to others needs a certificate and its key.
+/// A value is given inline or in a file, not both.
+fn either(path: &str, inline: (&str, &str), file: (&str, &str), findings: &mut Findings<'_>) {
+    if !inline.1.is_empty() && !file.1.is_empty() {
+        let problem = format!("can't be given together with `{}`", file.0);
+        findings.add(&format!("{path}.{}", inline.0), &problem);
+    }
+}
+
+/// What the broker proves to others needs a certificate and its key, or one password.
 fn identities(
     path: &str,
     (http, database, ldap): (&HttpConfig, &DatabaseConfig, &LdapConfig),
     findings: &mut Findings<'_>,
 ) {
+    for (key, secret, file) in [
+        (
+            "database.password",
+            &database.password,
+            &database.password_file,
+        ),
+        (
+            "database.sentinel_password",
+            &database.sentinel_password,
+            &database.sentinel_password_file,
+        ),
+        ("ldap.password", &ldap.password, &ldap.password_file),
+    ] {
+        either(
+            path,
+            (key, &secret.0),
+            (&format!("{key}_file"), file),
+            findings,
+        );
+    }
     for (section, certificate, key) in [
         ("http", &http.certfile, &http.keyfile),
         ("database", &database.certfile, &database.keyfile),
@@ -151,6 +186,8 @@ fn tokens(path: &str, config: &AuthenticationConfig, findings: &mut Findings<'_>
         &config.secret_file,
         &config.public_key_file,
         &config.endpoint,
+        &config.secret.0,
+        &config.public_key,
     ];
     if keys.into_iter().filter(|key| !key.is_empty()).count() != 1 {
         let problem = "or `public_key_file` or `endpoint` is required, and not several";

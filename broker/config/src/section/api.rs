@@ -1,5 +1,6 @@
 //! `api`: the control endpoint.
 
+use crate::Documents;
 use crate::field::section;
 use crate::value::{Bind, ByteCount, Limit, List, Network, Rate};
 
@@ -13,7 +14,9 @@ section! {
         /// API keys, one a line: `name:secret[:role[:scopes][:until]]`; `skein keys make` writes lines with a hash in place
         /// of the secret. Whoever may read `api.key` in `node.data_dir` needs none of them.
         key_file: String = "" => AtReload,
-        /// Who is shown `/metrics` without an API key: `"127.0.0.1"` for a Prometheus on this machine, or networks. Behind a proxy
+        /// An API key that was created through `/api_key`: its `secret_hash`, `role`, `scopes`, `expired_at`, `enable` and `desc`.
+        keys: Documents => AtReload,
+        /// Who is shown `/metrics` and the same below `/api/v5/prometheus` without an API key: `"127.0.0.1"` for a Prometheus on this machine, or networks. Behind a proxy
         /// everybody has the proxy's address.
         metrics_without_key: List<Network> = "",
         /// Web pages that may use the endpoint, by their origins: `"https://dashboard.example.org"`. Whoever wrote such a page can

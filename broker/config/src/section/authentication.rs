@@ -3,7 +3,7 @@
 use super::{DatabaseConfig, HashConfig, HttpConfig, LdapConfig, QuestionsConfig};
 use crate::field::section;
 use crate::value::{
-    AnonymousClients, Interval, List, Mechanism, Network, Pairs, PasswordBackend, Silence,
+    AnonymousClients, Interval, List, Mechanism, Network, Pairs, PasswordBackend, Secret, Silence,
     TokenPlace, UserIdType, Verdict,
 };
 
@@ -42,10 +42,14 @@ section! {
         /// Holds the secret, 32 bytes at the least, that signs tokens with HMAC. A `jwt` needs this, `public_key_file` or
         /// `endpoint`.
         secret_file: String = "" => AtReload,
-        /// Whether the secret in this file is written in base64.
+        /// The HMAC secret itself, in place of `secret_file`.
+        secret: Secret => AtReload,
+        /// Whether the secret is written in base64.
         secret_base64_encoded: bool = "false" => AtReload,
         /// Holds the public key (PEM) of who signs tokens with RSA, ECDSA (P-256, P-384) or Ed25519.
         public_key_file: String = "" => AtReload,
+        /// The public key (PEM) itself, in place of `public_key_file`.
+        public_key: String = "" => AtReload,
         /// Where those who sign tokens publish their public keys (JWKS): `https://id.example.org/keys`. It is asked with what `http` says
         /// of headers and certificates.
         endpoint: String = "" => AtReload,

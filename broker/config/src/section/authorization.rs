@@ -46,8 +46,10 @@ section! {
         /// (`built_in_database`); a server that is asked over HTTP about what they leave open; or a database or directory (`ldap`) with
         /// rules for each user.
         r#type: SourceType = "file" => AtReload,
-        /// The file with the rules. Required for `type = file`.
+        /// The file with the rules. `type = file` needs this or `rules`.
         path: String = "" => AtReload,
+        /// The text of such a file, in place of `path`.
+        rules: String = "" => AtReload,
         /// The server, for `type = http`.
         http: HttpConfig,
         /// The database, for `type = postgresql`, `mysql`, `mongodb` or `redis`.

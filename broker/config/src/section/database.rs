@@ -1,7 +1,7 @@
 //! Databases that know clients.
 
 use crate::field::section;
-use crate::value::{Filter, HashFunction, MacFunction, RedisType, SaltPosition};
+use crate::value::{Filter, HashFunction, MacFunction, RedisType, SaltPosition, Secret};
 
 section! {
     /// A database: `PostgreSQL`, `MySQL`, `MariaDB`, `MongoDB` or Redis.
@@ -15,6 +15,8 @@ section! {
         username: String = "" => AtReload,
         /// Holds the password for that. Empty: there is none.
         password_file: String = "" => AtReload,
+        /// The password itself, in place of `password_file`.
+        password: Secret => AtReload,
         /// For `MongoDB`: the database that knows this user.
         auth_source: String = "admin" => AtReload,
         /// For Redis: whether `server` names one server, sentinels, or nodes of a cluster.
@@ -25,6 +27,8 @@ section! {
         sentinel_username: String = "" => AtReload,
         /// File with the password for the sentinels. Empty: they need none.
         sentinel_password_file: String = "" => AtReload,
+        /// The password itself, in place of `sentinel_password_file`.
+        sentinel_password: Secret => AtReload,
         /// What it is asked, in SQL or as a command of Redis. `${username}`, `${clientid}` and `${peerhost}` stand for the client's, as
         /// values that can't be anything else. Empty: for a user in `mqtt_user`, and for rules in `mqtt_acl`.
         query: String = "" => AtReload,

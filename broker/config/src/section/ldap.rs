@@ -1,7 +1,7 @@
 //! Directories that know clients.
 
 use crate::field::section;
-use crate::value::LdapMethod;
+use crate::value::{LdapMethod, Secret};
 
 section! {
     /// A directory that is asked over LDAP.
@@ -20,6 +20,8 @@ section! {
         username: String = "" => AtReload,
         /// Holds the password of that.
         password_file: String = "" => AtReload,
+        /// The password itself, in place of `password_file`.
+        password: Secret => AtReload,
         /// Below which entry clients are searched: `"ou=devices,dc=example,dc=org"`. Required.
         base_dn: String = "" => AtReload,
         /// Which entry is the client's. `${username}`, `${clientid}` and `${peerhost}` stand for the client's, as values that can't be

@@ -7,11 +7,11 @@ section! {
     /// What a collector is told by OTLP over HTTP, in JSON.
     pub struct OpentelemetryConfig {
         /// Where it is reached. `/v1/metrics` and `/v1/logs` are put behind.
-        endpoint: String = "http://127.0.0.1:4318",
+        endpoint: String = "http://127.0.0.1:4318" => AtReload,
         /// What is sent with it: `{authorization = "Bearer abc"}`.
-        headers: Pairs = "",
+        headers: Pairs = "" => AtReload,
         /// Certificates (PEM) of those who may certify the collector. Empty: those that the machine trusts.
-        cacertfile: String = "",
+        cacertfile: String = "" => AtReload,
         /// Figures.
         metrics: OpentelemetryMetricsConfig,
         /// Log records.
@@ -19,7 +19,7 @@ section! {
         /// Topic filters, four at the most. If a message of theirs has the user property `traceparent`, the collector is told when it
         /// came and when it was sent to each subscriber. While there are any, the packets of all clients are looked at, which takes more
         /// processor time.
-        trace_topics: List<String> = "",
+        trace_topics: List<String> = "" => AtReload,
     }
 }
 
@@ -27,9 +27,9 @@ section! {
     /// Figures for the collector.
     pub struct OpentelemetryMetricsConfig {
         /// Whether they are sent.
-        enable: bool = "false",
+        enable: bool = "false" => AtReload,
         /// Time from one sending to the next.
-        interval: Interval = "10s"; in "1s..1h",
+        interval: Interval = "10s" => AtReload; in "1s..1h",
     }
 }
 

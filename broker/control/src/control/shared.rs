@@ -137,6 +137,13 @@ impl Shared {
         judges.chain.has_managed().then_some(judges.kept)
     }
 
+    /// What decides about clients now, with the rules of operators.
+    pub(crate) async fn judges(&self) -> Judges {
+        let judges = self.judging.lock().await.judges.clone();
+        let policy = Arc::new(judges.policy.with_rulebook(self.managed.rules.rulebook()));
+        Judges { policy, ..judges }
+    }
+
     /// Who is asked about clients.
     pub(crate) async fn roll(&self) -> Arc<Roll> {
         Arc::clone(&self.judging.lock().await.judges.roll)

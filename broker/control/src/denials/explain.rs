@@ -136,7 +136,7 @@ fn outside(judges: &Judges, asker: &Asker, reason: ReasonCode) -> String {
 }
 
 /// What stands against a client's wish.
-fn forbidden(judges: &Judges, asker: &Asker, wish: &Wish) -> String {
+pub(crate) fn forbidden(judges: &Judges, asker: &Asker, wish: &Wish) -> String {
     match judges.policy.ground(&asker.who(), &wish.intent()) {
         Ground::Backend(backend) => {
             let name = judges.backends.name(backend).unwrap_or("authorization");

@@ -256,6 +256,17 @@ impl ManagedBans {
         Ok(true)
     }
 
+    /// Ends all bans. Waits for the disk.
+    pub(crate) fn clear(&self) -> Result<(), BanError> {
+        let _changing = locked(&self.changing);
+        let keys: Vec<_> = self.all().keys().map(|(by, who)| key(*by, who)).collect();
+        if let Some(register) = &self.register {
+            register.change(keys.iter().map(|key| (&key[..], None)), &mut head)?;
+        }
+        self.hold(Held::new(List::new()).map_err(BanError::Who)?);
+        Ok(())
+    }
+
     /// Takes over what another node has told; whether any bans are others now.
     pub(super) fn merge(&self, mut news: News) -> io::Result<bool> {
         let register = self.register()?;

@@ -16,7 +16,7 @@ use broker_backends::{
     Backend, BackendSettings, Backends, LdapServer, Login, Secrecy, Server, Service, Site, Trust,
 };
 use broker_config::value::{
-    self, HashFunction, HttpMethod, LdapMethod, MacFunction, Pairs, SaltPosition,
+    self, HashFunction, HttpMethod, LdapMethod, MacFunction, Pairs, SaltPosition, Secret, is_pem,
 };
 use broker_config::{DatabaseConfig, HashConfig, HttpConfig, LdapConfig, QuestionsConfig};
 
@@ -248,7 +248,7 @@ impl Place<'_> {
             login: login(
                 &format!("{path}.ldap"),
                 &config.username,
-                &config.password_file,
+                (&config.password, &config.password_file),
             )?,
             secrecy: match (is_secure, config.starttls) {
                 (true, _) => Secrecy::Tls(trust),
@@ -271,7 +271,7 @@ fn sql_server(path: &str, config: &DatabaseConfig, usual_port: u16) -> anyhow::R
         login: login(
             &format!("{path}.database"),
             &config.username,
-            &config.password_file,
+            (&config.password, &config.password_file),
         )?,
         database: config.name.clone(),
         trust: trust_in_database(path, config)?,
@@ -318,24 +318,24 @@ pub(super) fn hash_form(config: &HashConfig) -> HashForm {
     }
 }
 
-fn login(path: &str, name: &str, file: &str) -> anyhow::Result<Login> {
+fn login(path: &str, name: &str, given: (&Secret, &str)) -> anyhow::Result<Login> {
     Ok(Login {
         name: name.to_owned(),
-        password: password(&format!("{path}.password_file"), file)?.into(),
+        password: password(&format!("{path}.password_file"), given)?.into(),
     })
 }
 
-/// The password in the file that `key` names; empty if it names none.
-fn password(key: &str, file: &str) -> anyhow::Result<String> {
+/// The password in the file that `key` names, or else the inline one.
+fn password(key: &str, (inline, file): (&Secret, &str)) -> anyhow::Result<String> {
     Ok(match file {
-        "" => String::new(),
+        "" => inline.0.clone(),
         // Editors end the last line.
         file => read(key, file)?.trim_end_matches(['\r', '\n']).to_owned(),
     })
 }
 
 /// Who may certify a server, and what the broker proves to it: the section at `path` names these files as `cacertfile`, `certfile` and
-/// `keyfile`. Without the first it is whom the machine trusts.
+/// `keyfile`, or holds their PEM text. Without the first it is whom the machine trusts.
 pub(crate) fn trust(path: &str, is_used: bool, files: [&str; 3]) -> anyhow::Result<Trust> {
     let [authorities, own, key] = files;
     if !is_used {
@@ -345,15 +345,35 @@ pub(crate) fn trust(path: &str, is_used: bool, files: [&str; 3]) -> anyhow::Resu
         Trust::of_machine()
     } else {
         let name = format!("{path}.cacertfile");
-        let trust = Trust::parse(&read(&name, authorities)?);
+        let trust = Trust::parse(&pem(&name, authorities)?);
+        let authorities = pem_name(authorities);
         trust.map_err(|error| anyhow!("`{name}`: {authorities} {error}"))?
     };
     if own.is_empty() {
         return Ok(trust);
     }
     let [own_name, key_name] = ["certfile", "keyfile"].map(|name| format!("{path}.{name}"));
-    let trust = trust.proving(read(&own_name, own)?, read(&key_name, key)?.into());
+    let trust = trust.proving(pem(&own_name, own)?, pem(&key_name, key)?.into());
+    let (own, key) = (pem_name(own), pem_name(key));
     trust.map_err(|error| anyhow!("`{own_name}`, `{key_name}`: {own} and {key} {error}"))
+}
+
+/// PEM text that is given inline or by the name of its file.
+fn pem(key: &str, value: &str) -> anyhow::Result<String> {
+    if is_pem(value) {
+        Ok(value.to_owned())
+    } else {
+        read(key, value)
+    }
+}
+
+/// What an error message may say in place of such a value.
+fn pem_name(value: &str) -> &str {
+    if is_pem(value) {
+        "the inline PEM"
+    } else {
+        value
+    }
 }
 
 fn trust_in_site(path: &str, url: &str, config: &HttpConfig) -> anyhow::Result<Trust> {

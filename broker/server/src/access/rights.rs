@@ -81,9 +81,16 @@ pub(super) fn asked_each_time(
 
 /// The rules in the file of a source.
 pub(super) fn rules_of(config: &Config, source: usize) -> anyhow::Result<Vec<Rule>> {
-    let file = &config.authorization.sources[source].path;
-    let key = format!("authorization.sources[{source}].path");
-    let rules = rules_of_file(file, &read(&key, file)?);
+    let entry = &config.authorization.sources[source];
+    let (key, file, rules) = if entry.path.is_empty() {
+        let key = format!("authorization.sources[{source}].rules");
+        let rules = rules_of_file(&key, &entry.rules);
+        (key, "inline", rules)
+    } else {
+        let key = format!("authorization.sources[{source}].path");
+        let rules = rules_of_file(&entry.path, &read(&key, &entry.path)?);
+        (key, entry.path.as_str(), rules)
+    };
     let mut rules = rules.map_err(|errors| mistakes(&key, file, &errors))?;
     let conditions = rules.iter_mut().flat_map(|rule| &mut rule.who);
     name_listeners(config, conditions).with_context(|| format!("`{key}`"))?;

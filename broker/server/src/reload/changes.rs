@@ -96,6 +96,13 @@ fn is_followed(path: &str) -> bool {
     let sections = [
         "listeners.",
         "gateway.",
+        "api.keys.",
+        "dashboard.token_",
+        "dashboard.unsuccessful_login_",
+        "dashboard.users.",
+        "opentelemetry.metrics.",
+        "prometheus.",
+        "statsd.",
         "authentication[",
         "authorization.",
         "banned.",
@@ -117,6 +124,10 @@ fn is_followed(path: &str) -> bool {
         "authentication_settings.allow_anonymous",
         "mqtt.client_attrs_init",
         "node.weight",
+        "opentelemetry.cacertfile",
+        "opentelemetry.endpoint",
+        "opentelemetry.headers",
+        "opentelemetry.trace_topics",
     ];
     sections.iter().any(|section| path.starts_with(section)) || keys.contains(&path)
 }

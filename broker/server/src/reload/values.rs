@@ -70,6 +70,7 @@ impl Reload {
             .prepare(&config)
             .await
             .map_err(anyhow::Error::msg)?;
+        broker_api::Accounts::read(&config)?;
         let (transports, _) = transports(&config, Some(&self.certificates))?;
         if !report.changed.is_empty() {
             plans(&config, transports)?;

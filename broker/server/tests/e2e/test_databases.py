@@ -88,6 +88,19 @@ def test_who_a_client_is_and_what_it_may(start, server):
     assert rights("root") == [True, True, True, True]
 
 
+def test_the_api_takes_flat_keys_with_the_password_and_the_ca_inline(start, server):
+    broker, place = start(), server.place(True)
+    with open(place.pop("cacertfile")) as authority:
+        place["ssl"] = {"enable": True, "cacertfile": authority.read()}
+    del place["password_file"]
+    if "name" in place:
+        place["database"] = place.pop("name")
+    backend = server.authenticator()["backend"]
+    flat = place | {"backend": backend, "password": SECRET, "password_hash_algorithm": {"name": "auto"}}
+    assert SECRET not in broker.ask("POST", "/api/v5/authentication", flat) + broker.get("/api/v5/configs")
+    assert (code(broker, "alice"), code(broker, "alice", "wrong")) == (0, BAD_USER_NAME_OR_PASSWORD)
+
+
 def test_no_name_is_more_than_a_name(start, server):
     broker = start({"authentication": [server.authenticator()], "authentication_settings.wrong_passwords.delay": "0s"})
     for name in NAMES:

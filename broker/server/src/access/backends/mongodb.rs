@@ -46,7 +46,7 @@ impl Place<'_> {
             login: login(
                 &format!("{path}.database"),
                 &config.username,
-                &config.password_file,
+                (&config.password, &config.password_file),
             )?,
             login_database: or(&config.auth_source, "admin").to_owned(),
             database: or(&config.name, "mqtt").to_owned(),

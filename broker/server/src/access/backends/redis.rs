@@ -17,7 +17,11 @@ pub(super) fn servers(path: &str, config: &DatabaseConfig) -> anyhow::Result<Red
             let key = format!("{section}.sentinel_password_file");
             let login = Login {
                 name: config.sentinel_username.clone(),
-                password: password(&key, &config.sentinel_password_file)?.into(),
+                password: password(
+                    &key,
+                    (&config.sentinel_password, &config.sentinel_password_file),
+                )?
+                .into(),
             };
             let master = config.sentinel.clone();
             (RedisTopology::Sentinel { master, login }, 26379)
@@ -40,7 +44,11 @@ pub(super) fn servers(path: &str, config: &DatabaseConfig) -> anyhow::Result<Red
     Ok(RedisServers {
         places,
         topology,
-        login: login(&section, &config.username, &config.password_file)?,
+        login: login(
+            &section,
+            &config.username,
+            (&config.password, &config.password_file),
+        )?,
         database,
         trust: trust_in_database(path, config)?,
     })

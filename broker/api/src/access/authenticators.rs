@@ -1,0 +1,111 @@
+//! The routes that change the authenticator chain.
+
+use std::collections::BTreeMap;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::{Extension, Json};
+use broker_control::Desk;
+use serde::Deserialize;
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use super::List;
+use crate::audit::{About, Names};
+use crate::guard::Door;
+use crate::input::{Body, Named};
+use crate::keys::Opened;
+use crate::problem::Problem;
+use crate::witnesses::{AuthenticatorView, show_authenticator};
+
+const LIST: List = List::Authenticators;
+
+/// An authenticator's place in the chain
+#[derive(Deserialize, ToSchema)]
+pub(crate) struct AuthenticatorId {
+    id: String,
+}
+
+impl About for AuthenticatorId {
+    fn name(&self, names: &mut Names) {
+        names.add(&self.id);
+    }
+}
+
+/// Append an authenticator to the chain
+///
+/// The body has EMQX's flat keys, such as `{"mechanism": "password_based", "backend": "http", "url": "..."}`.
+#[utoipa::path(post, path = "/authentication", tag = "Access", request_body = BTreeMap<String, Value>, responses((status = 200, body = AuthenticatorView)))]
+pub(crate) async fn create_authenticator(
+    State(desk): State<Desk>,
+    Extension(door): Extension<Door>,
+    Extension(asker): Extension<Opened>,
+    Body(settings): Body<BTreeMap<String, Value>>,
+) -> Result<Json<AuthenticatorView>, Problem> {
+    let id = LIST
+        .edit((&desk, &door.live, &asker), |all| all.add(settings))
+        .await?;
+    show_authenticator(State(desk), Extension(door), Extension(asker), Named(id)).await
+}
+
+/// Replace the settings of an authenticator
+///
+/// `******` keeps a secret.
+#[utoipa::path(put, path = "/authentication/{id}", tag = "Access", params(("id" = String, Path,)), request_body = BTreeMap<String, Value>, responses((status = 204, description = "In force")))]
+pub(crate) async fn replace_authenticator(
+    State(desk): State<Desk>,
+    Extension(door): Extension<Door>,
+    Extension(asker): Extension<Opened>,
+    Named(id): Named,
+    Body(settings): Body<BTreeMap<String, Value>>,
+) -> Result<StatusCode, Problem> {
+    LIST.edit((&desk, &door.live, &asker), |all| {
+        all.replace(&id, settings)
+    })
+    .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Delete an authenticator
+///
+/// The users of the built-in database are kept.
+#[utoipa::path(delete, path = "/authentication/{id}", tag = "Access", params(("id" = String, Path,)), responses((status = 204, description = "Deleted")))]
+pub(crate) async fn delete_authenticator(
+    State(desk): State<Desk>,
+    Extension(door): Extension<Door>,
+    Extension(asker): Extension<Opened>,
+    Named(id): Named,
+) -> Result<StatusCode, Problem> {
+    LIST.edit((&desk, &door.live, &asker), |all| all.remove(&id))
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Move an authenticator to `front`, `rear`, `before:ID` or `after:ID`
+#[utoipa::path(put, path = "/authentication/{id}/position/{position}", tag = "Access", params(("id" = String, Path,), ("position" = String, Path,)), responses((status = 204, description = "Moved")))]
+pub(crate) async fn move_authenticator(
+    State(desk): State<Desk>,
+    Extension(door): Extension<Door>,
+    Extension(asker): Extension<Opened>,
+    Named((id, position)): Named<(String, String)>,
+) -> Result<StatusCode, Problem> {
+    LIST.edit((&desk, &door.live, &asker), |all| {
+        all.move_to(&id, &position)
+    })
+    .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Set the order of all authenticators
+#[utoipa::path(put, path = "/authentication/order", tag = "Access", request_body = [AuthenticatorId], responses((status = 204, description = "In force")))]
+pub(crate) async fn reorder_authenticators(
+    State(desk): State<Desk>,
+    Extension(door): Extension<Door>,
+    Extension(asker): Extension<Opened>,
+    Body(order): Body<Vec<AuthenticatorId>>,
+) -> Result<StatusCode, Problem> {
+    let ids: Vec<_> = order.into_iter().map(|entry| entry.id).collect();
+    LIST.edit((&desk, &door.live, &asker), |all| all.reorder(&ids))
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
+}

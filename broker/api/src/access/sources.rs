@@ -1,0 +1,123 @@
+//! The routes that change the ACL sources.
+
+use std::collections::BTreeMap;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::http::StatusCode;
+use broker_control::Desk;
+use serde::Deserialize;
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use super::List;
+use crate::audit::{About, Names};
+use crate::guard::Door;
+use crate::input::{Body, Named};
+use crate::keys::Opened;
+use crate::problem::Problem;
+
+const LIST: List = List::Sources;
+
+/// An ACL source's place in the order
+#[derive(Deserialize, ToSchema)]
+pub(crate) struct AclSourceId {
+    /// Its ID
+    #[serde(rename = "type")]
+    id: String,
+}
+
+impl About for AclSourceId {
+    fn name(&self, names: &mut Names) {
+        names.add(&self.id);
+    }
+}
+
+/// Where an ACL source goes
+#[derive(Deserialize, ToSchema)]
+pub(crate) struct AclSourceMove {
+    /// `front`, `rear`, `before:ID` or `after:ID`
+    position: String,
+}
+
+impl About for AclSourceMove {}
+
+/// Add an ACL source in front of the others
+///
+/// The body has EMQX's flat keys, such as `{"type": "file", "rules": "..."}`.
+#[utoipa::path(post, path = "/authorization/sources", tag = "Access", request_body = BTreeMap<String, Value>, responses((status = 204, description = "In force")))]
+pub(crate) async fn create_acl_source(
+    State(desk): State<Desk>,
+    Extension(door): Extension<Door>,
+    Extension(asker): Extension<Opened>,
+    Body(settings): Body<BTreeMap<String, Value>>,
+) -> Result<StatusCode, Problem> {
+    let edited = LIST.edit((&desk, &door.live, &asker), |all| {
+        let id = all.add(settings)?;
+        all.move_to(&id, "front")
+    });
+    edited.await.map(|()| StatusCode::NO_CONTENT)
+}
+
+/// Replace the settings of an ACL source
+///
+/// `******` keeps a secret.
+#[utoipa::path(put, path = "/authorization/sources/{id}", tag = "Access", params(("id" = String, Path,)), request_body = BTreeMap<String, Value>, responses((status = 204, description = "In force")))]
+pub(crate) async fn replace_acl_source(
+    State(desk): State<Desk>,
+    Extension(door): Extension<Door>,
+    Extension(asker): Extension<Opened>,
+    Named(id): Named,
+    Body(settings): Body<BTreeMap<String, Value>>,
+) -> Result<StatusCode, Problem> {
+    LIST.edit((&desk, &door.live, &asker), |all| {
+        all.replace(&id, settings)
+    })
+    .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Delete an ACL source
+///
+/// Without any source, clients may do everything. The rules of the built-in database are kept.
+#[utoipa::path(delete, path = "/authorization/sources/{id}", tag = "Access", params(("id" = String, Path,)), responses((status = 204, description = "Deleted")))]
+pub(crate) async fn delete_acl_source(
+    State(desk): State<Desk>,
+    Extension(door): Extension<Door>,
+    Extension(asker): Extension<Opened>,
+    Named(id): Named,
+) -> Result<StatusCode, Problem> {
+    LIST.edit((&desk, &door.live, &asker), |all| all.remove(&id))
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Move an ACL source
+#[utoipa::path(post, path = "/authorization/sources/{id}/move", tag = "Access", params(("id" = String, Path,)), request_body = AclSourceMove, responses((status = 204, description = "Moved")))]
+pub(crate) async fn move_acl_source(
+    State(desk): State<Desk>,
+    Extension(door): Extension<Door>,
+    Extension(asker): Extension<Opened>,
+    Named(id): Named,
+    Body(AclSourceMove { position }): Body<AclSourceMove>,
+) -> Result<StatusCode, Problem> {
+    LIST.edit((&desk, &door.live, &asker), |all| {
+        all.move_to(&id, &position)
+    })
+    .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Set the order of all ACL sources
+#[utoipa::path(put, path = "/authorization/sources/order", tag = "Access", request_body = [AclSourceId], responses((status = 204, description = "In force")))]
+pub(crate) async fn reorder_acl_sources(
+    State(desk): State<Desk>,
+    Extension(door): Extension<Door>,
+    Extension(asker): Extension<Opened>,
+    Body(order): Body<Vec<AclSourceId>>,
+) -> Result<StatusCode, Problem> {
+    let ids: Vec<_> = order.into_iter().map(|entry| entry.id).collect();
+    LIST.edit((&desk, &door.live, &asker), |all| all.reorder(&ids))
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,249 @@
+//! Dashboard users and API keys that are documents of the configuration.
+
+pub(crate) mod api_keys;
+mod lockout;
+mod password;
+pub(crate) mod setup;
+mod token;
+pub(crate) mod users;
+
+use core::fmt;
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use broker_access::Password;
+use broker_config::{Config, Document};
+use broker_control::{Desk, chance};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use self::api_keys::StoredKey;
+pub(crate) use self::lockout::Lockout;
+use self::lockout::LockoutSettings;
+pub(crate) use self::password::authenticate;
+pub(crate) use self::setup::SetupLinks;
+use crate::configs;
+use crate::keys::{Keys, Opened, Role, hash};
+use crate::problem::{ErrorCode, Problem};
+
+/// Where the documents are in the configuration.
+pub(crate) const USERS: &str = "dashboard.users";
+pub(crate) const KEYS: &str = "api.keys";
+
+/// Characters of a description. More: refused.
+const DESCRIPTION_CHARACTERS_MAX: usize = 256;
+
+/// The users and API keys of one configuration.
+#[derive(Default)]
+pub struct Accounts {
+    users: BTreeMap<String, User>,
+    stored_keys: BTreeMap<String, StoredKey>,
+    /// Those of them that are enabled.
+    pub(crate) keys: Keys,
+    pub(crate) token_lifetime: Duration,
+    lockout: LockoutSettings,
+}
+
+/// A user or an API key of the configuration that can't be used.
+#[derive(Debug, thiserror::Error)]
+#[error("`{path}`: {cause}")]
+pub struct AccountError {
+    path: String,
+    cause: String,
+}
+
+/// What a user may do
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum UserRole {
+    #[default]
+    Administrator,
+    Viewer,
+}
+
+/// A document of `dashboard.users`.
+#[derive(Clone, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+struct User {
+    password_hash: String,
+    #[serde(default)]
+    role: UserRole,
+    #[serde(default)]
+    description: String,
+    /// Signs login tokens. Empty for a user written by hand, whose tokens then end with the process.
+    #[serde(default)]
+    token_secret: String,
+    /// The IDs of unexpired tokens that were logged out.
+    #[serde(default)]
+    logged_out: Vec<String>,
+}
+
+impl Accounts {
+    /// Reads `dashboard` and `api.keys`.
+    ///
+    /// # Errors
+    ///
+    /// The first document that is no user or no key.
+    pub fn read(config: &Config) -> Result<Self, AccountError> {
+        let dashboard = &config.dashboard;
+        let mut accounts = Self {
+            token_lifetime: dashboard.token_expired_time.0,
+            lockout: LockoutSettings {
+                attempts_max: dashboard.unsuccessful_login_max_attempts,
+                duration: dashboard.unsuccessful_login_lock_duration.0,
+            },
+            ..Self::default()
+        };
+        for (name, document) in &dashboard.users.0 {
+            let user: User = parse(document)?;
+            let password = Password::new(&user.password_hash);
+            password.map_err(|cause| refused(document, &format!("`password_hash`: {cause}")))?;
+            accounts.users.insert(name.clone(), user);
+        }
+        for (name, document) in &config.api.keys.0 {
+            let key: StoredKey = parse(document)?;
+            let line = key.line(name).map_err(|cause| refused(document, &cause))?;
+            if key.enable {
+                let added = accounts.keys.add(line);
+                added.map_err(|cause| refused(document, &cause))?;
+            }
+            accounts.stored_keys.insert(name.clone(), key);
+        }
+        Ok(accounts)
+    }
+
+    pub(crate) fn administrators(&self) -> usize {
+        let users = self.users.values();
+        users
+            .filter(|user| user.role == UserRole::Administrator)
+            .count()
+    }
+
+    pub(crate) fn has_user(&self, name: &str) -> bool {
+        self.users.contains_key(name)
+    }
+
+    pub(crate) fn has_key(&self, name: &str) -> bool {
+        self.stored_keys.contains_key(name)
+    }
+
+    /// A user who logged in earlier, with today's role, unless the password has changed.
+    pub(crate) fn is_still(&self, before: &Opened) -> Option<Opened> {
+        let now = self.users.get(&*before.name)?.opened(&before.name);
+        now.has_secret_of(before).then_some(now)
+    }
+}
+
+impl fmt::Debug for Accounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Accounts").finish_non_exhaustive()
+    }
+}
+
+impl User {
+    fn opened(&self, name: &str) -> Opened {
+        let role = match self.role {
+            UserRole::Administrator => Role::Administrator,
+            UserRole::Viewer => Role::Viewer,
+        };
+        Opened::user(name, role, hash(self.password_hash.as_bytes()))
+    }
+
+    /// The same user with another password, and with all its logins ended.
+    fn with_password(self, password_hash: String) -> Result<Self, Problem> {
+        Ok(Self {
+            password_hash,
+            token_secret: hex::encode(random::<32>()?),
+            logged_out: Vec::new(),
+            ..self
+        })
+    }
+}
+
+fn parse<T: DeserializeOwned>(document: &Document) -> Result<T, AccountError> {
+    T::deserialize(&document.value).map_err(|cause| refused(document, &cause))
+}
+
+fn refused(document: &Document, cause: &dyn fmt::Display) -> AccountError {
+    AccountError {
+        path: document.path.clone(),
+        cause: cause.to_string(),
+    }
+}
+
+fn random<const SIZE: usize>() -> Result<[u8; SIZE], Problem> {
+    chance().map_err(|error| Problem::new(ErrorCode::ServiceUnavailable, error.to_string()))
+}
+
+fn check_description(field: &str, text: &str) -> Result<(), Problem> {
+    if text.chars().count() > DESCRIPTION_CHARACTERS_MAX {
+        let message = format!("`{field}` has more than {DESCRIPTION_CHARACTERS_MAX} characters");
+        return Err(Problem::bad_request(message));
+    }
+    Ok(())
+}
+
+/// Replaces the document `name` of `collection`, or deletes it.
+async fn store(
+    desk: &Desk,
+    asker: Opened,
+    (collection, name): (&str, &str),
+    document: Option<&(impl Serialize + Sync)>,
+) -> Result<(), Problem> {
+    let text = serde_json::json!(document).to_string();
+    let values = BTreeMap::from([(format!("{collection}.{name}"), Some(text))]);
+    configs::change(desk, asker, values, false).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_document_that_is_no_account_is_named_with_its_cause() {
+        let hashed = format!("sha256${}", "0".repeat(64));
+        for (variable, document, cause) in [
+            (
+                "DASHBOARD__USERS",
+                json!({"password": "x"}),
+                "unknown field `password`",
+            ),
+            (
+                "DASHBOARD__USERS",
+                json!({"password_hash": "x"}),
+                "`password_hash`",
+            ),
+            (
+                "DASHBOARD__USERS",
+                json!({"password_hash": "$plain$x", "role": "publisher"}),
+                "publisher",
+            ),
+            (
+                "API__KEYS",
+                json!({"secret_hash": "plain"}),
+                "`secret_hash`",
+            ),
+            (
+                "API__KEYS",
+                json!({"secret_hash": hashed, "scopes": ["all"]}),
+                "`scopes`",
+            ),
+            (
+                "API__KEYS",
+                json!({"secret_hash": hashed, "expired_at": "soon"}),
+                "`expired_at`",
+            ),
+        ] {
+            let variables = [(format!("SKEIN__{variable}__ADA"), document.to_string())];
+            let config = broker_config::load(None, variables).unwrap().config;
+            let error = Accounts::read(&config).unwrap_err().to_string();
+            assert!(
+                error.contains(".ada`: ") && error.contains(cause),
+                "{error}"
+            );
+        }
+    }
+}

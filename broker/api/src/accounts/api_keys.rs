@@ -1,0 +1,237 @@
+//! `/api_key`: API keys that are stored in the configuration.
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::{Extension, Json};
+use broker_control::Desk;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::users::check_new_name;
+use super::{KEYS, check_description, random, store};
+use crate::audit::{About, Names};
+use crate::guard::Door;
+use crate::input::{Body, Named};
+use crate::keys::{HASHED, KeyLine, KeyProblem, Opened, Role, hash};
+use crate::problem::{ErrorCode, Problem};
+use crate::scopes::{Scope, Scopes};
+use crate::time;
+
+const NEVER: &str = "infinity";
+
+/// A document of `api.keys`.
+#[derive(Clone, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct StoredKey {
+    secret_hash: String,
+    pub(super) enable: bool,
+    role: String,
+    scopes: Vec<String>,
+    expired_at: String,
+    desc: String,
+    created_at: String,
+}
+
+/// An API key
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ApiKey {
+    name: String,
+    /// The user name for basic authentication: the same as `name`
+    #[serde(rename = "api_key")]
+    id: String,
+    /// The password for basic authentication, shown only when the key is created
+    #[serde(skip_serializing_if = "Option::is_none")]
+    api_secret: Option<String>,
+    desc: String,
+    enable: bool,
+    role: String,
+    /// Missing: all
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scopes: Option<Vec<String>>,
+    expired: bool,
+    /// A time, or `infinity`
+    expired_at: String,
+    created_at: String,
+}
+
+/// The settings of an API key; what is missing stays, or has its default
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ApiKeySettings {
+    /// Required for a new key: letters, digits, `_` and `-`
+    name: Option<String>,
+    desc: Option<String>,
+    /// Default: true
+    enable: Option<bool>,
+    /// `administrator` (default), `publisher` or `viewer`
+    role: Option<String>,
+    /// Empty (default): all
+    scopes: Option<Vec<String>>,
+    /// A time, or `infinity` (default)
+    expired_at: Option<String>,
+    /// Ignored
+    #[serde(rename = "expired")]
+    _expired: Option<bool>,
+    /// Ignored
+    #[serde(rename = "api_key")]
+    _api_key: Option<String>,
+    /// Ignored
+    #[serde(rename = "created_at")]
+    _created_at: Option<String>,
+}
+
+impl About for ApiKeySettings {
+    fn name(&self, names: &mut Names) {
+        if let Some(name) = &self.name {
+            names.add(name);
+        }
+    }
+}
+
+impl Default for StoredKey {
+    fn default() -> Self {
+        Self {
+            secret_hash: String::new(),
+            enable: true,
+            role: Role::default().name().to_owned(),
+            scopes: Vec::new(),
+            expired_at: NEVER.to_owned(),
+            desc: String::new(),
+            created_at: String::new(),
+        }
+    }
+}
+
+impl StoredKey {
+    /// The key, or which field is wrong.
+    pub(super) fn line(&self, name: &str) -> Result<KeyLine, String> {
+        let role = self
+            .role
+            .parse::<Role>()
+            .map_err(|cause| format!("`role`: {cause}"))?;
+        let scopes = self.scopes.iter().map(|scope| scope.parse::<Scope>());
+        let scopes = scopes.collect::<Result<Scopes, _>>().map_err(|_| {
+            let known = Scope::ALL.map(Scope::name).join(", ");
+            format!("`scopes` must be among {known}")
+        })?;
+        let until = Some(&*self.expired_at).filter(|until| *until != NEVER);
+        let line = KeyLine::hashed(name, &self.secret_hash, (role, scopes), until);
+        line.map_err(|cause| {
+            if cause == KeyProblem::Until {
+                format!("`expired_at` is neither a time such as 2027-01-31T12:00:00Z nor `{NEVER}`")
+            } else if cause == KeyProblem::Secret {
+                format!("`secret_hash` must be `{HASHED}` and 64 hexadecimal digits")
+            } else {
+                format!("`scopes`: {cause}")
+            }
+        })
+    }
+
+    fn changed(self, name: &str, settings: ApiKeySettings) -> Result<Self, Problem> {
+        let key = Self {
+            enable: settings.enable.unwrap_or(self.enable),
+            role: settings.role.unwrap_or(self.role),
+            scopes: settings.scopes.unwrap_or(self.scopes),
+            expired_at: settings.expired_at.unwrap_or(self.expired_at),
+            desc: settings.desc.unwrap_or(self.desc),
+            ..self
+        };
+        check_description("desc", &key.desc)?;
+        key.line(name).map_err(Problem::bad_request)?;
+        Ok(key)
+    }
+
+    fn view(self, name: &str) -> ApiKey {
+        ApiKey {
+            name: name.to_owned(),
+            id: name.to_owned(),
+            api_secret: None,
+            desc: self.desc,
+            enable: self.enable,
+            role: self.role,
+            scopes: Some(self.scopes).filter(|scopes| !scopes.is_empty()),
+            expired: time::parse(&self.expired_at).is_some_and(|until| until <= time::now()),
+            expired_at: self.expired_at,
+            created_at: self.created_at,
+        }
+    }
+}
+
+fn find(door: &Door, name: &str) -> Result<StoredKey, Problem> {
+    let key = door.live.accounts().stored_keys.get(name).cloned();
+    key.ok_or_else(|| Problem::new(ErrorCode::NotFound, "`api.keys` has no key of this name"))
+}
+
+/// List API keys, but for those of `api.key_file`
+#[utoipa::path(get, path = "/api_key", tag = "Accounts", responses((status = 200, body = [ApiKey])))]
+pub(crate) async fn list_api_keys(Extension(door): Extension<Door>) -> Json<Vec<ApiKey>> {
+    let accounts = door.live.accounts();
+    let keys = accounts.stored_keys.iter();
+    Json(keys.map(|(name, key)| key.clone().view(name)).collect())
+}
+
+/// Create an API key; the answer has its secret
+#[utoipa::path(post, path = "/api_key", tag = "Accounts", request_body = ApiKeySettings, responses((status = 200, body = ApiKey)))]
+pub(crate) async fn create_api_key(
+    State(desk): State<Desk>,
+    Extension(door): Extension<Door>,
+    Extension(asker): Extension<Opened>,
+    Body(settings): Body<ApiKeySettings>,
+) -> Result<Json<ApiKey>, Problem> {
+    let _editing = door.live.edit().await;
+    let name = settings.name.clone().unwrap_or_default();
+    check_new_name(&door, "name", &name)?;
+    let secret = hex::encode(random::<24>()?);
+    let key = StoredKey {
+        secret_hash: format!("{HASHED}{}", hex::encode(hash(secret.as_bytes()))),
+        created_at: time::whole(time::now()),
+        ..StoredKey::default()
+    };
+    let key = key.changed(&name, settings)?;
+    store(&desk, asker, (KEYS, &name), Some(&key)).await?;
+    Ok(Json(ApiKey {
+        api_secret: Some(secret),
+        ..key.view(&name)
+    }))
+}
+
+/// Show an API key
+#[utoipa::path(get, path = "/api_key/{name}", tag = "Accounts", params(("name" = String, Path,)), responses((status = 200, body = ApiKey)))]
+pub(crate) async fn show_api_key(
+    Extension(door): Extension<Door>,
+    Named(name): Named,
+) -> Result<Json<ApiKey>, Problem> {
+    Ok(Json(find(&door, &name)?.view(&name)))
+}
+
+/// Change an API key
+#[utoipa::path(put, path = "/api_key/{name}", tag = "Accounts", params(("name" = String, Path,)), request_body = ApiKeySettings, responses((status = 200, body = ApiKey)))]
+pub(crate) async fn change_api_key(
+    State(desk): State<Desk>,
+    Extension(door): Extension<Door>,
+    Extension(asker): Extension<Opened>,
+    Named(name): Named,
+    Body(settings): Body<ApiKeySettings>,
+) -> Result<Json<ApiKey>, Problem> {
+    let _editing = door.live.edit().await;
+    if settings.name.as_ref().is_some_and(|other| *other != name) {
+        return Err(Problem::bad_request("`name` can't be changed"));
+    }
+    let key = find(&door, &name)?.changed(&name, settings)?;
+    store(&desk, asker, (KEYS, &name), Some(&key)).await?;
+    Ok(Json(key.view(&name)))
+}
+
+/// Delete an API key
+#[utoipa::path(delete, path = "/api_key/{name}", tag = "Accounts", params(("name" = String, Path,)), responses((status = 204, description = "Deleted")))]
+pub(crate) async fn delete_api_key(
+    State(desk): State<Desk>,
+    Extension(door): Extension<Door>,
+    Extension(asker): Extension<Opened>,
+    Named(name): Named,
+) -> Result<StatusCode, Problem> {
+    let _editing = door.live.edit().await;
+    find(&door, &name)?;
+    store(&desk, asker, (KEYS, &name), None::<&StoredKey>).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,174 @@
+//! The filters of the client list.
+
+use core::net::IpAddr;
+
+use axum::extract::{FromRequestParts, Query};
+use axum::http::Uri;
+use axum::http::request::Parts;
+use broker_control::Desk;
+use serde::Deserialize;
+use shard_engine::{ClientFilter, ClientView, Inquiry};
+use utoipa::{IntoParams, ToSchema};
+use wire_mqtt::Version;
+
+use super::clients;
+use crate::listing::{PageMeta, Span, gather, gather_if, page_of};
+use crate::problem::Problem;
+use crate::time;
+
+/// Values of a repeated parameter. More: refused.
+const VALUES_MAX: usize = 100;
+
+/// Which clients are wanted. Everything that is given has to hold.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ClientsQuery {
+    /// Where to begin: `cursor` of the page before
+    cursor: Option<String>,
+    /// Which page, from 1. Far ones take longer than by `cursor`
+    #[param(minimum = 1)]
+    page: Option<u32>,
+    /// Rows of a page
+    #[param(minimum = 1, maximum = 10_000, default = 100)]
+    limit: Option<usize>,
+    /// The name of the node that is asked: it knows its own clients
+    pub(super) node: Option<String>,
+    /// Names of fields with commas between them: rows have these only. `all`: every field
+    pub(super) fields: Option<String>,
+    /// The client id; may be repeated, and pages are then chosen by `page`
+    #[serde(default)]
+    clientid: Vec<String>,
+    /// A part of the client id
+    like_clientid: Option<String>,
+    /// The user name. Clients that are away have none; may be repeated like `clientid`
+    #[serde(default)]
+    username: Vec<String>,
+    /// A part of the user name
+    like_username: Option<String>,
+    /// Where the client is, without port
+    #[param(value_type = Option<String>)]
+    ip_address: Option<IpAddr>,
+    /// The listener it came through, such as `tcp:default`
+    listener: Option<String>,
+    /// Whether it is there
+    #[param(inline)]
+    conn_state: Option<ConnectionState>,
+    /// What it speaks: 3 is MQTT 3.1, 4 is 3.1.1, 5 is 5.0
+    #[param(minimum = 3, maximum = 5)]
+    proto_ver: Option<u8>,
+    /// Those that are there and came at this time or later, such as `2026-02-28T23:59:59Z`
+    gte_connected_at: Option<String>,
+    /// Those that are there and came at this time or earlier
+    lte_connected_at: Option<String>,
+}
+
+/// Whether a client is there.
+#[derive(Clone, Copy, Deserialize, PartialEq, Eq, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum ConnectionState {
+    Connected,
+    Disconnected,
+}
+
+impl<S: Sync> FromRequestParts<S> for ClientsQuery {
+    type Rejection = Problem;
+
+    /// The query deserializer knows no repeated parameters, so those are read apart.
+    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Problem> {
+        let pairs = Query::<Vec<(String, String)>>::try_from_uri(&parts.uri);
+        let Query(pairs) = pairs.map_err(|error| Problem::bad_request(error.body_text()))?;
+        let values = |wanted: &str| {
+            let named = pairs.iter().filter(|(name, _)| name == wanted);
+            let mut values: Vec<_> = named.map(|(_, value)| value.clone()).collect();
+            values.sort();
+            values.dedup();
+            let too_many =
+                || Problem::bad_request(format!("`{wanted}` has more than {VALUES_MAX} values"));
+            (values.len() <= VALUES_MAX)
+                .then_some(values)
+                .ok_or_else(too_many)
+        };
+        let others = parts.uri.query().unwrap_or_default().split('&');
+        let others =
+            others.filter(|pair| !matches!(pair.split('=').next(), Some("clientid" | "username")));
+        let others = format!("/?{}", others.collect::<Vec<_>>().join("&")).parse::<Uri>();
+        let others = others.map_err(|error| Problem::bad_request(error.to_string()))?;
+        let Query(query) = Query::try_from_uri(&others)
+            .map_err(|error| Problem::bad_request(error.body_text()))?;
+        Ok(Self {
+            clientid: values("clientid")?,
+            username: values("username")?,
+            ..query
+        })
+    }
+}
+
+impl ClientsQuery {
+    /// The page that is asked for.
+    pub(super) async fn gather(&self, desk: &Desk) -> Result<(Vec<ClientView>, PageMeta), Problem> {
+        let span = Span::new(self.cursor.as_deref(), self.page, self.limit)?;
+        let filter = self.filter()?;
+        let has_username = |view: &ClientView| {
+            let is_named = |name: &String| view.username.as_deref() == Some(name);
+            self.username.is_empty() || self.username.iter().any(is_named)
+        };
+        if self.clientid.len() > 1 {
+            let mut all = Vec::new();
+            for client in &self.clientid {
+                let filter = ClientFilter {
+                    client: Some(client.as_str().into()),
+                    ..filter.clone()
+                };
+                let (views, _) =
+                    gather(desk, Span::everything(), filter, Inquiry::Clients, clients).await?;
+                all.extend(views.into_iter().filter(has_username));
+            }
+            return page_of(all, self.page, self.limit);
+        }
+        if self.username.len() > 1 {
+            return gather_if(
+                desk,
+                span,
+                (filter, has_username),
+                Inquiry::Clients,
+                clients,
+            )
+            .await;
+        }
+        let wants_all = filter == ClientFilter::default();
+        let (views, mut meta) = gather(desk, span, filter, Inquiry::Clients, clients).await?;
+        if wants_all {
+            meta.count = Some(desk.snapshot().await.gauges().sessions);
+        }
+        Ok((views, meta))
+    }
+
+    /// What shards evaluate: all but parameters with several values.
+    fn filter(&self) -> Result<ClientFilter, Problem> {
+        let only = |values: &[String]| match values {
+            [value] => Some(value.as_str().into()),
+            _ => None,
+        };
+        Ok(ClientFilter {
+            client: only(&self.clientid),
+            client_part: self.like_clientid.as_deref().map(Box::from),
+            username: only(&self.username),
+            username_part: self.like_username.as_deref().map(Box::from),
+            address: self.ip_address,
+            listener: self.listener.as_deref().map(Box::from),
+            version: self.proto_ver.map(version).transpose()?,
+            connected: self
+                .conn_state
+                .map(|state| state == ConnectionState::Connected),
+            since: time::wanted("gte_connected_at", self.gte_connected_at.as_deref())?,
+            until: time::wanted("lte_connected_at", self.lte_connected_at.as_deref())?,
+        })
+    }
+}
+
+fn version(level: u8) -> Result<Version, Problem> {
+    let versions = [Version::V31, Version::V311, Version::V5];
+    let version = versions.into_iter().find(|it| it.level() == level);
+    version.ok_or_else(|| Problem::bad_request("`proto_ver` is none of 3, 4 and 5"))
+}

@@ -1,0 +1,224 @@
+//! Groups of settings at routes of their own. A `PUT` changes what it names, and answers with what is in force.
+
+use std::collections::BTreeMap;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_config::{Effective, json_of};
+use broker_control::Desk;
+use serde_json::{Map, Value};
+
+use super::section::tree;
+use super::{ConfigValue, set, without_secrets};
+use crate::input::Body;
+use crate::keys::{Opened, Role};
+use crate::problem::Problem;
+
+/// The keys that a route shows and changes.
+struct Group {
+    /// What stands before them, with its dot.
+    prefix: &'static str,
+    /// Empty: all keys below the prefix.
+    only: &'static [&'static str],
+}
+
+const AUTHORIZATION: Group = Group {
+    prefix: "authorization.",
+    only: &["cache", "deny_action", "include_mountpoint", "no_match"],
+};
+const GLOBAL_ZONE: Group = Group {
+    prefix: "",
+    only: &["flapping_detect", "mqtt"],
+};
+const OPENTELEMETRY: Group = Group::all("opentelemetry.");
+const PROMETHEUS: Group = Group::all("prometheus.");
+const RETAINER: Group = Group::all("retainer.");
+const STATSD: Group = Group::all("statsd.");
+
+impl Group {
+    const fn all(prefix: &'static str) -> Self {
+        Self { prefix, only: &[] }
+    }
+
+    fn contains(&self, key: &str) -> bool {
+        let first = key.split(['.', '[']).next().unwrap_or_default();
+        self.only.is_empty() || self.only.contains(&first)
+    }
+
+    fn read(&self, desk: &Desk, asker: &Opened) -> Json<Value> {
+        let typed = |effective: &Effective| {
+            let key = effective
+                .path
+                .strip_prefix(self.prefix)
+                .filter(|key| self.contains(key))?;
+            let shown = if asker.role == Role::Administrator {
+                effective.clone()
+            } else {
+                without_secrets(effective)
+            };
+            Some(ConfigValue {
+                key: format!(".{key}"),
+                value: json_of(&shown.text).unwrap_or_else(|_| shown.text.as_str().into()),
+                ..ConfigValue::from(&shown)
+            })
+        };
+        let all = tree("", desk.config().iter().filter_map(typed));
+        Json(all.unwrap_or_else(|| Map::new().into()))
+    }
+
+    async fn write(
+        &self,
+        desk: &Desk,
+        asker: Opened,
+        body: BTreeMap<String, Value>,
+    ) -> Result<Json<Value>, Problem> {
+        if let Some(key) = body.keys().find(|key| !self.contains(key)) {
+            return Err(Problem::bad_request(format!(
+                "`{key}` is none of {}",
+                self.only.join(", ")
+            )));
+        }
+        let config = desk.config();
+        let mut leaves = BTreeMap::new();
+        let mut open: Vec<_> = body
+            .into_iter()
+            .map(|(key, value)| (format!("{}{key}", self.prefix), value))
+            .collect();
+        while let Some((key, value)) = open.pop() {
+            match value {
+                // Key by key, so that earlier changes in the same section stay.
+                Value::Object(fields) if !config.iter().any(|it| it.path == key) => {
+                    open.extend(
+                        fields
+                            .into_iter()
+                            .map(|(name, value)| (format!("{key}.{name}"), value)),
+                    );
+                }
+                Value::Null => _ = leaves.insert(key, None),
+                Value::Array(_)
+                | Value::Bool(_)
+                | Value::Number(_)
+                | Value::Object(_)
+                | Value::String(_) => _ = leaves.insert(key, Some(value.to_string())),
+            }
+        }
+        if !leaves.is_empty() {
+            set(desk, asker.clone(), leaves).await?;
+        }
+        Ok(self.read(desk, &asker))
+    }
+}
+
+/// Show `no_match`, `deny_action` and `cache` of the ACL
+#[utoipa::path(get, path = "/authorization/settings", tag = "Access", responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn show_authorization_settings(
+    State(desk): State<Desk>,
+    Extension(asker): Extension<Opened>,
+) -> Json<Value> {
+    AUTHORIZATION.read(&desk, &asker)
+}
+
+/// Change `no_match`, `deny_action` and `cache` of the ACL
+#[utoipa::path(put, path = "/authorization/settings", tag = "Access", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn change_authorization_settings(
+    State(desk): State<Desk>,
+    Extension(asker): Extension<Opened>,
+    Body(values): Body<BTreeMap<String, Value>>,
+) -> Result<Json<Value>, Problem> {
+    AUTHORIZATION.write(&desk, asker, values).await
+}
+
+/// Show the settings of retained messages, which change at the next start
+#[utoipa::path(get, path = "/mqtt/retainer", tag = "Configuration", responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn show_retainer_settings(
+    State(desk): State<Desk>,
+    Extension(asker): Extension<Opened>,
+) -> Json<Value> {
+    RETAINER.read(&desk, &asker)
+}
+
+/// Change the settings of retained messages, which change at the next start
+#[utoipa::path(put, path = "/mqtt/retainer", tag = "Configuration", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn change_retainer_settings(
+    State(desk): State<Desk>,
+    Extension(asker): Extension<Opened>,
+    Body(values): Body<BTreeMap<String, Value>>,
+) -> Result<Json<Value>, Problem> {
+    RETAINER.write(&desk, asker, values).await
+}
+
+/// Show `mqtt` and `flapping_detect`, the settings for clients outside of zones
+#[utoipa::path(get, path = "/configs/global_zone", tag = "Configuration", responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn show_global_zone(
+    State(desk): State<Desk>,
+    Extension(asker): Extension<Opened>,
+) -> Json<Value> {
+    GLOBAL_ZONE.read(&desk, &asker)
+}
+
+/// Change `mqtt` and `flapping_detect`, the settings for clients outside of zones
+#[utoipa::path(put, path = "/configs/global_zone", tag = "Configuration", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn change_global_zone(
+    State(desk): State<Desk>,
+    Extension(asker): Extension<Opened>,
+    Body(values): Body<BTreeMap<String, Value>>,
+) -> Result<Json<Value>, Problem> {
+    GLOBAL_ZONE.write(&desk, asker, values).await
+}
+
+/// Show the Prometheus settings
+#[utoipa::path(get, path = "/prometheus", tag = "Figures", responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn show_prometheus_settings(
+    State(desk): State<Desk>,
+    Extension(asker): Extension<Opened>,
+) -> Json<Value> {
+    PROMETHEUS.read(&desk, &asker)
+}
+
+/// Change the Prometheus settings
+#[utoipa::path(put, path = "/prometheus", tag = "Figures", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn change_prometheus_settings(
+    State(desk): State<Desk>,
+    Extension(asker): Extension<Opened>,
+    Body(values): Body<BTreeMap<String, Value>>,
+) -> Result<Json<Value>, Problem> {
+    PROMETHEUS.write(&desk, asker, values).await
+}
+
+/// Show the `StatsD` settings
+#[utoipa::path(get, path = "/statsd", tag = "Figures", responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn show_statsd_settings(
+    State(desk): State<Desk>,
+    Extension(asker): Extension<Opened>,
+) -> Json<Value> {
+    STATSD.read(&desk, &asker)
+}
+
+/// Change the `StatsD` settings
+#[utoipa::path(put, path = "/statsd", tag = "Figures", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn change_statsd_settings(
+    State(desk): State<Desk>,
+    Extension(asker): Extension<Opened>,
+    Body(values): Body<BTreeMap<String, Value>>,
+) -> Result<Json<Value>, Problem> {
+    STATSD.write(&desk, asker, values).await
+}
+
+/// Show the `OpenTelemetry` settings
+#[utoipa::path(get, path = "/opentelemetry", tag = "Figures", responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn show_opentelemetry_settings(
+    State(desk): State<Desk>,
+    Extension(asker): Extension<Opened>,
+) -> Json<Value> {
+    OPENTELEMETRY.read(&desk, &asker)
+}
+
+/// Change the `OpenTelemetry` settings
+#[utoipa::path(put, path = "/opentelemetry", tag = "Figures", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn change_opentelemetry_settings(
+    State(desk): State<Desk>,
+    Extension(asker): Extension<Opened>,
+    Body(values): Body<BTreeMap<String, Value>>,
+) -> Result<Json<Value>, Problem> {
+    OPENTELEMETRY.write(&desk, asker, values).await
+}

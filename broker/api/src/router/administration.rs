@@ -1,0 +1,104 @@
+//! The routes for accounts, for the settings of access control and monitoring, and those that scripts for EMQX expect.
+
+use axum::extract::DefaultBodyLimit;
+use broker_control::Desk;
+use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouterExt as _};
+use utoipa_axum::routes;
+
+use crate::access::{authenticators, sources, tester};
+use crate::accounts::{api_keys, setup, users};
+use crate::configs::settings;
+use crate::listeners::create;
+use crate::login::LOGIN_BYTES_MAX;
+use crate::{bans, clients, figures, nodes};
+
+pub(super) fn all() -> OpenApiRouter<Desk> {
+    accounts()
+        .merge(security())
+        .merge(monitoring())
+        .merge(compatibility())
+}
+
+fn accounts() -> OpenApiRouter<Desk> {
+    OpenApiRouter::new()
+        .routes(
+            routes!(setup::show_setup, setup::set_up).layer(DefaultBodyLimit::max(LOGIN_BYTES_MAX)),
+        )
+        .routes(routes!(setup::issue_setup_link))
+        .routes(routes!(users::show_current_user))
+        .routes(routes!(
+            users::list_dashboard_users,
+            users::create_dashboard_user
+        ))
+        .routes(routes!(
+            users::change_dashboard_user,
+            users::delete_dashboard_user
+        ))
+        .routes(routes!(users::change_password))
+        .routes(routes!(api_keys::list_api_keys, api_keys::create_api_key))
+        .routes(routes!(
+            api_keys::show_api_key,
+            api_keys::change_api_key,
+            api_keys::delete_api_key
+        ))
+}
+
+fn security() -> OpenApiRouter<Desk> {
+    OpenApiRouter::new()
+        .routes(routes!(authenticators::create_authenticator))
+        .routes(routes!(
+            authenticators::replace_authenticator,
+            authenticators::delete_authenticator
+        ))
+        .routes(routes!(authenticators::move_authenticator))
+        .routes(routes!(authenticators::reorder_authenticators))
+        .routes(routes!(sources::create_acl_source))
+        .routes(routes!(
+            sources::replace_acl_source,
+            sources::delete_acl_source
+        ))
+        .routes(routes!(sources::move_acl_source))
+        .routes(routes!(sources::reorder_acl_sources))
+        .routes(routes!(
+            settings::show_authorization_settings,
+            settings::change_authorization_settings
+        ))
+        .routes(routes!(tester::check_acl))
+}
+
+fn monitoring() -> OpenApiRouter<Desk> {
+    OpenApiRouter::new()
+        .routes(routes!(
+            settings::show_prometheus_settings,
+            settings::change_prometheus_settings
+        ))
+        .routes(routes!(
+            settings::show_statsd_settings,
+            settings::change_statsd_settings
+        ))
+        .routes(routes!(
+            settings::show_opentelemetry_settings,
+            settings::change_opentelemetry_settings
+        ))
+        .routes(routes!(figures::prometheus_auth))
+        .routes(routes!(figures::grafana_dashboard))
+}
+
+fn compatibility() -> OpenApiRouter<Desk> {
+    OpenApiRouter::new()
+        .routes(routes!(bans::unban_all))
+        .routes(routes!(clients::list_clients_v2))
+        .routes(routes!(create::create_listener))
+        .routes(routes!(create::list_listener_totals))
+        .routes(routes!(figures::node_metrics))
+        .routes(routes!(figures::node_stats))
+        .routes(routes!(nodes::availability_check))
+        .routes(routes!(
+            settings::show_global_zone,
+            settings::change_global_zone
+        ))
+        .routes(routes!(
+            settings::show_retainer_settings,
+            settings::change_retainer_settings
+        ))
+}

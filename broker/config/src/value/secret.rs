@@ -1,0 +1,59 @@
+//! Secrets that are written into the configuration itself.
+
+use core::fmt;
+
+use super::literal;
+use crate::field::{Field, key};
+use crate::key::Declaration;
+use crate::node::{Content, Form, Node};
+use crate::reading::Reading;
+use crate::{Finding, Key, Origin, REDACTED};
+
+const KIND: &str = "text";
+
+/// Text that neither the list of effective values nor `Debug` shows.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Secret(pub String);
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.0.is_empty() { "" } else { REDACTED })
+    }
+}
+
+/// Whether the value of a key that names a PEM file is the PEM text itself.
+#[must_use]
+pub fn is_pem(text: &str) -> bool {
+    text.contains("-----BEGIN ")
+}
+
+impl Field for Secret {
+    fn keys(declaration: &Declaration, path: &str, keys: &mut Vec<Key>) {
+        keys.push(key(declaration, path, KIND.to_owned()));
+    }
+
+    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
+        reading.at(declaration.name, |reading| {
+            let Some(node) = node else {
+                reading.accept_text(literal(""), &Origin::Default);
+                return Self::default();
+            };
+            let secret = match &node.content {
+                Content::Scalar(scalar) if scalar.form != Form::Null => Self(scalar.raw.clone()),
+                Content::Scalar(_) | Content::List(_) | Content::Object(_) => {
+                    reading.refuse(&node, KIND);
+                    return Self::default();
+                }
+            };
+            if secret.0 == REDACTED {
+                let path = reading.path();
+                let problem = format!(
+                    "`{path}`: `{REDACTED}` stands for a hidden secret; give the secret itself"
+                );
+                reading.findings.push(Finding::new(&node.origin, problem));
+            }
+            reading.accept_text(literal(&format!("{secret:?}")), &node.origin);
+            secret
+        })
+    }
+}

@@ -1,0 +1,156 @@
+"""Requests that scripts and monitoring for EMQX send, and monitoring that is turned on through the API."""
+
+import json
+import socket
+import urllib.error
+
+import pytest
+
+from backends import Http
+from broker import HOST, free_port, until
+from raw import RawClient
+from test_accounts import add_user, request
+from test_api import api
+
+pytestmark = pytest.mark.skein
+
+BUILT_IN = "/authentication/password_based:built_in_database"
+
+
+def rows(broker, path, field):
+    status, page = api(broker, "GET", path)
+    assert status == 200, page
+    return sorted(row[field] for row in page["data"])
+
+
+@pytest.mark.config({"node.shards": 2})
+def test_clients_and_subscriptions_are_filtered(broker):
+    for number, topic in enumerate(["a/+", "a/#", "b", "$share/g/a/b"]):
+        broker.client(f"c{number}", user=f"u{number}").subscribe((topic, 0))
+    for query, found in [
+        ("/clients?clientid=c0&clientid=c2&clientid=none", ["c0", "c2"]),
+        ("/clients?username=u1&username=u3", ["c1", "c3"]),
+        ("/clients?clientid=c0&clientid=c1&username=u1&username=u3", ["c1"]),
+        ("/clients_v2?clientid=c1", ["c1"]),
+        ("/subscriptions?match_topic=a/b", ["c0", "c1", "c3"]),
+    ]:
+        assert rows(broker, query, "clientid") == found, query
+    path = "/subscriptions?match_topic=a/b&limit=2&page="
+    pages = [api(broker, "GET", f"{path}{number}")[1] for number in (1, 2)]
+    shape = [(len(page["data"]), page["meta"]["hasnext"]) for page in pages]
+    assert shape == [(2, True), (1, False)]
+    assert api(broker, "GET", "/subscriptions?match_topic=a/%23")[0] == 400
+    message = {"topic": "x", "payload": "", "clientid": "script"}
+    assert api(broker, "POST", "/publish", message)[0] == 200
+
+
+def test_bans_are_filtered_paged_and_cleared(broker):
+    for kind, who, until_ in [
+        ("clientid", "eve", 4102444800),
+        ("clientid", "steve", 4102444800000),
+        ("username", "eve", "2100-01-01T00:00:00Z"),
+    ]:
+        ban = api(broker, "POST", "/banned", {"as": kind, "who": who, "until": until_})
+        assert ban[1]["until"] == "2100-01-01T00:00:00Z"
+    assert rows(broker, "/banned?clientid=eve", "as") == ["clientid"]
+    assert rows(broker, "/banned?like_clientid=eve", "who") == ["eve", "steve"]
+    meta = {"page": 1, "limit": 2, "hasnext": True, "count": 3}
+    assert api(broker, "GET", "/banned?limit=2")[1]["meta"] == meta
+    assert api(broker, "DELETE", "/banned?clientid=eve")[0] == 400
+    assert api(broker, "DELETE", "/banned")[0] == 200
+    broker.client("eve")
+    broker.stop()
+    assert rows(broker.start(), "/banned", "who") == []
+
+
+@pytest.mark.config({"authentication": [{"backend": "built_in_database"}]})
+def test_a_file_of_users_is_uploaded_as_a_form(broker):
+    form = (
+        '--b\r\nContent-Disposition: form-data; name="filename"; filename="u.csv"\r\n\r\n'
+        "user_id,password,is_superuser\nada,one,false\nbob,two,true\n\r\n--b--\r\n"
+    )
+    headers = {"Authorization": f"Bearer {add_user(broker, 'root')}", "Content-Type": "multipart/form-data; boundary=b"}
+    path = f"/api/v5{BUILT_IN}/import_users?type=plain"
+    answer = request(broker, "POST", path, form, headers)[2]
+    assert json.loads(answer) == {"total": 2, "success": 2, "failed": 0, "skipped": 0}
+    broker.client("c", user="bob", password=b"two")
+    text = broker.get("/api/v5/prometheus/auth")
+    assert 'emqx_authn_success{id="password_based:built_in_database"} 1' in text
+
+
+def test_nodes_listeners_and_settings_have_emqx_routes(broker):
+    port = free_port()
+    listener = {"type": "tcp", "name": "b", "bind": f"{HOST}:{port}"}
+    made = api(broker, "POST", "/listeners", listener | {"max_connections": 7})[1]
+    assert made["node_status"][0]["status"]["max_connections"] == 7
+    assert api(broker, "POST", "/listeners", listener)[0] == 409
+    broker.clients.append(RawClient((HOST, port)))
+    broker.clients[-1].connect("c")
+    [tcp] = api(broker, "GET", "/listeners_status")[1]
+    assert sorted(tcp["ids"]) == ["tcp:b", "tcp:default"]
+    assert tcp["status"]["current_connections"] == 1
+    [node] = api(broker, "GET", "/nodes")[1]
+    assert node["edition"] == "Opensource" and node["load1"] >= 0
+    assert node["memory_total"] > node["memory_used"]
+    own = f"/nodes/{node['node']}"
+    assert api(broker, "GET", f"{own}/stats")[1]["connections.count"] == 1
+    assert api(broker, "GET", f"{own}/metrics")[1]["client.connected"] == 1
+    assert api(broker, "GET", "/nodes/other/stats")[0] == 404
+    assert api(broker, "GET", "/load_rebalance/availability_check", key="")[0] == 200
+    zone = api(broker, "GET", "/configs/global_zone")[1]
+    zone["mqtt"]["max_inflight"] = 7
+    assert api(broker, "PUT", "/configs/global_zone", zone)[0] == 200
+    assert api(broker, "PUT", "/configs/global_zone", {"api": {}})[0] == 400
+    assert api(broker, "PUT", "/mqtt/retainer", {"max_retained_messages": 9})[0] == 200
+    broker.stop()
+    assert api(broker.start(), "GET", "/configs/global_zone")[1] == zone
+    assert api(broker, "GET", "/mqtt/retainer")[1]["max_retained_messages"] == 9
+
+
+def test_prometheus_gets_emqx_names_without_a_key_when_asked_for(broker):
+    broker.client("c").publish("a", qos=1)
+    assert not any(name.startswith("emqx_") for name in broker.metrics())
+    with pytest.raises(urllib.error.HTTPError, match="401"):
+        broker.ask("GET", "/api/v5/prometheus/stats", key="")
+    settings = {"emqx_names": True, "enable_basic_auth": False}
+    assert api(broker, "PUT", "/prometheus", settings) == (200, settings)
+    lines = broker.ask("GET", "/api/v5/prometheus/stats", key="").splitlines()
+    for line in [
+        "emqx_connections_count 1",
+        "emqx_messages_qos1_received 1",
+        "emqx_cluster_nodes_running 1",
+        "mqtt_connections 1",
+    ]:
+        assert line in lines
+    kinds = [line.split()[2] for line in lines if line.startswith("# TYPE")]
+    assert len(kinds) == len(set(kinds))
+    assert api(broker, "GET", "/clients", key="")[0] == 401
+    assert api(broker, "GET", "/prometheus/grafana_dashboard")[1]["panels"]
+
+
+def test_statsd_is_turned_on_at_once_and_sends_no_earlier_counts(broker):
+    client = broker.client("c")
+    client.publish("a", qos=1)
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as server:
+        server.bind((HOST, 0))
+        server.settimeout(20)
+        address = f"{HOST}:{server.getsockname()[1]}"
+        settings = {"enable": True, "server": address, "interval": "1s"}
+        assert api(broker, "PUT", "/statsd", settings)[1]["enable"] is True
+        text = server.recv(2000).decode()
+        client.publish("a", qos=2)
+        while "mqtt_messages_qos2_received:1|c" not in text:
+            text += server.recv(2000).decode()
+        assert "mqtt_messages_qos1_received" not in text
+        assert api(broker, "PUT", "/statsd", {"enable": False})[1]["server"] == address
+
+
+def test_opentelemetry_is_turned_on_at_once(broker):
+    collector = Http(lambda _: {})
+    try:
+        settings = {"endpoint": collector.url(), "metrics": {"enable": True}}
+        assert api(broker, "PUT", "/opentelemetry", settings)[1]["metrics"]["enable"]
+        assert until(lambda: collector.asked, "metrics arrive")[0][0] == "/v1/metrics"
+        api(broker, "PUT", "/opentelemetry", {"metrics": {"enable": False}})
+    finally:
+        collector.stop()
