@@ -196,7 +196,7 @@ impl Row {
 
 /// List clients, and sessions whose clients are away
 ///
-/// Who is there while all pages are read is on one of them, once. Of a cluster, those of this node.
+/// Who is there while all pages are read is on one of them, once.
 #[utoipa::path(get, path = "/clients", tag = "Clients", params(ClientsQuery), responses((status = 200, body = ClientsPage)))]
 pub(crate) async fn list_clients(
     State(desk): State<Desk>,
@@ -293,8 +293,6 @@ pub(crate) async fn forget_rights(State(desk): State<Desk>) -> Result<StatusCode
 }
 
 /// Have those of one client asked for again
-///
-/// Ask the node that it is connected to.
 #[utoipa::path(delete, path = "/clients/{clientid}/authorization/cache", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 204, description = "They are forgotten")))]
 pub(crate) async fn forget_rights_of(
     State(desk): State<Desk>,

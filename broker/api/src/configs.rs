@@ -1,5 +1,6 @@
 //! The configuration: what holds, who said so, and changes that hold at once.
 
+pub(crate) mod history;
 pub(crate) mod section;
 pub(crate) mod settings;
 
@@ -8,7 +9,7 @@ use std::collections::BTreeMap;
 use axum::extract::State;
 use axum::{Extension, Json};
 use broker_config::{Effective, Origin};
-use broker_control::{ConfigChange, Desk};
+use broker_control::{ChangeError, Changed, ConfigChange, Desk};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
@@ -16,7 +17,7 @@ use utoipa::{IntoParams, ToSchema};
 use crate::input::{Body, Parameters};
 use crate::keys::{Opened, Role};
 use crate::problem::{ErrorCode, Problem};
-use crate::{accounts, time};
+use crate::{accounts, cluster, time};
 
 /// A key with the value that holds
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -129,11 +130,35 @@ pub(crate) async fn change(
     }
     let change = ConfigChange {
         values,
-        by: asker.name.into(),
-        at: time::whole(time::now()),
         is_trial,
+        ..ConfigChange::default()
     };
-    report(desk.change_config(change).await)
+    commit(desk, &asker.name, change).await
+}
+
+/// Makes a change in the name of `author`, for the nodes that the request is for.
+pub(crate) async fn commit(
+    desk: &Desk,
+    author: &str,
+    change: ConfigChange,
+) -> Result<Json<ConfigReport>, Problem> {
+    let change = ConfigChange {
+        by: author.to_owned(),
+        at: time::whole(time::now()),
+        is_node_only: cluster::is_node_only(),
+        ..change
+    };
+    match desk.change_config(change).await {
+        Ok(Changed {
+            message,
+            failed_nodes,
+        }) => {
+            cluster::report(failed_nodes);
+            Ok(Json(ConfigReport { message }))
+        }
+        Err(ChangeError::Refused(why)) => Err(Problem::new(ErrorCode::UpdateFailed, why)),
+        Err(ChangeError::Unavailable(why)) => Err(Problem::new(ErrorCode::ServiceUnavailable, why)),
+    }
 }
 
 /// The same for routes in EMQX's shapes, where a refused value is a bad request.

@@ -8,9 +8,9 @@ use broker_control::{ConfigChange, Desk};
 use broker_integration::Integration;
 use serde_json::Value;
 
+use crate::configs;
 use crate::keys::Opened;
 use crate::problem::{ErrorCode, Problem};
-use crate::time;
 
 /// Changes documents in the name of whoever sent the request. Hold [`Integration::edit`] from reading one to changing it.
 pub(crate) struct Documents {
@@ -49,15 +49,14 @@ impl Documents {
         checked.map_err(|why| Problem::bad_request(format!("`{name}`: {why}")))?;
         let change = ConfigChange {
             values: BTreeMap::from([(format!("{section}.{name}"), Some(document.to_string()))]),
-            by: self.author.clone(),
-            at: time::whole(time::now()),
-            is_trial: false,
+            ..ConfigChange::default()
         };
-        self.desk
-            .change_config(change)
-            .await
-            .map(drop)
-            .map_err(Problem::bad_request)
+        match configs::commit(&self.desk, &self.author, change).await {
+            Err(problem) if problem.code == ErrorCode::UpdateFailed => {
+                Err(Problem::bad_request(problem.message))
+            }
+            committed => committed.map(drop),
+        }
     }
 
     /// Deletes it, also if the configuration file defines it.

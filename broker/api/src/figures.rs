@@ -33,7 +33,7 @@ pub(crate) enum Figures {
     /// With `aggregate=true`
     Sum(BTreeMap<&'static str, u64>),
     /// Without
-    Nodes([NodeFigures; 1]),
+    Nodes(Vec<NodeFigures>),
 }
 
 /// The figures of a node
@@ -59,7 +59,7 @@ async fn figures(
     Ok(Json(if query.aggregate {
         Figures::Sum(figures)
     } else {
-        Figures::Nodes([NodeFigures {
+        Figures::Nodes(vec![NodeFigures {
             node: snapshot.node.name,
             figures,
         }])

@@ -29,7 +29,7 @@ use crate::problem::{ErrorCode, Problem};
 use crate::tokens::Tokens;
 use crate::topic_metrics::TopicCounter;
 use crate::traces::Traces;
-use crate::{router, time};
+use crate::{cluster, router, time};
 
 /// What may be published with, and nothing else.
 const PUBLISHING: [&str; 2] = ["/api/v5/publish", "/api/v5/publish/bulk"];
@@ -132,7 +132,8 @@ pub fn guard(settings: ApiSettings) -> Guard {
             figures_for: settings.figures_for.into(),
         };
         let guarded = routes
-            .merge(router::routes(desk))
+            .merge(router::routes(desk.clone()))
+            .layer(middleware::from_fn_with_state(desk, cluster::spread))
             .layer(Extension(traces))
             .layer(Extension(counter))
             .layer(Extension(settings.integration))
@@ -231,6 +232,12 @@ async fn admit(State(door): State<Door>, mut request: Request, next: Next) -> Re
     if is_open(path, address, &door.figures_for) || SCRAPED.contains(&path) && is_public() {
         return next.run(request).await;
     }
+    if let Some(opened) = cluster::caller(&request) {
+        // The node that was asked has checked the rate, and audits the request.
+        request.extensions_mut().insert(opened.clone());
+        let path = path.to_owned();
+        return finish(async move { answer(&opened, &path, request, next).await }).await;
+    }
     let opened = match door.recognise(request.headers(), address) {
         Ok(opened) => opened,
         Err(problem) => {
@@ -249,9 +256,12 @@ async fn admit(State(door): State<Door>, mut request: Request, next: Next) -> Re
     if request.method().is_safe() || PUBLISHING.contains(&path) {
         return answer(&opened, path, request, next).await;
     }
-    // It is done whole and remembered also if whoever wants it hangs up meanwhile.
-    let done = tokio::spawn(change(door, opened, address, matched, request, next));
-    done.await.unwrap_or_else(|_| {
+    finish(change(door, opened, address, matched, request, next)).await
+}
+
+/// Runs a request to its end, also if the caller hangs up meanwhile.
+async fn finish(request: impl Future<Output = Response> + Send + 'static) -> Response {
+    tokio::spawn(request).await.unwrap_or_else(|_| {
         let message = "the broker is ending";
         Problem::new(ErrorCode::ServiceUnavailable, message).into_response()
     })

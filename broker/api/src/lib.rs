@@ -29,6 +29,7 @@ mod arrivals;
 mod audit;
 mod bans;
 mod clients;
+mod cluster;
 mod configs;
 mod delayed;
 mod departures;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::input::{Named, Parameters};
-use crate::problem::{ErrorCode, Problem};
+use crate::problem::Problem;
 
 /// Seconds that are told if nobody says otherwise: all that is remembered.
 const LATEST_S: u64 = 7 * 24 * 3600;
@@ -106,17 +106,6 @@ async fn current(desk: &Desk) -> Result<Json<Current>, Problem> {
     }))
 }
 
-/// Each node remembers what it did itself.
-fn is_here(desk: &Desk, name: &str) -> Result<(), Problem> {
-    let missing = || {
-        Problem::new(
-            ErrorCode::NotFound,
-            "the node that is asked has another name",
-        )
-    };
-    (desk.node().name == name).then_some(()).ok_or_else(missing)
-}
-
 /// What happened in the last seven days, or less
 ///
 /// The oldest step first. Those in which the broker did not run are missing.
@@ -128,14 +117,14 @@ pub(crate) async fn monitor(
     steps(&desk, &query)
 }
 
-/// The same of a node, which has to be the one that is asked
+/// The same of one node
 #[utoipa::path(get, path = "/monitor/nodes/{node}", tag = "Figures", params(("node" = String, Path,), MonitorQuery), responses((status = 200, body = [Step])))]
 pub(crate) async fn monitor_node(
     State(desk): State<Desk>,
     Named(name): Named,
     Parameters(query): Parameters<MonitorQuery>,
 ) -> Result<Json<Vec<Step>>, Problem> {
-    is_here(&desk, &name)?;
+    crate::nodes::check(&desk, Some(&name))?;
     steps(&desk, &query)
 }
 
@@ -147,12 +136,12 @@ pub(crate) async fn monitor_current(State(desk): State<Desk>) -> Result<Json<Cur
     current(&desk).await
 }
 
-/// The same of a node, which has to be the one that is asked
+/// The same of one node
 #[utoipa::path(get, path = "/monitor_current/nodes/{node}", tag = "Figures", params(("node" = String, Path,)), responses((status = 200, body = Current)))]
 pub(crate) async fn monitor_current_node(
     State(desk): State<Desk>,
     Named(name): Named,
 ) -> Result<Json<Current>, Problem> {
-    is_here(&desk, &name)?;
+    crate::nodes::check(&desk, Some(&name))?;
     current(&desk).await
 }

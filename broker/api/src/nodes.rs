@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use crate::input::Named;
 use crate::problem::{ErrorCode, Problem};
 
-/// A node. Of others than the one that is asked only name and state are known
+/// A node. Of one that does not answer only name and state are known
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Node {
     #[serde(rename = "node")]
@@ -96,18 +96,12 @@ impl From<&MemberView> for Node {
     }
 }
 
-/// Refuses to tell of another node than the one that is asked.
+/// Refuses a name that is not this node's. A request for another known node has been forwarded to it.
 pub(crate) fn check(desk: &Desk, wanted: Option<&str>) -> Result<(), Problem> {
-    let Some(wanted) = wanted.filter(|wanted| *wanted != desk.node().name) else {
+    if wanted.is_none_or(|wanted| wanted == desk.node().name) {
         return Ok(());
-    };
-    let cluster = desk.cluster();
-    let mut members = cluster.iter().flat_map(|cluster| &cluster.members);
-    Err(if members.any(|member| *member.name == *wanted) {
-        Problem::bad_request("`node`: each node tells of its own clients: ask that one")
-    } else {
-        Problem::new(ErrorCode::NotFound, "no node has this name")
-    })
+    }
+    Err(Problem::new(ErrorCode::NotFound, "no node has this name"))
 }
 
 async fn nodes(desk: &Desk) -> Vec<Node> {
@@ -180,6 +174,10 @@ pub(crate) struct ClusterShape {
     nodes: Vec<String>,
     /// What that one knows of the others, whether they are there or not
     members: Vec<Member>,
+    /// The configuration's `version`, and the names of its `leader`, `voters` and `learners`; missing if the broker is alone
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    configuration: Option<broker_control::ConfigGroup>,
 }
 
 /// Another node of the cluster
@@ -233,6 +231,7 @@ pub(crate) async fn show_cluster(State(desk): State<Desk>) -> Json<ClusterShape>
         name: view.as_ref().map(|view| view.cluster.clone()),
         nodes: core::iter::once(own.clone()).chain(there).collect(),
         members: members.map(Member::from).collect(),
+        configuration: view.as_ref().map(|view| view.configuration.clone()),
         own,
     })
 }

@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// What stands before every path.
-const BASE: &str = "/api/v5";
+pub(crate) const BASE: &str = "/api/v5";
 
 /// Where people read what the document says.
 const PAGE: &str = "/api-docs";
@@ -88,6 +88,7 @@ fn described() -> OpenApiRouter<Desk> {
         .merge(access())
         .merge(administration::all())
         .merge(process())
+        .merge(configs::history::routes())
         .merge(crate::rule_engine::routes())
         .routes(routes!(nodes::list_nodes))
         .routes(routes!(nodes::show_node))
@@ -236,6 +237,7 @@ fn finished(paths: OpenApi) -> OpenApi {
         ];
         for operation in operations.into_iter().flatten() {
             may_fail(operation);
+            crate::cluster::describe(operation);
             if let Some(scope) = scope {
                 let wanted = |name| SecurityRequirement::new(name, [scope.name()]);
                 operation.security = Some([KEY, TOKEN].map(wanted).into());

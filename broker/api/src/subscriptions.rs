@@ -26,7 +26,7 @@ pub(crate) struct SubscriptionsQuery {
     /// Rows of a page
     #[param(minimum = 1, maximum = 10_000, default = 100)]
     limit: Option<usize>,
-    /// The name of the node that is asked: it knows the subscriptions of its own clients
+    /// Only the subscriptions on the node with this name
     node: Option<String>,
     /// The client id
     clientid: Option<String>,

@@ -49,7 +49,7 @@ pub(crate) struct TopicsPage {
 
 /// List topic filters that somebody wants, each once, however many subscribe to it
 ///
-/// They are those of the node that is asked. With `topic` there is a row for each node that wants it.
+/// There is a row for each node that wants one.
 #[utoipa::path(get, path = "/topics", tag = "Subscriptions", params(TopicsQuery), responses((status = 200, body = TopicsPage)))]
 pub(crate) async fn list_topics(
     State(desk): State<Desk>,

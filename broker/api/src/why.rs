@@ -30,6 +30,9 @@ pub(crate) struct WhyQuery {
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Why {
     clientid: String,
+    /// The node that has its session; missing if there is none
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node: Option<String>,
     /// What is so now, in sentences
     now: Vec<String>,
     /// What went wrong lately, the newest first
@@ -152,6 +155,7 @@ pub(crate) async fn why(
     }
     Ok(Json(Why {
         now: present::sentences(view.as_ref(), &subscribed, topic),
+        node: view.is_some().then(|| desk.node().name),
         clientid: client,
         troubles: troubles.into_iter().map(TroubleView::from).collect(),
     }))

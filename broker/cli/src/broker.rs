@@ -1,5 +1,6 @@
 //! A running broker, asked over HTTP with the key of whoever runs the command.
 
+mod failed_nodes;
 mod tls;
 
 use core::fmt::Display;
@@ -37,6 +38,8 @@ pub(crate) struct Broker {
     address: String,
     /// `name:secret`.
     key: String,
+    /// The one node that requests are for.
+    node: Option<String>,
 }
 
 /// Why nothing came of it.
@@ -67,6 +70,7 @@ impl From<io::Error> for Undone {
 
 /// Says what kept a command from its end.
 pub(crate) fn outcome(done: Result<(), Undone>, errors: &mut dyn Write) -> io::Result<Outcome> {
+    failed_nodes::warn(errors)?;
     let (outcome, why) = match done {
         Ok(()) => return Ok(Outcome::Done),
         Err(Undone::Out(error)) => return Err(error),
@@ -87,7 +91,10 @@ impl Broker {
             arguments.key.as_deref(),
             environment,
         );
-        found.map_err(Undone::Unable)
+        let node = arguments.only_node.clone();
+        found
+            .map(|broker| Self { node, ..broker })
+            .map_err(Undone::Unable)
     }
 
     /// The same; `key` is the file with the key, if not that of the broker's data folder.
@@ -139,6 +146,7 @@ impl Broker {
             agent: agent(BrokerTls::new(at.ip(), known)),
             address,
             key: key.trim().to_owned(),
+            node: None,
         })
     }
 
@@ -176,9 +184,18 @@ impl Broker {
         path: &str,
         (kind, body): (&str, &str),
     ) -> Result<Response<Body>, Undone> {
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let node = self
+            .node
+            .as_ref()
+            .map(|node| format!("{separator}node={}", encoded(node)));
         let request = Request::builder()
             .method(method)
-            .uri(format!("{}{path}", self.address))
+            .uri(format!(
+                "{}{path}{}",
+                self.address,
+                node.unwrap_or_default()
+            ))
             .header(
                 header::AUTHORIZATION,
                 format!("Basic {}", STANDARD.encode(&self.key)),
@@ -193,6 +210,7 @@ impl Broker {
         };
         let mut answer = answer.map_err(|error| self.failed(&error))?;
         if answer.status().is_success() {
+            failed_nodes::note(answer.headers());
             return Ok(answer);
         }
         let said = answer.body_mut().read_to_string();

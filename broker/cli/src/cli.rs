@@ -1,6 +1,7 @@
 //! The grammar of the command line.
 
 mod backup;
+mod config;
 mod dashboard;
 mod operate;
 mod rule_engine;
@@ -16,6 +17,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
 pub use backup::BackupCommand;
+pub use config::ConfigCommand;
 pub use dashboard::DashboardCommand;
 pub use operate::{
     OperateCommand, TopArguments, TopicsArguments, TopicsCommand, TraceArguments, TraceCommand,
@@ -191,6 +193,12 @@ pub enum ClusterCommand {
     },
     /// Have a running broker give as many sessions to the other nodes as it has above its share
     Rebalance(EvacuationArguments),
+    /// Restore a majority for the configuration after core nodes are lost for good. Run it on one remaining core node
+    Recover {
+        /// Which broker.
+        #[command(flatten)]
+        broker: BrokerArguments,
+    },
     /// Have all nodes forget one that is down and won't come back. Any of the others can be asked
     Remove {
         /// The name or id of the node that is down
@@ -205,66 +213,6 @@ pub enum ClusterCommand {
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
         /// One JSON object instead of lines
-        #[arg(long)]
-        json: bool,
-    },
-}
-
-/// Looks at a configuration, or changes that of a running broker.
-#[derive(Debug, Subcommand)]
-pub enum ConfigCommand {
-    /// Check FILE and every file that it names, as `skein run` would; exit code 1 if there is a mistake
-    Check {
-        /// Configuration file
-        file: PathBuf,
-    },
-    /// Show which values a running broker has other ones of than its configuration now says: those that a reload or its next
-    /// start would change; exit code 1 if there are any
-    Diff {
-        /// Which broker.
-        #[command(flatten)]
-        broker: BrokerArguments,
-    },
-    /// Write a file to begin with, in which every line is a commented example
-    Example,
-    /// Have a running broker take back a change, so that the configuration file holds again
-    Reset {
-        /// The key, such as log.level
-        #[arg(value_name = "KEY")]
-        name: String,
-        /// Change nothing, and say what would follow
-        #[arg(long)]
-        dry_run: bool,
-        /// Which broker.
-        #[command(flatten)]
-        broker: BrokerArguments,
-    },
-    /// Have a running broker change a value, now and after each start
-    Set {
-        /// The key, such as log.level
-        #[arg(value_name = "KEY")]
-        name: String,
-        /// The value, as in a configuration file
-        value: String,
-        /// Change nothing, and say what would follow
-        #[arg(long)]
-        dry_run: bool,
-        /// Which broker.
-        #[command(flatten)]
-        broker: BrokerArguments,
-    },
-    /// List every value in force and where it came from, of a running broker; if none answers, those with which it would start
-    Show {
-        /// Configuration file of the broker, which says where it is asked; without one /etc/skein/skein.conf if it is there
-        #[arg(long, value_name = "FILE")]
-        config: Option<PathBuf>,
-        /// File with an API key, `name:secret`; without one `api.key` in the broker's data folder
-        #[arg(long, value_name = "FILE")]
-        key: Option<PathBuf>,
-        /// Changes nothing: origins are always shown
-        #[arg(long)]
-        origin: bool,
-        /// One JSON array instead of lines
         #[arg(long)]
         json: bool,
     },

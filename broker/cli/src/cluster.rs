@@ -30,6 +30,7 @@ pub fn cluster(
         ClusterCommand::Leave { broker } => depart::leave(broker, environment),
         ClusterCommand::Rebalance(arguments) => evacuate::evacuate(arguments, false, environment),
         ClusterCommand::Keygen { file } => keygen::keygen(file, &chance).map_err(Undone::Unable),
+        ClusterCommand::Recover { broker } => depart::recover(broker, environment),
         ClusterCommand::Remove { node, broker } => depart::remove(node, broker, environment),
         ClusterCommand::Status { config, json } => {
             let said = status::status(config.as_deref(), environment, *json);

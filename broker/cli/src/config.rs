@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::broker::{Broker, Query, Undone, outcome, report};
 use crate::config_diff::config_diff;
+use crate::config_history::{history, rollback};
 use crate::config_reset::config_reset;
 use crate::config_show::show;
 use crate::{BrokerArguments, ConfigCommand, Outcome, StartCheck, config_check};
@@ -34,6 +35,15 @@ pub fn config(
             let written = out.write_all(broker_config::EXAMPLE.as_bytes());
             return written.map(|()| Outcome::Done);
         }
+        ConfigCommand::History { broker } => {
+            Broker::of(broker, environment).and_then(|asked| history(&asked, broker.json, out))
+        }
+        ConfigCommand::Rollback {
+            to,
+            dry_run,
+            broker,
+        } => Broker::of(broker, environment)
+            .and_then(|asked| rollback(&asked, (*to, *dry_run), broker.json, out)),
         ConfigCommand::Reset {
             name,
             dry_run,

@@ -12,6 +12,7 @@ mod cluster;
 mod config;
 mod config_check;
 mod config_diff;
+mod config_history;
 mod config_reset;
 mod config_show;
 mod data;

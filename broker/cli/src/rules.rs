@@ -72,6 +72,7 @@ mod tests {
             from: Some(RulesOrigin::Mosquitto),
             dry_run: false,
             broker: BrokerArguments {
+                only_node: None,
                 config: None,
                 key: None,
                 json: false,

@@ -125,6 +125,7 @@ fn a_change_is_taken_back_while_no_broker_runs() {
             name: key.to_owned(),
             dry_run: false,
             broker: BrokerArguments {
+                only_node: None,
                 config: None,
                 key: None,
                 json: false,

@@ -66,7 +66,15 @@ fn changes_of(values: Vec<(String, String)>) -> Changes {
     let change = |(key, value): (String, String)| {
         let key = Changes::key(&key)?;
         let (by, at) = ("ada".to_owned(), "now".to_owned());
-        Some((key, Change { value, by, at }))
+        Some((
+            key,
+            Change {
+                value,
+                by,
+                at,
+                scope: broker_config::Scope::Inherited,
+            },
+        ))
     };
     Changes(values.into_iter().filter_map(change).collect())
 }

@@ -27,6 +27,29 @@ pub struct Change {
     pub by: String,
     /// When, as text.
     pub at: String,
+    /// Which nodes it is for.
+    pub scope: Scope,
+}
+
+/// Which nodes a change is for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Scope {
+    /// This node, because it was made before the node shared its configuration with others.
+    #[default]
+    Inherited,
+    /// This node, on purpose.
+    Node,
+    /// All nodes that share the configuration with this identity.
+    Cluster(u64),
+}
+
+/// Whether a key is always about one node, such as its name or its address in the cluster.
+#[must_use]
+pub fn is_node_key(key: &str) -> bool {
+    let key = Changes::key(key).unwrap_or_default();
+    ["api.bind", "cluster", "node"]
+        .iter()
+        .any(|part| is_part(&key, part))
 }
 
 /// All of them by key, as [`Changes::key`] writes it.
@@ -43,7 +66,22 @@ impl Changes {
         let change = |(key, change): (String, Value)| {
             let text = |name: &str| change[name].as_str().map(str::to_owned);
             let (value, by, at) = (text("value")?, text("by")?, text("at")?);
-            Some((key, Change { value, by, at }))
+            let scope = match change["scope"].as_str() {
+                None => Scope::Inherited,
+                Some("node") => Scope::Node,
+                Some(other) => {
+                    Scope::Cluster(u64::from_str_radix(other.strip_prefix("cluster:")?, 16).ok()?)
+                }
+            };
+            Some((
+                key,
+                Change {
+                    value,
+                    by,
+                    at,
+                    scope,
+                },
+            ))
         };
         all.into_iter().map(change).collect::<Option<_>>().map(Self)
     }
@@ -106,7 +144,7 @@ impl Changes {
         }
         limits::too_many(self.0.len(), KEYS_MAX, "changed keys")
             .map_err(|why| vec![Finding::new(&Origin::Default, why)])?;
-        merged(self.0.iter().map(|(key, Change { value, by, at })| {
+        merged(self.0.iter().map(|(key, Change { value, by, at, .. })| {
             let origin = Origin::Change {
                 by: Arc::from(by.as_str()),
                 at: Arc::from(at.as_str()),
@@ -130,8 +168,13 @@ pub fn is_part(key: &str, of: &str) -> bool {
 impl fmt::Display for Changes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let change = |(key, change): (&String, &Change)| {
-            let Change { value, by, at } = change;
-            (key.clone(), json!({ "value": value, "by": by, "at": at }))
+            let mut object = json!({ "value": change.value, "by": change.by, "at": change.at });
+            match change.scope {
+                Scope::Inherited => {}
+                Scope::Node => object["scope"] = "node".into(),
+                Scope::Cluster(lineage) => object["scope"] = format!("cluster:{lineage:x}").into(),
+            }
+            (key.clone(), object)
         };
         let all: serde_json::Map<_, _> = self.0.iter().map(change).collect();
         writeln!(f, "{:#}", Value::from(all))
@@ -195,6 +238,7 @@ mod tests {
                 value: value.to_owned(),
                 by: "ada".to_owned(),
                 at: "now".to_owned(),
+                scope: Scope::Node,
             };
             changes.set(key.to_owned(), change);
             changes.0.keys().cloned().collect::<Vec<_>>()
@@ -212,6 +256,7 @@ mod tests {
             value: "\"10/s\"".to_owned(),
             by: "ada".to_owned(),
             at: "now".to_owned(),
+            scope: Scope::Node,
         };
         let changes = Changes(BTreeMap::from([("a.b".to_owned(), change)]));
         assert_eq!(Changes::parse(&changes.to_string()), Some(changes));

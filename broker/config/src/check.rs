@@ -94,8 +94,10 @@ fn cluster(config: &Config, findings: &mut Findings<'_>) {
         }
         return;
     }
-    if cluster.bind.0.ip().is_unspecified() {
-        let problem = "must be an address on which other nodes reach this one";
+    if matches!(cluster.bind, crate::value::HostPort::Address(address) if address.ip().is_unspecified())
+        && cluster.advertise.is_empty()
+    {
+        let problem = "must be an address on which other nodes reach this one, unless `cluster.advertise` is set";
         findings.add("cluster.bind", problem);
     }
     let reference = &cluster.server_reference;

@@ -37,7 +37,7 @@ pub mod value;
 mod written;
 
 pub use access_lists::AccessLists;
-pub use changes::{CHANGES_FILE, Change, Changes, is_part};
+pub use changes::{CHANGES_FILE, Change, Changes, Scope, is_node_key, is_part};
 pub use check::has_port;
 pub use config::{
     API_ADDRESS_FILE, API_KEY_FILE, Config, EXAMPLE, Loaded, keys, load, load_changed,

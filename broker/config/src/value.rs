@@ -8,6 +8,7 @@ mod choice;
 mod cpu_list;
 mod file_mode;
 mod filter;
+mod host_port;
 mod interval;
 mod limit;
 mod list;
@@ -30,7 +31,7 @@ pub use bind::Bind;
 pub use byte_count::ByteCount;
 pub use choice::{
     AnonymousClients, CertificateName, DenyAction, Durability, HashFunction, HttpMethod,
-    LdapMethod, LogFormat, LogLevel, MacFunction, Mechanism, MqttVersion, Overlapping,
+    LdapMethod, LogFormat, LogLevel, MacFunction, Mechanism, MqttVersion, NodeRole, Overlapping,
     PasswordBackend, Permission, PskFormat, QueueOverflow, RedisType, RewriteAction, SaltPosition,
     SharedStrategy, Silence, SlowTime, SourceType, StatsdForm, SubscribeWait, TicketKeys,
     TlsVersion, TokenPlace, UserIdType, Verdict, Verify, WhenStopped,
@@ -39,6 +40,7 @@ pub use choice::{CoapQos, NotifyType, UpdateCondition, ValidateAddress};
 pub use cpu_list::CpuList;
 pub use file_mode::FileMode;
 pub use filter::Filter;
+pub use host_port::HostPort;
 pub use interval::Interval;
 pub use limit::Limit;
 pub use list::List;

@@ -15,6 +15,7 @@ fn changed(loaded: &Loaded, values: &[(&str, Value)]) -> (Changes, Loaded) {
     let mut changes = Changes::default();
     for (key, value) in values {
         let change = Change {
+            scope: broker_config::Scope::Inherited,
             value: value.to_string(),
             by: "ada".to_owned(),
             at: "now".to_owned(),

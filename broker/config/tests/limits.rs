@@ -126,7 +126,15 @@ fn changes_and_variables_have_the_same_limits() {
         let variable = (format!("SKEIN__{}", key.replace('.', "__")), value.clone());
         let (by, at) = ("ada".to_owned(), "now".to_owned());
         let mut changes = Changes::default();
-        changes.set(key, Change { value, by, at });
+        changes.set(
+            key,
+            Change {
+                value,
+                by,
+                at,
+                scope: broker_config::Scope::Inherited,
+            },
+        );
         for loaded in [load(None, [variable]), load_changed(None, &changes, [])] {
             assert!(loaded.is_err_and(|error| error.to_string().contains(expected)));
         }

@@ -3,7 +3,8 @@
 //! Gossip says which nodes there are (`gossip.rs`). Every shard is to have a connection to every other node, which
 //! is made here (`dial.rs`) and accepted here (`door.rs`), sealed by TLS or with the cluster's key (`handshake.rs`), and then
 //! belongs to a shard: no message passes through this thread. One more connection in each direction is for users, bans and rules, which
-//! are the same everywhere (`registers.rs`). All that these tasks know together stands in [`Nodes`].
+//! are the same everywhere (`registers.rs`). Requests
+//! for the API and for the configuration log use connections of their own (`rpc.rs`). All that these tasks know together stands in [`Nodes`].
 
 mod dial;
 mod door;
@@ -16,6 +17,8 @@ mod mailbox;
 mod nodes;
 mod own;
 mod registers;
+mod replica;
+mod rpc;
 mod seeds;
 mod tls;
 mod view;
@@ -26,8 +29,12 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use axum::Router;
+use axum::body::Body;
+use broker_consensus::Consensus;
 use cluster_link::NodeId;
 use cluster_link::membership::{Keyring, Profile, ProfileTooLong, Settings};
+use hyper::{Request, Response};
 use shard_runtime::{ClusterPort, ClusterPorts};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -38,6 +45,7 @@ use self::evacuation::Evacuations;
 use self::gossip::{Gossip, Word};
 use self::nodes::{Nodes, companions};
 use self::own::Own;
+use self::rpc::Rpc;
 use self::seeds::{Places, Search};
 use self::tls::Tls;
 use crate::control::Shared;
@@ -46,9 +54,10 @@ use crate::judges::wall_time;
 pub use self::evacuation::{EvacuationError, EvacuationOrder, EvacuationState, EvacuationView};
 pub use self::join::{JoinError, Joined};
 pub use self::nodes::DepartureError;
+pub use self::rpc::FromNode;
 pub use self::seeds::{Discovery, read_seeds};
 pub use self::tls::{ClusterTls, TlsTrouble};
-pub use self::view::{ClusterView, MemberState, MemberView};
+pub use self::view::{ClusterView, ConfigGroup, MemberState, MemberView};
 
 /// Words for the gossip that wait. Full: who wants to say more waits, or does not say it.
 const WORDS_MAX: usize = 16;
@@ -66,6 +75,12 @@ pub struct ClusterStart {
     pub run: u64,
     /// Where it hears from other nodes, with datagrams and connections.
     pub bind: SocketAddr,
+    /// Where they reach it, if not there.
+    pub advertise: Option<SocketAddr>,
+    /// Whether it may vote on the configuration.
+    pub is_core: bool,
+    /// The folder of the configuration log.
+    pub consensus: PathBuf,
     /// Where to look for other nodes.
     pub discovery: Discovery,
     /// The file in which it remembers the others.
@@ -95,6 +110,9 @@ pub enum ClusterError {
         /// What the kernel said.
         source: io::Error,
     },
+    /// The configuration log can't be opened.
+    #[error("`node.data_dir`: open the folder `consensus`")]
+    Consensus(#[source] io::Error),
     /// What the node says of itself is too long.
     #[error("`node.name`")]
     Profile(#[from] ProfileTooLong),
@@ -110,6 +128,8 @@ pub struct Cluster {
     words: mpsc::Sender<Word>,
     places: watch::Sender<Places>,
     evacuations: Arc<Evacuations>,
+    rpc: Arc<Rpc>,
+    pub(crate) consensus: Consensus,
 }
 
 impl Cluster {
@@ -121,13 +141,9 @@ impl Cluster {
     pub(crate) async fn start(
         start: ClusterStart,
         ports: ClusterPorts,
-        shared: Arc<Shared>,
+        (shared, api): (Arc<Shared>, Router),
     ) -> Result<Self, ClusterError> {
-        let address = start.bind;
-        let failed = |source| ClusterError::Bind { address, source };
-        let listener = TcpListener::bind(address).await.map_err(failed)?;
-        let address = listener.local_addr().map_err(failed)?;
-        let socket = UdpSocket::bind(address).await.map_err(failed)?;
+        let (listener, socket, address) = bind(&start).await?;
         let shards = ports.ports.len();
         let figures = ports.ports.iter().map(ClusterPort::figures).collect();
         let (orders, to_carry) = mpsc::unbounded_channel();
@@ -152,6 +168,9 @@ impl Cluster {
         let former = spawn_blocking(move || companions::read(&former)).await;
         nodes.recall(former.unwrap_or_default());
         tokio::spawn(companions::keep(start.companions, Arc::clone(&nodes)));
+        let rpc = Rpc::new(Arc::clone(&nodes));
+        let consensus = replica::start(&rpc, (start.consensus, start.is_core), &shared).await;
+        let consensus = consensus.map_err(ClusterError::Consensus)?;
         let (words, to_say) = mpsc::channel(WORDS_MAX);
         let evacuations = Arc::new(Evacuations::new(
             Arc::clone(&nodes),
@@ -174,14 +193,31 @@ impl Cluster {
         let (found, addresses) = mpsc::channel(1);
         tokio::spawn(Search::new(to_search, Arc::clone(&nodes)).run(found));
         tokio::spawn(gossip.run(to_say, addresses));
-        tokio::spawn(door::serve(listener, Arc::clone(&nodes)));
+        let routes = replica::routes(consensus.clone(), Arc::clone(&shared), api);
+        tokio::spawn(door::serve(listener, Arc::clone(&nodes), routes));
         tokio::spawn(registers::share(to_share, Arc::clone(&nodes), shared));
         Ok(Self {
             nodes,
             words,
             places,
             evacuations,
+            rpc,
+            consensus,
         })
+    }
+
+    /// Sends a request to another node.
+    pub(crate) async fn send(
+        &self,
+        node: NodeId,
+        request: Request<Body>,
+    ) -> io::Result<Response<Body>> {
+        self.rpc.send(node, request).await
+    }
+
+    /// Whether this node has left the cluster.
+    pub(crate) fn has_left(&self) -> bool {
+        self.nodes.is_parted()
     }
 
     /// Where other nodes reach this one.
@@ -193,9 +229,11 @@ impl Cluster {
     /// What this node knows of the cluster.
     #[must_use]
     pub fn view(&self) -> ClusterView {
+        let view = self.nodes.view();
         ClusterView {
             evacuation: self.evacuations.view(),
-            ..self.nodes.view()
+            configuration: replica::describe(&self.consensus, &view),
+            ..view
         }
     }
 
@@ -258,6 +296,8 @@ impl Cluster {
             code = "node_left",
             "This node leaves the cluster, and is alone from now on"
         );
+        // Without a majority, the others remove this node when they can.
+        _ = self.consensus.retire().await;
         self.say(Word::Part).await;
         Ok(())
     }
@@ -278,6 +318,20 @@ impl Cluster {
             _ = is_said.await;
         }
     }
+}
+
+/// The node's sockets, and the address at which the others reach them.
+async fn bind(start: &ClusterStart) -> Result<(TcpListener, UdpSocket, SocketAddr), ClusterError> {
+    let address = start.bind;
+    let failed = |source| ClusterError::Bind { address, source };
+    let listener = TcpListener::bind(address).await.map_err(failed)?;
+    let bound = listener.local_addr().map_err(failed)?;
+    let socket = UdpSocket::bind(bound).await.map_err(failed)?;
+    let mut advertised = start.advertise.unwrap_or(bound);
+    if advertised.port() == 0 {
+        advertised.set_port(bound.port());
+    }
+    Ok((listener, socket, advertised))
 }
 
 /// A weight as nodes tell it each other.

@@ -5,9 +5,10 @@ mod shared;
 use core::net::SocketAddr;
 use core::time::Duration;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::SystemTime;
 
+use axum::Router;
 use broker_access::Policy;
 use broker_backends::Backends;
 use broker_config::Effective;
@@ -19,6 +20,7 @@ use tokio::task::AbortHandle;
 
 use crate::alarms::Alarms;
 use crate::archives::Archives;
+use crate::configuration::{self, Configuration};
 use crate::denials::Denials;
 use crate::gate::{Gate, GateSettings, Tally};
 use crate::hub::{self, HubHandle};
@@ -83,9 +85,13 @@ pub struct Control {
     shared: Arc<Shared>,
     /// The tasks that push metrics and spans.
     exporters: Mutex<Vec<AbortHandle>>,
+    /// The API, built when the endpoint or another node needs it.
+    router: LazyRouter,
     /// Where HTTP is served, with the real port.
     pub api: Option<SocketAddr>,
 }
+
+type LazyRouter = LazyLock<Router, Box<dyn FnOnce() -> Router + Send>>;
 
 /// What the tasks share.
 pub(crate) struct Shared {
@@ -114,6 +120,7 @@ pub(crate) struct Shared {
     pub(crate) reload: mpsc::Sender<ReloadRequest>,
     /// Every value that holds.
     pub(crate) config: RwLock<Arc<[Effective]>>,
+    pub(crate) configuration: Configuration,
     /// Empty if the broker is alone.
     pub(crate) cluster: OnceLock<Cluster>,
 }
@@ -184,6 +191,7 @@ impl Control {
             log_levels: settings.log_levels,
             reload: settings.reload,
             config: RwLock::new(Arc::new([])),
+            configuration: Configuration::new(settings.operating.data_dir),
             cluster: OnceLock::new(),
         });
         publisher::start(
@@ -193,22 +201,32 @@ impl Control {
         );
         warnings::start(&shared);
         sampler::start(&shared);
-        let api = listener.as_ref().and_then(|it| it.local_addr().ok());
-        if let Some(listener) = listener {
-            tokio::spawn(http::serve(
-                (listener, settings.tls),
-                shared.clone(),
-                settings.guard,
-                settings.pages,
-            ));
-        }
-        Ok(Self::new(shared, api))
+        let desk = Desk::new(Arc::clone(&shared));
+        let router = LazyRouter::new(Box::new(|| http::router(desk, settings.guard)));
+        Ok(Self::serve(
+            shared,
+            router,
+            listener.map(|it| (it, settings.tls)),
+            settings.pages,
+        ))
     }
 
-    fn new(shared: Arc<Shared>, api: Option<SocketAddr>) -> Self {
+    fn serve(
+        shared: Arc<Shared>,
+        router: LazyRouter,
+        endpoint: Option<(TcpListener, Option<SharedTls>)>,
+        pages: Pages,
+    ) -> Self {
+        let api = endpoint
+            .as_ref()
+            .and_then(|(listener, _)| listener.local_addr().ok());
+        if let Some(endpoint) = endpoint {
+            tokio::spawn(http::serve(endpoint, pages.guard(router.clone())));
+        }
         Self {
             shared,
             exporters: Mutex::default(),
+            router,
             api,
         }
     }
@@ -287,7 +305,16 @@ impl Control {
         start: ClusterStart,
         ports: ClusterPorts,
     ) -> Result<SocketAddr, ClusterError> {
-        let cluster = Cluster::start(start, ports, Arc::clone(&self.shared)).await?;
+        let cluster = Cluster::start(
+            start,
+            ports,
+            (Arc::clone(&self.shared), self.router.clone()),
+        )
+        .await?;
+        tokio::spawn(configuration::follow(
+            Arc::clone(&self.shared),
+            cluster.consensus.clone(),
+        ));
         let address = cluster.address();
         _ = self.shared.cluster.set(cluster);
         Ok(address)

@@ -2,12 +2,13 @@
 
 mod access;
 mod archives;
+mod cluster;
 mod monitoring;
 mod rules;
 
 use core::time::Duration;
 use std::io;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use axum::Router;
 use broker_access::{BannedBy, HashForm, Purpose};
@@ -80,17 +81,19 @@ impl Desk {
     /// Every value of the configuration that holds, and who said so.
     #[must_use]
     pub fn config(&self) -> Arc<[Effective]> {
-        let config = self.0.config.read();
-        Arc::clone(&config.unwrap_or_else(PoisonError::into_inner))
+        self.0.config()
     }
 
     /// Changes values, all of them or none, and says what has changed.
     ///
     /// # Errors
     ///
-    /// In words why nothing has.
-    pub async fn change_config(&self, change: ConfigChange) -> Result<String, String> {
-        reload::request(&self.0.reload, ConfigWish::Change(change)).await
+    /// [`crate::ChangeError`].
+    pub async fn change_config(
+        &self,
+        change: ConfigChange,
+    ) -> Result<crate::Changed, crate::ChangeError> {
+        crate::configuration::change(&self.0, change).await
     }
 
     /// Reads the configuration again, and says what has changed.
@@ -99,7 +102,9 @@ impl Desk {
     ///
     /// In words why nothing has.
     pub async fn reload_config(&self) -> Result<String, String> {
-        reload::request(&self.0.reload, ConfigWish::Read).await
+        let read = reload::request(&self.0.reload, ConfigWish::Read).await;
+        self.0.configuration.retry.notify_one();
+        read
     }
 
     /// The level that the log has.

@@ -16,8 +16,6 @@
 //! All of them are behind the guard that the control side was started with, and so is what that adds; anybody who gets here may ask the
 //! first. Web pages are kept out but for some: see `pages.rs`.
 
-use std::sync::Arc;
-
 use axum::extract::{RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -28,21 +26,14 @@ use shard_runtime::SharedTls;
 use tokio::net::TcpListener;
 
 use crate::checkpoints::CheckpointError;
-use crate::control::Shared;
 use crate::desk::{Desk, Guard, Insider};
 use crate::endpoint_tls::TlsListener;
-use crate::{Pages, connections, metrics, status};
+use crate::{connections, metrics, status};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
-/// Serves until the runtime ends.
-pub(crate) async fn serve(
-    (listener, tls): (TcpListener, Option<SharedTls>),
-    shared: Arc<Shared>,
-    guard: Guard,
-    pages: Pages,
-) {
-    let desk = Desk::new(shared);
+/// All routes, behind `guard`.
+pub(crate) fn router(desk: Desk, guard: Guard) -> Router {
     let guarded = Router::new()
         .route("/status", get(status_page))
         .route("/metrics", get(metrics_page))
@@ -52,7 +43,11 @@ pub(crate) async fn serve(
         .route("/store/checkpoints", put(copy_store))
         .with_state(desk.clone());
     // What there is not is no secret: it is told to everybody, by the empty router.
-    let router = pages.guard(guard(desk, guarded).merge(Router::new()));
+    guard(desk, guarded).merge(Router::new())
+}
+
+/// Serves until the runtime ends.
+pub(crate) async fn serve((listener, tls): (TcpListener, Option<SharedTls>), router: Router) {
     connections::probe(&listener);
     match tls {
         Some(tls) => connections::serve(TlsListener::new(listener, tls), router).await,

@@ -19,6 +19,7 @@ mod archives;
 mod chance;
 mod checkpoints;
 mod cluster;
+mod configuration;
 mod connections;
 mod control;
 mod denials;
@@ -52,13 +53,16 @@ mod watchers;
 
 pub use alarms::{Alarm, AlarmLimits};
 pub use archives::{Archive, ArchiveError, read_chosen_archive};
+pub use broker_consensus::Values;
 pub use chance::chance;
 pub use checkpoints::{Checkpoint, CheckpointError, Checkpoints};
 pub use cluster::{
-    Cluster, ClusterError, ClusterStart, ClusterTls, ClusterView, DepartureError, Discovery,
-    EvacuationError, EvacuationOrder, EvacuationState, EvacuationView, JoinError, Joined,
-    MemberState, MemberView, TlsTrouble, read_seeds,
+    Cluster, ClusterError, ClusterStart, ClusterTls, ClusterView, ConfigGroup, DepartureError,
+    Discovery, EvacuationError, EvacuationOrder, EvacuationState, EvacuationView, FromNode,
+    JoinError, Joined, MemberState, MemberView, TlsTrouble, read_seeds,
 };
+pub use cluster_link::NodeId;
+pub use configuration::{ChangeError, Changed, NodeFailure, NodeHistory, changes_of, values_of};
 pub use control::{Control, ControlSettings, StartError};
 pub use denials::DenialEvent;
 pub use desk::{Desk, Guard, Insider, MetricsSource};
@@ -73,8 +77,9 @@ pub use managed::{
 pub use memory_limit::default_memory_budget;
 pub use operating::OperatingSettings;
 pub use pages::Pages;
-pub use reload::{ConfigChange, ConfigWish, ReloadRequest};
+pub use reload::{ConfigChange, ConfigWish, ReloadRequest, SharedConfig};
 pub use roll::{Rates, Roll, Witness, Words};
 pub use snapshot::{LoopFigures, Node, ProcessFigures, ShardFigures, Snapshot};
+pub use store_rocks::prepare_to_join;
 pub use tenants::Tenants;
 pub use watchers::{Eyes, Sights};

@@ -45,7 +45,11 @@ impl Pages {
             .allow_origin(AllowOrigin::predicate(known))
             .allow_methods([Method::GET, Method::POST, Method::PUT, Method::DELETE])
             .allow_headers([header::AUTHORIZATION, header::CONTENT_TYPE])
-            .expose_headers([header::CONTENT_DISPOSITION, header::RETRY_AFTER])
+            .expose_headers([
+                header::CONTENT_DISPOSITION,
+                header::RETRY_AFTER,
+                header::HeaderName::from_static("skein-failed-nodes"),
+            ])
             // A page from elsewhere may be meant for brokers in private networks.
             .allow_private_network(true)
             .max_age(REMEMBERED);

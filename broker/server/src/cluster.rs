@@ -1,12 +1,16 @@
 //! This process as a node of a cluster: who it is, and what it needs for that.
 
+pub(crate) mod address;
+
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
 use broker_config::Config;
+use broker_config::value::NodeRole;
 use broker_control::{ClusterStart, ClusterTls, Control, Discovery, Secret, chance};
 use cluster_link::{KeyFile, NodeId};
 use shard_runtime::{ClusterPorts, ClusterSettings, SharedTls};
@@ -16,6 +20,8 @@ use tracing::info;
 pub(crate) struct Membership {
     keys: KeyFile,
     identity: Identity,
+    /// Where it listens, and what it advertises instead.
+    addresses: (SocketAddr, Option<SocketAddr>),
     certificates: Option<SharedTls>,
 }
 
@@ -38,11 +44,15 @@ pub(crate) fn prepare(
     let Some(keys) = keys(config)? else {
         return Ok(None);
     };
+    let bind = address::bind(&config.cluster)?;
+    let addresses = (bind, address::advertised(&config.cluster, bind)?);
+    broker_control::prepare_to_join(config.node.data_dir.as_ref()).context("`node.data_dir`")?;
     let file = Path::new(&config.node.data_dir).join("node");
     let identity = identify(&file).with_context(|| format!("node id in {}", file.display()))?;
     Ok(Some(Membership {
         keys,
         identity,
+        addresses,
         certificates,
     }))
 }
@@ -114,7 +124,10 @@ impl Membership {
             name: config.node.name.as_str().into(),
             node: self.identity.node,
             run: self.identity.run,
-            bind: config.cluster.bind.0,
+            bind: self.addresses.0,
+            advertise: self.addresses.1,
+            is_core: config.node.role == NodeRole::Core,
+            consensus: Path::new(&config.node.data_dir).join("consensus"),
             discovery: discovery(config),
             companions: Path::new(&config.node.data_dir).join("nodes"),
             weight: config.node.weight,

@@ -32,8 +32,13 @@ pub(crate) fn problems(config: &Config) -> StartProblems {
             found.errors.push(problem);
         }
     }
-    let cluster = cluster::keys(config)
-        .and_then(|keys| keys.map_or(Ok(()), |_| is_local("cluster.bind", config.cluster.bind.0)));
+    let cluster = cluster::keys(config).and_then(|keys| {
+        keys.map_or(Ok(()), |_| {
+            let bind = cluster::address::bind(&config.cluster)?;
+            cluster::address::advertised(&config.cluster, bind)?;
+            is_local("cluster.bind", bind)
+        })
+    });
     let api = config.api.enable.then_some(config.api.bind.0);
     let checks = [
         cores::assign(&config.node, &shard_runtime::available_cores()).map(drop),

@@ -2,8 +2,11 @@
 //! else waits for the next start.
 
 mod changes;
+mod layers;
 mod report;
+mod requests;
 mod restart;
+mod shared;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -15,7 +18,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, anyhow, bail};
 use broker_access::Amendment;
 use broker_api::{Accounts, Keys};
-use broker_config::{Config, Effective, Loaded, NodeConfig, Written};
+use broker_config::{Changes, Config, Effective, Loaded, NodeConfig, Written};
 use broker_control::{ConfigWish, Control, ReloadRequest};
 use broker_integration::Integration;
 use shard_runtime::{BoundListener, ListenerPlan, Listeners};
@@ -30,7 +33,7 @@ use crate::listeners::plans;
 use crate::ocsp::Fetcher;
 use crate::revocation_lists::ListFetcher;
 use crate::transports::{Certificates, LOOK_INTERVAL, transports};
-use crate::{access, cluster, environment, service, startup_log, telemetry};
+use crate::{access, cluster, environment, startup_log, telemetry};
 
 /// What can change while the broker runs.
 pub(crate) struct Reload {
@@ -53,6 +56,12 @@ pub(crate) struct Reload {
     list_fetcher: ListFetcher,
     /// None while they are being changed.
     listeners: Option<Listeners>,
+    /// Whether the broker was started without a cluster.
+    is_alone: bool,
+    /// The cluster's values that were put in force last.
+    shared: Option<Changes>,
+    /// The keys that this node has brought into a cluster with another configuration.
+    brought: Vec<String>,
 }
 
 /// What becomes of users, rules, bans and keys in files that the configuration names.
@@ -86,6 +95,9 @@ impl Reload {
             fetcher: Fetcher::default(),
             list_fetcher: ListFetcher::default(),
             listeners,
+            is_alone: loaded.config.cluster.key_file.is_empty(),
+            shared: None,
+            brought: Vec::new(),
         }
     }
 
@@ -99,7 +111,7 @@ impl Reload {
     ) -> ! {
         let mut look = tokio::time::interval(LOOK_INTERVAL);
         loop {
-            let request = tokio::select! {
+            tokio::select! {
                 _ = look.tick() => {
                     self.fetcher.look(self.certificates.wanted()).await;
                     if self.certificates.renew(false) {
@@ -109,53 +121,10 @@ impl Reload {
                     self.list_fetcher.look(self.certificates.lists()).await;
                     self.certificates.write_secrets();
                     self.tidy().await;
-                    continue;
                 }
-                _ = hangups.recv() => None,
-                Some(request) = requests.recv() => Some(request),
-            };
-            let read = ConfigWish::Read;
-            let wish = request.as_ref().map_or(&read, |request| &request.wish);
-            if let ConfigWish::Change(change) = wish
-                && change.is_trial
-            {
-                let report = self.try_out(change).await.map(|report| report.to_string());
-                if let Some(request) = request {
-                    // Whoever went away needs no answer.
-                    _ = request
-                        .answer
-                        .send(report.map_err(|error| format!("{error:#}")));
-                }
-                continue;
-            }
-            service::reloading();
-            self.certificates.renew(true);
-            let report = match wish {
-                ConfigWish::Change(change) => self.change_values(change, control).await,
-                ConfigWish::Read => self.reload(control).await,
-                ConfigWish::Restart(name) => self.restart(name, control).await,
-            };
-            let outcome = report.map(|report| report.to_string());
-            let outcome = outcome.map_err(|error| format!("{error:#}"));
-            match &outcome {
-                Ok(report) => {
-                    info!(
-                        code = "config_read",
-                        report, "The configuration is read again"
-                    );
-                    service::ready("Serving clients");
-                }
-                Err(reason) => {
-                    warn!(
-                        code = "config_refused",
-                        reason, "The configuration can't be applied; the former one holds"
-                    );
-                    service::ready(&format!("The configuration can't be applied: {reason}"));
-                }
-            }
-            if let Some(request) = request {
+                _ = hangups.recv() => _ = self.serve(ConfigWish::Read, control).await,
                 // Whoever went away needs no answer.
-                _ = request.answer.send(outcome);
+                Some(request) = requests.recv() => _ = request.answer.send(self.serve(request.wish, control).await),
             }
         }
     }

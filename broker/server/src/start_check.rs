@@ -4,6 +4,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 
 use anyhow::Context as _;
+use broker_config::value::HostPort;
 use broker_config::{Config, Effective};
 
 use crate::{access, cluster, cores, logging, telemetry, transports};
@@ -22,8 +23,11 @@ pub(crate) fn check(config: &Config, started: &[Effective]) -> Vec<String> {
     let held = held.collect::<Vec<_>>();
     let cores = cores::assign(&config.node, &shard_runtime::available_cores());
     let cluster = cluster::keys(config).and_then(|keys| {
-        let address = keys.map(|_| config.cluster.bind.0);
-        address.map_or(Ok(()), |it| is_free("cluster.bind", it, &held))
+        // A host name is not resolved here: that could block the control thread.
+        match (keys, &config.cluster.bind) {
+            (Some(_), HostPort::Address(address)) => is_free("cluster.bind", *address, &held),
+            _ => Ok(()),
+        }
     });
     let api = config.api.enable.then_some(config.api.bind.0);
     let checks = [

@@ -18,7 +18,7 @@ use crate::{Book, wal};
 pub(crate) const STORE: &str = "store";
 
 /// Names that say which node of a cluster this is. No second node may have the same.
-pub(crate) const IDENTITY: [&str; 3] = ["node", "nodes", "quic.reset"];
+pub(crate) const IDENTITY: [&str; 4] = ["consensus", "node", "nodes", "quic.reset"];
 
 /// The store, which is backed up by its records, and other backups.
 const STORES: [&str; 3] = [STORE, "archives", "checkpoints"];

@@ -64,6 +64,7 @@ pub use import::{Existing, ImportError, Imported, import, restore, verify};
 pub use open::{OpenError, Opened};
 pub use port::{Port, Wake};
 pub use repair::{RepairError, Repaired, repair};
+pub use reseed::prepare_to_join;
 pub use space::Space;
 pub use stats::Stats;
 pub use store::{Settings, Store};

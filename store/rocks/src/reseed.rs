@@ -1,4 +1,4 @@
-//! Giving an imported store the hash seed of the cluster that it joins.
+//! Giving an imported or standalone store the hash seed of the cluster that it joins.
 
 use std::fs::{self, File};
 use std::io;
@@ -9,7 +9,8 @@ use store_model::{Family, MetaKey, Sink, Stored, StoredReceipt, is_taken_over};
 use wire_message::Seed;
 
 use crate::checkpoint::sync_folder;
-use crate::open::{failed, unreadable};
+use crate::data_dir::STORE;
+use crate::open::{RECORDS, failed, unreadable};
 use crate::{Database, Group, OpenError, Opened, Options};
 
 /// The file, among the records, that marks a store whose seed came from an archive and that no broker has used since.
@@ -22,6 +23,20 @@ pub(crate) fn mark_imported(records: &Path) -> io::Result<()> {
 
 pub(crate) fn is_imported(records: &Path) -> bool {
     records.join(MARK).exists()
+}
+
+/// Lets the store in `data_dir` take the seed of a cluster when it is next opened, unless its broker has met other nodes before. A
+/// node that is started with the key of another cluster must not lose its place in the first.
+///
+/// # Errors
+///
+/// If the store's folder can't be written.
+pub fn prepare_to_join(data_dir: &Path) -> io::Result<()> {
+    let records = data_dir.join(STORE).join(RECORDS);
+    if data_dir.join("nodes").exists() || !records.join("CURRENT").exists() {
+        return Ok(());
+    }
+    mark_imported(&records)
 }
 
 impl Database {

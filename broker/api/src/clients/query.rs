@@ -32,7 +32,7 @@ pub(crate) struct ClientsQuery {
     /// Rows of a page
     #[param(minimum = 1, maximum = 10_000, default = 100)]
     limit: Option<usize>,
-    /// The name of the node that is asked: it knows its own clients
+    /// Only the clients of the node with this name
     pub(super) node: Option<String>,
     /// Names of fields with commas between them: rows have these only. `all`: every field
     pub(super) fields: Option<String>,

@@ -17,6 +17,9 @@ pub struct BrokerArguments {
     /// JSON; lists have one object a line
     #[arg(long)]
     pub json: bool,
+    /// Ask or change only this node of a cluster
+    #[arg(long = "node", value_name = "NAME")]
+    pub only_node: Option<String>,
 }
 
 /// How clients leave a node.

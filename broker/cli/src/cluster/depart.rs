@@ -1,4 +1,4 @@
-//! `skein cluster leave` and `skein cluster remove NODE`.
+//! `skein cluster leave`, `remove NODE` and `recover`.
 
 use crate::BrokerArguments;
 use crate::broker::{Broker, Undone, encoded};
@@ -23,4 +23,15 @@ pub(super) fn remove(
     let path = format!("/api/v5/cluster/{}/force_leave", encoded(node));
     broker.ask("DELETE", &path, "")?;
     Ok(format!("nothing is kept for {node} any more\n"))
+}
+
+/// Restores a majority for the configuration.
+pub(super) fn recover(
+    arguments: &BrokerArguments,
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> Result<String, Undone> {
+    let said = Broker::of(arguments, environment)?.ask("POST", "/api/v5/cluster/recover", "")?;
+    let mut text = Vec::new();
+    crate::broker::report(&said, arguments.json, &mut text)?;
+    Ok(String::from_utf8_lossy(&text).into_owned())
 }

@@ -19,7 +19,21 @@ pub(super) fn alarms(
     query.add("limit", Some("10000"));
     let page = broker.read(&query.behind("/api/v5/alarms"))?;
     let alarms = page["data"].as_array().map_or(&[][..], Vec::as_slice);
+    // In a cluster, each line starts with its node.
+    let is_cluster = !json
+        && !alarms.is_empty()
+        && broker
+            .read("/api/v5/cluster")
+            .is_ok_and(|cluster| !cluster["name"].is_null());
+    let node = |name: &str| {
+        if is_cluster {
+            format!("{name:<20} ")
+        } else {
+            String::new()
+        }
+    };
     if !json && !alarms.is_empty() {
+        write!(out, "{}", node("NODE"))?;
         writeln!(
             out,
             "{:<19} {:>9} {:<26} MESSAGE",
@@ -30,7 +44,12 @@ pub(super) fn alarms(
         if json {
             writeln!(out, "{alarm}")?;
         } else {
-            writeln!(out, "{}", line(alarm))?;
+            writeln!(
+                out,
+                "{}{}",
+                node(alarm["node"].as_str().unwrap_or_default()),
+                line(alarm)
+            )?;
         }
     }
     Ok(alarms.len())

@@ -1,7 +1,7 @@
 //! `cluster`: several machines as one broker.
 
 use crate::field::section;
-use crate::value::{Bind, ByteCount, Interval, List};
+use crate::value::{ByteCount, HostPort, Interval, List};
 
 section! {
     /// Several machines as one broker.
@@ -11,8 +11,11 @@ section! {
         key_file: String = "",
         /// The cluster's name. Nodes of clusters with other names are ignored, also with the same key.
         name: String = "skein",
-        /// The address of this node, on which others reach it: one port for datagrams (UDP) and connections (TCP).
-        bind: Bind = "127.0.0.1:7946",
+        /// Address on which this node listens for the others: one port for UDP and TCP. A host name is resolved at the start.
+        bind: HostPort = "127.0.0.1:7946",
+        /// Address or host name, with or without a port, at which the others reach this node; resolved at the start. Empty: that of
+        /// `bind`, which must not be `0.0.0.0` then.
+        advertise: String = "",
         /// Other nodes to begin with, such as `["10.0.0.1:7946", "skein.example.org:7946"]`; not all need be there,
         /// and this one may be among them. A name may have several addresses.
         seeds: List<String> = "" => AtReload,

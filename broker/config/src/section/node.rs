@@ -1,7 +1,7 @@
 //! `node`: this process.
 
 use crate::field::section;
-use crate::value::{Auto, ByteCount, CpuList, Limit};
+use crate::value::{Auto, ByteCount, CpuList, Limit, NodeRole};
 
 section! {
     /// This process.
@@ -14,6 +14,9 @@ section! {
         /// sessions as one with 1. It decides about the home of sessions that are given away (`skein cluster rebalance`), and about who
         /// keeps the register of clients, and not where clients connect.
         weight: u16 = "1" => AtReload; in "1..100",
+        /// Up to five `core` nodes vote on changes of the [cluster's configuration](cluster-management.md); a `replicant` only follows.
+        /// Both serve clients alike.
+        role: NodeRole = "core",
         /// Shards, which is threads that serve clients; `auto`: one for each processor of `cpus` if
         /// those are named, otherwise one for each but one of sixteen, and at least one, which are
         /// left to the kernel, the store and the control side.

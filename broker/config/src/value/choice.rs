@@ -55,6 +55,16 @@ pub use backend::{HttpMethod, LdapMethod, RedisType};
 pub use gateway::{CoapQos, NotifyType, UpdateCondition, ValidateAddress};
 
 choice! {
+    /// A node's part in the cluster's configuration.
+    pub enum NodeRole {
+        /// It may vote.
+        Core = "core",
+        /// It only follows.
+        Replicant = "replicant",
+    }
+}
+
+choice! {
     /// Which clients need not say who they are.
     pub enum AnonymousClients {
         /// What is safe: see the key.

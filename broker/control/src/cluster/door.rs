@@ -4,6 +4,7 @@ use core::time::Duration;
 use std::io;
 use std::sync::Arc;
 
+use axum::Router;
 use shard_runtime::ClusterOrder;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -21,7 +22,7 @@ const STRANGERS_MAX: usize = 256;
 const REST: Duration = Duration::from_millis(100);
 
 /// Serves until the runtime ends.
-pub(super) async fn serve(listener: TcpListener, nodes: Arc<Nodes>) {
+pub(super) async fn serve(listener: TcpListener, nodes: Arc<Nodes>, router: Router) {
     let strangers = Arc::new(Semaphore::new(STRANGERS_MAX));
     loop {
         let Ok(permit) = Arc::clone(&strangers).acquire_owned().await else {
@@ -31,9 +32,10 @@ pub(super) async fn serve(listener: TcpListener, nodes: Arc<Nodes>) {
             tokio::time::sleep(REST).await;
             continue;
         };
-        let nodes = Arc::clone(&nodes);
+        let (nodes, router) = (Arc::clone(&nodes), router.clone());
         tokio::spawn(async move {
-            let accepted = tokio::time::timeout(HANDSHAKE_TIME, accept(socket, &nodes)).await;
+            let accepted =
+                tokio::time::timeout(HANDSHAKE_TIME, accept(socket, &nodes, router)).await;
             if let Ok(Err(error)) = accepted {
                 nodes.own.tls.note(address, &error);
                 debug!(code = "node_refused", %address, %error, "A connection is refused");
@@ -43,7 +45,7 @@ pub(super) async fn serve(listener: TcpListener, nodes: Arc<Nodes>) {
     }
 }
 
-async fn accept(socket: TcpStream, nodes: &Arc<Nodes>) -> io::Result<()> {
+async fn accept(socket: TcpStream, nodes: &Arc<Nodes>, router: Router) -> io::Result<()> {
     let greeting = |other: &_| {
         let is_admitted = nodes.admits(other);
         is_admitted.then(|| nodes.greeting(nodes.receiver(other)))
@@ -57,6 +59,10 @@ async fn accept(socket: TcpStream, nodes: &Arc<Nodes>) -> io::Result<()> {
     }
     if shaken.purpose == Purpose::Registers {
         nodes.meet(Meeting::Reader(Box::new(shaken)));
+        return Ok(());
+    }
+    if shaken.purpose == Purpose::Requests {
+        tokio::spawn(super::rpc::serve(shaken, Arc::clone(nodes), router));
         return Ok(());
     }
     let receiver = nodes.receiver(&shaken.greeting);

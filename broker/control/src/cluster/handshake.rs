@@ -40,6 +40,8 @@ pub(super) enum Purpose {
     Link,
     /// To read what the other node knows of clients.
     Registers,
+    /// HTTP requests to the other node.
+    Requests,
 }
 
 impl Purpose {
@@ -49,6 +51,7 @@ impl Purpose {
             Self::Link => *b"skein \x00\x01",
             Self::Registers => *b"skein \x01\x01",
             Self::Introduction => *b"skein \x02\x01",
+            Self::Requests => *b"skein \x03\x01",
         }
     }
 
@@ -56,7 +59,7 @@ impl Purpose {
     const fn cluster(self, own: &Own) -> &str {
         match self {
             Self::Introduction => "",
-            Self::Link | Self::Registers => &own.cluster,
+            Self::Link | Self::Registers | Self::Requests => &own.cluster,
         }
     }
 }
@@ -274,7 +277,12 @@ async fn offer(line: &mut Line, purpose: Option<Purpose>) -> io::Result<Offers> 
     if purpose.is_some() && magic == TLS_ONLY {
         return Err(TlsTrouble::OwnWithout.into());
     }
-    let purposes = [Purpose::Introduction, Purpose::Link, Purpose::Registers];
+    let purposes = [
+        Purpose::Introduction,
+        Purpose::Link,
+        Purpose::Registers,
+        Purpose::Requests,
+    ];
     let mut said = purposes.into_iter();
     let said = said.find(|purpose| purpose.magic() == magic);
     let said = said.filter(|said| purpose.is_none_or(|purpose| purpose == *said));

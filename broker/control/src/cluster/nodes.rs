@@ -382,6 +382,7 @@ impl Nodes {
             has_left: self.is_parted(),
             tls_failures: self.own.tls.failures(),
             evacuation: None,
+            configuration: super::ConfigGroup::default(),
         }
     }
 

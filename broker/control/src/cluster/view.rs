@@ -37,6 +37,21 @@ pub struct ClusterView {
     pub tls_failures: [(&'static str, u64); 5],
     /// `Some`: this node gives its clients away.
     pub evacuation: Option<EvacuationView>,
+    /// The nodes that share the configuration.
+    pub configuration: ConfigGroup,
+}
+
+/// The nodes that share the configuration, by name.
+#[derive(Clone, Debug, Default, serde::Serialize)]
+pub struct ConfigGroup {
+    /// The latest version that this node has.
+    pub version: u64,
+    /// The last known leader.
+    pub leader: Option<String>,
+    /// The nodes that vote.
+    pub voters: Vec<String>,
+    /// The nodes that only follow.
+    pub learners: Vec<String>,
 }
 
 /// Another node.
@@ -129,7 +144,14 @@ impl ClusterView {
         if let Some(evacuation) = &self.evacuation {
             text += &evacuation.text();
         }
-        text
+        let ConfigGroup {
+            version,
+            leader,
+            voters,
+            ..
+        } = &self.configuration;
+        let (leader, voters) = (leader.as_deref().unwrap_or("none"), voters.join(", "));
+        text + &format!("configuration: version {version}, leader {leader}, voters {voters}\n")
     }
 
     /// The cluster as a JSON object.
@@ -161,6 +183,7 @@ impl ClusterView {
             "kept_bytes": self.kept_bytes,
             "disk_bytes": self.disk_bytes,
             "has_left": self.has_left,
+            "configuration": self.configuration,
             "evacuation": self.evacuation.map(EvacuationView::json),
         });
         format!("{object:#}\n")

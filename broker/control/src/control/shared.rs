@@ -23,6 +23,11 @@ use crate::metrics::{self, Family};
 use crate::{Archive, ArchiveError, Cluster, Judges, Managed, Node, Roll, Snapshot, process};
 
 impl Shared {
+    /// Every value of the configuration that is in force.
+    pub(crate) fn config(&self) -> Arc<[broker_config::Effective]> {
+        Arc::clone(&self.config.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
     /// Asks everybody and puts the answers together.
     pub(crate) async fn snapshot(&self) -> Snapshot {
         let reports = self.hub.reports().await;

@@ -28,7 +28,7 @@ impl Levels {
     }
 
     /// Our records from their levels on; of other people's crates warnings at the most, errors of the one for TLS, which warns
-    /// of every stranger that speaks something else, and none of the one for LDAP, whose errors are told where they end.
+    /// of every stranger that speaks something else, and none of those for LDAP and Raft, whose errors are told where they end.
     pub(super) fn targets(&self) -> Targets {
         let level = level_filter(self.all);
         let parts = self.parts.iter();
@@ -36,6 +36,7 @@ impl Levels {
             .with_default(level.min(LevelFilter::WARN))
             .with_target("rustls", level.min(LevelFilter::ERROR))
             .with_target("ldap3_proto", LevelFilter::OFF)
+            .with_target("openraft", LevelFilter::OFF)
             .with_targets(OURS.map(|name| (name, level)))
             .with_targets(parts.map(|(path, level)| (path.clone(), level_filter(*level))))
     }

@@ -1,11 +1,10 @@
 //! What operators change while the broker runs, and what of it holds at once.
 
-use anyhow::{anyhow, bail};
-use broker_config::{Change, Changes, Effective, KEYS_MAX, LoadError, Origin, is_part};
-use broker_control::ConfigChange;
+use std::collections::BTreeSet;
 
-/// Where changes are kept, which they can't move.
-const FIXED: &str = "node.data_dir";
+use anyhow::{anyhow, bail};
+use broker_config::{Changes, Effective, LoadError, Origin, is_part};
+use broker_control::ConfigChange;
 
 /// Keys that are named in a sentence. More: their number is.
 const NAMED_MAX: usize = 5;
@@ -18,36 +17,6 @@ const NAMED_MAX: usize = 5;
 pub(super) fn former(written: Option<&str>) -> anyhow::Result<Changes> {
     let changes = written.map_or_else(|| Some(Changes::default()), Changes::parse);
     changes.ok_or_else(|| anyhow!("former changes can't be read"))
-}
-
-/// The former changes with these.
-///
-/// # Errors
-///
-/// In one sentence which key can't be changed.
-pub(super) fn changed(mut changes: Changes, wanted: &ConfigChange) -> anyhow::Result<Changes> {
-    if wanted.values.len() > KEYS_MAX {
-        bail!("more than {KEYS_MAX} keys are changed at once");
-    }
-    for (key, value) in &wanted.values {
-        let name = Changes::key(key).ok_or_else(|| anyhow!("`{key}` is no key"))?;
-        if name == FIXED {
-            bail!("`{FIXED}` can't be changed while the broker runs");
-        }
-        let Some(value) = value else {
-            if !changes.take_back(&name) {
-                bail!("`{name}` has not been changed");
-            }
-            continue;
-        };
-        let change = Change {
-            value: value.clone(),
-            by: wanted.by.clone(),
-            at: wanted.at.clone(),
-        };
-        changes.set(name, change);
-    }
-    Ok(changes)
 }
 
 /// Whether the value of this key is among what is wanted.
@@ -160,17 +129,16 @@ pub(super) fn mistaken(error: &LoadError) -> String {
 
 /// Keys that have other values in one than in the other, or none.
 fn differing(before: &[Effective], after: &[Effective]) -> Vec<String> {
-    let differs = |one: &&Effective, others: &[Effective]| {
-        let same = |other: &Effective| other.path == one.path && other.text == one.text;
-        !others.iter().any(same)
-    };
-    let changed = after.iter().filter(|value| differs(value, before));
-    let gone = before.iter().filter(|value| differs(value, after));
-    let mut keys: Vec<_> = changed
-        .chain(gone)
-        .map(|value| value.path.clone())
+    let [before, after] = [before, after].map(|values| {
+        values
+            .iter()
+            .map(|value| (&value.path, &value.text))
+            .collect::<BTreeSet<_>>()
+    });
+    let mut keys: Vec<_> = before
+        .symmetric_difference(&after)
+        .map(|(path, _)| (*path).clone())
         .collect();
-    keys.sort();
     keys.dedup();
     keys
 }
@@ -182,13 +150,23 @@ mod tests {
     use broker_config::load_changed;
 
     use super::*;
+    use crate::reload::layers::{Layers, STANDALONE};
+
+    fn changed(own: Changes, wanted: &ConfigChange) -> anyhow::Result<Changes> {
+        let mut layers = Layers {
+            own,
+            ..Layers::default()
+        };
+        layers.change_own(wanted, STANDALONE, &broker_config::Written::default())?;
+        Ok(layers.merged())
+    }
 
     fn wish(key: &str, value: Option<&str>) -> ConfigChange {
         ConfigChange {
             values: BTreeMap::from([(key.to_owned(), value.map(str::to_owned))]),
             by: "ada".to_owned(),
             at: "now".to_owned(),
-            is_trial: false,
+            ..ConfigChange::default()
         }
     }
 
@@ -216,7 +194,7 @@ mod tests {
         }
         for (key, value) in [
             (key, None),
-            (FIXED, Some("x")),
+            ("node.data_dir", Some("x")),
             ("a[0]", Some("x")),
             ("", Some("x")),
         ] {

@@ -56,6 +56,7 @@ impl Place {
             by: "ada".to_owned(),
             at: "now".to_owned(),
             is_trial: true,
+            ..ConfigChange::default()
         };
         let runtime = tokio::runtime::Builder::new_current_thread().build();
         let report = runtime.unwrap().block_on(self.reload.try_out(&wanted));

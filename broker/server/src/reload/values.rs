@@ -6,9 +6,11 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail};
-use broker_config::{CHANGES_FILE, Changes, Loaded};
-use broker_control::{ConfigChange, Control, write_private};
+use broker_config::{CHANGES_FILE, Changes, Loaded, Scope};
+use broker_control::{ConfigChange, Control, NodeHistory, changes_of, write_private};
+use tracing::warn;
 
+use super::layers::{Layers, STANDALONE};
 use super::{Named, Reload, Report, changes, let_go};
 use crate::listeners::plans;
 use crate::transports::transports;
@@ -25,14 +27,67 @@ struct Possible {
 }
 
 impl Reload {
-    /// Changes values and has them hold, all of them or none.
+    /// Changes the node's own values and puts them in force, all of them or none.
     pub(super) async fn change_values(
         &mut self,
         wanted: &ConfigChange,
         control: &Control,
     ) -> anyhow::Result<Report> {
+        let (layers, history) =
+            self.own_changed(changes::former(self.former_changes()?.as_deref())?, wanted)?;
+        let report = self.put_in_force(layers.merged(), wanted, control).await?;
+        if let Err(error) = history.record(wanted, &self.config.node.name, &layers.own) {
+            warn!(code = "config_history_not_written", %error, "A change is in force, but missing from the history");
+        }
+        self.note_brought(&layers, control);
+        Ok(report)
+    }
+
+    /// What such a change would do, if it can be made.
+    pub(super) async fn try_out(&self, wanted: &ConfigChange) -> anyhow::Result<Report> {
+        let former = changes::former(self.former_changes()?.as_deref())?;
+        let (layers, _) = self.own_changed(former.clone(), wanted)?;
+        self.try_changes(&former, layers.merged(), wanted).await
+    }
+
+    /// The layers after a change of the node's own values, and the history before it.
+    fn own_changed(
+        &self,
+        former: Changes,
+        wanted: &ConfigChange,
+    ) -> anyhow::Result<(Layers, NodeHistory)> {
+        let mut layers = Layers::default();
+        if self.is_alone {
+            layers.own = former;
+        } else {
+            layers = Layers::of_node(former, self.shared.as_ref());
+        }
+        let scope = if wanted.is_node_only {
+            Scope::Node
+        } else {
+            STANDALONE
+        };
+        let history = NodeHistory::read(self.config.node.data_dir.as_ref(), &layers.own);
+        if let Some(version) = wanted.restores {
+            let values = history
+                .state
+                .values_at(version)
+                .map_err(anyhow::Error::msg)?;
+            layers.restore_own(changes_of(values, scope));
+        }
+        layers.change_own(wanted, scope, &self.written)?;
+        Ok((layers, history))
+    }
+
+    /// Stores `changes`, which `wanted` has led to, and puts them in force.
+    pub(super) async fn put_in_force(
+        &mut self,
+        changes: Changes,
+        wanted: &ConfigChange,
+        control: &Control,
+    ) -> anyhow::Result<Report> {
         let (file, former) = (self.changes_file(), self.former_changes()?);
-        let possible = self.changed(former.as_deref(), wanted)?;
+        let possible = self.validate(&changes::former(former.as_deref())?, changes, wanted)?;
         // Before it is written: the broker could not start again with a mistake in it.
         self.integration
             .prepare(&possible.loaded.config)
@@ -59,10 +114,14 @@ impl Reload {
         })
     }
 
-    /// What changes would do, if they can be made.
-    pub(super) async fn try_out(&self, wanted: &ConfigChange) -> anyhow::Result<Report> {
-        let former = self.former_changes()?;
-        let Possible { loaded, unread, .. } = self.changed(former.as_deref(), wanted)?;
+    /// What `changes` would do in place of `former`, if they are valid.
+    pub(super) async fn try_changes(
+        &self,
+        former: &Changes,
+        changes: Changes,
+        wanted: &ConfigChange,
+    ) -> anyhow::Result<Report> {
+        let Possible { loaded, unread, .. } = self.validate(former, changes, wanted)?;
         let (config, report) = self.compared(loaded.config, &loaded.values)?;
         let_go(self.read_access(&config, Named::Stay).await?);
         self.read_keys(&config, Named::Stay)?;
@@ -100,14 +159,16 @@ impl Reload {
     }
 
     /// What follows from changes, if they can be made.
-    fn changed(&self, former: Option<&str>, wanted: &ConfigChange) -> anyhow::Result<Possible> {
-        let former = changes::former(former)?;
-        let mut changes = changes::changed(former.clone(), wanted)?;
-        changes.prune(&self.written);
+    fn validate(
+        &self,
+        former: &Changes,
+        changes: Changes,
+        wanted: &ConfigChange,
+    ) -> anyhow::Result<Possible> {
         let loaded = broker_config::load_written(&self.written, &changes, environment());
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         changes::hold(wanted, &loaded.values)?;
-        let unread = self.foresee(&former, &changes, &loaded)?;
+        let unread = self.foresee(former, &changes, &loaded)?;
         Ok(Possible {
             changes,
             loaded,

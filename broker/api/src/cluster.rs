@@ -1,0 +1,220 @@
+//! One API for the whole cluster: a layer around handlers that know only their own node.
+//!
+//! `node=` sends a request to one node. Otherwise `routes.rs` says which nodes get it, and how their answers are combined. A node that
+//! fails is named in the reply. Between nodes the caller travels in a header, which counts only on their authenticated connections.
+
+mod call;
+mod merge;
+mod pages;
+mod routes;
+mod streams;
+
+use core::cell::RefCell;
+
+use axum::RequestExt as _;
+use axum::body::{Body, to_bytes};
+use axum::extract::{MatchedPath, RawPathParams, Request, State};
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use broker_control::{Desk, FromNode, NodeFailure};
+use serde_json::{Value, json};
+use utoipa::PartialSchema;
+use utoipa::openapi::Required;
+use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
+
+pub(crate) use self::call::caller;
+use self::call::{ANSWER_BYTES_MAX, Call, Query, Target};
+use self::routes::Spread;
+use crate::keys::Opened;
+use crate::problem::{ErrorCode, Problem};
+
+/// The header that lists the nodes that failed, as JSON.
+const FAILED_NODES: &str = "skein-failed-nodes";
+
+tokio::task_local! {
+    static SCOPE: Scope;
+}
+
+/// What the layer and the handler of one request tell each other.
+struct Scope {
+    is_node_only: bool,
+    failed_nodes: RefCell<Vec<NodeFailure>>,
+}
+
+/// Whether the request that is being handled was sent to this node with `node=`.
+pub(crate) fn is_node_only() -> bool {
+    SCOPE
+        .try_with(|scope| scope.is_node_only)
+        .unwrap_or_default()
+}
+
+/// Has these nodes named in the reply to the request that is being handled.
+pub(crate) fn report(failed_nodes: impl IntoIterator<Item = NodeFailure>) {
+    _ = SCOPE.try_with(|scope| scope.failed_nodes.borrow_mut().extend(failed_nodes));
+}
+
+/// Adds the parameter `node` to an operation that needs a key.
+pub(crate) fn describe(operation: &mut Operation) {
+    let parameters = operation.parameters.iter().flatten();
+    let has_node = parameters
+        .map(|it| json!(it))
+        .any(|parameter| parameter["name"] == "node");
+    if !has_node && operation.security.is_none() {
+        let node = ParameterBuilder::new()
+            .name("node")
+            .parameter_in(ParameterIn::Query)
+            .required(Required::False)
+            .description(Some("Ask or change only the node with this name"))
+            .schema(Some(<String as PartialSchema>::schema()));
+        operation
+            .parameters
+            .get_or_insert_default()
+            .push(node.build().into());
+    }
+}
+
+/// The layer.
+pub(crate) async fn spread(State(desk): State<Desk>, mut request: Request, next: Next) -> Response {
+    let path = request.extensions().get::<MatchedPath>().cloned();
+    let path = path
+        .as_ref()
+        .and_then(|path| path.as_str().strip_prefix(crate::router::BASE));
+    let (Some(path), Some(_)) = (path, request.extensions().get::<Opened>()) else {
+        return next.run(request).await;
+    };
+    let mut query = Query::of(request.uri());
+    let node = query.take("node");
+    let is_from_node = request.extensions().get::<FromNode>().is_some();
+    let scope = Scope {
+        is_node_only: is_from_node || node.is_some(),
+        failed_nodes: RefCell::default(),
+    };
+    let handled = async {
+        let response = if is_from_node {
+            next.run(request).await
+        } else {
+            *request.uri_mut() = query.behind(request.uri().path());
+            route(desk, (path, node), request, next)
+                .await
+                .into_response()
+        };
+        name_failures(response, SCOPE.with(|scope| scope.failed_nodes.take())).await
+    };
+    SCOPE.scope(scope, handled).await
+}
+
+async fn route(
+    desk: Desk,
+    (path, node): (&str, Option<String>),
+    mut request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    let spread = routes::spread(request.method(), path, &Query::of(request.uri()));
+    if node.is_none() && (spread == Spread::Local || desk.cluster().is_none()) {
+        return Ok(next.run(request).await);
+    }
+    let targets = Target::all(&desk);
+    let named = |name: &str| targets.iter().find(|target| target.name == name);
+    if spread == Spread::NamedInPath {
+        let parameters = request.extract_parts::<RawPathParams>().await.ok();
+        let name = parameters
+            .iter()
+            .flatten()
+            .find(|(key, _)| *key == "node")
+            .map(|(_, name)| name);
+        // This node can say that another is down, or unknown.
+        let target = name
+            .and_then(named)
+            .filter(|target| target.is_up || path != "/nodes/{node}");
+        return target
+            .unwrap_or(&targets[0])
+            .forward(&desk, request, next)
+            .await;
+    }
+    if let Some(name) = node {
+        let target = named(&name)
+            .ok_or_else(|| Problem::new(ErrorCode::NotFound, "no node has this name"))?;
+        return target.forward(&desk, request, next).await;
+    }
+    let call = Call::new(desk, targets, request, next).await?;
+    Ok(match spread {
+        Spread::Owner => call.find().await,
+        Spread::Everywhere(merge) => call.broadcast(merge).await,
+        Spread::Gather(merge) => call.gather(merge).await,
+        Spread::Pages { has_cursor } => pages::gather(&call, has_cursor).await?,
+        Spread::Files => streams::concatenate(&call).await,
+        Spread::Lines => streams::interleave(&call).await,
+        Spread::Local | Spread::NamedInPath => call.local().await,
+    })
+}
+
+/// Names the nodes in a header, and in the body if that is a JSON object.
+async fn name_failures(response: Response, mut failed_nodes: Vec<NodeFailure>) -> Response {
+    if failed_nodes.is_empty() {
+        return response;
+    }
+    failed_nodes.sort_by(|one, other| one.node.cmp(&other.node));
+    failed_nodes.dedup();
+    let (mut parts, mut body) = response.into_parts();
+    let header = failed_nodes.iter().map(|failure| {
+        let reason = &failure.reason[..failure.reason.floor_char_boundary(REASON_BYTES_MAX)];
+        json!({"node": failure.node, "reason": reason})
+    });
+    let header = HeaderValue::try_from(ascii(&Value::from_iter(header).to_string()));
+    parts
+        .headers
+        .extend(header.map(|value| (header::HeaderName::from_static(FAILED_NODES), value)));
+    let is_json = parts
+        .headers
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|kind| kind == "application/json");
+    if is_json && parts.status != StatusCode::NO_CONTENT {
+        let bytes = to_bytes(body, ANSWER_BYTES_MAX).await.unwrap_or_default();
+        body = if let Ok(Value::Object(mut object)) = serde_json::from_slice(&bytes) {
+            if let Some(Value::String(message)) = object.get_mut("message") {
+                message.extend(
+                    failed_nodes
+                        .iter()
+                        .map(|it| format!("; node {}: {}", it.node, it.reason)),
+                );
+            }
+            object.insert("failed_nodes".to_owned(), json!(failed_nodes));
+            parts.headers.remove(header::CONTENT_LENGTH);
+            Body::from(Value::Object(object).to_string())
+        } else {
+            Body::from(bytes)
+        };
+    }
+    Response::from_parts(parts, body)
+}
+
+/// Bytes of one node's reason in the header. Full: the rest is cut off.
+const REASON_BYTES_MAX: usize = 200;
+
+/// JSON text with all other characters than printable ASCII escaped.
+fn ascii(json: &str) -> String {
+    let escape = |unit: u16| match char::from_u32(unit.into()) {
+        Some(character @ ' '..='~') => character.to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    json.encode_utf16().map(escape).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn any_name_and_reason_fit_into_the_header() {
+        let (node, reason) = ("nörd 😀".to_owned(), "a\r\n\u{7f}b".to_owned());
+        let response = Problem::bad_request("no").into_response();
+        let response = name_failures(response, vec![NodeFailure { node, reason }]).await;
+        let expected = json!([{"node": "nörd 😀", "reason": "a\r\n\u{7f}b"}]);
+        let header: Value =
+            serde_json::from_slice(response.headers()[FAILED_NODES].as_bytes()).unwrap();
+        let body: Value =
+            serde_json::from_slice(&to_bytes(response.into_body(), 1000).await.unwrap()).unwrap();
+        assert_eq!((&header, &body["failed_nodes"]), (&expected, &expected));
+    }
+}

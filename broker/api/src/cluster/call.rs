@@ -1,0 +1,363 @@
+//! Sending one request to several nodes.
+
+use core::time::Duration;
+
+use axum::body::{Body, Bytes, to_bytes};
+use axum::extract::{FromRequest as _, Request};
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, StatusCode, Uri, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse as _, Response};
+use axum::{Json, extract};
+use broker_control::{Desk, FromNode, MemberState, NodeFailure, NodeId};
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use super::merge::Merge;
+use super::{ascii, report};
+use crate::keys::Opened;
+use crate::problem::{ErrorCode, Problem};
+
+/// Bytes of one node's answer that is combined with others. Full: the node is reported as failed.
+pub(super) const ANSWER_BYTES_MAX: usize = 256 << 20;
+
+/// How long a node may take for its part of an answer.
+const PART_TIME: Duration = Duration::from_secs(5);
+
+/// How long a node may take for a request that is only for it, such as a backup.
+const FORWARD_TIME: Duration = Duration::from_mins(10);
+
+/// The header with the caller, as JSON.
+const CALLER: &str = "skein-caller";
+
+/// The caller that another node has authenticated, if the request comes from one.
+pub(crate) fn caller(request: &Request) -> Option<Opened> {
+    request.extensions().get::<FromNode>()?;
+    let header = request.headers().get(CALLER)?.as_bytes();
+    let (name, role, scopes, is_user): (String, String, Vec<String>, bool) =
+        serde_json::from_slice(header).ok()?;
+    let mut opened = Opened::user(&name, role.parse().ok()?, [0; 32]);
+    opened.scopes = scopes
+        .iter()
+        .map(|scope| scope.parse().ok())
+        .collect::<Option<_>>()?;
+    opened.is_user = is_user;
+    Some(opened)
+}
+
+/// The parameters of a request, still percent-encoded.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Query(Vec<String>);
+
+impl Query {
+    pub(super) fn of(uri: &Uri) -> Self {
+        let pairs = uri.query().unwrap_or_default().split('&');
+        Self(
+            pairs
+                .filter(|pair| !pair.is_empty())
+                .map(str::to_owned)
+                .collect(),
+        )
+    }
+
+    /// The decoded value of a parameter.
+    pub(super) fn get(&self, name: &str) -> Option<String> {
+        let pairs =
+            extract::Query::<Vec<(String, String)>>::try_from_uri(&self.behind("/")).ok()?;
+        pairs
+            .0
+            .into_iter()
+            .find_map(|(key, value)| (key == name).then_some(value))
+    }
+
+    pub(super) fn take(&mut self, name: &str) -> Option<String> {
+        let value = self.get(name);
+        self.0.retain(|pair| pair.split('=').next() != Some(name));
+        value
+    }
+
+    /// Adds a parameter that needs no encoding.
+    pub(super) fn with(mut self, name: &str, value: impl core::fmt::Display) -> Self {
+        self.0.push(format!("{name}={value}"));
+        self
+    }
+
+    pub(super) fn behind(&self, path: &str) -> Uri {
+        let separator = if self.0.is_empty() { "" } else { "?" };
+        format!("{path}{separator}{}", self.0.join("&"))
+            .parse()
+            .unwrap_or_default()
+    }
+}
+
+/// A node that requests can be for.
+#[derive(Clone, Debug)]
+pub(super) struct Target {
+    pub(super) name: String,
+    /// Its ID as text, which orders the nodes alike on all of them.
+    pub(super) key: String,
+    /// `None` for this node.
+    id: Option<NodeId>,
+    pub(super) is_up: bool,
+}
+
+impl Target {
+    /// This node, and then the others that are up or expected back.
+    pub(super) fn all(desk: &Desk) -> Vec<Self> {
+        let view = desk.cluster();
+        let own = Self {
+            name: desk.node().name,
+            key: view
+                .as_ref()
+                .map(|view| view.id.to_string())
+                .unwrap_or_default(),
+            id: None,
+            is_up: true,
+        };
+        let members = view
+            .iter()
+            .filter(|view| !view.has_left)
+            .flat_map(|view| &view.members);
+        let others = members
+            .filter(|member| member.state != MemberState::Gone)
+            .map(|member| Self {
+                name: member.name.to_string(),
+                key: member.id.to_string(),
+                id: Some(member.id),
+                is_up: member.state == MemberState::Up,
+            });
+        [own].into_iter().chain(others).collect()
+    }
+
+    /// Has this node alone answer a request.
+    pub(super) async fn forward(
+        &self,
+        desk: &Desk,
+        request: Request,
+        next: Next,
+    ) -> Result<Response, Problem> {
+        let sent = self.send(desk, request, next, FORWARD_TIME).await;
+        sent.map_err(|reason| {
+            self.fail(reason);
+            Problem::new(ErrorCode::ServiceUnavailable, "the node did not answer")
+        })
+    }
+
+    /// Names it in the reply.
+    pub(super) fn fail(&self, reason: String) {
+        let node = self.name.clone();
+        report([NodeFailure { node, reason }]);
+    }
+
+    async fn send(
+        &self,
+        desk: &Desk,
+        request: Request,
+        next: Next,
+        time: Duration,
+    ) -> Result<Response, String> {
+        let Some(id) = self.id else {
+            return Ok(next.run(request).await);
+        };
+        if !self.is_up {
+            return Err("it is down".to_owned());
+        }
+        let (mut parts, body) = request.into_parts();
+        let caller = parts.extensions.get::<Opened>().map(|opened| {
+            let scopes = opened.scopes.iter().filter(|_| !opened.scopes.are_all());
+            let scopes: Vec<_> = scopes.map(crate::Scope::name).collect();
+            json!([opened.name, opened.role.name(), scopes, opened.is_user])
+        });
+        let caller = HeaderValue::try_from(ascii(&json!(caller).to_string()))
+            .map_err(|error| error.to_string())?;
+        let headers = core::mem::take(&mut parts.headers);
+        for name in [header::ACCEPT, header::CONTENT_TYPE] {
+            parts.headers.extend(
+                headers
+                    .get(&name)
+                    .map(|value| (name.clone(), value.clone())),
+            );
+        }
+        parts.headers.insert(CALLER, caller);
+        parts.version = axum::http::Version::HTTP_11;
+        let response = timeout(time, desk.ask_node(id, Request::from_parts(parts, body))).await;
+        let mut response = response
+            .map_err(|_| late())?
+            .map_err(|error| error.to_string())?;
+        response.headers_mut().remove(header::TRANSFER_ENCODING);
+        Ok(response)
+    }
+}
+
+fn late() -> String {
+    "it did not answer in time".to_owned()
+}
+
+/// One node's whole answer.
+#[derive(Debug)]
+pub(super) struct Answer {
+    pub(super) status: StatusCode,
+    /// Null if there is no body.
+    pub(super) json: Value,
+}
+
+impl Answer {
+    pub(super) async fn read(response: Response) -> Result<Self, String> {
+        let status = response.status();
+        let bytes = timeout(PART_TIME, to_bytes(response.into_body(), ANSWER_BYTES_MAX)).await;
+        let bytes = bytes
+            .map_err(|_| late())?
+            .map_err(|error| error.to_string())?;
+        let json = serde_json::from_slice(&bytes).unwrap_or_default();
+        Ok(Self { status, json })
+    }
+
+    /// Why it is no success.
+    pub(super) fn reason(&self) -> String {
+        let message = self.json["message"].as_str();
+        message.map_or_else(|| self.status.to_string(), str::to_owned)
+    }
+
+    pub(super) fn into_response(self) -> Response {
+        match self.json {
+            Value::Null => self.status.into_response(),
+            json => (self.status, Json(json)).into_response(),
+        }
+    }
+}
+
+/// A request that can be sent again and again.
+pub(super) struct Call {
+    desk: Desk,
+    /// This node first.
+    pub(super) targets: Vec<Target>,
+    pub(super) query: Query,
+    parts: Parts,
+    body: Bytes,
+    next: Next,
+}
+
+impl Call {
+    pub(super) async fn new(
+        desk: Desk,
+        targets: Vec<Target>,
+        request: Request,
+        next: Next,
+    ) -> Result<Self, Problem> {
+        let (parts, body) = request.into_parts();
+        let body = Bytes::from_request(Request::from_parts(parts.clone(), body), &()).await;
+        let body = body.map_err(|rejection| match rejection.status() {
+            StatusCode::PAYLOAD_TOO_LARGE => {
+                Problem::new(ErrorCode::ExceedLimit, rejection.body_text())
+            }
+            _ => Problem::bad_request(rejection.body_text()),
+        })?;
+        let query = Query::of(&parts.uri);
+        Ok(Self {
+            desk,
+            targets,
+            query,
+            parts,
+            body,
+            next,
+        })
+    }
+
+    fn request(&self, query: &Query) -> Request {
+        let mut request = Request::from_parts(self.parts.clone(), Body::from(self.body.clone()));
+        *request.uri_mut() = query.behind(self.parts.uri.path());
+        request
+    }
+
+    /// This node's response.
+    pub(super) async fn local(&self) -> Response {
+        self.next.clone().run(self.request(&self.query)).await
+    }
+
+    /// A node's response, of which the body may still be coming.
+    pub(super) async fn open(&self, target: &Target, query: &Query) -> Result<Response, String> {
+        target
+            .send(
+                &self.desk,
+                self.request(query),
+                self.next.clone(),
+                PART_TIME,
+            )
+            .await
+    }
+
+    /// A node's answer; `None` if it gave none, which is reported.
+    pub(super) async fn ask(&self, target: &Target, query: &Query) -> Option<Answer> {
+        let answer = async { Answer::read(self.open(target, query).await?).await };
+        answer.await.map_err(|reason| target.fail(reason)).ok()
+    }
+
+    /// The successes of the other nodes. Their errors are reported, but for 404 if that is `expected`.
+    async fn ask_others(&self, is_missing_expected: bool) -> Vec<Answer> {
+        let others = &self.targets[1..];
+        let answers = join_all(others.iter().map(|target| self.ask(target, &self.query))).await;
+        let mut successes = Vec::new();
+        for (target, answer) in others.iter().zip(answers) {
+            match answer {
+                Some(answer) if answer.status.is_success() => successes.push(answer),
+                Some(answer) if !is_missing_expected || answer.status != StatusCode::NOT_FOUND => {
+                    target.fail(answer.reason())
+                }
+                _ => {}
+            }
+        }
+        successes
+    }
+
+    /// The response of the one node that has the thing; this node's 404 if none has.
+    pub(super) async fn find(&self) -> Response {
+        let local = self.local().await;
+        if local.status() != StatusCode::NOT_FOUND {
+            return local;
+        }
+        let others = &self.targets[1..];
+        let answers = join_all(others.iter().map(|target| self.ask(target, &self.query))).await;
+        let mut answers = answers.into_iter().flatten();
+        let found = answers.find(|answer| answer.status != StatusCode::NOT_FOUND);
+        found.map_or(local, Answer::into_response)
+    }
+
+    /// Has every node do something, unless this one refuses. A node that lacks the thing is no failure.
+    pub(super) async fn broadcast(&self, merge: Merge) -> Response {
+        let local = self.local().await;
+        if local.status().is_success() {
+            return self
+                .combine(local, self.ask_others(true).await, merge)
+                .await;
+        }
+        if local.status() != StatusCode::NOT_FOUND {
+            return local;
+        }
+        let mut others = self.ask_others(true).await;
+        match others.pop() {
+            Some(first) => self.combine(first.into_response(), others, merge).await,
+            None => local,
+        }
+    }
+
+    /// Combines what all nodes say, unless this one refuses.
+    pub(super) async fn gather(&self, merge: Merge) -> Response {
+        let local = self.local().await;
+        if !local.status().is_success() {
+            return local;
+        }
+        self.combine(local, self.ask_others(false).await, merge)
+            .await
+    }
+
+    async fn combine(&self, first: Response, others: Vec<Answer>, merge: Merge) -> Response {
+        match Answer::read(first).await {
+            Ok(mut answer) => {
+                merge.apply(&mut answer.json, others.into_iter().map(|other| other.json));
+                answer.into_response()
+            }
+            Err(reason) => Problem::new(ErrorCode::ServiceUnavailable, reason).into_response(),
+        }
+    }
+}

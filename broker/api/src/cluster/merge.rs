@@ -1,0 +1,240 @@
+//! Combining the JSON answers of several nodes.
+
+use core::cmp::Reverse;
+
+use broker_integration::limits::ERRORS_MAX;
+use serde_json::{Value, json};
+
+/// Figures of which the cluster has the highest, not the sum: all nodes have the same retained messages.
+const HIGHEST: [&str; 7] = [
+    "interval",
+    "retained.count",
+    "retained.max",
+    "retained_msg_count",
+    "store_latency_us",
+    "time_stamp",
+    "node_uptime",
+];
+
+/// How answers are combined into the first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Merge {
+    /// The others add nothing.
+    First,
+    /// Objects of figures are added up, and arrays with a row for each node are joined.
+    Figures,
+    /// The steps of the same time are added up.
+    History,
+    /// Each node's own row, which is its first, replaces what this node knows of it.
+    Nodes,
+    /// `metrics` are added up and `node_...` arrays are joined, in one thing or in a list of things.
+    Status,
+    /// The slowest subscribers of all.
+    Slowest,
+    /// The newest errors of all.
+    Errors,
+    /// The sizes of a trace, or of all, by node.
+    Traces,
+    /// The present from the node with the session, and the troubles of all.
+    Why,
+}
+
+impl Merge {
+    pub(super) fn apply(self, first: &mut Value, others: impl Iterator<Item = Value>) {
+        for mut other in others {
+            match self {
+                Self::First => {}
+                Self::Figures if first.is_array() => join(first, other),
+                Self::Figures => add(first, other),
+                Self::History => {
+                    by_identity(first, other, &["time_stamp"], add);
+                    sort(first, |step| step["time_stamp"].as_u64(), usize::MAX);
+                }
+                Self::Nodes => {
+                    let own = other.get_mut(0).map(Value::take).unwrap_or_default();
+                    let mut rows = first.as_array_mut().into_iter().flatten();
+                    if let Some(row) =
+                        rows.find(|row| row["node"] == own["node"] && row["version"].is_null())
+                    {
+                        *row = own;
+                    }
+                }
+                Self::Status => by_identity(first, other, &["id", "type", "name", "topic"], status),
+                Self::Slowest => slowest(first, other),
+                Self::Errors => {
+                    join(first, other);
+                    sort(first, |error| Reverse(error["at"].as_u64()), ERRORS_MAX);
+                }
+                Self::Traces => by_identity(first, other, &["name"], |trace, mut other| {
+                    if let (Some(sizes), Some(more)) =
+                        (trace.get_mut("log_size"), other.get_mut("log_size"))
+                    {
+                        add(sizes, more.take());
+                    }
+                }),
+                Self::Why => why(first, other),
+            }
+        }
+    }
+}
+
+fn join(rows: &mut Value, more: Value) {
+    if let (Value::Array(rows), Value::Array(more)) = (rows, more) {
+        rows.extend(more);
+    }
+}
+
+fn sort<K: Ord>(rows: &mut Value, key: impl Fn(&Value) -> K, limit: usize) {
+    if let Value::Array(rows) = rows {
+        rows.sort_by_cached_key(key);
+        rows.truncate(limit);
+    }
+}
+
+/// Adds the numbers of two objects by name, at any depth.
+fn add(sum: &mut Value, more: Value) {
+    let (Value::Object(sum), Value::Object(more)) = (sum, more) else {
+        return;
+    };
+    for (name, more) in more {
+        let is_highest = HIGHEST.contains(&name.as_str());
+        let Some(sum) = sum.get_mut(&name) else {
+            sum.insert(name, more);
+            continue;
+        };
+        match (
+            sum.as_u64().zip(more.as_u64()),
+            sum.as_f64().zip(more.as_f64()),
+        ) {
+            (Some((one, other)), _) if is_highest => *sum = one.max(other).into(),
+            (Some((one, other)), _) => *sum = one.saturating_add(other).into(),
+            (None, Some((one, other))) => *sum = (one + other).into(),
+            (None, None) => add(sum, more),
+        }
+    }
+}
+
+/// Combines two things, or the rows of two lists that agree in the fields `identity`.
+fn by_identity(
+    first: &mut Value,
+    other: Value,
+    identity: &[&str],
+    combine: impl Fn(&mut Value, Value),
+) {
+    match (first, other) {
+        (Value::Array(rows), Value::Array(others)) => {
+            let key = |row: &Value| {
+                Value::from_iter(identity.iter().map(|field| row[field].clone())).to_string()
+            };
+            let places: std::collections::BTreeMap<_, _> = rows.iter().map(key).zip(0..).collect();
+            for other in others {
+                match places.get(&key(&other)) {
+                    Some(place) => combine(&mut rows[*place], other),
+                    None => rows.push(other),
+                }
+            }
+        }
+        (first, other) => combine(first, other),
+    }
+}
+
+fn status(thing: &mut Value, other: Value) {
+    let (Value::Object(thing), Value::Object(other)) = (thing, other) else {
+        return;
+    };
+    for (name, other) in other {
+        let Some(own) = thing.get_mut(&name) else {
+            if name == "status_reason" {
+                thing.insert(name, other);
+            }
+            continue;
+        };
+        match name.as_str() {
+            "metrics" | "resource_metrics" => add(own, other),
+            "status" if own.is_string() && *own != other => *own = json!("inconsistent"),
+            name if name.starts_with("node_") => join(own, other),
+            _ => {}
+        }
+    }
+}
+
+fn slowest(page: &mut Value, mut other: Value) {
+    let limit = page["meta"]["limit"]
+        .as_u64()
+        .and_then(|limit| limit.try_into().ok());
+    join(&mut page["data"], other["data"].take());
+    sort(
+        &mut page["data"],
+        |row| Reverse(row["timespan"].as_u64()),
+        limit.unwrap_or(usize::MAX),
+    );
+    page["meta"]["count"] = page["data"].as_array().map(Vec::len).into();
+}
+
+fn why(why: &mut Value, mut other: Value) {
+    if why["node"].is_null() && !other["node"].is_null() {
+        (why["node"], why["now"]) = (other["node"].take(), other["now"].take());
+    }
+    join(&mut why["troubles"], other["troubles"].take());
+    sort(
+        &mut why["troubles"],
+        |trouble| Reverse(trouble["last_at"].to_string()),
+        usize::MAX,
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn merged(merge: Merge, mut first: Value, other: Value) -> Value {
+        merge.apply(&mut first, [other].into_iter());
+        first
+    }
+
+    #[test]
+    fn figures_are_added_up_but_for_what_is_replicated() {
+        let (one, other) = (
+            json!({"a": 1, "rate": 0.5, "retained.count": 7}),
+            json!({"a": 2, "b": 1, "rate": 1, "retained.count": 6}),
+        );
+        let sum = json!({"a": 3, "b": 1, "rate": 1.5, "retained.count": 7});
+        assert_eq!(merged(Merge::Figures, one.clone(), other.clone()), sum);
+        assert_eq!(
+            merged(Merge::Figures, json!([one]), json!([other])),
+            json!([one, other])
+        );
+    }
+
+    #[test]
+    fn history_is_joined_by_time() {
+        let step = |time, sent| json!({"time_stamp": time, "interval": 10, "sent": sent});
+        let history = merged(
+            Merge::History,
+            json!([step(20, 1), step(30, 1)]),
+            json!([step(10, 2), step(20, 2)]),
+        );
+        assert_eq!(history, json!([step(10, 2), step(20, 3), step(30, 1)]));
+    }
+
+    #[test]
+    fn statuses_that_differ_are_inconsistent() {
+        let thing = |name, status, node| json!({"name": name, "status": status, "node_status": [node], "metrics": {"n": 1}, "size": 1});
+        let things = merged(
+            Merge::Status,
+            json!([thing("a", "connected", 1)]),
+            json!([thing("b", "x", 2), thing("a", "disconnected", 2)]),
+        );
+        let both = json!({"name": "a", "status": "inconsistent", "node_status": [1, 2], "metrics": {"n": 2}, "size": 1});
+        assert_eq!(things, json!([both, thing("b", "x", 2)]));
+    }
+
+    #[test]
+    fn the_slowest_of_all_nodes_fill_the_page() {
+        let page = |times: [u64; 2]| json!({"data": times.map(|time| json!({"timespan": time})), "meta": {"limit": 2, "count": 2}});
+        assert_eq!(
+            merged(Merge::Slowest, page([9, 3]), page([5, 1])),
+            page([9, 5])
+        );
+    }
+}

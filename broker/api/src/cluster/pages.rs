@@ -1,0 +1,285 @@
+//! Lists in pages: the rows of one node after those of the other, in the order of the node IDs.
+//!
+//! A cursor is `<node ID>.<that node's cursor>`, so any node can continue it, and it survives nodes that come and go.
+
+use axum::Json;
+use axum::response::{IntoResponse as _, Response};
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+
+use super::call::{Call, Query, Target};
+use crate::listing::{Cursor, Span};
+use crate::problem::Problem;
+
+/// A page of one node.
+#[derive(Debug, Default)]
+struct Part {
+    rows: Vec<Value>,
+    has_more: bool,
+    cursor: Option<String>,
+    count: Option<usize>,
+}
+
+/// Where a page begins on one node.
+enum Start<'a> {
+    Cursor(&'a str),
+    Page(usize),
+}
+
+/// The lists of several nodes, by their places in the order.
+trait Lists: Sync {
+    /// `None` if the node has failed.
+    fn read(
+        &self,
+        node: usize,
+        start: Start<'_>,
+        limit: usize,
+    ) -> impl Future<Output = Option<Part>> + Send;
+}
+
+struct Nodes<'a> {
+    call: &'a Call,
+    targets: Vec<&'a Target>,
+    /// The request's filters.
+    query: Query,
+}
+
+impl Lists for Nodes<'_> {
+    async fn read(&self, node: usize, start: Start<'_>, limit: usize) -> Option<Part> {
+        let query = self.query.clone().with("limit", limit);
+        let query = match start {
+            Start::Cursor(cursor) => query.with("cursor", cursor),
+            Start::Page(page) => query.with("page", page),
+        };
+        let answer = self.call.ask(self.targets[node], &query).await?;
+        if !answer.status.is_success() {
+            self.targets[node].fail(answer.reason());
+            return None;
+        }
+        Some(part(answer.json))
+    }
+}
+
+fn part(mut page: Value) -> Part {
+    let rows = page
+        .get_mut("data")
+        .and_then(Value::as_array_mut)
+        .map(core::mem::take);
+    let meta = &page["meta"];
+    Part {
+        rows: rows.unwrap_or_default(),
+        has_more: meta["hasnext"] == true,
+        cursor: meta["cursor"].as_str().map(str::to_owned),
+        count: meta["count"]
+            .as_u64()
+            .and_then(|count| count.try_into().ok()),
+    }
+}
+
+/// The page that `call` asks for.
+pub(super) async fn gather(call: &Call, has_cursor: bool) -> Result<Response, Problem> {
+    let mut query = call.query.clone();
+    let cursor = has_cursor.then(|| query.take("cursor")).flatten();
+    let (page, limit) = (number(&mut query, "page")?, number(&mut query, "limit")?);
+    let span = Span::<Cursor>::new(None, page, limit)?;
+    let own = &call.targets[0];
+    // A cursor without a node is one of this node alone.
+    let (key, inner) = cursor.as_deref().map_or(("", ""), |cursor| {
+        cursor.split_once('.').unwrap_or((&own.key, cursor))
+    });
+    if cursor.is_some() && page.is_some()
+        || !inner
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+    {
+        return Err(Problem::bad_request(
+            "`cursor` is none that an answer had, or comes with `page`",
+        ));
+    }
+    let mut targets: Vec<_> = call.targets.iter().collect();
+    targets.sort_by_key(|target| &target.key);
+    let probe = query.clone().with("limit", 1);
+    let answers = join_all(targets.iter().map(|target| call.ask(target, &probe))).await;
+    let mut firsts = Vec::new();
+    for (target, answer) in targets.iter().zip(answers) {
+        firsts.push(match answer {
+            Some(answer) if answer.status.is_success() => part(answer.json),
+            Some(answer) if target.key == own.key => return Ok(answer.into_response()),
+            failed => {
+                failed.inspect(|answer| target.fail(answer.reason()));
+                Part {
+                    count: Some(0),
+                    ..Part::default()
+                }
+            }
+        });
+    }
+    let first = targets.partition_point(|target| *target.key < *key);
+    let inner = Some(inner)
+        .filter(|inner| !inner.is_empty() && targets.get(first).is_some_and(|it| it.key == key));
+    let nodes = Nodes {
+        call,
+        targets,
+        query,
+    };
+    let (rows, next) = fill(
+        &nodes,
+        &firsts,
+        (first, inner, span.skip as usize),
+        span.limit,
+    )
+    .await;
+    let mut meta = json!({"limit": span.limit, "hasnext": next.is_some()});
+    let next = next
+        .filter(|_| has_cursor)
+        .and_then(|(node, inner)| Some(format!("{}.{}", nodes.targets[node].key, inner?)));
+    let count: Option<usize> = firsts.iter().map(|part| part.count).sum();
+    for (name, value) in [
+        ("page", json!(span.page.filter(|_| cursor.is_none()))),
+        ("cursor", json!(next)),
+        ("count", json!(count)),
+    ] {
+        if !value.is_null() {
+            meta[name] = value;
+        }
+    }
+    Ok(Json(json!({"data": rows, "meta": meta})).into_response())
+}
+
+fn number<T: core::str::FromStr>(query: &mut Query, name: &str) -> Result<Option<T>, Problem> {
+    let number = query.take(name).map(|text| text.parse()).transpose();
+    number.map_err(|_| Problem::bad_request(format!("`{name}` is no whole number in range")))
+}
+
+/// Reads `limit` rows from a node and its cursor on, after `skip` rows. `firsts` has each node's first row. Also returns the node
+/// with the next row, if there may be one, and its cursor for it if it has given one.
+async fn fill(
+    lists: &impl Lists,
+    firsts: &[Part],
+    (first, mut cursor, mut skip): (usize, Option<&str>, usize),
+    limit: usize,
+) -> (Vec<Value>, Option<(usize, Option<String>)>) {
+    let mut rows = Vec::new();
+    for (node, probe) in firsts.iter().enumerate().skip(first) {
+        let (cursor, wanted) = (cursor.take(), limit - rows.len());
+        if probe.rows.is_empty() && !probe.has_more {
+            continue;
+        }
+        if wanted == 0 {
+            return (rows, Some((node, Some(String::new()))));
+        }
+        let part = match (cursor, probe.count) {
+            (Some(cursor), _) => lists.read(node, Start::Cursor(cursor), wanted).await,
+            (None, Some(count)) if count <= skip => {
+                skip -= count;
+                continue;
+            }
+            (None, _) => window(lists, node, &mut skip, wanted).await,
+        };
+        let part = part.unwrap_or_default();
+        rows.extend(part.rows);
+        if part.has_more {
+            return (rows, Some((node, part.cursor)));
+        }
+    }
+    (rows, None)
+}
+
+/// `size` rows of a node after `skip` of them, from the one or two pages that have them. Lowers `skip` by the rows passed over.
+async fn window(lists: &impl Lists, node: usize, skip: &mut usize, size: usize) -> Option<Part> {
+    let (before, offset) = (*skip / size, *skip % size);
+    let mut part = lists.read(node, Start::Page(before + 1), size).await?;
+    if part.rows.is_empty() && before > 0 {
+        // The list ends earlier, and filters leave it without a count. Bisect for its last page.
+        let (mut filled, mut empty, mut count) = (0, before + 1, 0);
+        while filled + 1 < empty {
+            let page = filled.midpoint(empty);
+            match lists.read(node, Start::Page(page), size).await?.rows.len() {
+                0 => empty = page,
+                rows => (filled, count) = (page, (page - 1) * size + rows),
+            }
+        }
+        *skip -= count;
+        return None;
+    }
+    let passed = offset.min(part.rows.len());
+    *skip = offset - passed;
+    part.rows.drain(..passed);
+    if offset > 0 && part.has_more {
+        let next = lists.read(node, Start::Page(before + 2), size).await?;
+        (part.has_more, part.cursor) = (next.has_more || next.rows.len() > offset, None);
+        part.rows.extend(next.rows.into_iter().take(offset));
+    }
+    Some(part)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Nodes with so many rows, which are numbered through. As with shards, a full page claims that there is more.
+    struct Fake(Vec<usize>, bool);
+
+    impl Lists for Fake {
+        async fn read(&self, node: usize, start: Start<'_>, limit: usize) -> Option<Part> {
+            let from = match start {
+                Start::Cursor(cursor) => cursor.parse().unwrap(),
+                Start::Page(page) => (page - 1) * limit,
+            };
+            let base: usize = self.0[..node].iter().sum();
+            let rows: Vec<_> = (from..self.0[node])
+                .take(limit)
+                .map(|row| json!(base + row))
+                .collect();
+            Some(Part {
+                has_more: rows.len() == limit,
+                cursor: (rows.len() == limit).then(|| (from + limit).to_string()),
+                count: self.1.then_some(self.0[node]),
+                rows,
+            })
+        }
+    }
+
+    #[tokio::test]
+    async fn every_row_is_on_one_page_by_number_and_by_cursor() {
+        let layouts = [vec![0, 0], vec![7, 0, 1, 12], vec![6, 6, 6], vec![1, 1, 30]];
+        for (counts, has_count, limit) in layouts
+            .iter()
+            .flat_map(|counts| (2..16).map(move |case| (counts, case % 2 == 0, case / 2)))
+        {
+            let (lists, all) = (
+                Fake(counts.clone(), has_count),
+                (0..counts.iter().sum()).map(|row: usize| json!(row)),
+            );
+            let firsts =
+                join_all((0..counts.len()).map(|node| lists.read(node, Start::Page(1), 1))).await;
+            let firsts: Vec<_> = firsts.into_iter().flatten().collect();
+            for skip in (0..40).step_by(limit) {
+                let (rows, next) = fill(&lists, &firsts, (0, None, skip), limit).await;
+                assert_eq!(
+                    rows,
+                    all.clone().skip(skip).take(limit).collect::<Vec<_>>(),
+                    "{counts:?} {limit} {skip}"
+                );
+                assert!(
+                    next.is_some() || skip + limit >= all.len(),
+                    "{counts:?} {limit} {skip}"
+                );
+            }
+            let (mut rows, mut next) = (Vec::new(), Some((0, Some(String::new()))));
+            while let Some((node, cursor)) = next {
+                let cursor = cursor.unwrap();
+                let page;
+                (page, next) = fill(
+                    &lists,
+                    &firsts,
+                    (node, Some(&*cursor).filter(|it| !it.is_empty()), 0),
+                    limit,
+                )
+                .await;
+                rows.extend(page);
+            }
+            assert_eq!(rows, all.collect::<Vec<_>>());
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! The versions of the configuration, and the group that agrees on them.
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_control::{ConfigChange, Desk};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::{ConfigReport, commit};
+use crate::audit::About;
+use crate::cluster;
+use crate::input::Body;
+use crate::keys::Opened;
+use crate::problem::{ErrorCode, Problem};
+
+pub(crate) fn routes() -> OpenApiRouter<Desk> {
+    OpenApiRouter::new()
+        .routes(routes!(list_config_history))
+        .routes(routes!(roll_back_config))
+        .routes(routes!(recover_cluster))
+}
+
+/// A change of the configuration
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ConfigRevision {
+    /// The version that it made
+    version: u64,
+    /// The user or API key
+    by: String,
+    at: String,
+    /// The node that was asked
+    node: String,
+    /// The keys that it set or reset; their values are not shown
+    keys: Vec<String>,
+    /// The version that it restored, if it was a rollback
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restores: Option<u64>,
+}
+
+/// List the last changes of the configuration, the newest first
+///
+/// With `node=`, those of that node's own values.
+#[utoipa::path(get, path = "/config/history", tag = "Configuration", responses((status = 200, body = [ConfigRevision])))]
+pub(crate) async fn list_config_history(State(desk): State<Desk>) -> Json<Vec<ConfigRevision>> {
+    let state = desk.config_history(cluster::is_node_only()).await;
+    let revisions = state.history().map(|(revision, keys)| ConfigRevision {
+        version: revision.version,
+        by: revision.by.clone(),
+        at: revision.at.clone(),
+        node: revision.node.clone(),
+        keys: keys.cloned().collect(),
+        restores: revision.restores,
+    });
+    Json(revisions.collect())
+}
+
+/// The version to return to
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Rollback {
+    /// One of the history, or the one before its oldest
+    version: u64,
+    /// Change nothing, and say what would follow
+    #[serde(default)]
+    dry_run: bool,
+}
+
+impl About for Rollback {}
+
+/// Restore the values of an earlier version, as a new version
+///
+/// This includes administrators and API keys, so a key with scopes may not do it.
+#[utoipa::path(post, path = "/config/rollback", tag = "Configuration", request_body = Rollback, responses((status = 200, body = ConfigReport)))]
+pub(crate) async fn roll_back_config(
+    State(desk): State<Desk>,
+    Extension(asker): Extension<Opened>,
+    Body(rollback): Body<Rollback>,
+) -> Result<Json<ConfigReport>, Problem> {
+    if !asker.scopes.are_all() {
+        let message = "a key with scopes may not roll back: that can change users and API keys";
+        return Err(Problem::new(ErrorCode::ApiKeyNotAllow, message));
+    }
+    let change = ConfigChange {
+        restores: Some(rollback.version),
+        is_trial: rollback.dry_run,
+        ..ConfigChange::default()
+    };
+    commit(&desk, &asker.name, change).await
+}
+
+/// Restore a majority for the configuration after core nodes are lost for good
+///
+/// The node that is asked becomes the first voter of a new group, with the newest configuration of the nodes that it can reach.
+#[utoipa::path(post, path = "/cluster/recover", tag = "Nodes", responses((status = 200, body = ConfigReport)))]
+pub(crate) async fn recover_cluster(
+    State(desk): State<Desk>,
+) -> Result<Json<ConfigReport>, Problem> {
+    let version = desk.recover_config().await.map_err(Problem::bad_request)?;
+    let message =
+        format!("the configuration can be changed again, and goes on from version {version}");
+    Ok(Json(ConfigReport { message }))
+}

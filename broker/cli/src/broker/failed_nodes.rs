@@ -1,0 +1,31 @@
+//! The nodes that were missing from a command's answers.
+
+use core::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+
+use serde_json::Value;
+use ureq::http::HeaderMap;
+
+thread_local! {
+    /// Reasons by node. A command makes many requests, and warns once.
+    static FAILED: RefCell<BTreeMap<String, String>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// Remembers the nodes that a response names.
+pub(super) fn note(headers: &HeaderMap) {
+    let header = headers.get("skein-failed-nodes");
+    let nodes =
+        header.and_then(|header| serde_json::from_slice::<Vec<Value>>(header.as_bytes()).ok());
+    for failure in nodes.into_iter().flatten() {
+        let [node, reason] =
+            ["node", "reason"].map(|name| failure[name].as_str().unwrap_or_default().to_owned());
+        FAILED.with_borrow_mut(|failed| failed.insert(node, reason));
+    }
+}
+
+/// Writes a line for each, and forgets them.
+pub(super) fn warn(errors: &mut dyn Write) -> io::Result<()> {
+    let mut failed = FAILED.take().into_iter();
+    failed.try_for_each(|(node, reason)| writeln!(errors, "skein: warning: node {node}: {reason}"))
+}

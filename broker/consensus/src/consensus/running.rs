@@ -1,0 +1,146 @@
+//! One member of one group, while it runs.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::{Config, RaftMetrics, SnapshotPolicy};
+use tokio::sync::{Mutex, watch};
+
+use super::Applied;
+use crate::group::{Group, Member, Status};
+use crate::limits::ENTRIES_MAX;
+use crate::network::Network;
+use crate::store::{LogStore, Record, StateMachine};
+use crate::voters::Roster;
+use crate::{Host, Raft, State, Types};
+
+pub(crate) struct Running {
+    pub(crate) id: u64,
+    pub(crate) group: Group,
+    pub(crate) raft: Raft,
+    /// Held while the leader changes the membership.
+    pub(crate) changing: Mutex<()>,
+    record: watch::Receiver<Record>,
+}
+
+impl Running {
+    pub(super) async fn start(
+        host: Arc<dyn Host>,
+        node: &str,
+        (log, machine): (LogStore, StateMachine),
+    ) -> io::Result<Self> {
+        let config = Config {
+            heartbeat_interval: 250,
+            election_timeout_min: 1000,
+            election_timeout_max: 2000,
+            install_snapshot_timeout: 10_000,
+            enable_pre_vote: Some(true),
+            max_payload_entries: ENTRIES_MAX,
+            snapshot_policy: SnapshotPolicy::LogsSinceLast(ENTRIES_MAX),
+            max_in_snapshot_log_to_keep: 0,
+            ..Config::default()
+        };
+        let config = Arc::new(config.validate().map_err(io::Error::other)?);
+        let (id, record) = (machine.id, machine.record.subscribe());
+        let group = record.borrow().group;
+        let raft = Raft::new(id, config, Network(host), log, machine).await;
+        let raft = raft.map_err(io::Error::other)?;
+        if id == group.founder && !raft.is_initialized().await.map_err(io::Error::other)? {
+            let members = BTreeMap::from([(
+                id,
+                Member {
+                    node: node.to_owned(),
+                },
+            )]);
+            raft.initialize(members).await.map_err(io::Error::other)?;
+        }
+        Ok(Self {
+            id,
+            group,
+            raft,
+            changing: Mutex::default(),
+            record,
+        })
+    }
+
+    pub(super) async fn stop(&self) {
+        // It fails only if the task has panicked, and has stopped then.
+        _ = self.raft.shutdown().await;
+    }
+
+    pub(crate) fn state(&self) -> Arc<State> {
+        Arc::clone(&self.record.borrow().state)
+    }
+
+    pub(super) fn applied(&self) -> Applied {
+        Applied {
+            lineage: self.group.lineage,
+            state: self.state(),
+        }
+    }
+
+    /// Never returns if the member stops first.
+    pub(super) async fn wait_for(&self, is_wanted: impl Fn(&Applied) -> bool) -> Applied {
+        let mut record = self.record.clone();
+        loop {
+            record.mark_unchanged();
+            let applied = self.applied();
+            if is_wanted(&applied) {
+                return applied;
+            }
+            if record.changed().await.is_err() {
+                return core::future::pending().await;
+            }
+        }
+    }
+
+    pub(super) fn status(&self) -> Status {
+        let state = self.state();
+        Status {
+            group: Some(self.group),
+            id: self.id,
+            is_core: false,
+            since_ms: state.since_ms,
+        }
+    }
+
+    fn read<T>(&self, read: impl FnOnce(&RaftMetrics<Types>) -> T) -> T {
+        read(&self.raft.metrics().borrow_watched())
+    }
+
+    pub(super) fn is_alive(&self) -> bool {
+        self.read(|metrics| metrics.running_state.is_ok())
+    }
+
+    /// The Raft ID and the node ID of the last known leader.
+    pub(crate) fn leader(&self) -> Option<(u64, String)> {
+        self.read(|metrics| {
+            let id = metrics.current_leader?;
+            Some((id, metrics.membership_config.get_node(&id)?.node.clone()))
+        })
+    }
+
+    pub(crate) fn roster(&self) -> Roster {
+        self.read(|metrics| {
+            let members = metrics.membership_config.nodes();
+            Roster {
+                members: members.map(|(id, member)| (*id, member.clone())).collect(),
+                voters: metrics.membership_config.voter_ids().collect(),
+            }
+        })
+    }
+
+    /// Whether a change of the voters is between its two steps.
+    pub(crate) fn is_joint(&self) -> bool {
+        self.read(|metrics| {
+            metrics
+                .membership_config
+                .membership()
+                .get_joint_config()
+                .len()
+                > 1
+        })
+    }
+}

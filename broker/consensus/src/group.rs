@@ -1,0 +1,91 @@
+//! The identity of groups and members, and which of two groups prevails.
+
+use core::cmp::Reverse;
+
+use serde::{Deserialize, Serialize};
+
+/// A Raft group.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+pub(crate) struct Group {
+    /// Random. It is the same in a group that was recovered from this one, whose configuration continues this one's.
+    pub(crate) lineage: u64,
+    /// The Unix time in milliseconds at which the lineage began.
+    pub(crate) founded_ms: u64,
+    /// The number of recoveries.
+    pub(crate) generation: u64,
+    /// The Raft ID of its first member.
+    pub(crate) founder: u64,
+}
+
+/// What the group's membership says of a member.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+pub(crate) struct Member {
+    /// Its node ID.
+    pub(crate) node: String,
+}
+
+/// What a node says of itself.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+pub(crate) struct Status {
+    /// `None` for a replicant that has not met a core node yet.
+    pub(crate) group: Option<Group>,
+    /// Its Raft ID.
+    pub(crate) id: u64,
+    pub(crate) is_core: bool,
+    pub(crate) since_ms: Option<u64>,
+}
+
+impl Status {
+    /// Whether a node with the status `other` should join this node's group.
+    ///
+    /// A recovered group prevails over its predecessors. Otherwise the older configuration does, and then the older group.
+    pub(crate) fn outranks(&self, other: &Self) -> bool {
+        let (Some(own), Some(theirs)) = (self.group, other.group) else {
+            return self.group.is_some();
+        };
+        if own.lineage == theirs.lineage {
+            return (own.generation, own.founder) > (theirs.generation, theirs.founder);
+        }
+        let rank = |since_ms: Option<u64>, group: Group| {
+            (
+                since_ms.map(Reverse),
+                Reverse(group.founded_ms),
+                group.lineage,
+            )
+        };
+        rank(self.since_ms, own) > rank(other.since_ms, theirs)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn groups_have_a_strict_order() {
+        let status = |since_ms, founded_ms, lineage, generation| Status {
+            group: Some(Group {
+                lineage,
+                founded_ms,
+                generation,
+                founder: 0,
+            }),
+            since_ms,
+            ..Status::default()
+        };
+        let ascending = [
+            Status::default(),
+            status(None, 2, 1, 0),
+            status(None, 2, 2, 0),
+            status(None, 1, 3, 0),
+            status(Some(9), 1, 4, 7),
+            status(Some(8), 5, 5, 0),
+            status(Some(8), 5, 5, 1),
+        ];
+        for (one, first) in ascending.iter().enumerate() {
+            for (other, second) in ascending.iter().enumerate() {
+                assert_eq!(first.outranks(second), one > other, "{one} {other}");
+            }
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! What a member needs from its process.
+
+use std::io;
+
+use async_trait::async_trait;
+
+/// Another node of the cluster that is up, or down and expected back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Peer {
+    /// Its node ID.
+    pub node: String,
+    /// Whether it is believed to run.
+    pub is_up: bool,
+}
+
+/// The network, the clock and randomness.
+#[async_trait]
+pub trait Host: Send + Sync + 'static {
+    /// The other nodes; `None` if this node has left the cluster. A member that is not listed is removed from the group.
+    fn peers(&self) -> Option<Vec<Peer>>;
+
+    /// Passes `request` to [`crate::Consensus::handle`] on `node`, and returns the result.
+    ///
+    /// # Errors
+    ///
+    /// If the node can't be reached.
+    async fn call(&self, node: &str, request: Vec<u8>) -> io::Result<Vec<u8>>;
+
+    /// The Unix time in milliseconds.
+    fn now_ms(&self) -> u64;
+
+    /// A random number.
+    fn random(&self) -> u64;
+}

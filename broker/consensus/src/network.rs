@@ -1,0 +1,155 @@
+//! The requests between members, as JSON.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::RPCOption;
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+};
+use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, VoteOf};
+use openraft::{RaftNetworkFactory, RaftNetworkV2, ReadPolicy, Snapshot};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::consensus::Running;
+use crate::group::Member;
+use crate::{Host, Proposal, State, Types, voters};
+
+/// A request to a node. The response is `Result<T, String>`.
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) enum Request {
+    /// For its [`crate::group::Status`].
+    Status,
+    /// For its status and its state, at one moment.
+    State,
+    /// For the member with this Raft ID. IDs are random, so this also names the group.
+    Member(u64, Box<MemberRequest>),
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) enum MemberRequest {
+    Append(AppendEntriesRequest<Types>),
+    PreVote(VoteRequest<Types>),
+    Vote(VoteRequest<Types>),
+    Snapshot(VoteOf<Types>, SnapshotMetaOf<Types>, Arc<State>),
+    /// To the leader: the latest version, confirmed by a majority.
+    Version,
+    /// To the leader.
+    Propose(Proposal),
+    /// To the leader: the member with this ID leaves.
+    Retire(u64),
+}
+
+pub(crate) fn json<T: Serialize, E: ToString>(result: Result<T, E>) -> Result<Value, String> {
+    let value = result.map_err(|error| error.to_string())?;
+    serde_json::to_value(value).map_err(|error| error.to_string())
+}
+
+/// Sends a request and waits for the response for up to `time`.
+pub(crate) async fn call<T: DeserializeOwned>(
+    host: &dyn Host,
+    node: &str,
+    request: &Request,
+    time: Duration,
+) -> Result<T, String> {
+    let request = serde_json::to_vec(request).map_err(|error| error.to_string())?;
+    let response = tokio::time::timeout(time, host.call(node, request)).await;
+    let response = response.map_err(|_| "no answer in time".to_owned())?;
+    let response = response.map_err(|error| error.to_string())?;
+    serde_json::from_slice(&response).map_err(|error| error.to_string())?
+}
+
+impl MemberRequest {
+    pub(crate) async fn serve(self, running: &Running) -> Result<Value, String> {
+        let raft = &running.raft;
+        match self {
+            Self::Append(request) => json(raft.append_entries(request).await),
+            Self::PreVote(request) => json(raft.pre_vote(request).await),
+            Self::Vote(request) => json(raft.vote(request).await),
+            Self::Snapshot(vote, meta, snapshot) => json(
+                raft.install_full_snapshot(vote, Snapshot { meta, snapshot })
+                    .await,
+            ),
+            Self::Version => {
+                let confirmed = raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
+                json(confirmed.map(|_| running.state().version))
+            }
+            Self::Propose(proposal) => json(raft.client_write(proposal).await.map(|it| it.data)),
+            Self::Retire(id) => json(voters::retire(running, id).await),
+        }
+    }
+}
+
+/// Makes a [`Connection`] for each member.
+pub(crate) struct Network(pub(crate) Arc<dyn Host>);
+
+pub(crate) struct Connection {
+    host: Arc<dyn Host>,
+    id: u64,
+    node: String,
+}
+
+impl RaftNetworkFactory<Types> for Network {
+    type Network = Connection;
+
+    async fn new_client(&mut self, id: u64, member: &Member) -> Connection {
+        let (host, node) = (Arc::clone(&self.0), member.node.clone());
+        Connection { host, id, node }
+    }
+}
+
+impl Connection {
+    async fn call<T: DeserializeOwned>(
+        &self,
+        request: MemberRequest,
+        option: &RPCOption,
+    ) -> Result<T, Unreachable<Types>> {
+        let request = Request::Member(self.id, Box::new(request));
+        // An append may wait for a slow disk much longer than a heartbeat interval.
+        let time = option.hard_ttl().max(Duration::from_secs(2));
+        let response = call(&*self.host, &self.node, &request, time).await;
+        response.map_err(Unreachable::from_string)
+    }
+}
+
+impl RaftNetworkV2<Types> for Connection {
+    type SnapshotData = Arc<State>;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<Types>,
+        option: RPCOption,
+    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        Ok(self.call(MemberRequest::Append(request), &option).await?)
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        Ok(self.call(MemberRequest::Vote(request), &option).await?)
+    }
+
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        Ok(self.call(MemberRequest::PreVote(request), &option).await?)
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: VoteOf<Types>,
+        snapshot: SnapshotOf<Types, Arc<State>>,
+        _cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        option: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let request = MemberRequest::Snapshot(vote, snapshot.meta, snapshot.snapshot);
+        Ok(self.call(request, &option).await?)
+    }
+}

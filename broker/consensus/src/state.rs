@@ -1,0 +1,222 @@
+//! The state machine: values, their version, and the history of changes.
+
+use core::fmt;
+use std::collections::{BTreeMap, VecDeque};
+
+use serde::{Deserialize, Serialize};
+
+use crate::limits::{HISTORY_BYTES_MAX, REVISIONS_MAX};
+
+/// The value of a key.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+pub struct Entry {
+    /// The value as text.
+    pub value: String,
+    /// Who set it.
+    pub by: String,
+    /// When, as text.
+    pub at: String,
+}
+
+/// Values by key.
+pub type Values = BTreeMap<String, Entry>;
+
+/// Keys with their other values; `None` means that the key is absent.
+type Diff = BTreeMap<String, Option<Entry>>;
+
+/// Who changed what, and when.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+pub struct Revision {
+    /// A random number that identifies a repeated proposal.
+    pub id: u64,
+    /// The version that it makes.
+    pub version: u64,
+    /// Its author.
+    pub by: String,
+    /// Its time, as text.
+    pub at: String,
+    /// Its Unix time in milliseconds.
+    pub at_ms: u64,
+    /// The name of the node that was asked.
+    pub node: String,
+    /// The version whose values it restores, if it is a rollback.
+    pub restores: Option<u64>,
+}
+
+/// A change to the version before its own.
+#[derive(Clone, Deserialize, PartialEq, Eq, Serialize)]
+pub struct Proposal {
+    revision: Revision,
+    diff: Diff,
+}
+
+impl fmt::Display for Proposal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "version {}", self.revision.version)
+    }
+}
+
+/// Without the values, which may be secrets.
+impl fmt::Debug for Proposal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// The configuration at one version.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+pub struct State {
+    /// The number of changes so far.
+    pub version: u64,
+    /// The values.
+    pub values: Values,
+    /// The Unix time in milliseconds since which the group has had a configuration.
+    pub(crate) since_ms: Option<u64>,
+    /// The last revisions, each with the values that it replaced.
+    history: VecDeque<(Revision, Diff)>,
+}
+
+impl State {
+    /// The proposal that makes `values` the next version.
+    #[must_use]
+    pub fn propose(&self, revision: Revision, values: &Values) -> Proposal {
+        let keys = self.values.keys().chain(values.keys());
+        let changed = keys.filter(|key| self.values.get(*key) != values.get(*key));
+        Proposal {
+            revision: Revision {
+                version: self.version + 1,
+                ..revision
+            },
+            diff: changed
+                .map(|key| (key.clone(), values.get(key).cloned()))
+                .collect(),
+        }
+    }
+
+    /// Applies a proposal once, and returns its version; `None` if another has taken that version.
+    pub fn apply(&mut self, Proposal { revision, diff }: Proposal) -> Option<u64> {
+        let version = revision.version;
+        if version != self.version + 1 {
+            let is_repeated = self.history.iter().any(|(made, _)| *made == revision);
+            return is_repeated.then_some(version);
+        }
+        self.version = version;
+        self.since_ms.get_or_insert(revision.at_ms);
+        self.history
+            .push_back((revision, exchange(&mut self.values, diff)));
+        let size = |(_, diff): &(Revision, Diff)| -> usize {
+            let entries = diff.iter();
+            entries
+                .map(|(key, entry)| key.len() + entry.as_ref().map_or(0, |it| it.value.len()))
+                .sum()
+        };
+        while self.history.len() > REVISIONS_MAX
+            || self.history.len() > 1
+                && self.history.iter().map(size).sum::<usize>() > HISTORY_BYTES_MAX
+        {
+            self.history.pop_front();
+        }
+        Some(version)
+    }
+
+    /// The revisions that are remembered, the newest first, each with the keys that it changed.
+    pub fn history(&self) -> impl Iterator<Item = (&Revision, impl Iterator<Item = &String>)> {
+        let newest_first = self.history.iter().rev();
+        newest_first.map(|(revision, diff)| (revision, diff.keys()))
+    }
+
+    /// The values as they were at `version`.
+    ///
+    /// # Errors
+    ///
+    /// In one sentence which versions are known.
+    pub fn values_at(&self, version: u64) -> Result<Values, String> {
+        let (oldest, newest) = (self.version - self.history.len() as u64, self.version);
+        if !(oldest..=newest).contains(&version) {
+            return Err(format!(
+                "version {version} is not in the history, which has {oldest} to {newest}"
+            ));
+        }
+        let mut values = self.values.clone();
+        let newest_first = self.history.iter().rev();
+        for (_, diff) in newest_first.take_while(|(revision, _)| revision.version > version) {
+            exchange(&mut values, diff.clone());
+        }
+        Ok(values)
+    }
+}
+
+/// Applies `diff`, and returns the one that undoes it.
+fn exchange(values: &mut Values, mut diff: Diff) -> Diff {
+    for (key, entry) in &mut diff {
+        *entry = match entry.take() {
+            Some(entry) => values.insert(key.clone(), entry),
+            None => values.remove(key),
+        };
+    }
+    diff
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn values(pairs: &[(&str, &str)]) -> Values {
+        let entry = |value: &str| Entry {
+            value: value.to_owned(),
+            by: String::new(),
+            at: String::new(),
+        };
+        let pairs = pairs.iter();
+        pairs
+            .map(|(key, value)| ((*key).to_owned(), entry(value)))
+            .collect()
+    }
+
+    fn change(state: &mut State, pairs: &[(&str, &str)]) {
+        let proposal = state.propose(Revision::default(), &values(pairs));
+        assert!(state.apply(proposal).is_some());
+    }
+
+    #[test]
+    fn of_two_proposals_for_one_version_the_first_wins_and_may_be_repeated() {
+        let mut state = State::default();
+        let [first, second] = [1, 2].map(|id| {
+            let revision = Revision {
+                id,
+                ..Revision::default()
+            };
+            state.propose(revision, &values(&[("a", &id.to_string())]))
+        });
+        let results = [first.clone(), second, first].map(|proposal| state.apply(proposal));
+        assert_eq!(results, [Some(1), None, Some(1)]);
+        assert_eq!((state.version, state.values), (1, values(&[("a", "1")])));
+    }
+
+    #[test]
+    fn former_versions_are_restored_from_the_history() {
+        let versions: [&[_]; 4] = [&[], &[("a", "1")], &[("a", "2"), ("b", "1")], &[("b", "1")]];
+        let mut state = State::default();
+        for pairs in &versions[1..] {
+            change(&mut state, pairs);
+        }
+        for (version, pairs) in (0..).zip(versions) {
+            assert_eq!(state.values_at(version), Ok(values(pairs)));
+        }
+        assert!(state.values_at(4).is_err());
+        let keys = state.history().map(|(_, keys)| keys.count());
+        assert_eq!(keys.collect::<Vec<_>>(), [1, 2, 1]);
+    }
+
+    #[test]
+    fn the_history_is_bounded_in_revisions_and_bytes() {
+        let mut state = State::default();
+        for number in 0..=REVISIONS_MAX {
+            change(&mut state, &[("a", &number.to_string())]);
+        }
+        assert!(state.values_at(0).is_err() && state.values_at(1).is_ok());
+        change(&mut state, &[("a", &"x".repeat(HISTORY_BYTES_MAX))]);
+        change(&mut state, &[]);
+        assert_eq!(state.history().count(), 1);
+    }
+}

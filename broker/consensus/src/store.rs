@@ -1,0 +1,160 @@
+//! A member's two JSON files, each replaced as a whole: the configuration is small, and the log is short.
+
+mod log;
+mod machine;
+#[cfg(test)]
+mod tests;
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::log::LogStore;
+pub(crate) use self::machine::{Record, StateMachine};
+use crate::lock;
+
+/// The format of the files. Another one is refused.
+const FORMAT: u32 = 1;
+
+/// The vote and the log.
+const LOG: &str = "log.json";
+
+/// The member's identity and its state machine.
+const STATE: &str = "state.json";
+
+/// The state of the group that the member was in before.
+const FORMER_STATE: &str = "former-state.json";
+
+#[derive(Deserialize, Serialize)]
+struct Stored<T> {
+    format: u32,
+    /// The Raft ID that the content belongs to.
+    id: u64,
+    content: T,
+}
+
+/// The folder with the files. Clones are the same.
+#[derive(Clone, Debug)]
+pub(crate) struct Folder {
+    path: PathBuf,
+    /// The Raft ID that may write, so that a late write of a replaced member changes nothing.
+    owner: Arc<Mutex<u64>>,
+}
+
+impl Folder {
+    pub(crate) fn new(path: PathBuf) -> Self {
+        let owner = Arc::default();
+        Self { path, owner }
+    }
+
+    /// The member that was stored last, if any.
+    pub(crate) async fn open(&self) -> io::Result<Option<(LogStore, StateMachine)>> {
+        self.blocking(|folder| {
+            let mut owner = lock(&folder.owner);
+            let Some(state) = read::<Record>(&folder.path.join(STATE))? else {
+                return Ok(None);
+            };
+            let log = read(&folder.path.join(LOG))?.filter(|log| log.id == state.id);
+            let log =
+                log.ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "the log is missing"))?;
+            *owner = state.id;
+            Ok(Some((
+                LogStore::new(folder.clone(), state.id, log.content),
+                StateMachine::new(folder.clone(), state.id, state.content),
+            )))
+        })
+        .await
+    }
+
+    /// Replaces the member by a new one with an empty log. A crash in between leaves a state without its log.
+    pub(crate) async fn create(
+        &self,
+        id: u64,
+        record: Record,
+    ) -> io::Result<(LogStore, StateMachine)> {
+        self.blocking(move |folder| {
+            let mut owner = lock(&folder.owner);
+            let path = &folder.path;
+            DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+            if let Ok(former) = fs::read(path.join(STATE)) {
+                replace(path, FORMER_STATE, &former)?;
+            }
+            *owner = id;
+            let log = log::Log::default();
+            replace(path, STATE, &encode(id, &record)?)?;
+            replace(path, LOG, &encode(id, &log)?)?;
+            Ok((
+                LogStore::new(folder.clone(), id, log),
+                StateMachine::new(folder.clone(), id, record),
+            ))
+        })
+        .await
+    }
+
+    /// The stored state without its log, for a member whose log is lost.
+    pub(crate) async fn salvage(&self) -> Option<Record> {
+        let read = self.blocking(|folder| read(&folder.path.join(STATE)));
+        Some(read.await.ok()??.content)
+    }
+
+    async fn write(&self, name: &'static str, id: u64, bytes: Vec<u8>) -> io::Result<()> {
+        self.blocking(move |folder| {
+            let owner = lock(&folder.owner);
+            if *owner != id {
+                return Err(io::Error::other("the member has been replaced"));
+            }
+            replace(&folder.path, name, &bytes)
+        })
+        .await
+    }
+
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let folder = self.clone();
+        let done = tokio::task::spawn_blocking(move || work(&folder)).await;
+        done.map_err(io::Error::other)?
+    }
+}
+
+fn encode(id: u64, content: &impl Serialize) -> io::Result<Vec<u8>> {
+    let format = FORMAT;
+    Ok(serde_json::to_vec(&Stored {
+        format,
+        id,
+        content,
+    })?)
+}
+
+/// Damage is [`ErrorKind::InvalidData`], and another format [`ErrorKind::Unsupported`].
+fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<Stored<T>>> {
+    let bytes = match fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        read => read?,
+    };
+    let damaged = |error| io::Error::new(ErrorKind::InvalidData, error);
+    let head: Stored<serde::de::IgnoredAny> = serde_json::from_slice(&bytes).map_err(damaged)?;
+    if head.format != FORMAT {
+        let why = format!("format {} is of a later version", head.format);
+        return Err(io::Error::new(ErrorKind::Unsupported, why));
+    }
+    serde_json::from_slice(&bytes).map(Some).map_err(damaged)
+}
+
+/// Writes a file durably, and whole or not at all.
+fn replace(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let new = folder.join(format!("{name}.new"));
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(true).mode(0o600);
+    let mut file = options.open(&new)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    fs::rename(new, folder.join(name))?;
+    File::open(folder)?.sync_all()
+}

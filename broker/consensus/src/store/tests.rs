@@ -1,0 +1,45 @@
+use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
+use openraft::testing::log::{StoreBuilder, Suite};
+use openraft::{StorageError, Vote};
+use tempfile::TempDir;
+
+use super::*;
+use crate::Types;
+
+struct Builder;
+
+impl StoreBuilder<Types, LogStore, StateMachine, TempDir> for Builder {
+    async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<Types>> {
+        let place = tempfile::tempdir().unwrap();
+        let folder = Folder::new(place.path().into());
+        let (log, machine) = folder.create(1, Record::default()).await.unwrap();
+        Ok((place, log, machine))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_store_passes_the_suite_of_openraft() {
+    Box::pin(Suite::test_all(Builder)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_replaced_member_writes_nothing() {
+    let (_place, mut log, machine) = Builder.build().await.unwrap();
+    log.save_vote(&Vote::new(1, 1)).await.unwrap();
+    let folder = machine.folder;
+    folder.create(2, Record::default()).await.unwrap();
+    assert!(log.save_vote(&Vote::new(2, 1)).await.is_err());
+    assert_eq!(folder.open().await.unwrap().unwrap().1.id, 2);
+}
+
+#[tokio::test]
+async fn format_1_opens() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats/1");
+    let (mut log, mut machine) = Folder::new(sample).open().await.unwrap().unwrap();
+    let (applied, membership) = machine.applied_state().await.unwrap();
+    assert_eq!(log.get_log_state().await.unwrap().last_log_id, applied);
+    assert_eq!(membership.voter_ids().count(), 3);
+    let state = Arc::clone(&machine.record.borrow().state);
+    assert_eq!(state.values["log.level"].value, "\"warning\"");
+    assert_eq!(state.values_at(1).unwrap()["log.level"].value, "\"error\"");
+}

@@ -1,0 +1,158 @@
+//! The leader's task: keeping the group's members and voters in line with the cluster's nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use openraft::ChangeMembers;
+
+use crate::Peer;
+use crate::consensus::Running;
+use crate::group::{Member, Status};
+use crate::limits::VOTERS_MAX;
+
+/// The members of a group by Raft ID, and those that vote.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Roster {
+    pub(crate) members: BTreeMap<u64, Member>,
+    pub(crate) voters: BTreeSet<u64>,
+}
+
+impl Roster {
+    /// The roster that should follow this one. `statuses` has the nodes that have answered lately, and the leader.
+    fn wanted(&self, leader: &Status, peers: &[Peer], statuses: &BTreeMap<String, Status>) -> Self {
+        let mut next = self.clone();
+        next.members
+            .retain(|id, member| match statuses.get(&member.node) {
+                Some(status) => status.id == *id,
+                None => peers.iter().any(|peer| peer.node == member.node),
+            });
+        next.voters.retain(|id| next.members.contains_key(id));
+        let mut spares = Vec::new();
+        for (node, status) in statuses
+            .iter()
+            .filter(|(_, status)| status.group == leader.group)
+        {
+            next.members
+                .insert(status.id, Member { node: node.clone() });
+            if !status.is_core {
+                next.voters.remove(&status.id);
+            } else if !next.voters.contains(&status.id) {
+                spares.push(status.id);
+            }
+        }
+        for spare in spares {
+            if next.voters.len() >= VOTERS_MAX {
+                let is_down = |id: &u64| {
+                    peers
+                        .iter()
+                        .any(|peer| peer.node == next.members[id].node && !peer.is_up)
+                };
+                let Some(down) = next.voters.iter().copied().find(is_down) else {
+                    break;
+                };
+                next.voters.remove(&down);
+            }
+            next.voters.insert(spare);
+        }
+        if next.voters.is_empty() {
+            next.voters.insert(leader.id);
+        }
+        next
+    }
+}
+
+/// Changes the group's membership if it should be another, unless it has changed since `statuses` were polled for `current`.
+pub(crate) async fn reconcile(
+    running: &Running,
+    (leader, current): (&Status, &Roster),
+    peers: &[Peer],
+    statuses: &BTreeMap<String, Status>,
+) -> Result<(), String> {
+    let _changing = running.changing.lock().await;
+    let wanted = current.wanted(leader, peers, statuses);
+    // A leader that died between the two steps of a change has left a joint configuration.
+    if running.roster() != *current || wanted == *current && !running.is_joint() {
+        return Ok(());
+    }
+    change(running, current, wanted).await
+}
+
+/// Removes a member that is about to leave, while it can still vote for that.
+pub(crate) async fn retire(running: &Running, id: u64) -> Result<(), String> {
+    let _changing = running.changing.lock().await;
+    let current = running.roster();
+    let mut wanted = current.clone();
+    wanted.members.remove(&id);
+    wanted.voters.remove(&id);
+    change(running, &current, wanted).await
+}
+
+async fn change(running: &Running, current: &Roster, wanted: Roster) -> Result<(), String> {
+    let ids = |roster: &Roster| roster.members.keys().copied().collect::<BTreeSet<_>>();
+    let (added, removed) = (&ids(&wanted) - &ids(current), &ids(current) - &ids(&wanted));
+    let steps = [
+        (!added.is_empty()).then_some(ChangeMembers::AddNodes(wanted.members)),
+        (wanted.voters != current.voters || running.is_joint())
+            .then_some(ChangeMembers::ReplaceAllVoters(wanted.voters)),
+        (!removed.is_empty()).then_some(ChangeMembers::RemoveNodes(removed)),
+    ];
+    for step in steps.into_iter().flatten() {
+        let changed = running.raft.change_membership(step, true).await;
+        changed.map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::group::Group;
+
+    /// One letter for each node, the leader first: `c` core, `r` replicant, `d` down, `n` a core with a new ID, `o` in another
+    /// group, `-` gone. The first `voters` nodes vote now. Returns the members and voters that should follow.
+    fn wanted(nodes: &str, voters: u64) -> (Vec<u64>, Vec<u64>) {
+        let (mut roster, mut peers, mut statuses) =
+            (Roster::default(), Vec::new(), BTreeMap::new());
+        for (id, kind) in (0..).zip(nodes.chars()) {
+            let node = id.to_string();
+            if id < voters {
+                roster.members.insert(id, Member { node: node.clone() });
+                roster.voters.insert(id);
+            }
+            let status = Status {
+                group: (kind != 'o').then(Group::default),
+                id: if kind == 'n' { id + 100 } else { id },
+                is_core: kind != 'r',
+                ..Status::default()
+            };
+            statuses.extend((!"d-".contains(kind)).then(|| (node.clone(), status)));
+            peers.extend((id > 0 && kind != '-').then_some(Peer {
+                node,
+                is_up: kind != 'd',
+            }));
+        }
+        let next = roster.wanted(&statuses["0"], &peers, &statuses);
+        (
+            next.members.into_keys().collect(),
+            next.voters.into_iter().collect(),
+        )
+    }
+
+    #[test]
+    fn cores_vote_up_to_the_limit_and_replicants_follow() {
+        assert_eq!(wanted("crco", 1), (vec![0, 1, 2], vec![0, 2]));
+        assert_eq!(wanted("ccccccc", 1).1, [0, 1, 2, 3, 4]);
+        assert_eq!(wanted("rc", 2).1, [1]);
+        assert_eq!(wanted("r", 1).1, [0]);
+    }
+
+    #[test]
+    fn a_voter_that_is_down_stays_unless_a_spare_needs_its_place() {
+        assert_eq!(wanted("ccd", 3).1, [0, 1, 2]);
+        assert_eq!(wanted("ccdccc", 5), ((0..6).collect(), vec![0, 1, 3, 4, 5]));
+    }
+
+    #[test]
+    fn members_that_are_gone_or_replaced_are_removed() {
+        assert_eq!(wanted("c-nc", 4), (vec![0, 3, 102], vec![0, 3, 102]));
+    }
+}

@@ -1,0 +1,332 @@
+//! Groups of members on a simulated network, with real files and simulated time.
+
+use core::sync::atomic::{AtomicU64, Ordering};
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::{fs, io};
+
+use async_trait::async_trait;
+use broker_consensus::{
+    Consensus, Entry, Host, Peer, ProposeError, Revision, Settings, State, Unavailable,
+};
+use tempfile::TempDir;
+use tokio::time::sleep;
+
+/// Serves as clock and as randomness.
+static NUMBER: AtomicU64 = AtomicU64::new(1);
+
+fn number() -> u64 {
+    NUMBER.fetch_add(1, Ordering::Relaxed)
+}
+
+#[derive(Default)]
+struct Net {
+    /// `None` while a node is down.
+    nodes: BTreeMap<String, Option<Consensus>>,
+    /// These reach only each other.
+    isolated: BTreeSet<String>,
+}
+
+impl Net {
+    fn reach(&self, from: &str, to: &str) -> Option<Consensus> {
+        let is_same_side = self.isolated.contains(from) == self.isolated.contains(to);
+        self.nodes.get(to)?.clone().filter(|_| is_same_side)
+    }
+}
+
+struct Link(Arc<Mutex<Net>>, String);
+
+#[async_trait]
+impl Host for Link {
+    fn peers(&self) -> Option<Vec<Peer>> {
+        let net = self.0.lock().expect("no test has panicked");
+        let others = net.nodes.keys().filter(|node| **node != self.1);
+        let peer = |node: &String| Peer {
+            node: node.clone(),
+            is_up: net.reach(&self.1, node).is_some(),
+        };
+        net.nodes
+            .contains_key(&self.1)
+            .then(|| others.map(peer).collect())
+    }
+
+    async fn call(&self, node: &str, request: Vec<u8>) -> io::Result<Vec<u8>> {
+        let reach = || {
+            self.0
+                .lock()
+                .expect("no test has panicked")
+                .reach(&self.1, node)
+                .ok_or(io::ErrorKind::HostUnreachable)
+        };
+        sleep(Duration::from_millis(1)).await;
+        let response = reach()?.handle(&request).await;
+        sleep(Duration::from_millis(1)).await;
+        reach()?;
+        Ok(response)
+    }
+
+    fn now_ms(&self) -> u64 {
+        number()
+    }
+
+    fn random(&self) -> u64 {
+        number().wrapping_mul(0x9E37_79B9_7F4A_7C15)
+    }
+}
+
+struct Cluster(Arc<Mutex<Net>>, TempDir);
+
+impl Cluster {
+    /// Nodes whose names start with `r` are replicants.
+    async fn of(names: &[&str]) -> Self {
+        let cluster = Self(
+            Arc::default(),
+            tempfile::tempdir().expect("there is a folder"),
+        );
+        for name in names {
+            cluster.start(name).await;
+        }
+        cluster.settle().await;
+        cluster
+    }
+
+    fn net(&self) -> MutexGuard<'_, Net> {
+        self.0.lock().expect("no test has panicked")
+    }
+
+    fn node(&self, name: &str) -> Consensus {
+        self.net().nodes[name].clone().expect("it runs")
+    }
+
+    async fn start(&self, name: &str) {
+        let settings = Settings {
+            folder: self.1.path().join(name),
+            node: name.to_owned(),
+            is_core: !name.starts_with('r'),
+        };
+        let host = Arc::new(Link(Arc::clone(&self.0), name.to_owned()));
+        let consensus = Consensus::start(settings, host, State::default()).await;
+        self.net()
+            .nodes
+            .insert(name.to_owned(), Some(consensus.expect("it starts")));
+    }
+
+    async fn stop(&self, name: &str) {
+        let node = self.node(name);
+        self.net().nodes.insert(name.to_owned(), None);
+        node.stop().await;
+    }
+
+    fn isolate(&self, names: &[&str]) {
+        self.net().isolated = names.iter().map(|name| (*name).to_owned()).collect();
+    }
+
+    /// Waits until all running nodes are members of one group with one state, and returns its keys.
+    async fn settle(&self) -> Vec<String> {
+        for _ in 0..600 {
+            sleep(Duration::from_millis(100)).await;
+            let nodes = self.net().nodes.clone();
+            let views = nodes.values().flatten();
+            let views: Vec<_> = views
+                .map(|node| {
+                    (
+                        node.overview(),
+                        node.applied().map(|it| (it.lineage, it.state)),
+                    )
+                })
+                .collect();
+            let (overview, applied) = &views[0];
+            let cores = nodes.keys().filter(|name| !name.starts_with('r')).count();
+            if views.iter().all(|view| *view == views[0])
+                && (overview.voters.len(), overview.learners.len())
+                    == (cores.min(5), nodes.len() - cores.min(5))
+                && overview
+                    .leader
+                    .as_ref()
+                    .is_some_and(|leader| nodes.get(leader).is_some_and(Option::is_some))
+                && let Some((_, state)) = applied
+            {
+                return state.values.keys().cloned().collect();
+            }
+        }
+        let nodes = self.net().nodes.clone();
+        panic!(
+            "no agreement: {:?}",
+            nodes
+                .values()
+                .flatten()
+                .map(|node| (node, node.overview()))
+                .collect::<Vec<_>>()
+        );
+    }
+}
+
+async fn add(node: &Consensus, key: &str) -> Result<u64, Unavailable> {
+    loop {
+        let applied = node.latest().await?;
+        let mut values = applied.state.values.clone();
+        let [value, by, at] = Default::default();
+        values.insert(key.to_owned(), Entry { value, by, at });
+        let revision = Revision {
+            id: number(),
+            at_ms: number(),
+            ..Revision::default()
+        };
+        match node
+            .propose(applied.lineage, &applied.state.propose(revision, &values))
+            .await
+        {
+            Ok(version) => return Ok(version),
+            Err(ProposeError::Outdated) => {}
+            Err(ProposeError::Unconfirmed(error)) => return Err(error),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_form_one_group_in_which_five_cores_vote() {
+    let cluster = Cluster::of(&["r1", "a", "b", "c", "d", "e", "f"]).await;
+    assert!(
+        cluster
+            .node("a")
+            .overview()
+            .learners
+            .contains(&"r1".to_owned())
+    );
+    assert_eq!(add(&cluster.node("r1"), "x").await, Ok(1));
+    assert_eq!(cluster.settle().await, ["x"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_and_returning_nodes_catch_up_after_the_log_is_compacted() {
+    let cluster = Cluster::of(&["a", "b", "c"]).await;
+    cluster.stop("a").await;
+    for key in 0..40 {
+        add(&cluster.node("b"), &key.to_string()).await.unwrap();
+    }
+    cluster.start("a").await;
+    cluster.start("d").await;
+    assert_eq!(cluster.settle().await.len(), 40);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_minority_refuses_changes_and_restarts_with_its_state() {
+    let cluster = Cluster::of(&["a", "b", "c"]).await;
+    add(&cluster.node("a"), "before").await.unwrap();
+    cluster.settle().await;
+    cluster.isolate(&["a"]);
+    assert_eq!(add(&cluster.node("a"), "minority").await, Err(Unavailable));
+    add(&cluster.node("b"), "majority").await.unwrap();
+    cluster.stop("a").await;
+    cluster.start("a").await;
+    assert_eq!(cluster.node("a").applied().unwrap().state.version, 1);
+    cluster.isolate(&[]);
+    assert_eq!(cluster.settle().await, ["before", "majority"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_confirmed_change_is_lost_while_leaders_are_cut_off() {
+    let cluster = Cluster::of(&["a", "b", "c"]).await;
+    let writers = ["a", "b", "c"].map(|name| {
+        let node = cluster.node(name);
+        tokio::spawn(async move {
+            let mut confirmed = Vec::new();
+            for key in (0..20).map(|number| format!("{name}{number}")) {
+                confirmed.extend(add(&node, &key).await.ok().map(|version| (version, key)));
+                sleep(Duration::from_millis(700)).await;
+            }
+            confirmed
+        })
+    });
+    for _ in 0..4 {
+        let leader = cluster.node("a").overview().leader.unwrap_or_default();
+        cluster.isolate(&[&leader]);
+        sleep(Duration::from_secs(4)).await;
+        cluster.isolate(&[]);
+        sleep(Duration::from_millis(1500)).await;
+    }
+    let mut confirmed = Vec::new();
+    for writer in writers {
+        confirmed.extend(writer.await.unwrap());
+    }
+    let keys = cluster.settle().await;
+    assert!(
+        confirmed.len() > 30 && confirmed.iter().all(|(_, key)| keys.contains(key)),
+        "{confirmed:?}"
+    );
+    let versions: BTreeSet<_> = confirmed.iter().map(|(version, _)| version).collect();
+    assert_eq!(versions.len(), confirmed.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_two_groups_the_one_with_the_older_configuration_prevails() {
+    let cluster = Cluster::of(&["a"]).await;
+    cluster.isolate(&["a"]);
+    cluster.start("b").await;
+    cluster.start("c").await;
+    add(&cluster.node("b"), "older").await.unwrap();
+    add(&cluster.node("a"), "newer").await.unwrap();
+    cluster.isolate(&[]);
+    assert_eq!(cluster.settle().await, ["older"]);
+    assert!(
+        fs::read_to_string(cluster.1.path().join("a/former-state.json"))
+            .unwrap()
+            .contains("newer")
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn recovery_restores_a_majority_with_the_newest_state() {
+    let cluster = Cluster::of(&["a", "b", "c", "r1"]).await;
+    assert!(
+        cluster
+            .node("a")
+            .recover()
+            .await
+            .unwrap_err()
+            .contains("have a majority")
+    );
+    cluster.stop("a").await;
+    add(&cluster.node("b"), "missed").await.unwrap();
+    cluster.settle().await;
+    cluster.stop("b").await;
+    cluster.stop("c").await;
+    cluster.start("a").await;
+    assert!(
+        cluster
+            .node("r1")
+            .recover()
+            .await
+            .unwrap_err()
+            .contains("replicant")
+    );
+    assert_eq!(cluster.node("a").recover().await, Ok(1));
+    add(&cluster.node("a"), "recovered").await.unwrap();
+    cluster.start("b").await;
+    cluster.start("c").await;
+    assert_eq!(cluster.settle().await, ["missed", "recovered"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn either_of_two_nodes_can_leave_without_taking_the_majority_along() {
+    for (leaves, stays) in [("a", "b"), ("b", "a")] {
+        let cluster = Cluster::of(&["a", "b"]).await;
+        cluster.node(leaves).retire().await.unwrap();
+        cluster.net().nodes.remove(leaves);
+        assert_eq!(add(&cluster.node(stays), "x").await, Ok(1));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_with_damaged_files_joins_as_a_new_one() {
+    let cluster = Cluster::of(&["a", "b", "c"]).await;
+    add(&cluster.node("a"), "x").await.unwrap();
+    for file in ["a/log.json", "a/state.json"] {
+        cluster.settle().await;
+        cluster.stop("a").await;
+        fs::write(cluster.1.path().join(file), "{").unwrap();
+        cluster.start("a").await;
+        assert_eq!(cluster.settle().await, ["x"]);
+    }
+}

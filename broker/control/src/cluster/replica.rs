@@ -1,0 +1,140 @@
+//! This node's member of the configuration group, and the routes that other nodes call.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use axum::Router;
+use axum::body::{Body, Bytes, to_bytes};
+use axum::extract::DefaultBodyLimit;
+use axum::routing::post;
+use broker_config::Scope;
+use broker_consensus::limits::MESSAGE_BYTES_MAX;
+use broker_consensus::{Consensus, Host, Peer, Settings, State};
+use cluster_link::NodeId;
+use hyper::Request;
+
+use super::rpc::Rpc;
+use super::{Cluster, ClusterView, ConfigGroup, MemberState};
+use crate::control::Shared;
+use crate::judges::wall_time;
+use crate::{chance, configuration};
+
+/// Takes the requests of `broker_consensus`.
+const CONSENSUS: &str = "/node/consensus";
+
+/// Answers when a version of the configuration is in force, or says why it is not.
+const APPLIED: &str = "/node/applied";
+
+/// Starts the member. A new one begins with the values that the broker had for a cluster while it was alone.
+pub(super) async fn start(
+    rpc: &Arc<Rpc>,
+    (folder, is_core): (PathBuf, bool),
+    shared: &Shared,
+) -> io::Result<Consensus> {
+    let mut changes = configuration::read_changes(shared.configuration.data_dir.clone()).await;
+    changes
+        .0
+        .retain(|_, change| matches!(change.scope, Scope::Cluster(_)));
+    let mut initial = State::default();
+    initial.values = configuration::values_of(&changes);
+    let node = rpc.nodes.own.node.to_string();
+    Consensus::start(
+        Settings {
+            folder,
+            node,
+            is_core,
+        },
+        Arc::new(NodeHost(Arc::clone(rpc))),
+        initial,
+    )
+    .await
+}
+
+/// The group, with the names of its nodes.
+pub(super) fn describe(consensus: &Consensus, view: &ClusterView) -> ConfigGroup {
+    let nodes = view
+        .members
+        .iter()
+        .map(|member| (member.id, &member.name))
+        .chain([(view.id, &view.name)]);
+    let names: BTreeMap<_, _> = nodes.map(|(id, name)| (id.to_string(), name)).collect();
+    let name = |id: String| names.get(&id).map_or(id, ToString::to_string);
+    let sorted = |ids: Vec<String>| {
+        let mut names: Vec<_> = ids.into_iter().map(name).collect();
+        names.sort();
+        names
+    };
+    let overview = consensus.overview();
+    ConfigGroup {
+        version: consensus
+            .applied()
+            .map_or(0, |applied| applied.state.version),
+        leader: overview.leader.map(name),
+        voters: sorted(overview.voters),
+        learners: sorted(overview.learners),
+    }
+}
+
+struct NodeHost(Arc<Rpc>);
+
+#[async_trait]
+impl Host for NodeHost {
+    fn peers(&self) -> Option<Vec<Peer>> {
+        let view = self.0.nodes.view();
+        let members = view
+            .members
+            .iter()
+            .filter(|member| member.state != MemberState::Gone);
+        let peers = members.map(|member| Peer {
+            node: member.id.to_string(),
+            is_up: member.state == MemberState::Up,
+        });
+        (!view.has_left).then(|| peers.collect())
+    }
+
+    async fn call(&self, node: &str, request: Vec<u8>) -> io::Result<Vec<u8>> {
+        let node = NodeId::parse(node).ok_or(io::ErrorKind::InvalidInput)?;
+        Ok(call(&self.0, node, CONSENSUS, request).await?.into())
+    }
+
+    fn now_ms(&self) -> u64 {
+        wall_time().0
+    }
+
+    fn random(&self) -> u64 {
+        u64::from_le_bytes(chance().expect("the system had randomness when the broker started"))
+    }
+}
+
+async fn call(rpc: &Arc<Rpc>, node: NodeId, path: &str, body: Vec<u8>) -> io::Result<Bytes> {
+    let request = Request::post(path)
+        .body(Body::from(body))
+        .map_err(io::Error::other)?;
+    let response = rpc.send(node, request).await?.into_body();
+    to_bytes(response, MESSAGE_BYTES_MAX)
+        .await
+        .map_err(io::Error::other)
+}
+
+impl Cluster {
+    /// Passes `question` to [`configuration::confirm`] on `node`.
+    pub(crate) async fn ask_applied(&self, node: NodeId, question: Vec<u8>) -> io::Result<Bytes> {
+        call(&self.rpc, node, APPLIED, question).await
+    }
+}
+
+/// These routes, and the API behind them.
+pub(super) fn routes(consensus: Consensus, shared: Arc<Shared>, api: Router) -> Router {
+    let handle = move |body: Bytes| async move { consensus.handle(&body).await };
+    let confirm = move |body: Bytes| async move { configuration::confirm(&shared, &body).await };
+    Router::new()
+        .route(
+            CONSENSUS,
+            post(handle).layer(DefaultBodyLimit::max(MESSAGE_BYTES_MAX)),
+        )
+        .route(APPLIED, post(confirm))
+        .fallback_service(api)
+}

@@ -1,0 +1,186 @@
+//! Requests between nodes: HTTP/1.1 over connections that are authenticated and encrypted like all others between them.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use axum::Router;
+use axum::body::Body;
+use cluster_link::NodeId;
+use hyper::body::Incoming;
+use hyper::client::conn::http1::{self as client, SendRequest};
+use hyper::server::conn::http1 as server;
+use hyper::service::{Service as _, service_fn};
+use hyper::{Request, Response};
+use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
+use socket2::SockRef;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use wire_message::ShardId;
+
+use super::dial::HANDSHAKE_TIME;
+use super::handshake::{self, Purpose, Shaken};
+use super::nodes::Nodes;
+
+/// Idle connections to one node. Full: another is closed.
+const IDLE_MAX: usize = 2;
+
+/// Bytes that are buffered in each direction.
+const BUFFER_BYTES: usize = 32 << 10;
+
+/// How long sent bytes may stay unread. A download waits for whoever asked the other node.
+const UNREAD_TIME: Duration = Duration::from_mins(1);
+
+/// In a request's extensions: it comes from another node of the cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct FromNode;
+
+/// A connection pool for each other node.
+#[derive(Debug)]
+pub(super) struct Rpc {
+    pub(super) nodes: Arc<Nodes>,
+    idle: Mutex<BTreeMap<NodeId, Vec<Connection>>>,
+}
+
+#[derive(Debug)]
+struct Connection {
+    sender: SendRequest<Body>,
+    is_tls: bool,
+}
+
+impl Rpc {
+    pub(super) fn new(nodes: Arc<Nodes>) -> Arc<Self> {
+        let idle = Mutex::default();
+        Arc::new(Self { nodes, idle })
+    }
+
+    /// Returns when the head of the response has come.
+    pub(super) async fn send(
+        self: &Arc<Self>,
+        node: NodeId,
+        request: Request<Body>,
+    ) -> io::Result<Response<Body>> {
+        let mut connection = if let Some(connection) = self.take(node) {
+            connection
+        } else {
+            timeout(HANDSHAKE_TIME, self.connect(node)).await??
+        };
+        let response = connection.sender.send_request(request).await;
+        let response = response.map_err(io::Error::other)?;
+        let rpc = Arc::clone(self);
+        tokio::spawn(async move {
+            if connection.sender.ready().await.is_ok() {
+                let mut idle = rpc.idle();
+                let idle = idle.entry(node).or_default();
+                idle.extend((idle.len() < IDLE_MAX).then_some(connection));
+            }
+        });
+        Ok(response.map(Body::new))
+    }
+
+    fn idle(&self) -> MutexGuard<'_, BTreeMap<NodeId, Vec<Connection>>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// An idle connection. One without TLS is not reused by a node that has TLS.
+    fn take(&self, node: NodeId) -> Option<Connection> {
+        let has_tls = self.nodes.own.tls.current().is_some();
+        let mut idle = self.idle();
+        idle.retain(|_, idle| {
+            idle.retain(|connection| {
+                connection.sender.is_ready() && (connection.is_tls || !has_tls)
+            });
+            !idle.is_empty()
+        });
+        idle.get_mut(&node)?.pop()
+    }
+
+    async fn connect(&self, node: NodeId) -> io::Result<Connection> {
+        let mut members = self.nodes.view().members.into_iter();
+        let address = members
+            .find(|member| member.id == node)
+            .and_then(|member| member.address);
+        let socket = TcpStream::connect(address.ok_or(io::ErrorKind::HostUnreachable)?).await?;
+        let greeting = self.nodes.greeting(ShardId(0));
+        let shaken = handshake::greet(socket, &self.nodes.own, greeting, Purpose::Requests).await;
+        let shaken = shaken.map_err(|error| {
+            if matches!(
+                error.kind(),
+                io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof
+            ) {
+                return io::Error::other(
+                    "it refuses the connection; it may run an earlier version",
+                );
+            }
+            error
+        })?;
+        if shaken.greeting.node != node {
+            return Err(io::Error::other("another node is at its address"));
+        }
+        let is_tls = shaken.is_tls();
+        let stream = TokioIo::new(plaintext(shaken, Arc::clone(&self.nodes)));
+        let (mut sender, connection) = client::handshake(stream).await.map_err(io::Error::other)?;
+        // A failure reaches whoever sent the request.
+        tokio::spawn(async { _ = connection.await });
+        sender.ready().await.map_err(io::Error::other)?;
+        Ok(Connection { sender, is_tls })
+    }
+}
+
+/// Answers the requests of the node at the other end, until it closes the connection.
+pub(super) async fn serve(shaken: Shaken, nodes: Arc<Nodes>, router: Router) {
+    let service = TowerToHyperService::new(router);
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(FromNode);
+        service.call(request)
+    });
+    let stream = TokioIo::new(plaintext(shaken, nodes));
+    // How it ends is the other node's business.
+    _ = server::Builder::new()
+        .serve_connection(stream, service)
+        .await;
+}
+
+/// The decrypted stream of a connection. It ends when this node leaves the cluster.
+fn plaintext(shaken: Shaken, nodes: Arc<Nodes>) -> DuplexStream {
+    let (outer, inner) = tokio::io::duplex(BUFFER_BYTES);
+    let (mut socket, stream) = shaken.into_parts();
+    // Without it, a slow download is cut off sooner.
+    _ = SockRef::from(&socket).set_tcp_user_timeout(Some(UNREAD_TIME));
+    tokio::spawn(async move {
+        let stream = Mutex::new(stream);
+        let stream = || stream.lock().unwrap_or_else(PoisonError::into_inner);
+        let ((mut from_node, mut to_node), (mut from_here, mut to_here)) =
+            (socket.split(), tokio::io::split(inner));
+        let receive = async {
+            let (mut sealed, mut plain) = (Vec::with_capacity(BUFFER_BYTES), Vec::new());
+            while from_node.read_buf(&mut sealed).await? > 0 {
+                stream()
+                    .open(&sealed, &mut plain)
+                    .map_err(io::Error::other)?;
+                to_here.write_all(&plain).await?;
+                sealed.clear();
+                plain.clear();
+            }
+            io::Result::Ok(())
+        };
+        let send = async {
+            let (mut plain, mut sealed) = (Vec::with_capacity(BUFFER_BYTES), Vec::new());
+            while from_here.read_buf(&mut plain).await? > 0 {
+                stream().seal_with(&mut sealed, |out| out.append(&mut plain));
+                to_node.write_all(&sealed).await?;
+                sealed.clear();
+            }
+            io::Result::Ok(())
+        };
+        tokio::select! {
+            _ = receive => {}
+            _ = send => {}
+            () = nodes.until_parted() => {}
+        }
+    });
+    outer
+}

@@ -1,0 +1,299 @@
+//! The two layers of `changes.json`: the cluster's values, and over them the node's own.
+//!
+//! The file holds the result of both, so that a node starts from it alone. A single broker has one layer, in which the values
+//! that it would bring into a cluster have the scope [`STANDALONE`].
+
+use anyhow::{anyhow, bail};
+use broker_config::{Change, Changes, KEYS_MAX, Scope, Written, is_node_key, is_part};
+use broker_control::{ConfigChange, SharedConfig, changes_of};
+
+/// The scope of a single broker's changes.
+pub(super) const STANDALONE: Scope = Scope::Cluster(0);
+
+/// Where changes are stored, which they can't move.
+const FIXED: &str = "node.data_dir";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Layers {
+    pub(super) shared: Changes,
+    pub(super) own: Changes,
+}
+
+impl Layers {
+    /// The layers of a cluster node's file. `shared` are the cluster's values if known, including those that the file hides.
+    pub(super) fn of_node(file: Changes, shared: Option<&Changes>) -> Self {
+        let (stored, own) = file
+            .0
+            .into_iter()
+            .partition(|(_, change)| matches!(change.scope, Scope::Cluster(_)));
+        Self {
+            shared: shared.cloned().unwrap_or(Changes(stored)),
+            own: Changes(own),
+        }
+    }
+
+    /// The layers with the cluster's values in place of the stored ones, and the keys that the node has brought from another
+    /// configuration. These become its own, so that joining a cluster can't turn a node's security off.
+    pub(super) fn adopt(file: Changes, config: &SharedConfig) -> (Self, Vec<String>) {
+        let scope = Scope::Cluster(config.lineage);
+        let Self {
+            shared: stored,
+            mut own,
+        } = Self::of_node(file, None);
+        let shared = changes_of(config.values.clone(), scope);
+        let mut brought = Vec::new();
+        for (key, change) in stored.0 {
+            if change.scope != scope && shared.0.get(&key).is_none_or(|it| it.value != change.value)
+            {
+                let scope = Scope::Inherited;
+                own.0.insert(key.clone(), Change { scope, ..change });
+                brought.push(key);
+            }
+        }
+        (Self { shared, own }, brought)
+    }
+
+    /// What is stored and put in force.
+    pub(super) fn merged(&self) -> Changes {
+        let mut merged = self.shared.clone();
+        for (key, change) in &self.own.0 {
+            merged.set(key.clone(), change.clone());
+        }
+        merged
+    }
+
+    /// Applies a change to the node's own values. Those that could be a cluster's get `scope`.
+    pub(super) fn change_own(
+        &mut self,
+        wanted: &ConfigChange,
+        scope: Scope,
+        file: &Written,
+    ) -> anyhow::Result<()> {
+        for (key, change) in entries(wanted, scope)? {
+            match change {
+                Some(change) => self.own.set(key, change),
+                None if self.own.take_back(&key) => {}
+                None => bail!("`{key}` has not been changed"),
+            }
+        }
+        // The deletion of one of the cluster's documents must stay.
+        let hiding = self
+            .own
+            .0
+            .clone()
+            .into_iter()
+            .filter(|(key, _)| self.shared.0.contains_key(key));
+        self.own.prune(file);
+        self.own.0.extend(hiding);
+        Ok(())
+    }
+
+    /// Applies a change to the cluster's values.
+    pub(super) fn change_shared(
+        &mut self,
+        wanted: &ConfigChange,
+        scope: Scope,
+        file: &Written,
+    ) -> anyhow::Result<()> {
+        for (key, change) in entries(wanted, scope)? {
+            match change {
+                Some(change) if change.scope == scope => self.shared.set(key, change),
+                Some(_) => {}
+                None if self.shared.take_back(&key)
+                    || self.own.0.keys().any(|own| is_part(own, &key)) => {}
+                None => bail!("`{key}` has not been changed"),
+            }
+        }
+        self.shared.prune(file);
+        Ok(())
+    }
+
+    /// On the node that was asked for a change of the cluster: sets its keys that are about one node, and lets the others take
+    /// the place of inherited values. So the request has the effect here that it had before there was a shared configuration.
+    pub(super) fn give_way(&mut self, wanted: &ConfigChange) -> anyhow::Result<()> {
+        for (key, change) in entries(wanted, Scope::Inherited)? {
+            let Some(change) = change else {
+                self.own.take_back(&key);
+                continue;
+            };
+            let is_hidden =
+                self.own.0.iter().any(|(own, it)| {
+                    *own != key && is_part(&key, own) && it.scope == Scope::Inherited
+                });
+            let mut replaced = self.own.clone();
+            replaced.set(key.clone(), change.clone());
+            self.own.0.retain(|own, it| {
+                it.scope == Scope::Node || *own != key && replaced.0.contains_key(own)
+            });
+            if change.scope == Scope::Node || is_hidden {
+                self.own.set(key, change);
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the node's own values by those of an earlier version.
+    pub(super) fn restore_own(&mut self, mut restored: Changes) {
+        for (key, change) in &mut restored.0 {
+            match self.own.0.get(key) {
+                Some(present) if present.value == change.value => change.scope = present.scope,
+                _ if is_node_key(key) => change.scope = Scope::Node,
+                _ => {}
+            }
+        }
+        self.own = restored;
+    }
+}
+
+/// The keys of a request with their changes; `None` takes a change back.
+fn entries(wanted: &ConfigChange, scope: Scope) -> anyhow::Result<Vec<(String, Option<Change>)>> {
+    if wanted.values.len() > KEYS_MAX {
+        bail!("more than {KEYS_MAX} keys are changed at once");
+    }
+    let entry = |(key, value): (&String, &Option<String>)| {
+        let key = Changes::key(key).ok_or_else(|| anyhow!("`{key}` is no key"))?;
+        if key == FIXED {
+            bail!("`{FIXED}` can't be changed while the broker runs");
+        }
+        let change = value.clone().map(|value| Change {
+            value,
+            by: wanted.by.clone(),
+            at: wanted.at.clone(),
+            scope: if is_node_key(&key) {
+                Scope::Node
+            } else {
+                scope
+            },
+        });
+        Ok((key, change))
+    };
+    wanted.values.iter().map(entry).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_control::values_of;
+
+    use super::*;
+
+    const CLUSTER: Scope = Scope::Cluster(7);
+
+    fn request(pairs: &[(&str, Option<&str>)]) -> ConfigChange {
+        let values = pairs
+            .iter()
+            .map(|(key, value)| ((*key).to_owned(), value.map(str::to_owned)));
+        ConfigChange {
+            values: values.collect(),
+            ..ConfigChange::default()
+        }
+    }
+
+    fn changes(entries: &[(&str, &str, Scope)]) -> Changes {
+        let change = |(key, value, scope): &(&str, &str, Scope)| {
+            let (value, scope, [by, at]) = ((*value).to_owned(), *scope, Default::default());
+            (
+                (*key).to_owned(),
+                Change {
+                    value,
+                    by,
+                    at,
+                    scope,
+                },
+            )
+        };
+        Changes(entries.iter().map(change).collect())
+    }
+
+    #[test]
+    fn a_node_keeps_its_own_values_and_those_that_it_brings_along() {
+        let file = changes(&[
+            ("brought", "1", STANDALONE),
+            ("deleted", "1", CLUSTER),
+            ("released", "1", Scope::Inherited),
+            ("same", "1", STANDALONE),
+        ]);
+        let values = values_of(&changes(&[
+            ("brought", "2", CLUSTER),
+            ("released", "2", CLUSTER),
+            ("same", "1", CLUSTER),
+        ]));
+        let (layers, brought) = Layers::adopt(
+            file,
+            &SharedConfig {
+                lineage: 7,
+                values,
+                change: None,
+            },
+        );
+        let expected = changes(&[
+            ("brought", "1", Scope::Inherited),
+            ("released", "1", Scope::Inherited),
+            ("same", "1", CLUSTER),
+        ]);
+        assert_eq!(
+            (layers.merged(), brought),
+            (expected.clone(), vec!["brought".to_owned()])
+        );
+        assert_eq!(Changes::parse(&expected.to_string()), Some(expected));
+    }
+
+    #[test]
+    fn a_change_of_the_cluster_replaces_inherited_values_of_the_node_that_was_asked() {
+        let own = changes(&[
+            ("a", "1", Scope::Inherited),
+            ("b", "1", Scope::Node),
+            ("c", "1", Scope::Node),
+            ("d", "{x = 1}", Scope::Inherited),
+        ]);
+        let mut layers = Layers::of_node(own, None);
+        let wanted = request(&[
+            ("a", Some("2")),
+            ("b", Some("2")),
+            ("c", None),
+            ("d.x", Some("2")),
+            ("node.weight", Some("2")),
+        ]);
+        layers
+            .change_shared(&wanted, CLUSTER, &Written::default())
+            .unwrap();
+        layers.give_way(&wanted).unwrap();
+        assert_eq!(
+            layers.shared.0.keys().collect::<Vec<_>>(),
+            ["a", "b", "d.x"]
+        );
+        let merged = layers.merged();
+        let values: Vec<_> = merged
+            .0
+            .iter()
+            .map(|(key, change)| format!("{key}={}", change.value))
+            .collect();
+        assert_eq!(
+            values,
+            ["a=2", "b=1", "d={x = 1}", "d.x=2", "node.weight=2"]
+        );
+    }
+
+    #[test]
+    fn what_was_not_changed_or_is_no_key_is_refused() {
+        for (key, value) in [
+            ("log.level", None),
+            (FIXED, Some("x")),
+            ("a[0]", Some("x")),
+            ("", Some("x")),
+        ] {
+            let (mut layers, wanted) = (Layers::default(), request(&[(key, value)]));
+            assert!(
+                layers
+                    .change_own(&wanted, STANDALONE, &Written::default())
+                    .is_err(),
+                "{key}"
+            );
+            assert!(
+                layers
+                    .change_shared(&wanted, CLUSTER, &Written::default())
+                    .is_err(),
+                "{key}"
+            );
+        }
+    }
+}

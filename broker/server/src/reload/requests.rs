@@ -1,0 +1,63 @@
+//! Serving a request about the configuration, and logging what came of it.
+
+use broker_control::{ConfigWish, Control};
+use tracing::{info, warn};
+
+use super::{Reload, Report};
+use crate::service;
+
+fn text(report: anyhow::Result<Report>) -> Result<String, String> {
+    report
+        .map(|report| report.to_string())
+        .map_err(|error| format!("{error:#}"))
+}
+
+impl Reload {
+    /// What has changed, or why nothing has.
+    pub(super) async fn serve(
+        &mut self,
+        wish: ConfigWish,
+        control: &Control,
+    ) -> Result<String, String> {
+        let report = match wish {
+            ConfigWish::Apply(config) => return text(self.apply_shared(&config, control).await),
+            ConfigWish::Change(change) if change.is_trial => {
+                return text(self.try_out(&change).await);
+            }
+            ConfigWish::Plan(config, planned) => {
+                let plan = self.plan(&config).await;
+                return text(plan.map(|(report, values)| {
+                    _ = planned.send(values);
+                    report
+                }));
+            }
+            ConfigWish::Change(change) => self.begin_reload().change_values(&change, control).await,
+            ConfigWish::Read => self.begin_reload().reload(control).await,
+            ConfigWish::Restart(name) => self.begin_reload().restart(&name, control).await,
+        };
+        let outcome = text(report);
+        match &outcome {
+            Ok(report) => {
+                info!(
+                    code = "config_read",
+                    report, "The configuration is read again"
+                );
+                service::ready("Serving clients");
+            }
+            Err(reason) => {
+                warn!(
+                    code = "config_refused",
+                    reason, "The configuration can't be applied; the former one holds"
+                );
+                service::ready(&format!("The configuration can't be applied: {reason}"));
+            }
+        }
+        outcome
+    }
+
+    fn begin_reload(&mut self) -> &mut Self {
+        service::reloading();
+        self.certificates.renew(true);
+        self
+    }
+}

@@ -1,0 +1,77 @@
+//! The cluster's configuration on this node: validating a change to it, and putting a version in force.
+
+use broker_config::Scope;
+use broker_control::{Control, SharedConfig, Values, values_of};
+use tracing::info;
+
+use super::layers::Layers;
+use super::{Reload, Report, changes};
+
+const ALARM: &str = "config_not_shared";
+
+impl Reload {
+    /// What a change of the cluster would do here, and the cluster's values after it.
+    pub(super) async fn plan(&self, config: &SharedConfig) -> anyhow::Result<(Report, Values)> {
+        let former = changes::former(self.former_changes()?.as_deref())?;
+        let (mut layers, _) = Layers::adopt(former.clone(), config);
+        let wanted = config.change.clone().unwrap_or_default();
+        layers.change_shared(&wanted, Scope::Cluster(config.lineage), &self.written)?;
+        layers.give_way(&wanted)?;
+        // This node's own values must not hide a mistake from the validation.
+        let mut unhidden = layers.merged();
+        for (key, change) in layers
+            .shared
+            .0
+            .iter()
+            .filter(|(key, _)| changes::names(&wanted, key))
+        {
+            unhidden.set(key.clone(), change.clone());
+        }
+        if unhidden != layers.merged() {
+            self.try_changes(&former, unhidden, &wanted).await?;
+        }
+        let report = self.try_changes(&former, layers.merged(), &wanted).await?;
+        Ok((report, values_of(&layers.shared)))
+    }
+
+    /// Puts the cluster's values in force, all of them or none.
+    pub(super) async fn apply_shared(
+        &mut self,
+        config: &SharedConfig,
+        control: &Control,
+    ) -> anyhow::Result<Report> {
+        let former = changes::former(self.former_changes()?.as_deref())?;
+        let (mut layers, brought) = Layers::adopt(former.clone(), config);
+        let wanted = config.change.clone().unwrap_or_default();
+        layers.give_way(&wanted)?;
+        let merged = layers.merged();
+        let mut report = Report::default();
+        if merged != former {
+            report = self.put_in_force(merged, &wanted, control).await?;
+            info!(code = "config_applied", %report, "The cluster's configuration has changed");
+        }
+        self.brought.extend(brought);
+        self.note_brought(&layers, control);
+        self.shared = Some(layers.shared);
+        Ok(report)
+    }
+
+    /// Raises an alarm while this node has values that it brought into the cluster.
+    pub(super) fn note_brought(&mut self, layers: &Layers, control: &Control) {
+        self.brought.retain(|key| {
+            layers
+                .own
+                .0
+                .get(key)
+                .is_some_and(|change| change.scope == Scope::Inherited)
+        });
+        let message = self.brought.first().map(|first| {
+            format!(
+                "This node has joined a cluster with another configuration. {} of its values, such as `{first}`, stay in force on it \
+                 alone; they are in changes.json",
+                self.brought.len()
+            )
+        });
+        control.desk().set_alarm(ALARM, message);
+    }
+}
