@@ -56,6 +56,7 @@ mod retained;
 mod router;
 mod rule_engine;
 mod rules;
+mod schema_registry;
 mod scopes;
 mod slow;
 mod subscriptions;

@@ -82,12 +82,26 @@ pub(crate) struct Problem {
     pub(crate) code: ErrorCode,
     /// For people.
     pub(crate) message: String,
+    #[serde(skip)]
+    pub(crate) status: StatusCode,
 }
 
 impl Problem {
     pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         let message = message.into();
-        Self { code, message }
+        Self {
+            code,
+            message,
+            status: code.status(),
+        }
+    }
+
+    /// A schema or a bridge of that name exists. As in EMQX, the status is 400 here.
+    pub(crate) fn name_taken(message: impl Into<String>) -> Self {
+        Self {
+            status: StatusCode::BAD_REQUEST,
+            ..Self::new(ErrorCode::AlreadyExists, message)
+        }
     }
 
     pub(crate) fn bad_request(message: impl Into<String>) -> Self {
@@ -102,7 +116,7 @@ impl Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let (code, status) = (self.code, self.code.status());
+        let (code, status) = (self.code, self.status);
         let mut response = (status, Json(self)).into_response();
         if code == ErrorCode::TooManyRequests {
             let seconds = header::HeaderValue::from_static("10");

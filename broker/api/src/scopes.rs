@@ -75,6 +75,7 @@ const PARTS: &[(&str, Scope)] = &[
     ("/api/v5/rule_events", Scope::DataIntegration),
     ("/api/v5/rule_test", Scope::DataIntegration),
     ("/api/v5/rules", Scope::DataIntegration),
+    ("/api/v5/schema_registry", Scope::DataIntegration),
     ("/api/v5/slow_subscriptions", Scope::Monitoring),
     ("/api/v5/stats", Scope::Monitoring),
     ("/api/v5/statsd", Scope::System),

@@ -60,7 +60,7 @@ pub trait Buffer: Send + Sync {
 pub struct SourceMessage {
     /// The column `payload`.
     pub payload: Bytes,
-    /// The other columns, such as `topic`, `qos`, `key`, `headers` and `offset`.
+    /// The other columns, such as `topic` and `offset`. Rules see those that `shard_rules::EventKind::Source` lists.
     pub columns: Map<String, Value>,
 }
 

@@ -42,6 +42,15 @@ fn a_birth_certificate_replaces_the_previous_one() {
 }
 
 #[test]
+fn a_malformed_birth_certificate_leaves_no_stale_names() {
+    let shard = &mut Shard::new(Registry::default());
+    publish(shard, "g/NBIRTH/n", &named("old"));
+    let result = shard.on_topic("spBv1.0/g/NBIRTH/n", "spb_decode(payload)", b"\x12");
+    assert_eq!(result, "error: spb_decode: the data ends too early");
+    assert_eq!(publish(shard, "g/NDATA/n", DATA), DATA);
+}
+
+#[test]
 fn a_birth_certificate_of_ten_thousand_metrics_fits_the_budget() {
     let mut birth = Vec::new();
     for alias in 128..10_128_u16 {

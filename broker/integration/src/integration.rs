@@ -265,22 +265,20 @@ impl Shared {
 
     fn rule_set(&self, catalog: &Catalog, is_for_shards: bool) -> Arc<RuleSet> {
         let enabled = || catalog.rules.values().filter(|rule| rule.definition.enable);
-        let births = enabled()
-            .any(|rule| rule.rule.uses_sparkplug())
-            .then(|| RuleEntry {
-                id: "$sparkplug".into(),
-                rule: Arc::new(
-                    Rule::compile("$sparkplug", BIRTHS).expect("the statement is valid"),
-                ),
-                mode: RuleMode::Inline(Arc::new([])),
-                counters: Arc::new(RuleCounters::new(1)),
-            });
+        let decoders = || enabled().filter(|rule| rule.rule.uses_sparkplug());
+        let here = decoders().take(1).map(|_| RuleMode::Inline(Arc::new([])));
+        // The worker of a jq rule has aliases of its own, so it gets the births through its queue.
+        let queued = decoders()
+            .filter(|rule| is_for_shards && rule.rule.needs_worker())
+            .map(|rule| self.deferred_mode(rule));
+        let births = here.chain(queued).map(|mode| RuleEntry {
+            id: "$sparkplug".into(),
+            rule: Arc::new(Rule::compile("$sparkplug", BIRTHS).expect("the statement is valid")),
+            mode,
+            counters: Arc::new(RuleCounters::new(1)),
+        });
         let rules = enabled().map(|rule| self.entry(catalog, rule, is_for_shards));
-        let entries = births
-            .into_iter()
-            .chain(rules)
-            .chain(self.trials.samplers())
-            .collect();
+        let entries = births.chain(rules).chain(self.trials.samplers()).collect();
         Arc::new(RuleSet::new(
             entries,
             RuleOptions {
@@ -288,6 +286,10 @@ impl Shared {
                 ..catalog.options.clone()
             },
         ))
+    }
+
+    fn deferred_mode(&self, rule: &ManagedRule) -> RuleMode {
+        RuleMode::Deferred(self.buffer(&deferred_buffer(&rule.id), DEFERRED_BYTES_MAX, true))
     }
 
     fn entry(&self, catalog: &Catalog, rule: &ManagedRule, is_for_shards: bool) -> RuleEntry {
@@ -298,7 +300,7 @@ impl Shared {
             Action::BuiltIn(action) => action.clone(),
         };
         let mode = if is_for_shards && rule.rule.needs_worker() {
-            RuleMode::Deferred(self.buffer(&deferred_buffer(&rule.id), DEFERRED_BYTES_MAX, true))
+            self.deferred_mode(rule)
         } else {
             RuleMode::Inline(rule.actions.iter().map(action).collect())
         };

@@ -8,8 +8,7 @@ use broker_connectors::{Buffer as _, Entry, SourceMessage};
 use broker_control::Alarm;
 use serde_json::Value;
 use shard_engine::{Lineage, RuleEffects, RuleRunner, RuleSet};
-use shard_rules::{Event, EventKind, Message};
-use wire_message::Qos;
+use shard_rules::{Event, EventKind};
 
 use crate::buffer::blocking;
 use crate::integration::Shared;
@@ -89,34 +88,18 @@ impl Input {
                 )
             }
             Self::Source(source, SourceMessage { payload, columns }) => {
-                let column = |name: &str| columns.get(name).unwrap_or(&Value::Null);
-                let qos = [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce].into_iter();
-                let now = now_ns();
-                let message = Message {
-                    id: u128::from(now.cast_unsigned() / 1_000_000) << 80
-                        | u128::from(now.cast_unsigned() % 1_000_000) << 60,
-                    topic: column("topic").as_str().unwrap_or_default(),
+                let topic = columns.get("topic").and_then(Value::as_str);
+                let texts: Vec<_> = columns.values().map(Value::to_string).collect();
+                let named = columns.keys().zip(&texts);
+                let columns: Vec<_> = named.map(|(name, json)| (&**name, &**json)).collect();
+                let now = now_ns().cast_unsigned();
+                let event = Event::Source {
+                    source,
+                    id: u128::from(now / 1_000_000) << 80 | u128::from(now % 1_000_000) << 60,
                     payload,
-                    qos: qos
-                        .into_iter()
-                        .find(|qos| *column("qos") == qos.bits())
-                        .unwrap_or_default(),
-                    retain: *column("retain") == true,
-                    dup: *column("dup") == true,
-                    properties: &[],
-                    expiry_interval_s: None,
-                    received_at_ms: now / 1_000_000,
+                    columns: &columns,
                 };
-                let server = column("server").as_str().unwrap_or_default();
-                act(
-                    &Event::Source {
-                        source,
-                        server,
-                        message: &message,
-                    },
-                    message.topic,
-                    Lineage::root(true),
-                )
+                act(&event, topic.unwrap_or_default(), Lineage::root(true))
             }
         }
     }

@@ -8,7 +8,7 @@
 //! | part | its length as a number, then its bytes |
 //! | value | a tag, then a zigzag number, 8 bytes of a float, a part, or a count and the content |
 //! | output | the version, the original's user properties as a part, a map |
-//! | event | the version, the kind, the columns as a part, the properties as a part, the payload |
+//! | event | the version, the kind, the columns and the user properties as parts, the payload |
 //!
 //! The kind is its position in [`EventKind::ALL`]. Each column is its name and its value, both as
 //! parts. The payload of a message is not among them.
@@ -16,7 +16,7 @@
 use crate::buffer::Buffer;
 use crate::context::Context;
 use crate::error::Result;
-use crate::input::{Column, Forwarded, forwarded, read};
+use crate::input::{Column, read, user_properties};
 use crate::limits::VALUE_DEPTH_MAX;
 use crate::value::Entry;
 use crate::{EvalError, EventKind, Value};
@@ -38,20 +38,9 @@ const MALFORMED: EvalError = EvalError::invalid("restore", "the encoded data is 
 type Bytes<'c, 'a> = Buffer<'c, 'a, u8>;
 
 pub(crate) fn encode_output<'a>(cx: &Context<'a>, value: &Value<'_>) -> Result<&'a [u8]> {
-    let mut properties = Buffer::new(cx);
-    for (property, key, value) in forwarded(cx.event.properties()) {
-        if property == Forwarded::User {
-            properties.push(property as u8)?;
-            for text in [key, value] {
-                let length = u16::try_from(text.len()).expect("it was read with this prefix");
-                properties.extend(&length.to_be_bytes())?;
-                properties.extend(text)?;
-            }
-        }
-    }
     let mut out = Buffer::new(cx);
     out.push(VERSION)?;
-    write_part(&mut out, properties.finish())?;
+    write_part(&mut out, user_properties(cx)?)?;
     write_value(&mut out, value, 0)?;
     Ok(out.finish())
 }
@@ -89,7 +78,7 @@ pub(crate) fn encode_event<'a>(cx: &Context<'a>) -> Result<&'a [u8]> {
     let mut out = Buffer::new(cx);
     out.extend(&[VERSION, kind as u8])?;
     write_part(&mut out, columns.finish())?;
-    write_part(&mut out, cx.event.properties())?;
+    write_part(&mut out, user_properties(cx)?)?;
     out.extend(payload.unwrap_or_default())?;
     Ok(out.finish())
 }

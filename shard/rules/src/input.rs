@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 pub(crate) use column::Column;
 pub use event::{Alarm, Client, Connection, Delivery, Event, Message};
 pub use kind::{EventKind, EventSet};
-pub(crate) use properties::{Forwarded, forwarded};
+pub(crate) use properties::{Forwarded, forwarded, user_properties};
 pub(crate) use read::read;
 pub(crate) use sample::with_properties;
 

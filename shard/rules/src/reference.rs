@@ -87,6 +87,10 @@ fn write_page(f: &mut Formatter<'_>, formats: &dyn Formats) -> Result {
         let columns: Vec<_> = kind.column_names().collect();
         writeln!(f, "| {from} | `{}` |", columns.join("`, `"))?;
     }
+    writeln!(
+        f,
+        "\nA source has only the columns of its type; the others are undefined."
+    )?;
     writeln!(f, "\n## Limits\n\n| Limit | Value |\n| --- | --- |")?;
     for (what, limit) in LIMITS {
         writeln!(f, "| {what} | {limit} |")?;

@@ -6,7 +6,7 @@ use wire_message::{Qos, TopicRef, check_text};
 use crate::buffer::Buffer;
 use crate::error::Result;
 use crate::functions::boolean;
-use crate::input::{Forwarded, forwarded};
+use crate::input::{Forwarded, forwarded, user_properties};
 use crate::path::Cursor;
 use crate::suggest::{hint, nearest};
 use crate::template::text_of;
@@ -180,8 +180,7 @@ impl Republish {
             write_property(out, Forwarded::User, &[key, text_of(output, value)?])
         };
         let Some(template) = &self.user_properties else {
-            return forwarded(cx.event.properties())
-                .filter(|(property, ..)| *property == Forwarded::User)
+            return forwarded(user_properties(cx)?)
                 .try_for_each(|(_, key, value)| write(key, value.into()));
         };
         let problem = "expected a map, or an array of maps with `key` and `value`";

@@ -88,15 +88,42 @@ fn wildcards_match_the_current_names_of_events() {
 #[test]
 fn each_event_fills_exactly_the_columns_that_it_lists() {
     for &kind in EventKind::ALL {
+        // The sample source is MQTT, which has none of the columns of Kafka and Redis.
         let all = columns(&Event::Simulated {
             kind,
-            columns: b"{}",
+            columns: br#"{"key": "", "value": "", "partition": 0, "offset": 0, "ts": 0,
+                "ts_type": "", "stream": "", "entry_id": "", "fields": {}}"#,
         });
         let mut names: Vec<_> = all.as_object().unwrap().keys().collect();
         names.sort();
         assert_eq!(names, kind.column_names().collect::<Vec<_>>(), "{kind:?}");
         assert!(kind == EventKind::Source || all["event"] == kind.name());
     }
+}
+
+#[test]
+fn a_source_has_the_columns_of_its_type() {
+    let source = |source, columns| Event::Source {
+        source,
+        id: 1,
+        payload: b"\xff",
+        columns,
+    };
+    let expected = json!({
+        "event": "$bridges/redis:r", "node": "skein@127.0.0.1", "metadata": {"rule_id": "r1"},
+        "timestamp": 1_704_067_200_000_i64, "message_received_at": 1_704_067_200_000_i64,
+        "id": format!("{:032}", 1), "payload": "\u{fffd}", "fields": {"a": "1"},
+    });
+    assert_eq!(
+        columns(&source("redis:r", &[("fields", r#"{"a":"1"}"#)])),
+        expected
+    );
+    let value = |given| {
+        let sql = "SELECT bin2hexstr(value) AS v FROM '$bridges/kafka_consumer:k'";
+        on_event(sql, &source("kafka_consumer:k", given)).unwrap()
+    };
+    assert_eq!(value(&[]), r#"{"v":"FF"}"#);
+    assert_eq!(value(&[("value", r#""a""#)]), r#"{"v":"61"}"#);
 }
 
 #[test]

@@ -233,15 +233,20 @@ impl KafkaSource {
             ("partition", record.partition().into()),
             ("offset", record.offset().into()),
             ("key", encode(record.key(), self.key_encoding_mode)),
-            ("value", encode(record.payload(), self.value_encoding_mode)),
             ("ts", record.timestamp().to_millis().into()),
             ("ts_type", time_type.into()),
         ];
+        // Without this column, rules see the binary payload as `value`.
+        let is_payload =
+            record.payload().is_some() && matches!(self.value_encoding_mode, Encoding::None);
+        let value =
+            (!is_payload).then(|| ("value", encode(record.payload(), self.value_encoding_mode)));
         SourceMessage {
             payload: Bytes::copy_from_slice(record.payload().unwrap_or_default()),
             columns: columns
-                .map(|(key, it)| (key.to_owned(), it))
                 .into_iter()
+                .chain(value)
+                .map(|(key, it)| (key.to_owned(), it))
                 .collect(),
         }
     }

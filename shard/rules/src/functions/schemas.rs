@@ -38,7 +38,7 @@ const FUNCTIONS: &[Function] = &[
         "Decodes a Sparkplug B payload, and adds the names of aliased metrics. `bytes_value` is \
          Base64.",
         "spb_decode(hexstr2bin('12050A017450291807'))",
-        |call| sparkplug::decoded(call, decode(call, built_in(call)?, 0)?, true),
+        |call| sparkplug::decoded(call, || decode(call, built_in(call)?, 0), true),
     ),
     function(
         "spb_encode(value[, message])",
@@ -50,7 +50,7 @@ const FUNCTIONS: &[Function] = &[
         "sparkplug_decode(bytes[, message])",
         "Like `spb_decode`, but `bytes_value` is binary.",
         "sparkplug_decode(hexstr2bin('1807'))",
-        |call| sparkplug::decoded(call, decode(call, built_in(call)?, 0)?, false),
+        |call| sparkplug::decoded(call, || decode(call, built_in(call)?, 0), false),
     ),
     function(
         "sparkplug_encode(value[, message])",

@@ -14,17 +14,24 @@ use crate::{EvalError, EventKind, Value};
 /// Steps for storing one alias.
 const ALIAS_COST: usize = 4;
 
-/// Completes a decoded `payload`. A birth certificate's aliases are remembered.
-pub(super) fn decoded<'a>(call: &Call<'a>, payload: Value<'a>, base64: bool) -> Result<Value<'a>> {
+/// The completed result of `decode`. A birth certificate's aliases are remembered.
+pub(super) fn decoded<'a>(
+    call: &Call<'a>,
+    decode: impl FnOnce() -> Result<Value<'a>>,
+    base64: bool,
+) -> Result<Value<'a>> {
     let cx = call.cx;
     let mut aliases = cx.aliases.borrow_mut();
-    let names = match sender(call)? {
-        Some((b"NDATA" | b"DDATA", owner)) => aliases.names(owner),
+    let (payload, names) = match sender(call)? {
+        Some((b"NDATA" | b"DDATA", owner)) => (decode()?, aliases.names(owner)),
         Some((b"NBIRTH" | b"DBIRTH", owner)) if !call.has(1) || call.bytes(1)? == b"Payload" => {
+            // If this one cannot be decoded, the previous one would give wrong names.
+            aliases.replace(owner, Names::new());
+            let payload = decode()?;
             aliases.replace(owner, declared(call, payload)?);
-            None
+            (payload, None)
         }
-        _ => None,
+        _ => (decode()?, None),
     };
     update(call, payload, "metrics", |metrics| {
         each(call, metrics, |mut metric| {

@@ -40,7 +40,7 @@ impl EventKind {
         format!("SELECT * FROM \"{from}\"")
     }
 
-    /// A JSON object with a sample value for each column but `metadata`.
+    /// A JSON object with a sample value for each column but `metadata`. The source is MQTT.
     #[must_use]
     #[expect(clippy::missing_panics_doc, reason = "the samples are constants")]
     pub fn sample_json(self) -> String {

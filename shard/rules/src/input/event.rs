@@ -192,10 +192,14 @@ pub enum Event<'a> {
     /// [`EventKind::AlarmDeactivated`]
     AlarmDeactivated(&'a Alarm<'a>),
     /// [`EventKind::Source`]; `source` is `<type>:<name>`.
+    ///
+    /// `columns` has the names and the JSON text of those columns that this type of source has.
+    /// For Kafka, `value` defaults to the payload.
     Source {
         source: &'a str,
-        server: &'a str,
-        message: &'a Message<'a>,
+        id: u128,
+        payload: &'a [u8],
+        columns: &'a [(&'a str, &'a str)],
     },
     /// An event for testing a rule. `columns` is a JSON object; what it lacks gets sample values.
     Simulated { kind: EventKind, columns: &'a [u8] },
@@ -238,12 +242,13 @@ impl<'a> Event<'a> {
                 let payload = Record::split(columns)?.payload;
                 (!payload.is_empty()).then_some(payload)
             }
+            Self::Source { payload, .. } => Some(payload),
             _ => self.message().map(|message| message.payload),
         }
     }
 
     /// The encoded properties of its message.
-    pub(crate) fn properties(&self) -> &'a [u8] {
+    pub(super) fn properties(&self) -> &'a [u8] {
         let properties = match *self {
             Self::Recorded { columns } => Record::split(columns).map(|record| record.properties),
             _ => self.message().map(|message| message.properties),
@@ -256,8 +261,7 @@ impl<'a> Event<'a> {
             Self::Publish { message, .. }
             | Self::Dropped { message, .. }
             | Self::ValidationFailed { message, .. }
-            | Self::TransformationFailed { message, .. }
-            | Self::Source { message, .. } => Some(message),
+            | Self::TransformationFailed { message, .. } => Some(message),
             _ => self.delivery().map(|delivery| delivery.message),
         }
     }

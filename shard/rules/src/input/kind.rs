@@ -131,7 +131,12 @@ kinds! {
         ["$events/sys/alarm_deactivated"],
         ALARM.with(&[C::DeactivatedAt]);
     /// A source received a message from another system.
-    Source = "source", [], CONTENT.with(&[C::Retain, C::Dup, C::Server, C::MessageReceivedAt]);
+    Source = "source", [], CONTENT
+        .with(&[C::Retain, C::Dup, C::Server, C::MessageReceivedAt])
+        // Kafka
+        .with(&[C::Key, C::Value, C::Partition, C::Offset, C::Ts, C::TsType])
+        // Redis
+        .with(&[C::Stream, C::EntryId, C::Fields]);
 }
 
 impl EventKind {

@@ -4,7 +4,7 @@ use core::num::NonZero;
 
 use wire_mqtt::{ConnectProperties, DisconnectProperties, ReasonProperties, SubscribeProperties};
 
-use super::Message;
+use super::{Column, Event, Message, read};
 use crate::Value;
 use crate::buffer::Buffer;
 use crate::context::Context;
@@ -60,6 +60,37 @@ pub(crate) fn forwarded(mut rest: &[u8]) -> impl Iterator<Item = (Forwarded, &[u
         };
         Some((property, key, value))
     })
+}
+
+/// The user properties of the event's message, encoded as in a message.
+pub(crate) fn user_properties<'a>(cx: &Context<'a>) -> Result<&'a [u8]> {
+    let mut out = Buffer::new(cx);
+    let mut write = |key: &[u8], value: &[u8]| {
+        if let (Ok(first), Ok(second)) = (u16::try_from(key.len()), u16::try_from(value.len())) {
+            out.push(Forwarded::User as u8)?;
+            for part in [&first.to_be_bytes(), key, &second.to_be_bytes(), value] {
+                out.extend(part)?;
+            }
+        }
+        cx.step(1)
+    };
+    for (property, key, value) in forwarded(cx.event.properties()) {
+        if property == Forwarded::User {
+            write(key, value)?;
+        }
+    }
+    if matches!(cx.event, Event::Source { .. })
+        && let Value::Array(pairs) = read(cx, Column::PubProps)?.member(b"User-Property-Pairs")
+    {
+        for pair in pairs {
+            if let (Value::String(key), Value::String(value)) =
+                (pair.member(b"key"), pair.member(b"value"))
+            {
+                write(key, value)?;
+            }
+        }
+    }
+    Ok(out.finish())
 }
 
 pub(super) fn publish<'a>(cx: &Context<'a>, message: &Message<'a>) -> Result<Value<'a>> {

@@ -36,6 +36,22 @@ fn of_event<'a>(cx: &Context<'a>, event: &Event<'a>, column: Column) -> Result<V
         (C::Metadata, _) => cx.map([("rule_id", cx.rule_id.into())])?,
         (C::Timestamp | C::DisconnectedAt, _) => (now_ns / 1_000_000).into(),
         (C::DeactivatedAt, _) => (now_ns / 1000).into(),
+        (
+            _,
+            Event::Source {
+                source,
+                id,
+                payload,
+                columns,
+            },
+        ) => match (column, columns.iter().find(|one| one.0 == column.name())) {
+            (C::Id, _) => cx.format(format_args!("{id:032X}"))?,
+            (C::Payload, _) => payload.into(),
+            (_, Some((_, json))) => cx.parse_json(json.as_bytes())?,
+            (C::Value, None) if source.starts_with("kafka") => payload.into(),
+            (C::MessageReceivedAt, None) => (now_ns / 1_000_000).into(),
+            _ => Value::Undefined,
+        },
         (C::Clientid, _) => event.client().map(|client| client.id).into(),
         (C::Username, _) => event.client().and_then(|client| client.username).into(),
         (C::Peername, _) => address(cx, event.client().and_then(|client| client.peer), true)?,
@@ -100,7 +116,6 @@ const fn text<'a>(event: &Event<'a>, column: Column) -> Option<&'a str> {
         (C::Result, Event::Authorization { result, .. }) => result,
         (C::Validation, Event::ValidationFailed { validation, .. }) => validation,
         (C::Transformation, Event::TransformationFailed { transformation, .. }) => transformation,
-        (C::Server, Event::Source { server, .. }) => server,
         _ => return None,
     })
 }
@@ -111,14 +126,12 @@ fn of_message<'a>(cx: &Context<'a>, message: &Message<'a>, column: Column) -> Re
         C::Topic => message.topic.into(),
         C::Qos => message.qos.bits().into(),
         C::Id => cx.format(format_args!("{:032X}", message.id))?,
-        C::Retain => message.retain.into(),
-        C::Dup => message.dup.into(),
         C::Flags => cx.map([
             ("dup", message.dup.into()),
             ("retain", message.retain.into()),
         ])?,
         C::PubProps => properties::publish(cx, message)?,
-        C::PublishReceivedAt | C::MessageReceivedAt => message.received_at_ms.into(),
+        C::PublishReceivedAt => message.received_at_ms.into(),
         _ => Value::Undefined,
     })
 }

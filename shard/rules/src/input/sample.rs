@@ -148,8 +148,17 @@ pub(super) const fn sample(kind: EventKind) -> Event<'static> {
         EventKind::AlarmDeactivated => Event::AlarmDeactivated(&ALARM),
         EventKind::Source => Event::Source {
             source: "mqtt:cloud",
-            server: "192.0.2.2:1883",
-            message,
+            id: MESSAGE.id,
+            payload: MESSAGE.payload,
+            columns: &[
+                ("topic", r#""t/a""#),
+                ("qos", "1"),
+                ("retain", "false"),
+                ("dup", "false"),
+                ("pub_props", r#"{"User-Property":{}}"#),
+                ("server", r#""192.0.2.2:1883""#),
+                ("message_received_at", "1704067200000"),
+            ],
         },
     }
 }

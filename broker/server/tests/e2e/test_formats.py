@@ -1,0 +1,229 @@
+"""Payload formats in rules, against independent encoders: Protobuf, Avro, JSON Schema, Sparkplug B and jq."""
+
+import io
+import json
+import os
+import re
+import signal
+import subprocess
+from pathlib import Path
+
+import fastavro
+import pytest
+from google.protobuf import descriptor_pb2, message_factory
+
+import transports
+from broker import until
+from test_api import api
+
+pytestmark = pytest.mark.skein
+
+PROTO = 'syntax = "proto3"; message Reading { string name = 1; sint32 t = 2; repeated double list = 3; }'
+AVRO = {
+    "type": "record",
+    "name": "Reading",
+    "fields": [
+        {"name": "name", "type": ["null", "string"]},
+        {"name": "t", "type": "long"},
+        {"name": "list", "type": {"type": "array", "items": "double"}},
+    ],
+}
+READING = {"name": "böiler", "t": -41, "list": [0.5, 2.0]}
+
+
+def protobuf_classes(**messages):
+    """Classes for messages whose fields are (name, number, type); a name that ends in `*` is repeated."""
+    file = descriptor_pb2.FileDescriptorProto(name="test.proto")
+    for message, fields in messages.items():
+        declared = file.message_type.add(name=message).field
+        for name, number, kind in fields:
+            label = "LABEL_REPEATED" if name.endswith("*") else "LABEL_OPTIONAL"
+            kind = {"type_name": kind} if kind in messages else {"type": f"TYPE_{kind.upper()}"}
+            declared.add(name=name.rstrip("*"), number=number, label=label, **kind)
+    return message_factory.GetMessages([file])
+
+
+CLASSES = protobuf_classes(
+    Reading=[("name", 1, "string"), ("t", 2, "sint32"), ("list*", 3, "double")],
+    Metric=[("name", 1, "string"), ("alias", 2, "uint64"), ("float_value", 12, "float")],
+    Payload=[("metrics*", 2, "Metric")],
+)
+
+
+def avro_bytes(value):
+    out = io.BytesIO()
+    fastavro.schemaless_writer(out, AVRO, value)
+    return out.getvalue()
+
+
+def sparkplug(*metrics):
+    return CLASSES["Payload"](metrics=metrics).SerializeToString()
+
+
+def rule(sql, payload="${v}"):
+    return {"sql": sql, "actions": [{"function": "republish", "args": {"topic": "out", "qos": 1, "payload": payload}}]}
+
+
+def create(broker, path, body):
+    status, answer = api(broker, "POST", path, body)
+    assert status == 200, answer
+
+
+def watcher(broker):
+    client = broker.client()
+    client.subscribe(("out", 1))
+    return client
+
+
+def guide_blocks(language):
+    page = (transports.ROOT / "broker/docs/guide/schemas.md").read_text()
+    return re.findall(rf"^```{language}\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
+
+
+def children(broker):
+    lists = Path(f"/proc/{broker.process.pid}/task").glob("*/children")
+    return [int(pid) for path in lists for pid in path.read_text().split()]
+
+
+def state(pid):
+    """The states of the threads of a process, or nothing if it has ended."""
+    try:
+        return {path.read_text().rsplit(") ", 1)[1][0] for path in Path(f"/proc/{pid}/task").glob("*/stat")} - {"Z"}
+    except OSError:
+        return set()
+
+
+def test_protobuf_and_avro_are_translated_into_each_other(broker):
+    create(broker, "/schema_registry", {"name": "p", "type": "protobuf", "source": PROTO})
+    create(broker, "/schema_registry", {"name": "a", "type": "avro", "source": json.dumps(AVRO)})
+    to_avro = "SELECT schema_encode('a', schema_decode('p', payload, 'Reading')) AS v FROM 'p'"
+    to_protobuf = "SELECT schema_encode('p', schema_decode('a', payload), 'Reading') AS v FROM 'a'"
+    create(broker, "/rules", {"id": "p"} | rule(to_avro))
+    create(broker, "/rules", {"id": "a"} | rule(to_protobuf))
+    out, device, reading = watcher(broker), broker.client(), CLASSES["Reading"](**READING)
+    device.publish("p", b"\x0a\x7f", 1)
+    device.publish("p", reading.SerializeToString(), 1)
+    assert fastavro.schemaless_reader(io.BytesIO(out.message().payload), AVRO) == READING
+    device.publish("a", avro_bytes(READING), 1)
+    assert CLASSES["Reading"].FromString(out.message().payload) == reading
+    metrics = api(broker, "GET", "/rules/p/metrics")[1]["metrics"]
+    assert (metrics["passed"], metrics["failed.exception"]) == (1, 1)
+
+
+def test_a_schema_changes_for_the_next_message_and_outlasts_a_crash(broker):
+    def schema(maximum):
+        return {"type": "json", "source": json.dumps({"maximum": maximum}), "description": "Temperature"}
+
+    def accepted():
+        out = watcher(broker)
+        broker.client().publish("in", "50", 1)
+        return json.loads(out.message().payload)
+
+    create(broker, "/schema_registry", {"name": "t"} | schema(40))
+    create(broker, "/rules", {"id": "check"} | rule("SELECT schema_check('t', payload) AS v FROM 'in'"))
+    assert not accepted()
+    assert api(broker, "PUT", "/schema_registry/t", schema(60)) == (200, {"name": "t"} | schema(60))
+    assert accepted()
+    broker.kill()
+    broker.start()
+    assert api(broker, "GET", "/schema_registry") == (200, [{"name": "t"} | schema(60)])
+    assert accepted()
+
+    status, error = api(broker, "DELETE", "/schema_registry/t")
+    assert status == 400 and "`check`" in error["message"]
+    assert api(broker, "DELETE", "/rules/check") == (200, None)
+    assert api(broker, "DELETE", "/schema_registry/t") == (200, None)
+    for method, body in [("GET", None), ("PUT", schema(1)), ("DELETE", None)]:
+        assert api(broker, method, "/schema_registry/t", body)[0] == 404
+
+
+def test_a_bad_schema_is_refused_with_the_cause(broker):
+    good = {"name": "s", "type": "protobuf", "source": PROTO, "description": ""}
+    create(broker, "/schema_registry", good)
+    status, error = api(broker, "POST", "/schema_registry", good)
+    assert (status, error["code"]) == (400, "ALREADY_EXISTS")
+    for method, path, change, cause in [
+        ("POST", "", {"name": "a.b"}, "letters, digits"),
+        ("POST", "", {"name": "n", "type": "xml"}, "xml"),
+        ("POST", "", {"name": "n", "type": "avro"}, "not JSON"),
+        ("PUT", "/s", {"source": "message {}"}, "source:1:9"),
+    ]:
+        status, error = api(broker, method, "/schema_registry" + path, good | change)
+        assert status == 400 and cause in error["message"], error
+    assert api(broker, "GET", "/schema_registry/s") == (200, good)
+
+
+def test_a_bad_schema_in_the_file_is_reported_by_the_check(idle):
+    idle.text = 'schema_registry.schemas.s { type = avro, source = "{" }'
+    checked = idle.cli("config", "check", "--config", str(idle.config_file()))
+    assert checked.returncode == 1
+    assert re.search(r"schema_registry\.schemas\.s.*not JSON", checked.stdout + checked.stderr)
+
+
+def test_the_configuration_in_the_guide_works_as_pasted(start):
+    broker = start(text=guide_blocks("hocon")[0])
+    out = broker.client()
+    out.subscribe(("json", 1))
+    command = guide_blocks("sh")[0].splitlines()[-1]
+    subprocess.run(f"{command} -p {broker.port}", shell=True, check=True, timeout=20)
+    assert out.message().payload.decode() == guide_blocks("json")[0].strip()
+
+
+@pytest.mark.config({"node.shards": 2})
+@pytest.mark.parametrize("uses_jq", [False, True])
+def test_sparkplug_aliases_are_resolved_without_a_rule_for_births(broker, uses_jq):
+    sql = guide_blocks("sql")[0]
+    if uses_jq:
+        sql = sql.replace("data.metrics", "jq('.metrics[]', data)")
+    create(broker, "/rules", {"id": "s"} | rule(sql, "${name}=${value}"))
+    out, nodes = watcher(broker), [broker.client(f"node-{n}") for n in range(6)]
+    for n, node in enumerate(nodes):
+        node.publish(f"spBv1.0/g/NBIRTH/{n}", sparkplug({"name": f"load-{n}", "alias": 1}), 1)
+        node.publish(f"spBv1.0/g/DBIRTH/{n}/d", sparkplug({"name": f"speed-{n}", "alias": 2}), 1)
+    for n, node in enumerate(nodes):
+        node.publish(f"spBv1.0/g/NDATA/{n}", sparkplug({"alias": 1, "float_value": 0.5}), 1)
+        node.publish(f"spBv1.0/g/DDATA/{n}/d", sparkplug({"alias": 2, "float_value": 1.5}), 1)
+        assert out.payloads(2) == [f"load-{n}=0.5".encode(), f"speed-{n}=1.5".encode()]
+
+
+def test_jq_reshapes_a_payload_and_a_bad_program_is_refused(broker):
+    create(broker, "/rules", {"id": "mean"} | rule(guide_blocks("sql")[1], "${summary}"))
+    out = watcher(broker)
+    broker.client().publish("batch/1", '[{"t": 1}, {"t": 2}]', 1)
+    assert out.message().payload == b'{"mean":1.5}'
+    status, error = api(broker, "POST", "/rules", {"id": "bad"} | rule("SELECT jq('nothing', 1) AS v FROM 't'"))
+    assert status == 400 and "line 1, column 8: jq: undefined filter `nothing`" in error["message"]
+
+
+@pytest.mark.config({"rule_engine.jq_function_default_timeout": "200ms"})
+def test_a_jq_program_without_an_end_fails_alone(broker):
+    def tested(program, timeout=""):
+        sql = f"SELECT jq('{program}', payload{timeout}) AS v FROM 't'"
+        context = {"event_type": "message_publish", "topic": "t", "payload": "1"}
+        return json.dumps(api(broker, "POST", "/rule_test", {"sql": sql, "context": context})[1])
+
+    assert "time limit of 200 ms" in tested("last(repeat(1))")
+    assert "the process ended" in tested('"x" * 400000000 | length', ", 60000")
+    assert "the process ended" in tested("def f: 1 + f; f", ", 60000")
+    assert tested('"x" * 20000000 | utf8bytelength', ", 60000") == '{"v": [20000000]}'
+
+    create(broker, "/rules", {"id": "jq"} | rule("SELECT jq(payload, 1, 1000) AS v FROM 'in'"))
+    out, device = watcher(broker), broker.client()
+    device.publish("in", "last(repeat(1))", 1)
+    device.publish("in", "env", 1)
+    assert out.message().payload == b"[{}]"
+    for pid in children(broker):
+        os.kill(pid, signal.SIGKILL)
+        until(lambda pid=pid: not state(pid), "the process ends")
+    device.publish("in", ". + 1", 1)
+    assert out.message().payload == b"[2]"
+
+
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM])
+def test_a_running_jq_program_ends_with_the_broker(broker, number):
+    create(broker, "/rules", {"id": "jq"} | rule("SELECT jq('last(repeat(1))', 1, 60000) AS v FROM 'in'"))
+    broker.client().publish("in", "", 1)
+    busy = until(lambda: [pid for pid in children(broker) if "R" in state(pid)], "the program runs")
+    broker.terminate(number)
+    until(lambda: not any(state(pid) for pid in busy), "the process ends")
+    broker.start()
