@@ -28,6 +28,7 @@ mod archives;
 mod arrivals;
 mod audit;
 mod bans;
+mod bridges;
 mod clients;
 mod cluster;
 mod configs;

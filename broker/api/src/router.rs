@@ -91,6 +91,7 @@ fn described() -> OpenApiRouter<Desk> {
         .merge(configs::history::routes())
         .merge(crate::rule_engine::routes())
         .merge(crate::schema_registry::routes())
+        .merge(crate::bridges::routes())
         .routes(routes!(nodes::list_nodes))
         .routes(routes!(nodes::show_node))
         .routes(routes!(nodes::show_cluster))

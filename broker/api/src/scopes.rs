@@ -47,6 +47,8 @@ const COMMON: &[&str] = &[
 
 /// What belongs to which part, with all that is below it.
 const PARTS: &[(&str, Scope)] = &[
+    ("/api/v5/actions", Scope::DataIntegration),
+    ("/api/v5/actions_probe", Scope::DataIntegration),
     ("/api/v5/alarms", Scope::Monitoring),
     ("/api/v5/audit", Scope::Audit),
     ("/api/v5/authentication", Scope::AccessControl),
@@ -57,6 +59,9 @@ const PARTS: &[(&str, Scope)] = &[
     ("/api/v5/cluster", Scope::ClusterOperations),
     ("/api/v5/config", Scope::System),
     ("/api/v5/configs", Scope::System),
+    ("/api/v5/connector_schemas", Scope::DataIntegration),
+    ("/api/v5/connectors", Scope::DataIntegration),
+    ("/api/v5/connectors_probe", Scope::DataIntegration),
     ("/api/v5/data", Scope::System),
     ("/api/v5/listeners", Scope::System),
     ("/api/v5/listeners_status", Scope::System),
@@ -77,6 +82,8 @@ const PARTS: &[(&str, Scope)] = &[
     ("/api/v5/rules", Scope::DataIntegration),
     ("/api/v5/schema_registry", Scope::DataIntegration),
     ("/api/v5/slow_subscriptions", Scope::Monitoring),
+    ("/api/v5/sources", Scope::DataIntegration),
+    ("/api/v5/sources_probe", Scope::DataIntegration),
     ("/api/v5/stats", Scope::Monitoring),
     ("/api/v5/statsd", Scope::System),
     ("/api/v5/store", Scope::System),

@@ -3,6 +3,7 @@
 mod backup;
 mod config;
 mod dashboard;
+mod bridges;
 mod operate;
 mod rule_engine;
 mod rules;
@@ -19,6 +20,7 @@ use clap_complete::Shell;
 pub use backup::BackupCommand;
 pub use config::ConfigCommand;
 pub use dashboard::DashboardCommand;
+pub use bridges::{BridgeCommand, BridgeFile, BridgeId, BridgesCommand};
 pub use operate::{
     OperateCommand, TopArguments, TopicsArguments, TopicsCommand, TraceArguments, TraceCommand,
     TracePayload,
@@ -50,6 +52,9 @@ pub enum Command {
     /// Say who may not connect to a running broker
     #[command(subcommand)]
     Bans(BansCommand),
+    /// Manage data bridges.
+    #[command(flatten)]
+    Bridges(BridgesCommand),
     /// Ask a running broker for its clients, or end one's session
     #[command(subcommand)]
     Clients(ClientsCommand),

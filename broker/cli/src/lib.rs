@@ -5,6 +5,7 @@
 //! Some of them ask a running broker (`broker.rs`). Nothing here reads the environment or a clock.
 
 mod bans;
+mod bridges;
 mod broker;
 mod cli;
 mod clients;
@@ -33,6 +34,7 @@ mod watch;
 
 pub use bans::bans;
 pub use cli::DashboardCommand;
+pub use bridges::bridges;
 pub use cli::{
     BackupCommand, BanKind, BansCommand, BrokerArguments, Cli, ClientState, ClientsCommand,
     ClusterCommand, Command, ConfigCommand, DataCommand, DataFolder, DescribeCommand,
@@ -41,6 +43,7 @@ pub use cli::{
     RunArguments, SubscriptionsCommand, TopArguments, TopicsArguments, TopicsCommand,
     TraceArguments, TraceCommand, TracePayload, UsersCommand, WatchArguments,
 };
+pub use cli::{BridgeCommand, BridgeFile, BridgeId, BridgesCommand};
 pub use cli::{NewRule, RuleEngineCommand, RuleSample};
 pub use clients::{clients, subscriptions};
 pub use cluster::cluster;

@@ -110,6 +110,12 @@ impl Integration {
         reports::start(shared, &desk);
         let catalogs = shared.catalog.subscribe();
         desk.add_metrics(Box::new(move || metrics::families(&catalogs.borrow())));
+        // The desk must not keep alive what owns it.
+        let weak = Arc::downgrade(shared);
+        let families = |shared: Arc<Shared>| crate::bridge_metrics::families(&shared.bridges);
+        desk.add_metrics(Box::new(move || {
+            weak.upgrade().map(families).unwrap_or_default()
+        }));
         _ = shared.desk.set(desk);
         shared.run(&self.catalog()).await;
     }

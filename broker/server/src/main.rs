@@ -71,6 +71,9 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
             return run::run(&arguments);
         }
         Command::Bans(command) => broker_cli::bans(&command, environment(), out, errors),
+        Command::Bridges(command) => {
+            broker_cli::bridges(&command, environment(), &mut out, &mut complaints)
+        }
         Command::Clients(command) => broker_cli::clients(&command, environment(), out, errors),
         Command::Cluster(command) => {
             broker_cli::cluster(&command, chance()?, environment(), out, errors)

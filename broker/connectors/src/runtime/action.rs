@@ -40,6 +40,7 @@ pub(super) struct Problems {
     /// Why each lane retries; `None` is the reader of the buffer.
     retrying: BTreeMap<Option<usize>, String>,
     logged: Option<Instant>,
+    last_failure: String,
 }
 
 impl Producer {
@@ -78,9 +79,16 @@ impl Producer {
         };
     }
 
-    /// Logs why an entry failed, unless another was logged recently.
+    /// Why the last entry failed that did.
+    pub(super) fn last_failure(&self) -> String {
+        lock(&self.problems).last_failure.clone()
+    }
+
+    /// Records why an entry failed, and logs it unless another was logged recently.
     pub(super) fn log_failure(&self, reason: &str) {
-        let logged = &mut lock(&self.problems).logged;
+        let mut problems = lock(&self.problems);
+        problems.last_failure = shortened(reason);
+        let logged = &mut problems.logged;
         if logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             *logged = Some(Instant::now());
             let (action, reason) = (&self.plan.header.id, shortened(reason));

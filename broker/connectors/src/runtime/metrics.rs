@@ -3,6 +3,7 @@
 use std::sync::Mutex;
 
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::lock;
 
@@ -10,7 +11,8 @@ use super::lock;
 ///
 /// For an action, `matched` plus the backlog at the start is the sum of `success`, `failed`,
 /// `dropped`, `queuing` and `inflight`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, ToSchema)]
+#[schema(as = BridgeCounts)]
 pub struct Metrics {
     /// Outputs that rules gave to the action.
     pub matched: u64,

@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
+use utoipa::ToSchema;
 
 use super::action::Producer;
 use super::connector::Line;
@@ -21,7 +22,8 @@ use crate::plan::{ActionPlan, ConnectorPlan, Header, SourcePlan};
 use crate::{Depth, Host, Role};
 
 /// Whether a connector, an action or a source works.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = BridgeStatus)]
 #[serde(rename_all = "snake_case")]
 pub enum Status {
     /// The first attempt has no result yet.
@@ -48,6 +50,8 @@ pub struct Report {
     pub status: Status,
     /// Why it is disconnected, with the server's message; otherwise empty.
     pub reason: String,
+    /// For an action, why the most recent message failed or expired; otherwise empty.
+    pub last_failure: String,
     /// Its metrics. Those of a connector are zero.
     pub metrics: Metrics,
 }
@@ -279,6 +283,10 @@ impl Unit {
             is_enabled: header.enable && connector.enable,
             status,
             reason,
+            last_failure: match &self.worker {
+                Worker::Action(producer) => producer.last_failure(),
+                Worker::Connector | Worker::Source(_) => String::new(),
+            },
             metrics: self.metrics(),
         }
     }

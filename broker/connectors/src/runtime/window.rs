@@ -124,12 +124,12 @@ impl Reader<'_> {
         Ok(entries)
     }
 
-    /// How many entries and bytes to read, if any.
+    /// How many entries and bytes to read. A backlog is not read in smaller parts than these.
     fn room(&self) -> Option<(usize, usize)> {
         let state = lock(&self.window.state);
         let (Ok(read) | Err(read)) = state.find(self.next);
         let count = self.entries_max.saturating_sub(read).min(4096);
         let bytes = self.bytes_max.saturating_sub(state.bytes).min(1 << 20);
-        (count > 0 && bytes > 0).then_some((count, bytes))
+        (count >= 1024 && bytes >= 1 << 18).then_some((count, bytes))
     }
 }

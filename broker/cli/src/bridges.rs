@@ -1,0 +1,145 @@
+//! `skein connectors`, `skein actions` and `skein sources`.
+
+use std::fs;
+use std::io::{self, Write};
+
+use serde_json::{Map, Value};
+
+use crate::broker::{Broker, Undone, encoded, outcome};
+use crate::{BridgeCommand, BridgeFile, BridgesCommand, Outcome};
+
+/// Lists, shows, changes or tests connectors, actions or sources.
+///
+/// # Errors
+///
+/// Only if a stream fails.
+pub fn bridges(
+    command: &BridgesCommand,
+    environment: impl IntoIterator<Item = (String, String)>,
+    out: &mut dyn Write,
+    errors: &mut dyn Write,
+) -> io::Result<Outcome> {
+    let (section, command) = match command {
+        BridgesCommand::Actions(command) => ("actions", command),
+        BridgesCommand::Connectors(command) => ("connectors", command),
+        BridgesCommand::Sources(command) => ("sources", command),
+    };
+    let environment = environment.into_iter().collect();
+    outcome(run(section, command, environment, out), errors)
+}
+
+fn run(
+    section: &str,
+    command: &BridgeCommand,
+    environment: Vec<(String, String)>,
+    out: &mut dyn Write,
+) -> Result<(), Undone> {
+    use BridgeCommand as C;
+    let base = format!("/api/v5/{section}");
+    let target = match command {
+        C::List(arguments) => {
+            let all = Broker::of(arguments, environment)?.read(&base)?;
+            return Ok(list(&all, arguments.json, out)?);
+        }
+        C::Create(it) | C::Probe(it) | C::Update(it) => &it.target,
+        C::Delete(it) | C::Disable(it) | C::Enable(it) | C::Metrics(it) | C::Show(it) => it,
+    };
+    let broker = Broker::of(&target.broker, environment)?;
+    let one = format!("{base}/{}", encoded(&target.id));
+    let (method, path, body, done) = match command {
+        C::List(_) | C::Show(_) => return Ok(writeln!(out, "{:#}", broker.read(&one)?)?),
+        C::Metrics(_) if section == "connectors" => {
+            let why = "a connector has no metrics: see those of its actions and sources";
+            return Err(Undone::Refused(why.to_owned()));
+        }
+        C::Metrics(_) => {
+            let answer = broker.read(&format!("{one}/metrics"))?;
+            return Ok(metrics(&answer["metrics"], target.broker.json, out)?);
+        }
+        C::Create(file) => ("POST", base, settings(file)?, "Created"),
+        C::Probe(file) => (
+            "POST",
+            format!("{base}_probe"),
+            settings(file)?,
+            "Connected to",
+        ),
+        C::Update(file) => ("PUT", one, settings(file)?, "Updated"),
+        C::Delete(_) => ("DELETE", one, String::new(), "Deleted"),
+        C::Disable(_) => (
+            "PUT",
+            format!("{one}/enable/false"),
+            String::new(),
+            "Disabled",
+        ),
+        C::Enable(_) => (
+            "PUT",
+            format!("{one}/enable/true"),
+            String::new(),
+            "Enabled",
+        ),
+    };
+    broker.ask(method, &path, &body)?;
+    let message = format!("{done} {}", target.id);
+    if target.broker.json {
+        return Ok(writeln!(
+            out,
+            "{}",
+            serde_json::json!({"message": message})
+        )?);
+    }
+    Ok(writeln!(out, "{message}")?)
+}
+
+/// The contents of the file, with `type` and `name`.
+fn settings(BridgeFile { target, file }: &BridgeFile) -> Result<String, Undone> {
+    let Some((kind, name)) = target.id.split_once(':') else {
+        let why = format!(
+            "expected TYPE:NAME, such as http:alerts, found `{}`",
+            target.id
+        );
+        return Err(Undone::Refused(why));
+    };
+    let text = if file.as_os_str() == "-" {
+        io::read_to_string(io::stdin())
+    } else {
+        fs::read_to_string(file)
+    };
+    let path = file.display();
+    let text = text.map_err(|error| Undone::Unable(format!("cannot read {path}: {error}")))?;
+    let mut settings: Map<String, Value> =
+        serde_json::from_str(text.trim_start_matches('\u{feff}'))
+            .map_err(|error| Undone::Refused(format!("{path} is not a JSON object: {error}")))?;
+    settings.insert("type".to_owned(), kind.into());
+    settings.insert("name".to_owned(), name.into());
+    Ok(Value::Object(settings).to_string())
+}
+
+fn list(all: &Value, is_json: bool, out: &mut dyn Write) -> io::Result<()> {
+    if !is_json {
+        writeln!(out, "{:<32} {:<13} REASON", "ID", "STATUS")?;
+    }
+    for item in all.as_array().into_iter().flatten() {
+        let text = |name: &str| item[name].as_str().unwrap_or_default();
+        let id = format!("{}:{}", text("type"), text("name"));
+        let row = format!("{id:<32} {:<13} {}", text("status"), text("status_reason"));
+        if is_json {
+            writeln!(out, "{item}")?;
+        } else {
+            writeln!(out, "{}", row.replace('\n', " ").trim_end())?;
+        }
+    }
+    Ok(())
+}
+
+fn metrics(all: &Value, is_json: bool, out: &mut dyn Write) -> io::Result<()> {
+    if is_json {
+        return writeln!(out, "{all}");
+    }
+    for (name, value) in all.as_object().into_iter().flatten() {
+        match value.as_f64().filter(|_| value.is_f64()) {
+            Some(rate) => writeln!(out, "{name:<20} {rate:.1}")?,
+            None => writeln!(out, "{name:<20} {value}")?,
+        }
+    }
+    Ok(())
+}

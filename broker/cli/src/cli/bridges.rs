@@ -1,0 +1,65 @@
+//! The grammar of `skein connectors`, `skein actions` and `skein sources`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::BrokerArguments;
+
+/// Manages the data bridges of a running broker.
+#[derive(Debug, Subcommand)]
+pub enum BridgesCommand {
+    /// Manage the actions that rules write to
+    #[command(subcommand)]
+    Actions(BridgeCommand),
+    /// Manage the connectors to databases, queues and other brokers
+    #[command(subcommand)]
+    Connectors(BridgeCommand),
+    /// Manage the sources that rules read from
+    #[command(subcommand)]
+    Sources(BridgeCommand),
+}
+
+/// What to do with connectors, actions or sources.
+#[derive(Debug, Subcommand)]
+pub enum BridgeCommand {
+    /// Create one from a JSON file
+    Create(BridgeFile),
+    /// Delete one; an action's buffer is deleted with it
+    Delete(BridgeId),
+    /// Stop one, and keep its settings and its buffer
+    Disable(BridgeId),
+    /// Start one that is disabled
+    Enable(BridgeId),
+    /// List all with their status
+    List(BrokerArguments),
+    /// Show the metrics of an action or a source
+    Metrics(BridgeId),
+    /// Test the settings in a JSON file without saving them
+    Probe(BridgeFile),
+    /// Show the settings and the status of one as JSON
+    Show(BridgeId),
+    /// Replace the settings of one with those in a JSON file
+    Update(BridgeFile),
+}
+
+/// A connector, an action or a source.
+#[derive(Args, Debug)]
+pub struct BridgeId {
+    /// Type and name, such as `http:alerts`
+    #[arg(value_name = "TYPE:NAME")]
+    pub id: String,
+    /// Which broker.
+    #[command(flatten)]
+    pub broker: BrokerArguments,
+}
+
+/// A connector, an action or a source, and its settings.
+#[derive(Args, Debug)]
+pub struct BridgeFile {
+    /// Which one.
+    #[command(flatten)]
+    pub target: BridgeId,
+    /// JSON file with the settings; - is standard input
+    pub file: PathBuf,
+}

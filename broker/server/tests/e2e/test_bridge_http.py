@@ -1,0 +1,278 @@
+"""The HTTP action, and with it what all data bridges share: the API, the buffer, retries and fallback actions."""
+
+import json
+import ssl
+import threading
+from dataclasses import dataclass
+from email.message import Message
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+
+import transports
+from bridges import QUICK, action, alarms, await_metrics, await_status, call, connector, ok, rule
+from broker import HOST, free_port, until
+
+pytestmark = pytest.mark.skein
+
+ACTION = "/actions/http:a"
+SELECT = 'SELECT clientid, topic, payload FROM "t/#"'
+
+
+@dataclass
+class Request:
+    method: str
+    path: str
+    headers: Message
+    body: bytes
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    wbufsize = -1
+
+    def do_POST(self):
+        length = int(self.headers.get("content-length", 0))
+        request = Request(self.command, self.path, self.headers, self.rfile.read(length))
+        status = self.server.status(request)
+        if status == 200:
+            self.server.accepted.append(request)
+        self.send_response(status)
+        self.send_header("content-length", "9")
+        self.end_headers()
+        self.wfile.write(b"my reason")
+
+    do_PUT = do_POST
+
+    def log_message(self, *_):
+        pass
+
+
+class Target(ThreadingHTTPServer):
+    """An HTTP server that refuses connections until it is started. `status` decides each response."""
+
+    request_queue_size = 128
+
+    def __init__(self):
+        self.port = free_port()
+        super().__init__((HOST, self.port), Handler, bind_and_activate=False)
+        self.url = f"http://{HOST}:{self.port}"
+        self.accepted = []
+        self.status = lambda _: 200
+        self.thread = None
+
+    def start(self, tls=False):
+        if tls:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(transports.certificates() / "server.pem", transports.certificates() / "server.key")
+            self.socket = context.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
+        self.server_bind()
+        self.server_activate()
+        self.thread = threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True)
+        self.thread.start()
+
+    def handle_error(self, *_):
+        """Health checks and killed brokers close their connections at any point."""
+
+    def bodies(self, count):
+        until(lambda: len(self.accepted) >= count, f"{count} requests", 60)
+        return [request.body for request in self.accepted]
+
+
+@pytest.fixture
+def target():
+    server = Target()
+    yield server
+    if server.thread:
+        server.shutdown()
+    server.server_close()
+
+
+def bridge(broker, target, body="${payload}", options=None, **more):
+    connector(broker, "http", {"url": target.url})
+    action(broker, "http", {"body": body}, options=options, **more)
+    rule(broker, SELECT, "http:a")
+
+
+def test_a_request_over_tls_has_the_rendered_path_headers_and_body(broker, target, tmp_path):
+    target.start(tls=True)
+    (tmp_path / "token").write_text("Bearer s3cret\n")
+    url = f"https://localhost:{target.port}/api"
+    status, refusal = call(broker, "POST", "/connectors_probe", {"type": "http", "name": "c", "url": url})
+    assert status == 400 and "UnknownIssuer" in refusal["message"]
+    settings = {"url": url, "ssl": {"enable": True, "cacertfile": str(transports.certificates() / "ca.pem")}}
+    settings["headers"] = {"Authorization": f"file://{tmp_path}/token"}
+    ok(broker, "POST", "/connectors_probe", {"type": "http", "name": "c"} | settings)
+    connector(broker, "http", settings)
+    action(broker, "http", {"method": "put", "path": "/d/${clientid}?t=${topic}", "headers": {"x-id": "${clientid}"}})
+    rule(broker, SELECT, "http:a")
+    broker.client("a b/?").publish("t/1", "hello", 1)
+    assert json.loads(target.bodies(1)[0]) == {"clientid": "a b/?", "topic": "t/1", "payload": "hello"}
+    request = target.accepted[0]
+    assert (request.method, request.path) == ("PUT", "/api/d/a%20b%2F%3F?t=t%2F1")
+    headers = [request.headers[name] for name in ("authorization", "x-id", "content-type")]
+    assert headers == ["Bearer s3cret", "a b/?", "application/json"]
+    await_metrics(broker, ACTION, {"matched": 1, "success": 1, "failed": 0, "queuing": 0, "inflight": 0})
+    await_metrics(broker, "/rules/r", {"actions.success": 1})
+    assert broker.metrics()['skein_action_success_total{id="http:a"}'] == 1
+    ok(broker, "PUT", f"{ACTION}/metrics/reset")
+    await_metrics(broker, ACTION, {"matched": 0, "success": 0})
+
+
+@pytest.mark.config({"node.shards": 2})
+def test_nothing_is_lost_or_reordered_by_an_outage_and_kills(broker, target):
+    bridge(broker, target, "${clientid} ${payload}")
+    await_status(broker, ACTION, "disconnected", "refused")
+    names, count = [f"c{number}" for number in range(5)], 100
+    for name in names:
+        broker.client(name).publish_many(("t/1", str(number)) for number in range(count))
+    await_metrics(broker, ACTION, {"matched": 500, "queuing": 500})
+    broker.kill()
+    broker.start()
+    target.status = lambda _: 200 if len(target.accepted) < 200 else 503
+    target.start()
+    await_status(broker, ACTION, "disconnected", "HTTP 503 Service Unavailable: my reason")
+    broker.kill()
+    target.status = lambda _: 200
+    broker.start()
+    await_metrics(broker, ACTION, {"queuing": 0, "inflight": 0, "failed": 0})
+    first_arrivals = [body.decode().split() for body in dict.fromkeys(target.bodies(500))]
+    for name in names:
+        assert [int(number) for sender, number in first_arrivals if sender == name] == list(range(count))
+
+
+def test_a_retried_request_is_one_success(broker, target):
+    statuses = iter([429, 503, 200])
+    target.status = lambda _: next(statuses)
+    target.start()
+    bridge(broker, target)
+    broker.client("c").publish("t/1", "x", 1)
+    await_metrics(broker, ACTION, {"success": 1, "failed": 0, "retried": 1, "retried.success": 1})
+
+
+def test_a_changed_action_applies_to_its_backlog(broker, target):
+    bridge(broker, target)
+    broker.client("c").publish_many([("t/1", "1"), ("t/1", "2")])
+    settings = ok(broker, "GET", ACTION)
+    settings["parameters"]["body"] = "new ${payload}"
+    ok(broker, "PUT", ACTION, settings)
+    target.start()
+    await_metrics(broker, ACTION, {"matched": 2, "success": 2})
+    assert target.bodies(2) == [b"new 1", b"new 2"]
+
+
+@pytest.mark.parametrize("policy", ["refuse", "drop_new"])
+def test_a_full_buffer_follows_its_policy_and_delays_nobody_else(broker, target, policy):
+    broker.expect_log("buffer")
+    bridge(broker, target, options={"max_buffer_bytes": "8KB", "buffer_full": policy})
+    client, other = broker.client("c"), broker.client("other")
+    codes = [client.publish("t/1", f"{number:1000}", 1).code for number in range(30)]
+    if policy == "refuse":
+        expected = {"connector:http:c", "action:http:a", "action_buffer:http:a"}
+        until(lambda: expected <= set(alarms(broker)), "the alarms are raised", 40, pause=0.2)
+    other.subscribe(("elsewhere", 1))
+    client.publish("elsewhere", "x", 1)
+    assert other.message().payload == b"x"
+    target.start()
+    metrics = await_metrics(broker, ACTION, {"queuing": 0, "inflight": 0})
+    kept = metrics["success"]
+    assert 0 < kept < 30 and [int(body) for body in target.bodies(kept)] == list(range(kept))
+    if policy == "refuse":
+        assert max(codes[:kept]) < 0x80 and set(codes[kept:]) == {0x97}
+    else:
+        assert max(codes) < 0x80 and metrics["dropped.queue_full"] == 30 - kept
+
+
+def test_rejected_and_expired_messages_go_to_the_fallback_actions(broker, target):
+    broker.expect_log("action_failed")
+    statuses = {b"bad": 400, b"late": 503}
+    target.status = lambda request: statuses.get(request.body, 200)
+    target.start()
+    connector(broker, "http", {"url": target.url})
+    action(broker, "http", {"body": "dead ${payload}"}, name="dead")
+    fallbacks = [
+        {"kind": "reference", "type": "http", "name": "dead"},
+        {"kind": "republish", "args": {"topic": "failed/${topic}", "qos": 1}},
+    ]
+    action(broker, "http", {"body": "${payload}"}, fallback_actions=fallbacks)
+    rule(broker, SELECT, "http:a")
+    watcher, client = broker.client("watcher"), broker.client("c")
+    watcher.subscribe(("failed/t/1", 1))
+    client.publish_many([("t/1", "bad"), ("t/1", "good")])
+    await_metrics(broker, ACTION, {"success": 1, "failed": 1})
+    assert ok(broker, "GET", ACTION)["last_failure"] == "HTTP 400 Bad Request: my reason"
+    ok(broker, "PUT", ACTION, ok(broker, "GET", ACTION) | {"resource_opts": QUICK | {"request_ttl": "300ms"}})
+    client.publish("t/1", "late", 1)
+    assert watcher.payloads(2) == [b"bad", b"late"]
+    assert sorted(target.bodies(3)) == [b"dead bad", b"dead late", b"good"]
+    await_metrics(broker, ACTION, {"matched": 3, "dropped.expired": 1, "fallback.success": 4})
+    await_metrics(broker, "/rules/r", {"actions.success": 1, "actions.failed": 2})
+    assert call(broker, "DELETE", "/actions/http:dead")[0] == 400
+
+
+def test_the_api_hides_and_keeps_secrets_and_refuses_bad_requests(broker, target):
+    target.start()
+    made = connector(broker, "http", {"url": target.url, "headers": {"Authorization": "s3cret"}})
+    assert (made["type"], made["name"], made["headers"]) == ("http", "c", {"Authorization": "******"})
+    action(broker, "http", {})
+    rule(broker, SELECT, "http:a")
+    ok(broker, "PUT", "/connectors/http%3Ac", made | {"description": "changed"})
+    shown = await_status(broker, "/connectors/http:c")
+    assert (shown["description"], shown["actions"]) == ("changed", ["a"])
+    assert [item["rules"] for item in ok(broker, "GET", "/actions")] == [["r"]]
+    for path in ("/connectors", "/configs", "/audit"):
+        assert "s3cret" not in broker.get(f"/api/v5{path}")
+    for method, path, body, expected in [
+        ("POST", "/connectors", made, "ALREADY_EXISTS"),
+        ("POST", "/connectors", {"type": "smoke", "name": "x"}, "unknown type `smoke`"),
+        ("POST", "/connectors", {"type": "http", "name": "a.b", "url": target.url}, "name"),
+        ("POST", "/actions", {"type": "http", "name": "x", "connector": "no"}, "no connector `http:no`"),
+        ("POST", "/sources", {"type": "http", "name": "x", "connector": "c"}, "has no source"),
+        ("PUT", ACTION, {"connector": "c", "parameters": {"body": "${"}}, "parameters.body"),
+        ("PUT", "/actions/http:x", {"connector": "c"}, "NOT_FOUND"),
+        ("DELETE", "/connectors/http:c", None, "action `http:a`"),
+        ("DELETE", ACTION, None, "rule `r`"),
+    ]:
+        status, refusal = call(broker, method, path, body)
+        assert status in (400, 404) and expected in json.dumps(refusal), refusal
+    ok(broker, "PUT", "/connectors/http:c/enable/false")
+    await_status(broker, ACTION, "disconnected", "disabled")
+    broker.client("c").publish("t/1", "x", 1)
+    ok(broker, "PUT", "/connectors/http:c/enable/true")
+    target.bodies(1)
+    assert target.accepted[0].headers["authorization"] == "s3cret"
+    for path in ("/rules/r", ACTION, "/connectors/http:c"):
+        ok(broker, "DELETE", path)
+        assert call(broker, "GET", path)[0] == 404
+    assert {"http", "mqtt"} <= {kind["type"] for kind in ok(broker, "GET", "/connector_schemas")}
+
+
+def test_bridges_come_from_the_configuration_file_and_the_command_line(start, target, tmp_path):
+    target.start()
+    text = f"""
+    connectors.http.c {{ url = "{target.url}" }}
+    actions.http.a {{ connector = c, parameters.body = "${{payload}}" }}
+    rule_engine.rules.r {{ sql = {json.dumps(SELECT)}, actions = ["http:a"] }}
+    """
+    broker = start(text=text)
+
+    def run(*arguments, code=0):
+        ran = broker.cli(*arguments, "--config", str(broker.config_file()))
+        assert ran.returncode == code, ran
+        return ran.stdout + ran.stderr
+
+    broker.client("c").publish("t/1", "x", 1)
+    await_metrics(broker, ACTION, {"success": 1})
+    await_status(broker, ACTION)
+    assert run("connectors", "list").splitlines()[1].split() == ["http:c", "connected"]
+    assert ["success", "1"] in [line.split() for line in run("actions", "metrics", "http:a").splitlines()]
+    file = tmp_path / "action.json"
+    file.write_text(json.dumps({"connector": "c", "parameters": {"path": "/b"}}))
+    run("actions", "probe", "http:b", str(file))
+    run("actions", "create", "http:b", str(file))
+    run("actions", "update", "http:b", str(file))
+    run("actions", "disable", "http:b")
+    shown = json.loads(run("actions", "show", "http:b"))
+    assert (shown["enable"], shown["parameters"]["path"]) == (False, "/b")
+    run("actions", "delete", "http:b")
+    assert "no action `http:b`" in run("actions", "show", "http:b", code=1)
