@@ -19,6 +19,7 @@
 
 mod adapter;
 mod beside;
+mod bridge;
 mod build;
 mod client;
 mod cluster;
@@ -57,6 +58,7 @@ struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     Beside(beside::BesideOptions),
+    Bridge(bridge::BridgeOptions),
     /// Lists brokers, with version where they are installed
     Brokers,
     Cluster(cluster::ClusterOptions),
@@ -86,6 +88,7 @@ fn main() -> ExitCode {
 fn run(command: &Command) -> Result<ExitCode> {
     match command {
         Command::Beside(options) => beside::run(options),
+        Command::Bridge(options) => bridge::run(options),
         Command::Brokers => list::run(),
         Command::Cluster(options) => cluster::run(options),
         Command::Compare(options) => compare::run(options),

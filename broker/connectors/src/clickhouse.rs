@@ -73,6 +73,7 @@ impl Settings for ClickHouseSettings {
 }
 
 impl Settings for ClickHouseParameters {
+    const IGNORED: &'static [&'static str] = &["batch_value_separator", "undefined_vars_as_null"];
     const EXAMPLE: &'static str = r#"{"sql": "INSERT INTO messages FORMAT JSONEachRow"}"#;
 }
 

@@ -24,6 +24,8 @@ use crate::{Entry, Error, SourceMessage};
 pub trait Settings: DeserializeOwned + Serialize + ToSchema {
     /// A valid value in JSON with only the required keys. The schema's defaults derive from it.
     const EXAMPLE: &'static str;
+    /// EMQX's tuning keys that are accepted and have no effect.
+    const IGNORED: &'static [&'static str] = &[];
 }
 
 /// How to reach a server.

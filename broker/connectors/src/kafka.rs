@@ -87,6 +87,7 @@ fn default_health_check_topic() -> String {
 }
 
 impl Settings for KafkaSettings {
+    const IGNORED: &'static [&'static str] = &["min_metadata_refresh_interval", "socket_opts"];
     const EXAMPLE: &'static str = r#"{"bootstrap_hosts": "127.0.0.1:9092"}"#;
 }
 
@@ -111,6 +112,8 @@ impl Connector for Kafka {
     type Connection = Session;
 
     fn new(settings: KafkaSettings) -> Result<Self, Error> {
+        // librdkafka would let OpenSSL free its state at exit, while client threads still use it.
+        openssl::init();
         let hosts = servers("bootstrap_hosts", &settings.bootstrap_hosts, 9092)?;
         let hosts: Vec<_> = hosts.iter().map(|it| address(&it.0, it.1)).collect();
         check_topic(&settings.health_check_topic)

@@ -98,7 +98,11 @@ fn build<S: Settings, T>(
     settings: &Value,
     new: impl FnOnce(S) -> Result<T, Error>,
 ) -> Result<(T, Value), Error> {
-    let settings = parse::<S>(settings)?;
+    let mut settings = settings.clone();
+    if let Some(members) = settings.as_object_mut() {
+        members.retain(|key, _| !S::IGNORED.contains(&key.as_str()));
+    }
+    let settings = parse::<S>(&settings)?;
     let shown = shown(&settings);
     Ok((new(settings)?, shown))
 }

@@ -40,6 +40,9 @@ pub(crate) struct MongoDbSettings {
     /// The database in which the user is defined.
     #[serde(default = "default_auth_source")]
     auth_source: String,
+    /// SRV records are not supported: this must be `false`.
+    #[serde(default)]
+    srv_record: bool,
     /// Connection pool size, per server.
     #[serde(default = "crate::sql::default_pool_size")]
     #[schema(value_type = u8, minimum = 1)]
@@ -62,6 +65,8 @@ struct Deployment {
     replica_set_name: Option<String>,
     #[serde(default)]
     w_mode: WriteMode,
+    /// Accepted for compatibility; it has no effect.
+    r_mode: Option<String>,
 }
 
 /// Deployment type: one server, a replica set, or a sharded cluster.
@@ -88,6 +93,7 @@ fn default_auth_source() -> String {
 }
 
 impl Settings for MongoDbSettings {
+    const IGNORED: &'static [&'static str] = &["topology", "use_legacy_protocol"];
     const EXAMPLE: &'static str =
         r#"{"parameters": {"server": "127.0.0.1:27017"}, "database": "mqtt"}"#;
 }
@@ -112,6 +118,9 @@ impl Connector for MongoDb {
     type Connection = Session;
 
     fn new(settings: MongoDbSettings) -> Result<Self, Error> {
+        if settings.srv_record {
+            return Err(Error::new("srv_record", "not supported: list the servers"));
+        }
         let deployment = settings.parameters;
         let (key, list) = match deployment.mongo_type {
             Topology::Single => ("parameters.server", deployment.server),

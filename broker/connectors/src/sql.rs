@@ -42,11 +42,13 @@ pub(crate) struct SqlParameters {
 }
 
 impl Settings for SqlSettings {
+    const IGNORED: &'static [&'static str] = &["auto_reconnect", "disable_prepared_statements"];
     const EXAMPLE: &'static str =
         r#"{"server": "127.0.0.1", "database": "mqtt", "username": "skein"}"#;
 }
 
 impl Settings for SqlParameters {
+    const IGNORED: &'static [&'static str] = &["undefined_vars_as_null"];
     const EXAMPLE: &'static str =
         r#"{"sql": "INSERT INTO messages (topic, payload) VALUES (${topic}, ${payload})"}"#;
 }

@@ -113,6 +113,15 @@ pub(super) const fn default_batch_bytes() -> ByteCount {
 }
 
 impl Settings for KafkaParameters {
+    const IGNORED: &'static [&'static str] = &[
+        "buffer",
+        "max_inflight",
+        "max_linger_bytes",
+        "max_linger_time",
+        "partition_count_refresh_interval",
+        "query_mode",
+        "sync_query_timeout",
+    ];
     const EXAMPLE: &'static str = r#"{"topic": "messages"}"#;
 }
 

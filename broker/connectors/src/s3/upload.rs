@@ -94,6 +94,7 @@ fn whole_output() -> Templated {
 }
 
 impl Settings for S3Parameters {
+    const IGNORED: &'static [&'static str] = &["max_part_size", "min_part_size"];
     const EXAMPLE: &'static str = r#"{"bucket": "messages", "key": "${clientid}/${id}.json"}"#;
 }
 

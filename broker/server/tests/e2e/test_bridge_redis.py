@@ -1,0 +1,95 @@
+"""Redis streams as a source, and actions behind Sentinel and in a cluster."""
+
+import contextlib
+
+import pytest
+
+import targets
+from broker import HOST, free_port, until
+from databases import SECRET
+from targets import Bridge, example
+from test_redis_topologies import Node
+
+pytestmark = pytest.mark.skein
+USER = f'user skein on ">{SECRET}" ~* &* +@all'
+
+
+@pytest.fixture
+def servers():
+    """Starts servers. Requested before `start`, so that they outlive the brokers."""
+    with contextlib.ExitStack() as stack:
+
+        def keep(server):
+            stack.callback(server.remove)
+            return server
+
+        yield keep
+
+
+def test_a_stream_reaches_a_device_and_nothing_unacknowledged_is_lost(servers, start):
+    redis = servers(targets.Redis())
+    connector = {"parameters.server": f"{HOST}:{redis.port}", "parameters.password": SECRET}
+    bridge = Bridge(start, example("Redis streams"), "redis", connector).connected()
+    session = {"clean": False, "props": {"session_expiry": 600}}
+    device = bridge.broker.client("lamp", **session)
+    device.subscribe(("devices/lamp/commands", 1))
+
+    def receive(device, last: bytes) -> set[bytes]:
+        found = set()
+        while last not in found:
+            found.add(device.message(30).payload)
+        until(lambda: redis.tell("XPENDING", "commands", "skein-commands")[0] == 0, "all is acknowledged")
+        return found
+
+    redis.tell("XADD", "commands", "*", "device", "lamp", "payload", "on")
+    assert receive(device, b"on") == {b"on"}
+
+    # As if the killed broker had read this entry, and had not stored it.
+    bridge.broker.kill()
+    redis.tell("XADD", "commands", "*", "device", "lamp", "payload", "read")
+    redis.tell("XREADGROUP", "GROUP", "skein-commands", "skein", "STREAMS", "commands", ">")
+    redis.tell("XADD", "commands", "*", "device", "lamp", "payload", "new")
+    bridge.restart(connector)
+    device = bridge.broker.client("lamp", **session)
+    assert receive(device, b"new") - {b"on"} == {b"read", b"new"}
+
+    redis.stop()
+    bridge.disconnected()
+    redis.start()
+    redis.tell("XADD", "commands", "*", "device", "lamp", "payload", "off")
+    assert receive(device, b"off") == {b"off"}
+
+
+def test_an_action_follows_the_master_that_sentinel_names(servers, start):
+    first, second = servers(Node(USER)), servers(Node(USER))
+    sentinel = servers(Node(f"sentinel monitor main {HOST} {first.port} 1", sentinel=True))
+    # Nothing listens at the first address.
+    sentinels = f"{HOST}:{free_port()},{HOST}:{sentinel.port}"
+    parameters = {"redis_type": "sentinel", "servers": sentinels, "sentinel": "main", "password": SECRET}
+    bridge = Bridge(start, example("Redis"), "redis", {"parameters": parameters})
+    bridge.publish([1])
+    bridge.finishes(1)
+
+    # The old master now refuses writes, as after a failover.
+    assert first.tell("REPLICAOF", HOST, free_port()) == "OK"
+    bridge.publish([2, 3])
+    bridge.reports("READONLY")
+    assert sentinel.tell("SENTINEL", "REMOVE", "main") == "OK"
+    assert sentinel.tell("SENTINEL", "MONITOR", "main", HOST, second.port, 1) == "OK"
+    bridge.finishes(3)
+    assert (first.tell("XLEN", "readings"), second.tell("XLEN", "readings")) == ("1", "2")
+
+
+def test_an_action_writes_to_all_nodes_of_a_cluster(servers, start):
+    nodes = [servers(Node(USER, "cluster-enabled yes")) for _ in range(2)]
+    for number, node in enumerate(nodes):
+        assert node.tell("CLUSTER", "ADDSLOTSRANGE", number * 8192, number * 8192 + 8191) == "OK"
+    nodes[0].tell("CLUSTER", "MEET", HOST, nodes[1].port, nodes[1].bus_port)
+    until(lambda: all("cluster_state:ok" in it.tell("CLUSTER", "INFO") for it in nodes), "it is a cluster", 30, 0.1)
+    parameters = {"redis_type": "cluster", "servers": f"{HOST}:{nodes[0].port}", "password": SECRET}
+    action = {"parameters.command_template": ["INCRBY", "key:${temp}", "${temp}"]}
+    bridge = Bridge(start, example("Redis"), "redis", {"parameters": parameters}, action)
+    bridge.publish(["hot", *range(20)])
+    bridge.finishes(20, failed=1)
+    sizes = [int(node.tell("DBSIZE")) for node in nodes]
+    assert sum(sizes) == 20 and all(sizes)
