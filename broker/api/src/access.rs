@@ -1,7 +1,7 @@
 //! Creating, changing, reordering and deleting authenticators and ACL sources.
 
 pub(crate) mod authenticators;
-mod shape;
+pub(crate) mod shape;
 pub(crate) mod sources;
 pub(crate) mod tester;
 

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use broker_config::GatewayKind;
 use broker_control::Desk;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -99,7 +100,7 @@ impl From<u32> for Limit {
 }
 
 impl Client {
-    fn new(node: &str, view: ClientView) -> Self {
+    pub(crate) fn new(node: &str, view: ClientView) -> Self {
         let attributes = view.attributes.iter();
         let attributes = attributes.map(|(name, text)| (name.to_owned(), text.to_owned()));
         let disconnected_at = view.connection.as_ref().err();
@@ -108,7 +109,8 @@ impl Client {
             connected_at: time::text(connection.since),
             ip_address: connection.peer.ip().to_string(),
             port: connection.peer.port(),
-            proto_name: connection.version.protocol_name(),
+            proto_name: GatewayKind::of_listener(&connection.listener)
+                .map_or(connection.version.protocol_name(), |it| it.protocol_name),
             proto_ver: connection.version.level(),
             keepalive: connection.keep_alive_s,
             listener: connection.listener,
@@ -219,7 +221,7 @@ pub(crate) async fn list_clients_v2(
     list_clients(desk, query).await
 }
 
-fn clients(finding: Finding) -> Option<Part<ClientView>> {
+pub(crate) fn clients(finding: Finding) -> Option<Part<ClientView>> {
     if let Finding::Clients(part) = finding {
         Some(part)
     } else {

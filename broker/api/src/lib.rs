@@ -37,6 +37,7 @@ mod departures;
 mod documents;
 mod evacuation;
 mod figures;
+mod gateways;
 mod guard;
 mod input;
 mod keys;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use broker_config::{Changes, Effective, Origin};
+use broker_config::{Changes, Effective, GatewayKind, Origin};
 use broker_control::Desk;
 use broker_control::status::has_records;
 use serde::Serialize;
@@ -98,6 +98,7 @@ impl Listener {
 fn all(desk: &Desk) -> Vec<Listener> {
     let node = desk.node();
     let open = node.listeners.into_iter();
+    let open = open.filter(|listener| GatewayKind::of_listener(&listener.name).is_none());
     let mut all: Vec<_> = open
         .map(|listener| Listener::open(listener, node.kernel_tls))
         .collect();

@@ -85,6 +85,7 @@ fn described() -> OpenApiRouter<Desk> {
         .routes(routes!(publish::publish))
         .routes(routes!(publish::publish_bulk))
         .merge(kept())
+        .merge(crate::gateways::routes())
         .merge(access())
         .merge(administration::all())
         .merge(process())

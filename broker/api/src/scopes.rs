@@ -22,7 +22,7 @@ pub enum Scope {
     Connections,
     /// Rules, schemas and bridges.
     DataIntegration,
-    /// Nothing here.
+    /// Gateways and their clients.
     Gateways,
     /// Nothing here.
     License,
@@ -63,6 +63,7 @@ const PARTS: &[(&str, Scope)] = &[
     ("/api/v5/connectors", Scope::DataIntegration),
     ("/api/v5/connectors_probe", Scope::DataIntegration),
     ("/api/v5/data", Scope::System),
+    ("/api/v5/gateways", Scope::Gateways),
     ("/api/v5/listeners", Scope::System),
     ("/api/v5/listeners_status", Scope::System),
     ("/api/v5/load_rebalance", Scope::ClusterOperations),
@@ -141,9 +142,8 @@ impl Scope {
                 "Clients, subscriptions, topics, bans, retained and delayed messages"
             }
             Self::DataIntegration => "Rules, schemas, connectors, actions and sources",
-            Self::Gateways | Self::License => {
-                "Nothing: for files of keys that are for other brokers, too"
-            }
+            Self::License => "Nothing: for files of keys that are for other brokers, too",
+            Self::Gateways => "Gateways and their clients",
             Self::Monitoring => {
                 "Figures, history, alarms, traces, packets of clients, slow subscribers"
             }

@@ -20,7 +20,7 @@ use crate::listing::{NamesQuery, PageMeta, page_by_name};
 use crate::problem::{ErrorCode, Problem};
 
 /// The only authenticator whose users can be changed here, as scripts call it.
-const AUTHENTICATOR: &str = "password_based:built_in_database";
+pub(crate) const AUTHENTICATOR: &str = "password_based:built_in_database";
 
 /// A user
 #[derive(Serialize, ToSchema)]

@@ -53,7 +53,7 @@ impl About for Wish {
 #[schema(as = UnwantedSubscription)]
 pub(crate) struct End {
     /// As the client would name it
-    topic: String,
+    pub(crate) topic: String,
 }
 
 impl About for End {

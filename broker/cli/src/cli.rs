@@ -4,6 +4,7 @@ mod backup;
 mod config;
 mod dashboard;
 mod bridges;
+mod gateways;
 mod operate;
 mod rule_engine;
 mod rules;
@@ -21,6 +22,7 @@ pub use backup::BackupCommand;
 pub use config::ConfigCommand;
 pub use dashboard::DashboardCommand;
 pub use bridges::{BridgeCommand, BridgeFile, BridgeId, BridgesCommand};
+pub use gateways::{GatewayCommand, GatewaysArguments, OneGateway};
 pub use operate::{
     OperateCommand, TopArguments, TopicsArguments, TopicsCommand, TraceArguments, TraceCommand,
     TracePayload,
@@ -70,6 +72,8 @@ pub enum Command {
     /// Describe this command line.
     #[command(flatten)]
     Describe(DescribeCommand),
+    /// List the gateways of a running broker, or manage one
+    Gateways(GatewaysArguments),
     /// Make keys for the file that `api.key_file` names
     #[command(subcommand)]
     Keys(KeysCommand),

@@ -19,6 +19,7 @@ mod config_show;
 mod data;
 mod describe;
 mod escape;
+mod gateways;
 mod import_file;
 mod keys;
 mod listeners;
@@ -38,10 +39,11 @@ pub use bridges::bridges;
 pub use cli::{
     BackupCommand, BanKind, BansCommand, BrokerArguments, Cli, ClientState, ClientsCommand,
     ClusterCommand, Command, ConfigCommand, DataCommand, DataFolder, DescribeCommand,
-    EvacuationArguments, KeyRole, KeysCommand, ListenerChange, ListenersArguments, OperateCommand,
-    PasswordHash, PublishArguments, RetainedCommand, RulesCommand, RulesOf, RulesOrigin,
-    RunArguments, SubscriptionsCommand, TopArguments, TopicsArguments, TopicsCommand,
-    TraceArguments, TraceCommand, TracePayload, UsersCommand, WatchArguments,
+    EvacuationArguments, GatewayCommand, GatewaysArguments, KeyRole, KeysCommand, ListenerChange,
+    ListenersArguments, OneGateway, OperateCommand, PasswordHash, PublishArguments,
+    RetainedCommand, RulesCommand, RulesOf, RulesOrigin, RunArguments, SubscriptionsCommand,
+    TopArguments, TopicsArguments, TopicsCommand, TraceArguments, TraceCommand, TracePayload,
+    UsersCommand, WatchArguments,
 };
 pub use cli::{BridgeCommand, BridgeFile, BridgeId, BridgesCommand};
 pub use cli::{NewRule, RuleEngineCommand, RuleSample};
@@ -53,6 +55,7 @@ pub use config_show::config_show;
 pub use data::data;
 pub use describe::describe;
 pub use escape::Escaped;
+pub use gateways::gateways;
 pub use keys::keys;
 pub use listeners::listeners;
 pub use operate::operate;

@@ -9,6 +9,7 @@ mod access;
 mod cluster;
 pub(crate) mod emqx;
 mod family;
+mod gateways;
 mod protobuf;
 mod store;
 
@@ -55,6 +56,7 @@ pub fn of_snapshot(snapshot: &Snapshot) -> Vec<Family> {
         store::write(figures, &mut all);
     }
     listeners(snapshot, &mut all);
+    gateways::write(snapshot, &mut all);
     access::write(snapshot, &mut all);
     process(snapshot, &mut all);
     all.0

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use broker_backends::BackendFigures;
 use shard_engine::{Counters, Delays, Gauges};
-use shard_runtime::{BoundListener, QuicFigures, StoreFigures, TurnTimes, Turns};
+use shard_runtime::{BoundListener, GatewayFigures, QuicFigures, StoreFigures, TurnTimes, Turns};
 
 use crate::VisitFigures;
 
@@ -53,6 +53,8 @@ pub struct LoopFigures {
     pub handshakes_refused: u64,
     /// What QUIC listeners count.
     pub quic: QuicFigures,
+    /// What gateways count.
+    pub gateways: GatewayFigures,
     /// How long turns took.
     pub times: TurnTimes,
     /// Whether the shard takes no new clients because it can't keep up.
@@ -67,6 +69,7 @@ impl From<&Turns> for LoopFigures {
             handshakes: turns.handshakes(),
             handshakes_refused: turns.handshakes_refused(),
             quic: turns.quic(),
+            gateways: turns.gateways(),
             times: turns.times(),
             is_overloaded: turns.is_overloaded(),
         }

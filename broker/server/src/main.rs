@@ -84,6 +84,9 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
         }
         Command::Data(command) => broker_cli::data(&command, environment(), out, errors),
         Command::Describe(command) => broker_cli::describe(&command, out, errors),
+        Command::Gateways(arguments) => {
+            broker_cli::gateways(&arguments, environment(), &mut out, &mut complaints)
+        }
         Command::Keys(command) => broker_cli::keys(&command, chance()?, out, errors),
         Command::Listeners(arguments) => {
             broker_cli::listeners(&arguments, environment(), out, errors)

@@ -5,8 +5,6 @@
 
 mod decode;
 mod frame;
-#[cfg(test)]
-mod tests;
 
 pub use decode::{DecodeError, Decoded, Limits};
 pub use frame::{Command, Frame, Header, Version};

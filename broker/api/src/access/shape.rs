@@ -89,7 +89,7 @@ fn take_object(fields: &mut Fields, name: &str) -> Fields {
 }
 
 /// The flat shape of an entry of the configuration.
-pub(super) fn flat(list: List, entry: &Value) -> Fields {
+pub(crate) fn flat(list: List, entry: &Value) -> Fields {
     let mut fields = entry.as_object().cloned().unwrap_or_default();
     let Some(section) = section(list, entry) else {
         return fields;
@@ -142,7 +142,7 @@ pub(super) fn flat(list: List, entry: &Value) -> Fields {
 }
 
 /// The entry of the configuration for a flat shape.
-pub(super) fn nested(list: List, flat: Value) -> Result<Value, Problem> {
+pub(crate) fn nested(list: List, flat: Value) -> Result<Value, Problem> {
     let (kind, section) = (list.kind(&flat), section(list, &flat));
     let Value::Object(mut fields) = flat else {
         return Err(Problem::bad_request("the body must be an object"));
@@ -207,7 +207,7 @@ pub(super) fn nested(list: List, flat: Value) -> Result<Value, Problem> {
 }
 
 /// Gives a new entry EMQX's defaults where scripts rely on them: bare digests in a database are SHA-256.
-pub(super) fn add_defaults(list: List, entry: &mut Value) {
+pub(crate) fn add_defaults(list: List, entry: &mut Value) {
     let has_digests = list == List::Authenticators && section(list, entry) == Some("database");
     if has_digests && entry["password_hash_algorithm"].is_null() {
         entry["password_hash_algorithm"] = json!({"name": "sha256"});

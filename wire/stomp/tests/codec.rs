@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::*;
+use wire_stomp::{Command, DecodeError, Decoded, Frame, Limits, Version};
 
 const LIMITS: Limits = Limits {
     headers_max: 5,

@@ -1,0 +1,4 @@
+//! The integration tests of this crate, linked into one program.
+
+mod codec;
+mod corpus;
