@@ -1,0 +1,84 @@
+/** Runs the program `SKEIN_BIN`, on loopback and in a temporary folder. */
+import { expect } from "@playwright/test";
+import mqtt, { type IClientOptions, type MqttClient } from "mqtt";
+import { execFileSync, spawn, type ChildProcess } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { createServer, type AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+
+export async function freePorts(count: number): Promise<number[]> {
+  const servers = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
+  await Promise.all(servers.map((server) => once(server, "listening")));
+  const ports = servers.map((server) => (server.address() as AddressInfo).port);
+  await Promise.all(servers.map((server) => once(server.close(), "close")));
+  return ports;
+}
+
+function program(): string {
+  if (!process.env.SKEIN_BIN) throw new Error("set SKEIN_BIN to the path of the broker");
+  return process.env.SKEIN_BIN;
+}
+
+export class Broker {
+  readonly folder = mkdtempSync(join(tmpdir(), "skein-dashboard-"));
+  url = "";
+  log = "";
+  private mqttUrl = "";
+  private process?: ChildProcess;
+  private clients: MqttClient[] = [];
+
+  /** `settings` are configuration keys, such as `node.name`. */
+  async start(settings: Record<string, string> = {}) {
+    const [api, tcp, ws] = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
+    const all = {
+      "node.shards": "1",
+      "api.bind": api,
+      "listeners.tcp.default.bind": tcp,
+      "listeners.ws.default.bind": ws,
+      ...settings,
+    };
+    const variables = Object.entries(all).map(([key, value]) => [
+      `SKEIN__${key.toUpperCase().replaceAll(".", "__")}`,
+      value,
+    ]);
+    this.url = `http://${api}`;
+    this.mqttUrl = `mqtt://${tcp}`;
+    this.process = spawn(program(), ["run"], { cwd: this.folder, env: Object.fromEntries(variables) });
+    for (const output of [this.process.stdout, this.process.stderr]) output?.on("data", (text) => (this.log += text));
+    await expect
+      .poll(() =>
+        fetch(`${this.url}/status`).then(
+          ({ status }) => status,
+          () => this.log,
+        ),
+      )
+      .toBe(200);
+  }
+
+  command(...words: string[]): string {
+    return execFileSync(program(), words, { cwd: this.folder, env: {}, encoding: "utf8" }).trim();
+  }
+
+  async api(method: string, path: string, body?: unknown) {
+    const key = readFileSync(join(this.folder, "data/api.key"), "utf8").trim();
+    const headers = { Authorization: `Basic ${btoa(key)}`, "Content-Type": "application/json" };
+    const response = await fetch(`${this.url}/api/v5${path}`, { method, headers, body: JSON.stringify(body) });
+    const text = await response.text();
+    expect(response.ok, `${method} ${path}: ${text}`).toBe(true);
+    return text && JSON.parse(text);
+  }
+
+  async connect(options: IClientOptions = {}): Promise<MqttClient> {
+    const client = await mqtt.connectAsync(this.mqttUrl, { protocolVersion: 5, reconnectPeriod: 0, ...options }, false);
+    this.clients.push(client);
+    return client;
+  }
+
+  async stop() {
+    for (const client of this.clients) client.end(true);
+    if (this.process?.kill("SIGKILL")) await once(this.process, "exit");
+    rmSync(this.folder, { recursive: true, force: true });
+  }
+}

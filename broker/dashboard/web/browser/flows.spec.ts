@@ -1,0 +1,106 @@
+import { expect, type Page } from "@playwright/test";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { text } from "node:stream/consumers";
+import { button, expectAccessible, field, fill, setUp, test } from "./fixtures";
+
+const node = (page: Page, title: string) => page.locator(".step", { has: page.getByText(title, { exact: true }) });
+
+async function drop(page: Page, title: string, x: number, y: number) {
+  await page
+    .locator(".palette")
+    .getByRole("button", { name: title })
+    .dragTo(page.locator(".react-flow__pane"), { targetPosition: { x, y } });
+  await expect(node(page, title)).toBeVisible();
+}
+
+const link = (page: Page, from: string, to: string) =>
+  node(page, from).locator(".source").dragTo(node(page, to).locator(".target"), { steps: 4 });
+
+async function writeSql(page: Page, sql: string) {
+  await page.getByRole("textbox", { name: "SQL" }).press("Control+a");
+  await page.keyboard.press("Backspace");
+  await page.keyboard.insertText(sql);
+}
+
+test("a flow built by dragging delivers a message, and its edges count it", async ({ page, broker }) => {
+  const bodies: unknown[] = [];
+  const target = createServer(async (request, response) => {
+    bodies.push(JSON.parse(await text(request)));
+    response.end();
+  });
+  await once(target.listen(0, "127.0.0.1").unref(), "listening");
+  await setUp(page, broker);
+
+  await page.goto(`${broker.url}/connectors`);
+  await button(page, "Add connector").click();
+  await page.getByRole("button", { name: /^HTTP/ }).click();
+  await fill(page, { Name: "web", URL: `http://127.0.0.1:${(target.address() as AddressInfo).port}` });
+  await button(page, "Test connection").click();
+  await expect(page.getByText("The connection works.")).toBeVisible();
+  await button(page, "Save").click();
+  await expect(page.getByRole("cell", { name: "web", exact: true })).toBeVisible();
+  await page.getByRole("link", { name: "Actions" }).click();
+  await button(page, "Add action").click();
+  await page.getByRole("button", { name: /^HTTP/ }).click();
+  await fill(page, { Name: "hook" });
+  await button(page, "Save").click();
+  await expect(page.getByRole("cell", { name: "hook", exact: true })).toBeVisible();
+
+  await page.getByRole("link", { name: "Flows" }).click();
+  await button(page, "New flow").click();
+  await drop(page, "Topic", 160, 100);
+  await fill(page, { "Topic filter": "sensors/#" });
+  await drop(page, "Filter", 480, 200);
+  await fill(page, { Expression: "payload.temperature", Value: "30" });
+  await drop(page, "Transform", 160, 360);
+  await fill(page, { Expression: "payload.temperature", Name: "celsius" });
+  await drop(page, "Action", 480, 460);
+  await field(page, "Action").selectOption("http:hook");
+  await link(page, "Topic", "Filter");
+  await link(page, "Filter", "Transform");
+  await link(page, "Transform", "Action");
+  await expect(page.locator(".react-flow__edge")).toHaveCount(3);
+  await button(page, "Undo").click();
+  await expect(page.locator(".react-flow__edge")).toHaveCount(2);
+  await button(page, "Redo").click();
+
+  await button(page, "Test").click();
+  await button(page, "Run test").click();
+  await expect(page.getByText('"celsius": 31.5')).toBeVisible();
+  await page.keyboard.press("Escape");
+  await fill(page, { "Flow name": "heat" });
+  await button(page, "Save").click();
+  await expect(page.getByRole("heading", { name: "heat" })).toBeVisible();
+  expect(await broker.api("GET", "/rules/heat")).toMatchObject({
+    sql: 'SELECT payload.temperature AS celsius\nFROM "sensors/#"\nWHERE payload.temperature > 30',
+    actions: ["http:hook"],
+  });
+
+  const client = await broker.connect();
+  for (const temperature of [20, 35])
+    await client.publishAsync("sensors/1", JSON.stringify({ temperature }), { qos: 1 });
+  await expect.poll(() => bodies).toEqual([{ celsius: 35 }]);
+  await expect
+    .poll(async () => (await page.locator(".traffic .muted").allTextContents()).sort())
+    .toEqual(["Σ 1", "Σ 1", "Σ 2"]);
+  await expectAccessible(page);
+  target.close();
+});
+
+test("the editor marks an error, and SQL written by hand opens on the canvas", async ({ page, broker }) => {
+  await setUp(page, broker);
+  await page.goto(`${broker.url}/rules/editor`);
+  await writeSql(page, 'SELECT no_such(1) FROM "t/#"');
+  await expect(page.locator(".cm-lintRange-error")).toHaveText("no_such");
+  await writeSql(page, 'SELECT topic FROM "t/#" WHERE qos = 1');
+  await fill(page, { Name: "by_hand" });
+  await button(page, "Save").click();
+  await expect(page.getByRole("heading", { name: "by_hand" })).toBeVisible();
+  await expectAccessible(page);
+
+  await page.getByRole("link", { name: "Flows" }).click();
+  await node(page, "by_hand").click();
+  await expect(page.locator(".step")).toHaveText(["Topict/#", "Filterqos = 1", "Transformtopic"]);
+});

@@ -1,0 +1,122 @@
+import { Menu, useComputedColorScheme, useMantineColorScheme } from "@mantine/core";
+import { CircleUser, Moon, Sun } from "lucide-react";
+import { Component, Suspense, type ReactNode } from "react";
+import { Link, NavLink, Route, Routes, useLocation } from "react-router";
+import { api } from "../api/client";
+import { setSession, type Session } from "../api/session";
+import { language, switchLanguage, t } from "../locale/translate";
+import { changePassword } from "../pages/manage/password";
+import { Page } from "../ui/layout";
+import { Overlays } from "../ui/overlays";
+import { Empty, Failure, Loading } from "../ui/states";
+import { menu, routes } from "./routes";
+
+/** Keeps the menu usable when a page fails, as when an upgrade has replaced its script. */
+class Boundary extends Component<{ children: ReactNode }, { error?: Error }> {
+  state: { error?: Error } = {};
+  static getDerivedStateFromError = (error: Error) => ({ error });
+  render() {
+    return this.state.error ? (
+      <Failure error={this.state.error} retry={() => location.reload()} />
+    ) : (
+      this.props.children
+    );
+  }
+}
+
+function Account({ user }: { user: Session }) {
+  // Otherwise Mantine adds a style element, which the Content Security Policy forbids.
+  const { setColorScheme } = useMantineColorScheme({ keepTransitions: true });
+  const isDark = useComputedColorScheme() === "dark";
+  const logOut = () =>
+    void api
+      .POST("/logout")
+      .catch(() => null)
+      .then(() => setSession(null));
+  return (
+    <footer>
+      <Menu position="top-start" shadow="md">
+        <Menu.Target>
+          <button>
+            <CircleUser />
+            <span className="clip">{user.username}</span>
+          </button>
+        </Menu.Target>
+        <Menu.Dropdown>
+          <Menu.Item onClick={() => changePassword(user.username)}>{t("Change password")}</Menu.Item>
+          <Menu.Item onClick={logOut}>{t("Log out")}</Menu.Item>
+        </Menu.Dropdown>
+      </Menu>
+      <button onClick={() => switchLanguage(language() === "en" ? "zh" : "en")}>
+        {language() === "en" ? "中文" : "EN"}
+      </button>
+      <button
+        aria-label={isDark ? t("Light theme") : t("Dark theme")}
+        onClick={() => setColorScheme(isDark ? "light" : "dark")}
+      >
+        {isDark ? <Sun /> : <Moon />}
+      </button>
+    </footer>
+  );
+}
+
+export function Shell({ user }: { user: Session }) {
+  const { pathname } = useLocation();
+  const section = `/${pathname.split("/")[1] ?? ""}`;
+  return (
+    <div className="shell">
+      <a className="skip" href="#content">
+        {t("Skip to content")}
+      </a>
+      <aside className="sidebar">
+        <div className="brand">
+          <img src="/favicon.svg" alt="" width={28} height={28} />
+          Skein<small>{user.version}</small>
+        </div>
+        <nav>
+          {menu().map(({ title, Icon, pages }) => {
+            const isOpen = section in pages;
+            return (
+              <div key={title}>
+                <Link to={Object.keys(pages)[0] ?? "/"} className={isOpen ? "open" : undefined}>
+                  <Icon />
+                  {title}
+                </Link>
+                {isOpen && (
+                  <div className="pages">
+                    {Object.entries(pages).map(([path, name]) => (
+                      <NavLink key={path} to={path}>
+                        {name}
+                      </NavLink>
+                    ))}
+                  </div>
+                )}
+              </div>
+            );
+          })}
+        </nav>
+        <Account user={user} />
+      </aside>
+      <main id="content">
+        <Boundary key={pathname}>
+          <Suspense fallback={<Loading />}>
+            <Routes>
+              {Object.entries(routes).map(([path, View]) => (
+                <Route key={path} path={path} element={<View />} />
+              ))}
+              <Route
+                path="*"
+                element={
+                  <Page title={t("Page not found")}>
+                    <Empty>{t("There is no page at this address.")}</Empty>
+                  </Page>
+                }
+              />
+            </Routes>
+          </Suspense>
+        </Boundary>
+      </main>
+      <Overlays />
+    </div>
+  );
+}

@@ -1,0 +1,133 @@
+/** Addresses and the menu. The broker itself answers `/status`, `/metrics`, `/cluster` and `/api-docs`. */
+import { Gauge, MonitorSmartphone, Settings2, ShieldCheck, Stethoscope, Workflow } from "lucide-react";
+import { lazy, type ComponentType } from "react";
+import { canWrite } from "../api/session";
+import { t } from "../locale/translate";
+
+type Pages = Record<string, ComponentType>;
+
+/** A section's pages are one chunk, loaded when the first is opened. */
+function section<M extends Pages>(load: () => Promise<M>, pages: Record<string, keyof M>): Pages {
+  return Object.fromEntries(
+    Object.entries(pages).map(([path, name]) => [
+      path,
+      lazy<ComponentType>(async () => ({ default: (await load())[name] as ComponentType })),
+    ]),
+  );
+}
+
+export const routes: Pages = {
+  ...section(() => import("../pages/overview"), {
+    "/": "Overview",
+    "/nodes": "Nodes",
+    "/alarms": "Alarms",
+    "/counters": "Counters",
+  }),
+  ...section(() => import("../pages/clients"), {
+    "/clients": "Clients",
+    "/clients/detail": "ClientDetail",
+    "/subscriptions": "Subscriptions",
+    "/retained": "Retained",
+    "/delayed": "Delayed",
+  }),
+  ...section(() => import("../pages/access"), {
+    "/authentication": "Authenticators",
+    "/authentication/users": "Users",
+    "/authorization": "Authorization",
+    "/acl": "AclRules",
+    "/bans": "Bans",
+  }),
+  ...section(() => import("../pages/integration"), {
+    "/flows": "Flows",
+    "/flows/designer": "Designer",
+    "/rules": "Rules",
+    "/rules/editor": "RuleEditor",
+    "/connectors": "Connectors",
+    "/actions": "Actions",
+    "/sources": "Sources",
+    "/schemas": "Schemas",
+  }),
+  ...section(() => import("../pages/diagnose"), {
+    "/packets": "Packets",
+    "/traces": "Traces",
+    "/slow-subscriptions": "SlowSubscriptions",
+    "/topic-metrics": "TopicMetrics",
+    "/mqtt-client": "MqttClient",
+  }),
+  ...section(() => import("../pages/manage"), {
+    "/listeners": "Listeners",
+    "/gateways": "Gateways",
+    "/settings": "Settings",
+    "/monitoring": "Monitoring",
+    "/backups": "Backups",
+    "/administrators": "Administrators",
+    "/api-keys": "ApiKeys",
+    "/audit": "Audit",
+    "/api-reference": "ApiReference",
+  }),
+};
+
+export const menu = () => [
+  {
+    title: t("Overview"),
+    Icon: Gauge,
+    pages: { "/": t("Traffic"), "/nodes": t("Nodes"), "/alarms": t("Alarms"), "/counters": t("Metrics") },
+  },
+  {
+    title: t("Clients"),
+    Icon: MonitorSmartphone,
+    pages: {
+      "/clients": t("Sessions"),
+      "/subscriptions": t("Subscriptions"),
+      "/retained": t("Retained messages"),
+      "/delayed": t("Delayed messages"),
+    },
+  },
+  {
+    title: t("Access"),
+    Icon: ShieldCheck,
+    pages: {
+      "/authentication": t("Authentication"),
+      "/authorization": t("Authorization"),
+      "/acl": t("ACL rules"),
+      "/bans": t("Bans"),
+    },
+  },
+  {
+    title: t("Integration"),
+    Icon: Workflow,
+    pages: {
+      "/flows": t("Flows"),
+      "/rules": t("Rules"),
+      "/connectors": t("Connectors"),
+      "/actions": t("Actions"),
+      "/sources": t("Sources"),
+      "/schemas": t("Schemas"),
+    },
+  },
+  {
+    title: t("Diagnose"),
+    Icon: Stethoscope,
+    pages: {
+      "/packets": t("Live packets"),
+      "/traces": t("Traces"),
+      "/slow-subscriptions": t("Slow subscriptions"),
+      "/topic-metrics": t("Topic metrics"),
+      "/mqtt-client": t("MQTT client"),
+    },
+  },
+  {
+    title: t("Manage"),
+    Icon: Settings2,
+    pages: {
+      "/listeners": t("Listeners"),
+      "/gateways": t("Gateways"),
+      "/settings": t("Settings"),
+      "/monitoring": t("Monitoring"),
+      "/backups": t("Backups"),
+      ...(canWrite() && { "/administrators": t("Administrators"), "/api-keys": t("API keys") }),
+      "/audit": t("Audit log"),
+      "/api-reference": t("API reference"),
+    },
+  },
+];

@@ -1,0 +1,100 @@
+/** Runs statements on a sample event, or on a captured message. No action is run. */
+import { Button } from "@mantine/core";
+import { useEffect, useState } from "react";
+import { messageOf, url, type Json, type Schemas } from "../api/client";
+import { readLines } from "../api/lines";
+import { testSql, useEvents } from "../api/rules";
+import type { Field } from "../forms/fields";
+import { Form } from "../forms/Form";
+import { t } from "../locale/translate";
+import { plain, pretty } from "../ui/format";
+import { Banner, CodeBlock } from "../ui/layout";
+
+const CAPTURE_SECONDS = 60;
+
+/** The first item of FROM, for a sample that matches it. */
+const firstSource = (sql = "") => /\bfrom\s+["']([^"']+)/i.exec(sql)?.[1] ?? "t/#";
+/** An event has two spellings, such as `$events/client/connected` and `$events/client_connected`. */
+const spelling = (topic: string) =>
+  topic.replace("$events/", "").replace("/", "_").replace("message_delivery", "delivery");
+
+function useCapture(filter: string, captured: (message: Json) => void) {
+  const [abort, setAbort] = useState<AbortController>();
+  const [failure, setFailure] = useState<string>();
+  useEffect(() => () => abort?.abort(), [abort]);
+  function start() {
+    const own = new AbortController();
+    setAbort(own);
+    setFailure(undefined);
+    const take = (packets: Schemas["SeenPacket"][]) => {
+      const packet = packets.find(({ from, topic }) => from === "client" && topic);
+      if (!packet) return;
+      captured({ topic: packet.topic, clientid: packet.clientid, payload: packet.payload });
+      setAbort(undefined);
+    };
+    const end = (message: string) => {
+      if (own.signal.aborted) return;
+      setFailure(message);
+      setAbort(undefined);
+    };
+    readLines(url`/watch?topic=${filter}&payload=true&duration=${CAPTURE_SECONDS}`, own.signal, take).then(
+      () => end(t("No message has arrived.")),
+      (error: unknown) => end(messageOf(error)),
+    );
+  }
+  return { isWaiting: abort !== undefined, failure, toggle: abort ? () => setAbort(undefined) : start };
+}
+
+export function TestPane({ statements }: { statements: string[] }) {
+  const source = firstSource(statements[0]);
+  const isEvent = /^\$(events|bridges)\//.test(source);
+  const kind = useEvents().find(
+    ({ event }) =>
+      spelling(event) === spelling(source) || [event, source].every((topic) => topic.startsWith("$bridges/")),
+  );
+  const [captured, setCaptured] = useState<Json>();
+  const capture = useCapture(source, setCaptured);
+  const [results, setResults] = useState<PromiseSettledResult<unknown>[]>([]);
+  const fields: Field[] = isEvent
+    ? [{ name: "columns", label: source, kind: "json", initial: kind?.test_columns ?? {} }]
+    : [
+        { name: "topic", label: t("Topic"), required: true, initial: source.replace(/[+#]/g, "1") },
+        { name: "clientid", label: t("Client ID"), initial: "sensor-1" },
+        { name: "payload", label: t("Payload"), kind: "code", initial: '{"temperature": 31.5}' },
+      ];
+  async function run({ columns, ...message }: { columns?: Json }) {
+    const context = isEvent
+      ? { ...columns, event_type: kind?.event_type }
+      : { ...message, event_type: "message_publish" };
+    setResults(await Promise.allSettled(statements.map((sql) => testSql(sql, context))));
+  }
+  return (
+    <>
+      {!source.startsWith("$") && (
+        <div>
+          <Button variant="light" size="xs" onClick={capture.toggle}>
+            {capture.isWaiting ? t("Waiting for a message. Click to stop.") : t("Capture a live message")}
+          </Button>
+        </div>
+      )}
+      {capture.failure && <Banner tone="warn">{capture.failure}</Banner>}
+      <Form key={plain(captured ?? "")} fields={fields} initial={captured} submit={run} verb={t("Run test")} />
+      {results.map((result, index) => (
+        <div key={index} className="stack" style={{ gap: 4 }}>
+          {results.length > 1 && (
+            <pre className="muted" style={{ margin: 0, whiteSpace: "pre-wrap" }}>
+              {statements[index]}
+            </pre>
+          )}
+          {result.status === "rejected" ? (
+            <Banner tone="bad">{messageOf(result.reason)}</Banner>
+          ) : result.value === undefined ? (
+            <Banner tone="warn">{t("No output: FROM or WHERE does not match.")}</Banner>
+          ) : (
+            <CodeBlock>{pretty(result.value)}</CodeBlock>
+          )}
+        </div>
+      ))}
+    </>
+  );
+}

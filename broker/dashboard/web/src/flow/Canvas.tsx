@@ -1,0 +1,104 @@
+import { useComputedColorScheme } from "@mantine/core";
+import {
+  Background,
+  BaseEdge,
+  Controls,
+  EdgeLabelRenderer,
+  getBezierPath,
+  Handle,
+  Position,
+  ReactFlow,
+  type Edge,
+  type EdgeProps,
+  type Node,
+  type NodeProps,
+  type ReactFlowProps,
+} from "@xyflow/react";
+import "@xyflow/react/style.css";
+import { Workflow } from "lucide-react";
+import { createContext, use } from "react";
+import { t } from "../locale/translate";
+import { compact } from "../ui/format";
+import { Empty } from "../ui/states";
+import { lookOf } from "./appearance";
+import "./flow.css";
+import { hasInput, linkId, type GraphNode, type Link, type Step } from "./model";
+import type { Traffic } from "./traffic";
+
+/** `rule` marks a node that stands for a whole rule. */
+export type StepNode = Node<{ step: Step; rule?: { id: string; enable: boolean } }>;
+
+export const toNode = ({ id, step, x, y }: GraphNode): StepNode => ({
+  id,
+  type: "step",
+  position: { x, y },
+  data: { step },
+});
+export const toEdge = (link: Link): Edge => ({ id: linkId(link), type: "traffic", source: link[0], target: link[1] });
+
+const TrafficContext = createContext<Map<string, Traffic> | undefined>(undefined);
+
+function StepView({ data: { step, rule }, isConnectable }: NodeProps<StepNode>) {
+  const { Icon, title, detail, role } = lookOf(step);
+  return (
+    <div className={`step role-${role} ${rule?.enable === false ? "off" : ""}`} title={detail}>
+      {(rule ?? hasInput(step)) && <Handle type="target" position={Position.Left} isConnectable={isConnectable} />}
+      <Icon className="step-icon" />
+      <div className="grow">
+        <strong className="clip">{rule?.id ?? title}</strong>
+        <div className="mono">{detail.trim() || "…"}</div>
+      </div>
+      {step.kind !== "sink" && <Handle type="source" position={Position.Right} isConnectable={isConnectable} />}
+    </div>
+  );
+}
+
+function TrafficEdge(props: EdgeProps) {
+  const traffic = use(TrafficContext)?.get(props.id);
+  const [path, x, y] = getBezierPath(props);
+  return (
+    <>
+      <BaseEdge path={path} className={traffic?.rate ? "flowing" : undefined} />
+      {traffic && (
+        <EdgeLabelRenderer>
+          <div className="traffic" style={{ transform: `translate(-50%, -50%) translate(${x}px, ${y}px)` }}>
+            <b>{compact(traffic.rate)}/s</b>
+            <div className="muted">Σ {compact(traffic.total)}</div>
+            {traffic.failed > 0 && <div className="bad">{t("{n} failed", { n: compact(traffic.failed) })}</div>}
+          </div>
+        </EdgeLabelRenderer>
+      )}
+    </>
+  );
+}
+
+const nodeTypes = { step: StepView };
+const edgeTypes = { traffic: TrafficEdge };
+export const FIT = { maxZoom: 1.1, padding: "24px" } as const;
+
+export function Canvas({
+  traffic,
+  hint,
+  ...props
+}: ReactFlowProps<StepNode> & { traffic?: Map<string, Traffic>; hint?: string | false }) {
+  const scheme = useComputedColorScheme();
+  return (
+    <div className="canvas">
+      <TrafficContext value={traffic}>
+        <ReactFlow
+          fitView
+          fitViewOptions={FIT}
+          minZoom={0.2}
+          forceColorMode={scheme}
+          nodeTypes={nodeTypes}
+          edgeTypes={edgeTypes}
+          {...props}
+        >
+          <Background />
+          <Controls showInteractive={false} fitViewOptions={FIT} />
+        </ReactFlow>
+      </TrafficContext>
+      {hint && <Empty icon={<Workflow />}>{hint}</Empty>}
+    </div>
+  );
+}

@@ -1,0 +1,44 @@
+/** What the counters of rules say about the links of a drawing. */
+import type { Counts } from "../api/rules";
+import { linkId, type GraphNode } from "./model";
+import type { Route } from "./translate";
+
+export interface Traffic {
+  total: number;
+  rate: number;
+  failed: number;
+}
+
+export const trafficOf = (counts: Counts | undefined, counter: string, failures?: string): Traffic => ({
+  total: counts?.total[counter] ?? 0,
+  rate: counts?.rate[counter] ?? 0,
+  failed: counts?.total[failures ?? ""] ?? 0,
+});
+
+/** A link before a route's first filter carries what matched FROM; a later one what passed WHERE. */
+export function routeTraffic(routes: Route[], counts: (Counts | undefined)[]): Map<string, Traffic> {
+  const traffic = new Map<string, Traffic>();
+  routes.forEach(({ sources, chain, sinks }, index) => {
+    let previous = sources;
+    let counter = "matched";
+    const enter = (node: GraphNode, flow: Traffic, merge: (a: number, b: number) => number) => {
+      for (const from of previous) {
+        const id = linkId([from.id, node.id]);
+        const known = traffic.get(id) ?? { total: 0, rate: 0, failed: 0 };
+        traffic.set(id, {
+          total: merge(known.total, flow.total),
+          rate: merge(known.rate, flow.rate),
+          failed: known.failed + flow.failed,
+        });
+      }
+    };
+    for (const node of chain) {
+      // Branches see the same messages on the links that they share.
+      enter(node, trafficOf(counts[index], counter, previous === sources ? "failed.exception" : undefined), Math.max);
+      if (node.step.kind === "filter") counter = "passed";
+      previous = [node];
+    }
+    for (const sink of sinks) enter(sink, trafficOf(counts[index], "passed", "actions.failed"), (a, b) => a + b);
+  });
+  return traffic;
+}

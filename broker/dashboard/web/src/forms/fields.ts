@@ -1,0 +1,111 @@
+/** Forms as data: what a field is, and how its input becomes a request. */
+import type { Json } from "../api/client";
+import { t } from "../locale/translate";
+import type { Option } from "../ui/filters";
+
+export interface Field {
+  /** A dotted path into the request. */
+  name: string;
+  label: string;
+  kind?: "text" | "password" | "number" | "switch" | "code" | "json" | "list" | "pairs" | "time" | "file";
+  options?: Option[];
+  required?: boolean;
+  /** Shown, but not editable. */
+  fixed?: boolean;
+  help?: string;
+  placeholder?: string;
+  initial?: unknown;
+  wide?: boolean;
+  advanced?: boolean;
+}
+
+export class FieldError extends Error {
+  constructor(
+    readonly field: string,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+export const isObject = (value: unknown): value is Json =>
+  typeof value === "object" && value !== null && !Array.isArray(value);
+
+export const valueAt = (document: unknown, path: string) =>
+  path.split(".").reduce((value, step) => (isObject(value) ? value[step] : undefined), document);
+
+/** A copy with one value replaced, or removed if it is undefined. */
+export function withValue(document: Json, path: string, value: unknown): Json {
+  const [head = "", ...rest] = path.split(".");
+  const { [head]: inner, ...others } = document;
+  if (rest.length === 0) return value === undefined ? others : { ...document, [head]: value };
+  if (value === undefined && !isObject(inner)) return document;
+  return { ...document, [head]: withValue(isObject(inner) ? inner : {}, rest.join("."), value) };
+}
+
+/** What the input of a field holds at first. */
+export function toInput(field: Field, document: Json): unknown {
+  const value = valueAt(document, field.name) ?? field.initial;
+  if (field.kind === "switch") return value === true || value === "true";
+  if (field.kind === "pairs") return Object.entries(isObject(value) ? value : {});
+  if (value == null) {
+    const first = field.options?.[0];
+    return typeof first === "object" ? first.value : (first ?? "");
+  }
+  if (field.kind === "list" && Array.isArray(value)) return value.join(", ");
+  return field.kind === "json" || typeof value === "object" ? JSON.stringify(value, null, 2) : String(value);
+}
+
+function fromInput(field: Field, input: unknown): unknown {
+  if (field.kind === "switch") return input;
+  if (field.kind === "pairs") {
+    const pairs = (input as [string, unknown][]).filter(([name]) => name !== "");
+    return pairs.length > 0 ? Object.fromEntries(pairs) : undefined;
+  }
+  const text = String(input);
+  if (text === "") {
+    if (field.required) throw new FieldError(field.name, t("This field is required."));
+    return undefined;
+  }
+  switch (field.kind) {
+    case "number":
+      if (!Number.isFinite(Number(text))) throw new FieldError(field.name, t("Enter a number."));
+      return Number(text);
+    case "list":
+      return text
+        .split(",")
+        .map((item) => item.trim())
+        .filter(Boolean);
+    case "time":
+      return new Date(text).toISOString();
+    case "json":
+      try {
+        return JSON.parse(text);
+      } catch {
+        throw new FieldError(field.name, t("This is not valid JSON."));
+      }
+    default:
+      return text;
+  }
+}
+
+/** The request for these inputs. What `document` has beside the fields is kept. */
+export function toRequest(fields: Field[], inputs: Json, document: Json): Json {
+  return fields.reduce(
+    (request, field) =>
+      withValue(request, field.name, fromInput(field, inputs[field.name] ?? toInput(field, document))),
+    document,
+  );
+}
+
+/** The field that an error message of the API quotes or begins with. */
+export function blamedField(fields: Field[], message: string): string | undefined {
+  const names = [...message.matchAll(/`([\w.]+)`|^([\w.]+)[: ]/g)].map((match) => match[1] ?? match[2] ?? "");
+  for (const name of names) {
+    const field =
+      fields.find((field) => `.${name}`.endsWith(`.${field.name}`)) ??
+      fields.find((field) => field.name.endsWith(`.${name}`));
+    if (field) return field.name;
+  }
+  return undefined;
+}

@@ -1,0 +1,25 @@
+/** Translation. The English text is the key; `{name}` is a placeholder. */
+
+export type Language = "en" | "zh";
+
+const STORAGE_KEY = "skein.language";
+let dictionary: Record<string, string> = {};
+let current: Language = "en";
+
+export const language = () => current;
+
+/** Must finish before the first call of `t`. */
+export async function loadLanguage() {
+  current = (localStorage.getItem(STORAGE_KEY) ?? navigator.language).startsWith("zh") ? "zh" : "en";
+  document.documentElement.lang = current === "zh" ? "zh-CN" : "en";
+  if (current === "zh") dictionary = (await import("./zh.json")).default;
+}
+
+export function switchLanguage(next: Language) {
+  localStorage.setItem(STORAGE_KEY, next);
+  location.reload();
+}
+
+export function t(text: string, values: Record<string, string | number> = {}): string {
+  return (dictionary[text] ?? text).replace(/\{(\w+)\}/g, (whole, name: string) => String(values[name] ?? whole));
+}

@@ -1,0 +1,97 @@
+import { Upload } from "lucide-react";
+import { api, type Schemas } from "../../api/client";
+import { useGet } from "../../api/queries";
+import type { Field } from "../../forms/fields";
+import { openForm } from "../../forms/Form";
+import { t } from "../../locale/translate";
+import { Add, Command, Delete, Edit } from "../../ui/controls";
+import { useParam } from "../../ui/filters";
+import { Card, Page } from "../../ui/layout";
+import { usePaging } from "../../ui/paging";
+import { QueryTable } from "../../ui/Table";
+
+const ONE = "/authentication/{id}/users/{user_id}";
+
+function upload(text: string) {
+  const form = new FormData();
+  form.set("filename", new Blob([text]), text.trimStart().startsWith("[") ? "users.json" : "users.csv");
+  return form;
+}
+
+export function Users() {
+  const [id] = useParam("id", "password_based:built_in_database");
+  const { byCursor, pager } = usePaging();
+  const users = useGet("/authentication/{id}/users", { path: { id }, query: byCursor });
+  const params = { path: { id } };
+  const paramsOf = ({ user_id }: Schemas["UserView"]) => ({ path: { id, user_id } });
+  const fields = (isNew: boolean): Field[] => [
+    { name: "user_id", label: t("Username"), required: true, fixed: !isNew },
+    { name: "password", label: t("Password"), kind: "password", required: isNew },
+    {
+      name: "is_superuser",
+      label: t("Superuser"),
+      kind: "switch",
+      help: t("A superuser is not subject to ACL rules."),
+    },
+  ];
+  const add = () =>
+    openForm<Schemas["NewUser"]>(t("Add user"), {
+      single: true,
+      fields: fields(true),
+      submit: (body) => api.POST("/authentication/{id}/users", { params, body }),
+    });
+  const edit = (user: Schemas["UserView"]) =>
+    openForm<Schemas["ChangedUser"]>(user.user_id, {
+      single: true,
+      fields: fields(false),
+      initial: user,
+      submit: ({ password, is_superuser }) =>
+        api.PUT(ONE, { params: paramsOf(user), body: { password, is_superuser } }),
+    });
+  const importUsers = () =>
+    openForm<{ file: string }>(t("Import"), {
+      single: true,
+      verb: t("Import"),
+      fields: [
+        {
+          name: "file",
+          label: t("File"),
+          kind: "file",
+          required: true,
+          help: t("JSON or CSV with user_id, and password or password_hash."),
+        },
+      ],
+      submit: ({ file }) =>
+        api.POST("/authentication/{id}/import_users", { params, body: [], bodySerializer: () => upload(file) }),
+    });
+  return (
+    <Page
+      title={t("Users")}
+      about={id}
+      actions={
+        <>
+          <Command label={t("Import")} icon={<Upload />} onClick={importUsers} />
+          <Add label={t("Add user")} onClick={add} />
+        </>
+      }
+    >
+      <Card flush>
+        <QueryTable
+          query={users}
+          empty={t("No users.")}
+          columns={[
+            [t("Username"), (row) => row.user_id],
+            [t("Superuser"), (row) => (row.is_superuser ? t("Yes") : t("No"))],
+          ]}
+          controls={(row) => (
+            <>
+              <Edit onClick={() => edit(row)} />
+              <Delete name={row.user_id} run={() => api.DELETE(ONE, { params: paramsOf(row) })} />
+            </>
+          )}
+        />
+        {pager(users)}
+      </Card>
+    </Page>
+  );
+}

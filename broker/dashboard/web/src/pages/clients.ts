@@ -1,0 +1,5 @@
+export { Clients } from "./clients/Clients";
+export { ClientDetail } from "./clients/ClientDetail";
+export { Subscriptions } from "./clients/Subscriptions";
+export { Retained } from "./clients/Retained";
+export { Delayed } from "./clients/Delayed";

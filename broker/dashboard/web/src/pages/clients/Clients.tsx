@@ -1,0 +1,83 @@
+import { RefreshCw, Unplug } from "lucide-react";
+import { api } from "../../api/client";
+import { refresh, useGet } from "../../api/queries";
+import { t } from "../../locale/translate";
+import { Command, confirm, IconCommand } from "../../ui/controls";
+import { Filter, useFilters } from "../../ui/filters";
+import { count, time } from "../../ui/format";
+import { Card, Mono, Page, Status } from "../../ui/layout";
+import { usePaging } from "../../ui/paging";
+import { QueryTable } from "../../ui/Table";
+import { ClientLink, protocolName } from "./ClientLink";
+
+export const Presence = ({ connected }: { connected?: boolean }) => (
+  <Status tone={connected ? "good" : "muted"}>{connected ? t("Connected") : t("Offline")}</Status>
+);
+
+export function kick(clientid: string, after?: () => unknown) {
+  confirm(
+    t("Kick"),
+    t("Disconnect {name} and end its session? Its queued messages are lost.", { name: clientid }),
+    async () => {
+      await api.POST("/clients/kickout/bulk", { body: [clientid] });
+      after?.();
+    },
+  );
+}
+
+export function Clients() {
+  const filters = useFilters("like_clientid", "like_username", "ip_address", "conn_state", "node");
+  const nodes = useGet("/cluster").data?.nodes ?? [];
+  const { byCursor, pager } = usePaging(filters);
+  // Not polled: a search may walk through every session.
+  const clients = useGet("/clients", { query: { ...(filters as object), ...byCursor } }, { keep: true });
+  const now = useGet("/monitor_current").data;
+  return (
+    <Page
+      title={t("Sessions")}
+      about={
+        now &&
+        t("{connected} connected, {sessions} sessions", {
+          connected: count(now.live_connections),
+          sessions: count(now.connections),
+        })
+      }
+      actions={<Command forViewers label={t("Refresh")} icon={<RefreshCw />} onClick={refresh} />}
+    >
+      <div className="filters">
+        <Filter name="like_clientid" label={t("Client ID")} />
+        <Filter name="like_username" label={t("Username")} />
+        <Filter name="ip_address" label={t("IP address")} />
+        <Filter
+          name="conn_state"
+          label={t("Any status")}
+          options={[
+            { value: "connected", label: t("Connected") },
+            { value: "disconnected", label: t("Offline") },
+          ]}
+        />
+        {nodes.length > 1 && <Filter name="node" label={t("All nodes")} options={nodes} />}
+      </div>
+      <Card flush>
+        <QueryTable
+          query={clients}
+          empty={Object.keys(filters).length > 0 ? t("Nothing matches.") : t("No client is connected.")}
+          columns={[
+            [t("Client ID"), (row) => <ClientLink id={row.clientid} />],
+            [t("Username"), (row) => row.username],
+            [t("Status"), (row) => <Presence connected={row.connected} />],
+            [t("IP address"), (row) => <Mono>{row.ip_address}</Mono>],
+            nodes.length > 1 ? [t("Node"), (row) => row.node] : [t("Protocol"), (row) => protocolName(row.proto_ver)],
+            [t("Subscriptions"), (row) => count(row.subscriptions_cnt), "number"],
+            [t("Queued"), (row) => count(row.mqueue_len), "number"],
+            [t("Connected at"), (row) => time(row.connected_at)],
+          ]}
+          controls={(row) => (
+            <IconCommand label={t("Kick")} icon={<Unplug />} onClick={() => kick(row.clientid ?? "")} />
+          )}
+        />
+        {pager(clients)}
+      </Card>
+    </Page>
+  );
+}

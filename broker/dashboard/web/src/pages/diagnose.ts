@@ -1,0 +1,5 @@
+export { Packets } from "./diagnose/Packets";
+export { Traces } from "./diagnose/Traces";
+export { SlowSubscriptions } from "./diagnose/SlowSubscriptions";
+export { TopicMetrics } from "./diagnose/TopicMetrics";
+export { MqttClient } from "./diagnose/MqttClient";

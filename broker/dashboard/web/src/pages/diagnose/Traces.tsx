@@ -1,0 +1,88 @@
+import { Download, Eye, CircleStop } from "lucide-react";
+import { api, download, url, type Schemas } from "../../api/client";
+import { SLOW, useGet } from "../../api/queries";
+import { openForm } from "../../forms/Form";
+import { t } from "../../locale/translate";
+import { Add, Delete, IconCommand } from "../../ui/controls";
+import { bytes, time } from "../../ui/format";
+import { Card, CodeBlock, Health, Mono, Page } from "../../ui/layout";
+import { openDialog, perform } from "../../ui/overlays";
+import { Empty, Loaded } from "../../ui/states";
+import { QueryTable } from "../../ui/Table";
+import { selectors } from "./Packets";
+
+const TAIL_BYTES = 32_768;
+const sizeOf = (trace: Schemas["Trace"]) => Object.values(trace.log_size).reduce((sum, size) => sum + size, 0);
+
+function Tail({ trace }: { trace: Schemas["Trace"] }) {
+  const log = useGet("/trace/{name}/log", {
+    path: { name: trace.name },
+    query: { position: Math.max(0, sizeOf(trace) - TAIL_BYTES), bytes: TAIL_BYTES },
+  });
+  return (
+    <Loaded query={log}>
+      {({ items }) => (items ? <CodeBlock>{items}</CodeBlock> : <Empty>{t("No data yet.")}</Empty>)}
+    </Loaded>
+  );
+}
+
+const add = () =>
+  openForm<Schemas["TraceSpec"] & { value: string }>(t("Start trace"), {
+    fields: [
+      { name: "name", label: t("Name"), required: true, wide: true },
+      { name: "type", label: t("Type"), options: selectors() },
+      { name: "value", label: t("Value"), required: true },
+      { name: "payload_encode", label: t("Payload"), options: ["text", "hex", "hidden"] },
+      { name: "end_at", label: t("Ends at"), kind: "time" },
+    ],
+    submit: ({ value, ...trace }) => api.POST("/trace", { body: { ...trace, [trace.type]: value } }),
+  });
+
+export function Traces() {
+  return (
+    <Page
+      title={t("Traces")}
+      about={t("Record packets into a file, to read them later.")}
+      actions={<Add label={t("Start trace")} onClick={add} />}
+    >
+      <Card flush>
+        <QueryTable
+          query={useGet("/trace", {}, { every: SLOW })}
+          empty={t("No traces.")}
+          columns={[
+            [t("Name"), (row) => row.name],
+            [t("Filter"), (row) => <Mono>{`${row.type} = ${row[row.type] ?? ""}`}</Mono>],
+            [t("Status"), (row) => <Health status={row.status} />],
+            [t("Ends at"), (row) => time(row.end_at)],
+            [t("Size"), (row) => bytes(sizeOf(row)), "number"],
+          ]}
+          controls={(row) => {
+            const params = { path: { name: row.name } };
+            return (
+              <>
+                {row.status !== "stopped" && (
+                  <IconCommand
+                    label={t("Stop")}
+                    icon={<CircleStop />}
+                    onClick={() => perform(() => api.PUT("/trace/{name}/stop", { params }))}
+                  />
+                )}
+                <IconCommand
+                  label={t("View")}
+                  icon={<Eye />}
+                  onClick={() => openDialog(row.name, <Tail trace={row} />, 960)}
+                />
+                <IconCommand
+                  label={t("Download")}
+                  icon={<Download />}
+                  onClick={() => perform(() => download(url`/trace/${row.name}/download`, `${row.name}.log`))}
+                />
+                <Delete name={row.name} run={() => api.DELETE("/trace/{name}", { params })} />
+              </>
+            );
+          }}
+        />
+      </Card>
+    </Page>
+  );
+}

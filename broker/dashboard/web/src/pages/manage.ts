@@ -1,0 +1,9 @@
+export { Listeners } from "./manage/Listeners";
+export { Gateways } from "./manage/Gateways";
+export { Settings } from "./manage/Settings";
+export { Monitoring } from "./manage/Monitoring";
+export { Backups } from "./manage/Backups";
+export { Administrators } from "./manage/Administrators";
+export { ApiKeys } from "./manage/ApiKeys";
+export { Audit } from "./manage/Audit";
+export { ApiReference } from "./manage/ApiReference";

@@ -1,0 +1,76 @@
+import { KeyRound } from "lucide-react";
+import { send, url } from "../../api/client";
+import { useDocument } from "../../api/queries";
+import { session } from "../../api/session";
+import type { Field } from "../../forms/fields";
+import { openForm } from "../../forms/Form";
+import { t } from "../../locale/translate";
+import { Add, Delete, Edit, IconCommand } from "../../ui/controls";
+import { Card, Page, Tags } from "../../ui/layout";
+import { QueryTable } from "../../ui/Table";
+import { changePassword } from "./password";
+
+interface User {
+  username: string;
+  role: string;
+  description: string;
+}
+
+const fields = (): Field[] => [
+  { name: "role", label: t("Role"), options: ["viewer", "administrator"] },
+  { name: "description", label: t("Description") },
+];
+
+const add = () =>
+  openForm(t("Add user"), {
+    single: true,
+    submit: (body) => send("POST", "/users", body),
+    fields: [
+      { name: "username", label: t("Username"), required: true },
+      { name: "password", label: t("Password"), kind: "password", required: true, help: t("At least 8 characters.") },
+      ...fields(),
+    ],
+  });
+
+const edit = ({ username, role, description }: User) =>
+  openForm(username, {
+    single: true,
+    fields: fields(),
+    initial: { role, description },
+    submit: (body) => send("PUT", url`/users/${username}`, { description: "", ...body }),
+  });
+
+export function Administrators() {
+  return (
+    <Page
+      title={t("Administrators")}
+      about={t("Who may log in to this dashboard. A viewer cannot change anything.")}
+      actions={<Add label={t("Add user")} onClick={add} />}
+    >
+      <Card flush>
+        <QueryTable
+          query={useDocument<User[]>("/users")}
+          empty={t("No users.")}
+          columns={[
+            [t("Username"), (row) => row.username],
+            [t("Role"), (row) => <Tags items={[row.role]} />],
+            [t("Description"), (row) => row.description, "wrap"],
+          ]}
+          controls={(row) => (
+            <>
+              {row.username !== session.get()?.username && (
+                <Delete name={row.username} run={() => send("DELETE", url`/users/${row.username}`)} />
+              )}
+              <IconCommand
+                label={t("Change password")}
+                icon={<KeyRound />}
+                onClick={() => changePassword(row.username)}
+              />
+              <Edit onClick={() => edit(row)} />
+            </>
+          )}
+        />
+      </Card>
+    </Page>
+  );
+}

@@ -1,0 +1,61 @@
+import { useGet } from "../../api/queries";
+import { t } from "../../locale/translate";
+import { useTabs } from "../../ui/filters";
+import { count, time } from "../../ui/format";
+import { Card, Mono, Page, Status } from "../../ui/layout";
+import { usePaging } from "../../ui/paging";
+import { Loaded } from "../../ui/states";
+import { Table } from "../../ui/Table";
+import { ClientLink } from "../clients/ClientLink";
+
+export function Audit() {
+  const [kind, tabs] = useTabs({ change: t("Changes"), denial: t("Denials") });
+  const { byNumber, pager } = usePaging(kind);
+  const log = useGet("/audit", { query: { kind: kind === "change" ? "change" : "denial", ...byNumber } });
+  return (
+    <Page title={t("Audit log")} about={t("Who changed what, and which clients were denied.")} actions={tabs}>
+      <Card flush>
+        <Loaded query={log}>
+          {({ data }) =>
+            kind === "change" ? (
+              <Table
+                rows={data.filter((row) => "http_method" in row)}
+                empty={t("No entries.")}
+                columns={[
+                  [t("Time"), (row) => time(row.time)],
+                  [t("User"), (row) => row.source],
+                  [t("IP address"), (row) => <Mono>{row.source_ip}</Mono>],
+                  [
+                    t("Request"),
+                    (row) => <Mono>{[row.http_method, row.http_request, ...(row.names ?? [])].join(" ")}</Mono>,
+                    "wrap",
+                  ],
+                  [
+                    t("Result"),
+                    (row) => (
+                      <Status tone={row.operation_result === "success" ? "good" : "bad"}>{row.http_status_code}</Status>
+                    ),
+                  ],
+                ]}
+              />
+            ) : (
+              <Table
+                rows={data.filter((row) => "clientid" in row)}
+                empty={t("No entries.")}
+                columns={[
+                  [t("Time"), (row) => time(row.time)],
+                  [t("Client ID"), (row) => <ClientLink id={row.clientid} />],
+                  [t("Operation"), (row) => row.action],
+                  [t("Topic"), (row) => <Mono>{row.topic}</Mono>],
+                  [t("Reason"), (row) => row.reason, "wrap"],
+                  [t("Count"), (row) => count(row.times), "number"],
+                ]}
+              />
+            )
+          }
+        </Loaded>
+        {pager(log)}
+      </Card>
+    </Page>
+  );
+}

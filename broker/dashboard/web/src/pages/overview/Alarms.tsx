@@ -1,0 +1,48 @@
+import { api } from "../../api/client";
+import { SLOW, useGet } from "../../api/queries";
+import { t } from "../../locale/translate";
+import { Command, confirm } from "../../ui/controls";
+import { useTabs } from "../../ui/filters";
+import { duration, time } from "../../ui/format";
+import { Card, Page, Status } from "../../ui/layout";
+import { usePaging } from "../../ui/paging";
+import { QueryTable } from "../../ui/Table";
+
+export function Alarms() {
+  const [tab, tabs] = useTabs({ active: t("Active"), past: t("History") });
+  const activated = tab === "active";
+  const { byNumber, pager } = usePaging(tab);
+  const alarms = useGet("/alarms", { query: { activated, ...byNumber } }, { every: SLOW });
+  return (
+    <Page
+      title={t("Alarms")}
+      about={t("Conditions that need an operator's attention.")}
+      actions={
+        <>
+          {!activated && (
+            <Command
+              label={t("Clear")}
+              onClick={() => confirm(t("Clear"), t("Delete the alarm history?"), () => api.DELETE("/alarms"))}
+            />
+          )}
+          {tabs}
+        </>
+      }
+    >
+      <Card flush>
+        <QueryTable
+          query={alarms}
+          empty={t("No alarms.")}
+          columns={[
+            [t("Name"), (row) => <Status tone={activated ? "warn" : "muted"}>{row.name}</Status>],
+            [t("Message"), (row) => row.message, "wrap"],
+            [t("Node"), (row) => row.node],
+            [t("Time"), (row) => time(row.activate_at)],
+            [t("Duration"), (row) => duration(row.duration), "number"],
+          ]}
+        />
+        {pager(alarms)}
+      </Card>
+    </Page>
+  );
+}

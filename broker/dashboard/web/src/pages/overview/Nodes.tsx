@@ -1,0 +1,110 @@
+import { api, type Schemas } from "../../api/client";
+import { SLOW, useGet } from "../../api/queries";
+import { openForm } from "../../forms/Form";
+import { t } from "../../locale/translate";
+import { Command, confirm, Delete } from "../../ui/controls";
+import { bytes, count, duration } from "../../ui/format";
+import { Banner, Card, Health, Mono, Page, Tags } from "../../ui/layout";
+import { perform } from "../../ui/overlays";
+import { QueryTable, Table } from "../../ui/Table";
+
+export function NodeTable() {
+  const self = useGet("/cluster").data?.self;
+  return (
+    <QueryTable
+      query={useGet("/nodes", {}, { every: SLOW })}
+      empty={t("No data yet.")}
+      columns={[
+        [
+          t("Node"),
+          (row) => (
+            <>
+              {row.node} {row.node === self && <Tags items={[t("This node")]} />}
+            </>
+          ),
+        ],
+        [t("Status"), (row) => <Health status={row.node_status} />],
+        [t("Version"), (row) => row.version],
+        [t("Uptime"), (row) => duration(row.uptime)],
+        [t("Connections"), (row) => count(row.live_connections), "number"],
+        [t("Memory"), (row) => bytes(row.memory_used), "number"],
+        [t("Open files"), (row) => `${count(row.open_fds)} / ${count(row.max_fds)}`, "number"],
+      ]}
+    />
+  );
+}
+
+const join = () =>
+  openForm<Schemas["Whereabouts"]>(t("Join a cluster"), {
+    single: true,
+    fields: [
+      { name: "address", label: t("Cluster address of a member"), placeholder: "10.0.0.2:7946", required: true },
+    ],
+    submit: (body) => api.POST("/cluster/join", { body }),
+  });
+
+export function Nodes() {
+  const cluster = useGet("/cluster", {}, { every: SLOW }).data;
+  const drain = useGet("/load_rebalance/status", {}, { every: SLOW }).data;
+  const params = { path: { node: cluster?.self ?? "" } };
+  const isDraining = drain?.status === "enabled";
+  const members = cluster?.members ?? [];
+  return (
+    <Page
+      title={t("Nodes")}
+      about={t("The brokers of this cluster.")}
+      actions={
+        <>
+          {isDraining && (
+            <Command
+              label={t("Stop draining")}
+              onClick={() => perform(() => api.POST("/load_rebalance/{node}/evacuation/stop", { params }))}
+            />
+          )}
+          {!isDraining && members.length > 1 && (
+            <Command
+              label={t("Drain")}
+              onClick={() =>
+                confirm(t("Drain"), t("Move all clients of this node to other nodes?"), () =>
+                  api.POST("/load_rebalance/{node}/evacuation/start", { params, body: {} }),
+                )
+              }
+            />
+          )}
+          {members.length === 1 && <Command label={t("Join a cluster")} onClick={join} />}
+        </>
+      }
+    >
+      {isDraining && (
+        <Banner tone="warn">{t("This node is moving its clients away: {n} left.", { n: count(drain.left) })}</Banner>
+      )}
+      <Card flush>
+        <NodeTable />
+      </Card>
+      {members.length > 0 && (
+        <Card flush title={t("Cluster links")}>
+          <Table
+            rows={members}
+            empty=""
+            columns={[
+              [t("Node"), (row) => row.name],
+              [t("Address"), (row) => <Mono>{row.address}</Mono>],
+              [t("Status"), (row) => row.state],
+              [t("Open links"), (row) => `${row.links_open} / ${row.links}`, "number"],
+              [t("Weight"), (row) => row.weight, "number"],
+            ]}
+            controls={(row) =>
+              row.name !== cluster?.self &&
+              row.links_open === 0 && (
+                <Delete
+                  name={row.name}
+                  run={() => api.DELETE("/cluster/{node}/force_leave", { params: { path: { node: row.name } } })}
+                />
+              )
+            }
+          />
+        </Card>
+      )}
+    </Page>
+  );
+}

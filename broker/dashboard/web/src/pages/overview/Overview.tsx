@@ -1,0 +1,117 @@
+import { Link } from "react-router";
+import { LIVE, SLOW, useGet } from "../../api/queries";
+import { t } from "../../locale/translate";
+import { useTabs } from "../../ui/filters";
+import { bytes, count, duration } from "../../ui/format";
+import { Banner, Card, CodeBlock, Figures, Page } from "../../ui/layout";
+import { Loaded } from "../../ui/states";
+import { Chart } from "./Chart";
+import { resample, type Step } from "./history";
+import { Load } from "./Load";
+import { NodeTable } from "./Nodes";
+
+function FirstClient() {
+  const listener = useGet("/listeners").data?.find((listener) => listener.type === "tcp" && listener.status.running);
+  const target = `-h ${location.hostname} -p ${listener?.bind.split(":").at(-1) ?? 1883}`;
+  return (
+    <Card
+      title={t("Connect your first client")}
+      actions={<Link to="/mqtt-client">{t("Or use the MQTT client in your browser")}</Link>}
+    >
+      <div className="columns">
+        <CodeBlock>{`mosquitto_sub ${target} -t 'demo/#'`}</CodeBlock>
+        <CodeBlock>{`mosquitto_pub ${target} -t demo/1 -m hello`}</CodeBlock>
+      </div>
+    </Card>
+  );
+}
+
+function History({ steps }: { steps: Step[] }) {
+  const { times, rate, peak } = resample(steps);
+  return (
+    <div className="columns">
+      <Chart
+        title={t("Messages/s")}
+        times={times}
+        series={[
+          [t("In"), rate("received")],
+          [t("Out"), rate("sent")],
+          [t("Dropped"), rate("dropped")],
+        ]}
+      />
+      <Chart
+        title={t("Clients")}
+        times={times}
+        series={[
+          [t("Connected"), peak("live_connections")],
+          [t("Subscriptions"), peak("subscriptions")],
+        ]}
+      />
+      <Chart
+        title={t("Bytes/s")}
+        times={times}
+        format={bytes}
+        series={[
+          [t("In"), rate("received_bytes")],
+          [t("Out"), rate("sent_bytes")],
+        ]}
+      />
+      <Chart
+        title={t("Memory")}
+        times={times}
+        format={bytes}
+        series={[
+          [t("Resident"), peak("memory_used")],
+          [t("Queued"), peak("waiting_bytes")],
+        ]}
+      />
+    </div>
+  );
+}
+
+export function Overview() {
+  const [range, ranges] = useTabs(
+    { "1h": t("1 h"), "6h": t("6 h"), "24h": t("24 h"), "72h": t("3 d"), "168h": t("7 d") },
+    "range",
+  );
+  const current = useGet("/monitor_current", {}, { every: LIVE });
+  const history = useGet("/monitor", { query: { latest: parseInt(range) * 3600 } }, { every: SLOW, keep: true });
+  const alarms = useGet("/alarms", {}, { every: SLOW }).data?.data ?? [];
+  const { self: node, nodes = [] } = useGet("/cluster").data ?? {};
+  const about =
+    node && current.data && t("{node}, up for {time}", { node, time: duration(current.data.node_uptime * 1000) });
+  return (
+    <Page title={t("Overview")} about={nodes.length > 1 ? t("{n} nodes", { n: nodes.length }) : about} actions={ranges}>
+      {alarms.map((alarm) => (
+        <Banner key={alarm.node + alarm.name} tone="warn">
+          <Link to="/alarms">
+            <b>{alarm.name}</b>
+          </Link>{" "}
+          {alarm.message}
+        </Banner>
+      ))}
+      <Loaded query={current}>
+        {(now) => (
+          <>
+            {now.connections === 0 && <FirstClient />}
+            <Figures
+              items={[
+                [t("Connections"), count(now.live_connections), t("{n} sessions", { n: count(now.connections) })],
+                [t("Messages in/s"), count(now.received_msg_rate), `${bytes(now.received_bytes_rate)}/s`],
+                [t("Messages out/s"), count(now.sent_msg_rate), `${bytes(now.sent_bytes_rate)}/s`],
+                [t("Subscriptions"), count(now.subscriptions), t("{n} topic filters", { n: count(now.topics) })],
+                [t("Queued"), count(now.queued_messages), t("{n} retained", { n: count(now.retained_msg_count) })],
+                ["CPU", `${now.cpu_use}%`, bytes(now.memory_used)],
+              ]}
+            />
+            <Loaded query={history}>{(steps) => <History steps={steps} />}</Loaded>
+            <Load others={nodes.filter((other) => other !== node)} />
+            <Card flush title={t("Nodes")}>
+              <NodeTable />
+            </Card>
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}

@@ -1,0 +1,54 @@
+import { language } from "../locale/translate";
+
+export const NONE = "–";
+
+export const count = (value?: number | null) =>
+  value == null ? NONE : value.toLocaleString(language(), { maximumFractionDigits: Math.abs(value) < 100 ? 1 : 0 });
+
+export const compact = (value: number) => value.toLocaleString("en", { notation: "compact", maximumFractionDigits: 1 });
+
+export function bytes(value?: number | null) {
+  if (value == null) return NONE;
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, value)) / 10));
+  return `${count(value / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power] ?? ""}`;
+}
+
+export function duration(milliseconds?: number | null) {
+  if (milliseconds == null) return NONE;
+  if (milliseconds > 0 && milliseconds < 1) return `${Math.round(milliseconds * 1000)} µs`;
+  if (milliseconds < 1000) return `${count(milliseconds)} ms`;
+  const seconds = Math.floor(milliseconds / 1000);
+  if (seconds < 60) return `${count(milliseconds / 1000)} s`;
+  if (seconds < 3600) return `${Math.floor(seconds / 60)} min`;
+  if (seconds < 86_400) return `${Math.floor(seconds / 3600)} h ${Math.floor(seconds / 60) % 60} min`;
+  return `${Math.floor(seconds / 86_400)} d ${Math.floor(seconds / 3600) % 24} h`;
+}
+
+/** Local time as `2026-02-28 23:59:59`. Words such as `infinity` give a dash. */
+export function time(value?: string | number | null) {
+  const date = new Date(value ?? NaN);
+  return Number.isNaN(date.getTime()) ? NONE : date.toLocaleString("sv");
+}
+
+export const pretty = (value: unknown) => JSON.stringify(value, null, 2);
+
+export const plain = (value: unknown) => (typeof value === "string" ? value : JSON.stringify(value));
+
+/** A payload as indented JSON, as text, or in hexadecimal if it is not UTF-8. */
+export function payloadText(payload: Uint8Array, indent = true) {
+  let text;
+  try {
+    text = new TextDecoder("utf-8", { fatal: true }).decode(payload);
+  } catch {
+    return Array.from(payload, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
+  }
+  try {
+    const value: unknown = JSON.parse(text);
+    // Only if nothing is lost: JSON.parse rounds large integers.
+    return indent && JSON.stringify(value) === text ? pretty(value) : text;
+  } catch {
+    return text;
+  }
+}
+
+export const fromBase64 = (text: string) => Uint8Array.from(atob(text), (character) => character.charCodeAt(0));
