@@ -7,7 +7,7 @@
 //! | `$2a$..`, `$2b$..`, `$2y$..` | bcrypt |
 //! | `$6$<salt>$<hash>`, `$7$<iterations>$<salt>$<hash>` | as in Mosquitto's password files |
 //! | `$5$[rounds=<n>$]<salt>$<hash>`, the same with `$6$` | SHA-crypt of crypt(3) |
-//! | `$sha256$<prefix, suffix or none>$<salt>$<hex>`, the same with `sha512`, `sha1`, `md5` | salted digests of other brokers |
+//! | `$sha256$<prefix, suffix or none>$<salt>$<hex>`, the same with `sha512`, `sha1`, `md5`, `sm3` | salted digests of other brokers |
 //! | `$pbkdf2$<sha1, sha256, sha384 or sha512>$<iterations>$<salt>$<hex>` | PBKDF2, as other brokers keep it |
 //! | `SCRAM-SHA-256$..`, `SCRAM-SHA-512$..` | SCRAM, as `PostgreSQL` has it: see `scram.rs` |
 //! | `{SSHA}..`, `{SSHA256}..` and others in braces | as in LDAP directories: see `password/directory.rs` |
@@ -163,7 +163,9 @@ impl<'a> Kind<'a> {
                     .filter(|plain| !plain.is_empty());
                 plain.map(Self::Plain).ok_or(HashError::Damaged)
             }
-            "md5" | "sha1" | "sha256" | "sha512" => Self::digest(text).ok_or(HashError::Damaged),
+            "md5" | "sha1" | "sha256" | "sha512" | "sm3" => {
+                Self::digest(text).ok_or(HashError::Damaged)
+            }
             "argon2d" | "argon2i" | "argon2id" | "pbkdf2-sha256" | "pbkdf2-sha512" | "scrypt" => {
                 let hash = PasswordHash::new(text).map_err(|_| HashError::Damaged)?;
                 let bytes = hash.hash.as_ref().map_or(0, |hash| hash.as_ref().len());
@@ -249,6 +251,7 @@ fn digest_of(name: &str, parts: &[&[u8]]) -> Vec<u8> {
         "sha1" => &digest::SHA1_FOR_LEGACY_USE_ONLY,
         "sha256" => &digest::SHA256,
         "sha512" => &digest::SHA512,
+        "sm3" => return gmcrypto_core::sm3::hash(&parts.concat()).to_vec(),
         _ => return Md5::digest(parts.concat()).to_vec(),
     };
     digest::digest(function, &parts.concat()).as_ref().to_vec()
@@ -311,7 +314,7 @@ impl Password {
     /// Whether it takes milliseconds to compare with, so that guessing does.
     #[must_use]
     pub fn is_slow(&self) -> bool {
-        let fast = ["$plain$", "$md5$", "$sha", "$6$", "{"];
+        let fast = ["$plain$", "$md5$", "$sha", "$sm3$", "$6$", "{"];
         !fast.iter().any(|prefix| self.0.starts_with(prefix)) || crypt::is_hash(&self.0)
     }
 

@@ -12,7 +12,9 @@ use broker_config::GatewayKind;
 use broker_control::Desk;
 use serde::Serialize;
 use serde_json::{Map, Value};
-use shard_engine::{ClientFilter, ClientView, Finding, Inquiry, Part, SubscriptionFilter};
+use shard_engine::{
+    ClientFilter, ClientView, Finding, Inquiry, Part, SubscriptionFilter, TlsSuite,
+};
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::Schema;
 use utoipa::{PartialSchema, ToSchema};
@@ -80,6 +82,12 @@ struct Connection {
     keepalive: u16,
     #[schema(required = false)]
     listener: Box<str>,
+    /// `tlsv1.2`, `tlsv1.3` or `tlcp`; only for `ssl` and `wss` listeners
+    #[serde(skip_serializing_if = "str::is_empty")]
+    tls_version: &'static str,
+    /// The cipher suite, such as `TLS_SM4_GCM_SM3`; only for `ssl` and `wss` listeners
+    #[serde(skip_serializing_if = "str::is_empty")]
+    tls_cipher: &'static str,
 }
 
 /// A bound, or `infinity`
@@ -114,6 +122,8 @@ impl Client {
             proto_ver: connection.version.level(),
             keepalive: connection.keep_alive_s,
             listener: connection.listener,
+            tls_version: connection.tls.map_or("", TlsSuite::protocol),
+            tls_cipher: connection.tls.map_or("", TlsSuite::name),
         });
         Self {
             clientid: view.client.as_str().to_owned(),

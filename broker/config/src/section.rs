@@ -72,7 +72,7 @@ pub use retainer::RetainerConfig;
 pub use rewrite::RewriteConfig;
 pub use shutdown::ShutdownConfig;
 pub use slow_subs::SlowSubsConfig;
-pub use ssl_options::{CrlCacheConfig, SniConfig, SslOptionsConfig};
+pub use ssl_options::{CrlCacheConfig, SmConfig, SniConfig, SslOptionsConfig};
 pub use statsd::StatsdConfig;
 pub use store::StoreConfig;
 pub use sys_topics::{SysEventsConfig, SysTopicsConfig};

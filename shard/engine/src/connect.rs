@@ -220,6 +220,7 @@ impl Engine {
             introduction: hold.introduction,
             process: hold.process,
             certificate: hold.certificate,
+            tls: connection.tls,
             granted: hold.authenticated.and_then(Result::ok),
         });
         out.actions.push(Output::HandOver {

@@ -14,6 +14,7 @@ use crate::pace::Pace;
 use crate::persist::Line;
 use crate::settings::{ListenerId, ListenerSettings, Zone};
 use crate::tenant::Seat;
+use crate::tls_suite::TlsSuite;
 
 /// Marks keys of sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -56,6 +57,8 @@ pub(crate) struct Connection {
     pub(crate) topic_alias_max: u16,
     pub(crate) peer: PeerAddress,
     pub(crate) listener: ListenerId,
+    /// The cipher suite, if the connection has TLS.
+    pub(crate) tls: Option<TlsSuite>,
     /// Whose limits hold for it.
     pub(crate) zone: Zone,
     pub(crate) version: Version,
@@ -166,6 +169,7 @@ impl Connection {
             topic_alias_max: 0,
             peer: peer.into(),
             listener,
+            tls: None,
             zone: Zone::default(),
             version: Version::V311,
             plain: false,

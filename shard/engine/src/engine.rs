@@ -241,6 +241,7 @@ impl Engine {
     pub fn adopted(&mut self, adoption: &Adoption, now: Instant) -> ConnectionKey {
         let mut connection =
             Connection::new(adoption.listener, adoption.peer, adoption.accepted_at);
+        connection.tls = adoption.tls;
         if let Some(introduction) = &adoption.introduction {
             connection.hold_mut().introduction = Some(Arc::clone(introduction));
         }

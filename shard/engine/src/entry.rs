@@ -30,6 +30,7 @@ use crate::links::Sender;
 use crate::packets::{Bundle, PacketsRef};
 use crate::persist::Taking;
 use crate::settings::ListenerId;
+use crate::tls_suite::TlsSuite;
 
 /// The requester's number for a request, given back in the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -50,6 +51,8 @@ pub struct Adoption {
     pub process: Option<PeerProcess>,
     /// What its certificate says.
     pub certificate: Option<Arc<Certificate>>,
+    /// The cipher suite, if the connection has TLS.
+    pub(crate) tls: Option<TlsSuite>,
     /// What its authentication brought, if that has called it by the id that belongs to the receiver.
     pub(crate) granted: Option<Granted>,
 }

@@ -9,6 +9,7 @@ use wire_mqtt::Connect;
 use crate::engine::Engine;
 use crate::key::ConnectionKey;
 use crate::output::Outputs;
+use crate::tls_suite::TlsSuite;
 
 /// Who a client is by its transport. Of use for CONNECT only, and gone after it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,6 +24,8 @@ pub struct Introduction {
     pub process: Option<PeerProcess>,
     /// What it has shown, whether or not it is called by that.
     pub certificate: Option<Arc<Certificate>>,
+    /// The cipher suite, if the connection has TLS.
+    pub tls: Option<TlsSuite>,
     /// It is a web page from elsewhere, whose browser connects for it. If that is on this machine, the page is not: it counts as
     /// being at no known address, `0.0.0.0`.
     pub is_foreign: bool,
@@ -69,6 +72,7 @@ impl Engine {
         let Some(connection) = self.clients.connections.get_mut(connection) else {
             return;
         };
+        connection.tls = introduction.tls;
         if let Some(peer) = introduction.peer {
             connection.peer = peer.into();
         }

@@ -81,6 +81,7 @@ mod stop;
 mod subscribe;
 mod tenant;
 mod timers;
+mod tls_suite;
 mod token;
 mod troubles;
 mod twins;
@@ -137,5 +138,6 @@ pub use settings::{
 };
 pub use slowest::{SlowKind, SlowSettings};
 pub use tenant::{Seat, Tenant, TenantSettings};
+pub use tls_suite::TlsSuite;
 pub use troubles::{Cause, Trouble};
 pub use watch::{Ruling, Sight, TopicCounts, Watched};

@@ -1,8 +1,8 @@
 //! What the server's side of handshakes and records costs, with either library of ciphers:
 //!
 //! ```sh
-//! cargo bench -p shard-tls
-//! cargo bench -p shard-tls --features aws-lc-rs
+//! cargo bench -p shard-tls --bench tls
+//! cargo bench -p shard-tls --bench tls --features aws-lc-rs
 //! ```
 //!
 //! Time is that of the processor, and the best of several batches counts. Handshakes are set in proportion to

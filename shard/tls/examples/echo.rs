@@ -5,7 +5,7 @@
 //! cargo run -p shard-tls --example echo -- /tmp/certs
 //! ```
 //!
-//! It says which port it has, and how to reach it.
+//! It says which port it has, and how to reach it. After `dev-certs --sm` it also serves RFC 8998 and TLCP.
 #![allow(
     clippy::disallowed_methods,
     clippy::print_stdout,
@@ -20,7 +20,7 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use shard_tls::{
-    CertificateFiles, ClientAuthorities, ClientCertificates, TlsAcceptor, TlsSettings,
+    CertificateFiles, ClientAuthorities, ClientCertificates, SmSettings, TlsAcceptor, TlsSettings,
 };
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -37,6 +37,17 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         roots: vec![folder.join("ca.pem")],
         revocation_lists: Vec::new(),
         chain_depth_max: 0,
+    });
+    let pair = |name: &str| CertificateFiles {
+        chain: folder.join(format!("{name}.pem")),
+        key: folder.join(format!("{name}.key")),
+        staple: shard_tls::Staple::None,
+    };
+    settings.sm = folder.join("sm-ca.pem").exists().then(|| SmSettings {
+        signing: pair("sm-sign"),
+        encryption: Some(pair("sm-enc")),
+        roots: vec![folder.join("sm-ca.pem")],
+        only: false,
     });
     let acceptor = TlsAcceptor::new(&settings, SystemTime::now())?;
     let listener = TcpListener::bind("127.0.0.1:0")?;

@@ -1,35 +1,32 @@
 //! What all connections of a listener share.
 
+mod build;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoClientAuth, NoServerSessionStorage, UnbufferedServerConnection};
+use rustls::server::UnbufferedServerConnection;
 use rustls::{ClientConfig, ServerConfig};
 use zeroize::Zeroizing;
 
+pub(crate) use self::build::Common;
 use crate::certificates::{Certificate, Certificates};
-use crate::client_rules::ClientRules;
 use crate::client_verifier::ClientVerifier;
 use crate::hello::first_suite;
 use crate::list_source::MissingLists;
 use crate::ocsp::Stapled;
-use crate::private_key::Passwords;
-use crate::provider::provider;
 use crate::psk::SharedKeys;
 use crate::secret_log::{Overheard, SecretLog};
-use crate::tickets::{TicketSecrets, Tickets};
+use crate::sm::SmListener;
+use crate::tickets::TicketSecrets;
 use crate::witness::Witness;
 use crate::{
-    ClientCertificates, ListSource, Meeting, OcspError, SessionTickets, Side, TlsConnection,
-    TlsError, TlsSettings, TlsSettingsError, TlsVersion, files, meeting, suites,
+    ListSource, Meeting, OcspError, Side, TlsConnection, TlsError, TlsSettings, TlsSettingsError,
+    TlsVersion, suites,
 };
-
-/// The longest life of a ticket, RFC 8446 section 4.6.1.
-const TICKET_LIFETIME_MAX: Duration = Duration::from_hours(7 * 24);
 
 /// Certificates, keys and rules of a listener, read and checked. Never changes; cheap to clone.
 #[derive(Clone)]
@@ -40,6 +37,7 @@ pub struct TlsAcceptor(Kind);
 enum Kind {
     Certificates(Arc<Shared>),
     SharedKeys(Arc<SharedKeys>),
+    Sm(Arc<SmListener>),
 }
 
 /// What handshakes begin with.
@@ -49,7 +47,7 @@ pub(crate) struct Shared {
     client: Option<ClientConfig>,
     certificates: Arc<Certificates>,
     /// Who verifies clients' certificates, if they are asked for.
-    verifier: Option<Arc<ClientVerifier>>,
+    pub(crate) verifier: Option<Arc<ClientVerifier>>,
     /// When the first revocation list ends.
     lists_until: Option<SystemTime>,
     /// If secrets are noted.
@@ -80,10 +78,8 @@ impl TlsAcceptor {
         settings: &TlsSettings,
         now: SystemTime,
     ) -> Result<Self, TlsSettingsError> {
-        let drawn = match &self.0 {
-            Kind::Certificates(shared) => shared.drawn.clone(),
-            Kind::SharedKeys(_) => TicketSecrets::draw(),
-        };
+        let former = self.shared().next();
+        let drawn = former.map_or_else(TicketSecrets::draw, |shared| shared.drawn.clone());
         Self::with_secrets(settings, now, drawn)
     }
 
@@ -93,6 +89,7 @@ impl TlsAcceptor {
         match &self.0 {
             Kind::Certificates(shared) => TlsConnection::new(Arc::clone(shared)),
             Kind::SharedKeys(keys) => TlsConnection::with_keys(Arc::clone(keys)),
+            Kind::Sm(listener) => TlsConnection::with_sm(Arc::clone(listener)),
         }
     }
 
@@ -119,12 +116,12 @@ impl TlsAcceptor {
     }
 
     /// The same certificates and rules for those who drive a connection by themselves; none if there are shared
-    /// keys instead of certificates.
+    /// keys or SM certificates.
     #[must_use]
     pub fn config(&self) -> Option<&ServerConfig> {
         match &self.0 {
             Kind::Certificates(shared) => Some(&shared.config),
-            Kind::SharedKeys(_) => None,
+            Kind::SharedKeys(_) | Kind::Sm(_) => None,
         }
     }
 
@@ -160,17 +157,18 @@ impl TlsAcceptor {
     /// When the first certificate of the server expires, from which on clients refuse it; none with shared keys.
     #[must_use]
     pub fn valid_until(&self) -> Option<SystemTime> {
-        let certificates = self.certificates().iter();
-        certificates.map(|certificate| certificate.until).min()
+        let encryption = match &self.0 {
+            Kind::Sm(listener) => listener.encryption_until,
+            Kind::Certificates(_) | Kind::SharedKeys(_) => None,
+        };
+        let ends = self.certificates().map(|certificate| certificate.until);
+        ends.chain(encryption).min()
     }
 
     /// Whether a certificate of the server or a revocation list has expired.
     #[must_use]
     pub fn is_outdated(&self, now: SystemTime) -> bool {
-        let lists_until = match &self.0 {
-            Kind::Certificates(shared) => shared.lists_until,
-            Kind::SharedKeys(_) => None,
-        };
+        let lists_until = self.shared().filter_map(|shared| shared.lists_until);
         let mut ends = self.valid_until().into_iter().chain(lists_until);
         ends.any(|end| end < now)
     }
@@ -179,14 +177,9 @@ impl TlsAcceptor {
     /// [`fetched_lists`](TlsSettings::fetched_lists) once it is made again.
     #[must_use]
     pub fn missing_lists(&self) -> BTreeSet<ListSource> {
-        let Kind::Certificates(shared) = &self.0 else {
-            return BTreeSet::new();
-        };
-        let missing = shared
-            .verifier
-            .as_ref()
-            .and_then(|it| it.revocation.missing.as_ref());
-        missing.map_or_else(BTreeSet::new, MissingLists::sources)
+        let verifiers = self.shared().filter_map(|shared| shared.verifier.as_ref());
+        let missing = verifiers.filter_map(|verifier| verifier.revocation.missing.as_ref());
+        missing.flat_map(MissingLists::sources).collect()
     }
 
     /// The secrets of connections since the last call, if they are [noted](TlsSettings::secrets_noted): lines of the format
@@ -196,6 +189,7 @@ impl TlsAcceptor {
         let log = match &self.0 {
             Kind::Certificates(shared) => &shared.log,
             Kind::SharedKeys(keys) => &keys.log,
+            Kind::Sm(listener) => &listener.rfc8998.log,
         };
         log.as_ref().map_or_else(Vec::new, |log| log.take())
     }
@@ -213,15 +207,21 @@ impl TlsAcceptor {
     }
 
     fn staples(&self) -> impl Iterator<Item = &Stapled> {
-        let certificates = self.certificates().iter();
-        certificates.map(|certificate| &certificate.staple)
+        self.certificates().map(|certificate| &certificate.staple)
     }
 
-    fn certificates(&self) -> &[Certificate] {
-        match &self.0 {
-            Kind::Certificates(shared) => &shared.certificates.0,
-            Kind::SharedKeys(_) => &[],
-        }
+    fn certificates(&self) -> impl Iterator<Item = &Certificate> {
+        self.shared().flat_map(|shared| &shared.certificates.0)
+    }
+
+    /// The rustls configurations: for ordinary TLS and for RFC 8998.
+    fn shared(&self) -> impl Iterator<Item = &Arc<Shared>> {
+        let both = match &self.0 {
+            Kind::Certificates(shared) => [Some(shared), None],
+            Kind::SharedKeys(_) => [None, None],
+            Kind::Sm(listener) => [listener.ordinary.as_ref(), Some(&listener.rfc8998)],
+        };
+        both.into_iter().flatten()
     }
 
     fn with_secrets(
@@ -229,67 +229,19 @@ impl TlsAcceptor {
         now: SystemTime,
         drawn: TicketSecrets,
     ) -> Result<Self, TlsSettingsError> {
+        if settings.versions.contains(&TlsVersion::Tlcp) {
+            return Err(TlsSettingsError::VersionWithoutSuite(TlsVersion::Tlcp));
+        }
         if settings.shared_keys.is_some() {
             let keys = SharedKeys::new(settings)?;
             return Ok(Self(Kind::SharedKeys(Arc::new(keys))));
         }
-        let mut provider = provider();
-        suites::restrict(&mut provider, &settings.suites, &settings.versions)?;
-        let at = (now, settings.outdated_allowed);
-        let passwords = Passwords::read(settings.key_passwords.as_deref())?;
-        let certificates = settings
-            .certificates
-            .iter()
-            .map(|files| files::certificate(files, (&provider, &passwords), at))
-            .collect::<Result<Vec<_>, _>>()?;
-        if certificates.is_empty() {
-            return Err(TlsSettingsError::NoCertificate);
-        }
-        let certificates = Arc::new(Certificates(certificates));
-        let clients = ClientRules::new(settings, now)?;
-        let versions = versions(&settings.versions)?;
-        let is_for_peers = matches!(settings.client_certificates, ClientCertificates::Peers(_));
-        let client = clients.verifier.as_ref().filter(|_| is_for_peers);
-        let client = client.map(|verifier| {
-            let own = Arc::clone(&certificates.0[0].key);
-            meeting::client_config(provider.clone(), own, Arc::clone(verifier))
-        });
-        let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
-            .with_protocol_versions(&versions)
-            .expect("each version has a suite")
-            .with_client_cert_verifier(match &clients.verifier {
-                Some(verifier) => Arc::clone(verifier) as Arc<dyn ClientCertVerifier>,
-                None => Arc::new(NoClientAuth),
-            })
-            .with_cert_resolver(Arc::new(Witness::new(Arc::clone(&certificates))));
-        // The operator's order if there is one. Without it each client's hello decides: in `begin`, and so does QUIC.
-        config.ignore_client_order = !settings.suites.is_empty();
-        config.alpn_protocols = settings
-            .protocols
-            .iter()
-            .map(|protocol| protocol.clone().into_bytes())
-            .collect();
-        config.enable_secret_extraction = true;
-        let log: Option<Arc<SecretLog>> = settings.secrets_noted.then(Arc::default);
-        if let Some(log) = &log {
-            config.key_log = log.clone();
-        }
-        config.session_storage = Arc::new(NoServerSessionStorage {});
-        // A device has one connection, so one ticket is enough.
-        config.send_tls13_tickets = 0;
-        if let Some(tickets) = tickets(&settings.tickets, &drawn, &clients)? {
-            config.ticketer = Arc::new(tickets);
-            config.send_tls13_tickets = 1;
-        }
-        Ok(Self(Kind::Certificates(Arc::new(Shared {
-            config,
-            client,
-            certificates,
-            verifier: clients.verifier,
-            lists_until: clients.good_until,
-            log,
-            drawn,
-        }))))
+        let log = settings.secrets_noted.then(Arc::default);
+        let common = Common { now, drawn, log };
+        Ok(Self(match &settings.sm {
+            Some(sm) => Kind::Sm(Arc::new(SmListener::new(settings, sm, &common)?)),
+            None => Kind::Certificates(Arc::new(Shared::ordinary(settings, &common)?)),
+        }))
     }
 }
 
@@ -337,41 +289,4 @@ impl Shared {
             _ => Ok(()),
         }
     }
-}
-
-fn versions(
-    wanted: &[TlsVersion],
-) -> Result<Vec<&'static rustls::SupportedProtocolVersion>, TlsSettingsError> {
-    if wanted.is_empty() {
-        return Err(TlsSettingsError::NoVersion);
-    }
-    let version = |version: &TlsVersion| match version {
-        TlsVersion::Tls12 => &rustls::version::TLS12,
-        TlsVersion::Tls13 => &rustls::version::TLS13,
-    };
-    Ok(wanted.iter().map(version).collect())
-}
-
-fn tickets(
-    settings: &SessionTickets,
-    drawn: &TicketSecrets,
-    clients: &ClientRules,
-) -> Result<Option<Tickets>, TlsSettingsError> {
-    let (secrets, lifetime) = match settings {
-        SessionTickets::Off => return Ok(None),
-        SessionTickets::OwnKeys { lifetime } => (drawn.clone(), *lifetime),
-        SessionTickets::KeyFile { path, lifetime } => {
-            let secrets = files::ticket_secrets(path)?;
-            (TicketSecrets::Shared(secrets), *lifetime)
-        }
-    };
-    if lifetime.as_secs() == 0 || lifetime > TICKET_LIFETIME_MAX {
-        return Err(TlsSettingsError::TicketLifetime);
-    }
-    Ok(Some(Tickets {
-        secrets,
-        lifetime,
-        rules: clients.hash,
-        good_until: clients.good_until,
-    }))
 }

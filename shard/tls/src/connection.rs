@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use crate::acceptor::Shared;
 use crate::handshake::{Established, Handshake, Step};
+use crate::protection::Protection;
 use crate::psk::{PskHandshake, SharedKeys};
+use crate::sm::{SmDirection, SmHandshake, SmListener};
 use crate::traffic::Traffic;
 use crate::{Peer, TlsError};
 
@@ -33,7 +35,9 @@ pub struct TlsConnection {
 enum State {
     Handshake(Box<Handshake>),
     PskHandshake(Box<PskHandshake>),
+    SmHandshake(Box<SmHandshake>),
     Traffic(Box<Traffic>),
+    SmTraffic(Box<Traffic<SmDirection>>),
     Over,
 }
 
@@ -49,6 +53,14 @@ impl TlsConnection {
     pub(crate) fn with_keys(keys: Arc<SharedKeys>) -> Self {
         Self {
             state: State::PskHandshake(Box::new(PskHandshake::new(keys))),
+            peer: None,
+        }
+    }
+
+    /// A client of a listener that has SM certificates.
+    pub(crate) fn with_sm(listener: Arc<SmListener>) -> Self {
+        Self {
+            state: State::SmHandshake(Box::new(SmHandshake::new(listener))),
             peer: None,
         }
     }
@@ -75,7 +87,11 @@ impl TlsConnection {
             State::PskHandshake(handshake) => handshake
                 .push(bytes)
                 .and_then(|()| self.advance(false, plain, wire)),
+            State::SmHandshake(handshake) => handshake
+                .push(bytes)
+                .and_then(|()| self.advance(false, plain, wire)),
             State::Traffic(traffic) => traffic.receive(bytes, plain, wire),
+            State::SmTraffic(traffic) => traffic.receive(bytes, plain, wire),
             State::Over => Err(TlsError::NotOpen),
         };
         self.end_if_failed(result)
@@ -115,8 +131,11 @@ impl TlsConnection {
         wire: &mut Vec<u8>,
     ) -> Result<Progress, TlsError> {
         let result = match &mut self.state {
-            State::Handshake(_) | State::PskHandshake(_) => self.advance(true, plain, wire),
+            State::Handshake(_) | State::PskHandshake(_) | State::SmHandshake(_) => {
+                self.advance(true, plain, wire)
+            }
             State::Traffic(traffic) => traffic.receive(&[], plain, wire),
+            State::SmTraffic(traffic) => traffic.receive(&[], plain, wire),
             State::Over => Err(TlsError::NotOpen),
         };
         self.end_if_failed(result)
@@ -131,13 +150,18 @@ impl TlsConnection {
     pub fn send(&mut self, plain: &[u8], wire: &mut Vec<u8>) -> Result<(), TlsError> {
         match &mut self.state {
             State::Traffic(traffic) => traffic.send(plain, wire),
-            State::Handshake(_) | State::PskHandshake(_) | State::Over => Err(TlsError::NotOpen),
+            State::SmTraffic(traffic) => traffic.send(plain, wire),
+            State::Handshake(_) | State::PskHandshake(_) | State::SmHandshake(_) | State::Over => {
+                Err(TlsError::NotOpen)
+            }
         }
     }
 
     /// Appends `plain` to `staged`, which has nothing but what this appended, for [`seal`](Self::seal). Without a connection it is forgotten.
     pub fn stage(&self, plain: &[u8], staged: &mut Vec<u8>) {
         if let State::Traffic(traffic) = &self.state {
+            traffic.stage(plain, 0, staged);
+        } else if let State::SmTraffic(traffic) = &self.state {
             traffic.stage(plain, 0, staged);
         }
     }
@@ -151,7 +175,10 @@ impl TlsConnection {
     pub fn seal(&mut self, staged: &mut Vec<u8>, wire: &mut Vec<u8>) -> Result<usize, TlsError> {
         let sealed = match &mut self.state {
             State::Traffic(traffic) => traffic.seal(staged, wire),
-            State::Handshake(_) | State::PskHandshake(_) | State::Over => Err(TlsError::NotOpen),
+            State::SmTraffic(traffic) => traffic.seal(staged, wire),
+            State::Handshake(_) | State::PskHandshake(_) | State::SmHandshake(_) | State::Over => {
+                Err(TlsError::NotOpen)
+            }
         };
         if sealed.is_err() {
             staged.clear();
@@ -160,10 +187,13 @@ impl TlsConnection {
     }
 
     /// Appends a `close_notify` to `wire`, once. Nothing can be sent after it. An unfinished
-    /// handshake has nothing to say.
+    /// handshake sends nothing, except a fatal alert in TLCP.
     pub fn close(&mut self, wire: &mut Vec<u8>) {
-        if let State::Traffic(traffic) = &mut self.state {
-            traffic.close(wire);
+        match &mut self.state {
+            State::Traffic(traffic) => traffic.close(wire),
+            State::SmTraffic(traffic) => traffic.close(wire),
+            State::SmHandshake(handshake) => handshake.close(wire),
+            State::Handshake(_) | State::PskHandshake(_) | State::Over => {}
         }
     }
 
@@ -171,12 +201,16 @@ impl TlsConnection {
     #[must_use]
     pub fn has_partial_record(&self) -> bool {
         matches!(&self.state, State::Traffic(traffic) if traffic.has_partial())
+            || matches!(&self.state, State::SmTraffic(traffic) if traffic.has_partial())
     }
 
     /// Whether plain text does not flow yet.
     #[must_use]
     pub const fn is_handshaking(&self) -> bool {
-        matches!(self.state, State::Handshake(_) | State::PskHandshake(_))
+        matches!(
+            self.state,
+            State::Handshake(_) | State::PskHandshake(_) | State::SmHandshake(_)
+        )
     }
 
     /// Whether the client has been answered: what it sends next belongs to the same handshake, or follows it.
@@ -185,7 +219,8 @@ impl TlsConnection {
         match &self.state {
             State::Handshake(handshake) => handshake.is_running(),
             State::PskHandshake(handshake) => handshake.is_running(),
-            State::Traffic(_) | State::Over => true,
+            State::SmHandshake(handshake) => handshake.is_running(),
+            State::Traffic(_) | State::SmTraffic(_) | State::Over => true,
         }
     }
 
@@ -210,20 +245,33 @@ impl TlsConnection {
         let step = match &mut self.state {
             State::Handshake(handshake) => handshake.advance(may_answer, wire)?,
             State::PskHandshake(handshake) => handshake.advance(may_answer, wire)?,
-            State::Traffic(_) | State::Over => return Err(TlsError::NotOpen),
+            State::SmHandshake(handshake) => handshake.advance(may_answer, wire)?,
+            State::Traffic(_) | State::SmTraffic(_) | State::Over => return Err(TlsError::NotOpen),
         };
-        let Established {
+        match step {
+            Step::Waiting => Ok(Progress::Handshaking),
+            Step::HelloWaiting => Ok(Progress::HelloWaiting),
+            Step::Done(established) => self.establish(*established, State::Traffic, plain, wire),
+            Step::SmDone(established) => {
+                self.establish(*established, State::SmTraffic, plain, wire)
+            }
+        }
+    }
+
+    fn establish<D: Protection>(
+        &mut self,
+        Established {
             mut traffic,
             peer,
             rest,
-        } = *match step {
-            Step::Waiting => return Ok(Progress::Handshaking),
-            Step::HelloWaiting => return Ok(Progress::HelloWaiting),
-            Step::Done(established) => established,
-        };
+        }: Established<D>,
+        state: impl FnOnce(Box<Traffic<D>>) -> State,
+        plain: &mut Vec<u8>,
+        wire: &mut Vec<u8>,
+    ) -> Result<Progress, TlsError> {
         let progress = traffic.receive(&rest, plain, wire)?;
         self.peer = Some(Box::new(peer));
-        self.state = State::Traffic(traffic);
+        self.state = state(traffic);
         Ok(progress)
     }
 

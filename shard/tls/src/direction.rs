@@ -282,7 +282,7 @@ impl Direction {
 }
 
 /// Damaged, out of order, or somebody else's.
-fn forged() -> Refusal {
+pub(crate) fn forged() -> Refusal {
     refuse(
         AlertDescription::BadRecordMac,
         "a record is forged or damaged",

@@ -74,6 +74,9 @@ pub enum TlsSettingsError {
     /// A version is wanted, but none of its suites.
     #[error("none of the cipher suites is for {0}")]
     VersionWithoutSuite(TlsVersion),
+    /// A TLCP cipher suite is configured, but only the signing certificate.
+    #[error("the cipher suite {0} needs an SM2 encryption certificate")]
+    NoEncryptionCertificate(String),
     /// Tickets must live between a second and seven days (RFC 8446 section 4.6.1).
     #[error("session tickets must live between a second and seven days")]
     TicketLifetime,

@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
-use rustls::sign::CertifiedKey;
+use rustls::sign::{CertifiedKey, SigningKey};
 use webpki::EndEntityCert;
 use x509_cert::der::Decode;
 use zeroize::Zeroizing;
@@ -33,6 +33,15 @@ const TICKET_SECRET: &str = "ticket secret";
 pub(crate) fn certificate(
     files: &CertificateFiles,
     (provider, passwords): (&CryptoProvider, &Passwords),
+    at: (SystemTime, bool),
+) -> Result<Certificate, TlsSettingsError> {
+    certificate_with(files, || signing_key(&files.key, provider, passwords), at)
+}
+
+/// As [`certificate`], with the key that `load_key` returns.
+pub(crate) fn certificate_with(
+    files: &CertificateFiles,
+    load_key: impl FnOnce() -> Result<Arc<dyn SigningKey>, TlsSettingsError>,
     (now, outdated_allowed): (SystemTime, bool),
 ) -> Result<Certificate, TlsSettingsError> {
     let path = &files.chain;
@@ -62,7 +71,7 @@ pub(crate) fn certificate(
         }
         Err(error) => return Err(unusable(path, CERTIFICATE, &error)),
     };
-    let key = signing_key(&files.key, provider, passwords)?;
+    let key = load_key()?;
     let has_key = |certificate: &CertificateDer<'_>| {
         let found = Fields::of(certificate).and_then(|fields| fields.public_key());
         found.is_ok_and(|found| key.public_key().is_none_or(|own| own == found))

@@ -11,6 +11,8 @@ use crate::direction::{Content, Direction, HEADER_BYTES};
 use crate::hello::{Hello, find_hello};
 use crate::limits::{HANDSHAKE_BYTES_MAX, RECORD_BODY_MAX, RECORD_PLAIN_MAX};
 use crate::peer::{ClientCertificate, Peer};
+use crate::protection::Protection;
+use crate::sm::{RFC8998_SUITE, SmDirection};
 use crate::traffic::Traffic;
 use crate::witness::Witness;
 use crate::{TlsError, TlsVersion};
@@ -25,12 +27,14 @@ pub(crate) enum Step {
     /// The next record completes a `ClientHello`, or is another that costs as much.
     HelloWaiting,
     Done(Box<Established>),
+    /// Done, with an SM cipher suite.
+    SmDone(Box<Established<SmDirection>>),
 }
 
 /// What a handshake leaves.
-pub(crate) struct Established {
+pub(crate) struct Established<D = Direction> {
     /// Boxed from the first, because keys that are moved out of a box stay behind in free memory.
-    pub(crate) traffic: Box<Traffic>,
+    pub(crate) traffic: Box<Traffic<D>>,
     pub(crate) peer: Peer,
     /// What the client sent behind its last message.
     pub(crate) rest: Vec<u8>,
@@ -104,9 +108,7 @@ impl Handshake {
             }
             self.given += next;
             if self.process(wire)? {
-                return self
-                    .finish(wire)
-                    .map(|established| Step::Done(Box::new(established)));
+                return self.finish(wire);
             }
         }
     }
@@ -195,7 +197,7 @@ impl Handshake {
     }
 
     /// Takes over from rustls.
-    fn finish(&mut self, wire: &mut Vec<u8>) -> Result<Established, TlsError> {
+    fn finish(&mut self, wire: &mut Vec<u8>) -> Result<Step, TlsError> {
         let running = self
             .running
             .take()
@@ -215,10 +217,13 @@ impl Handshake {
             .negotiated_cipher_suite()
             .and_then(crate::suites::name)
             .ok_or_else(unsupported)?;
+        let is_sm = suite == RFC8998_SUITE;
         let chain = connection.peer_certificates().unwrap_or_default();
         let resumed = connection.handshake_kind() == Some(HandshakeKind::Resumed);
         // A ticket outlives what it was given for.
-        let stale = resumed.then(|| self.shared.check_again(chain));
+        let stale = resumed
+            .then(|| self.shared.check_again(chain).err())
+            .flatten();
         let peer = Peer {
             version,
             suite,
@@ -233,21 +238,40 @@ impl Handshake {
                 .map(|certificate| ClientCertificate::new(certificate)),
         };
         let (secrets, _) = connection.dangerous_into_kernel_connection()?;
-        let receive = Direction::from_rustls(version, secrets.rx, witness.client_secret());
-        let send = Direction::from_rustls(version, secrets.tx, witness.server_secret());
-        let mut traffic = Box::new(Traffic::new(
-            receive.ok_or_else(unsupported)?,
-            send.ok_or_else(unsupported)?,
-        ));
-        if let Some(Err(error)) = stale {
+        let (client, server) = (witness.client_secret(), witness.server_secret());
+        if is_sm {
+            let (client, server) = client.zip(server).ok_or_else(unsupported)?;
+            let receive = SmDirection::from_secret(&client, secrets.rx.0);
+            let send = SmDirection::from_secret(&server, secrets.tx.0);
+            return self
+                .establish((receive, send), peer, stale, wire)
+                .map(Step::SmDone);
+        }
+        let receive = Direction::from_rustls(version, secrets.rx, client);
+        let send = Direction::from_rustls(version, secrets.tx, server);
+        let directions = receive.zip(send).ok_or_else(unsupported)?;
+        self.establish(directions, peer, stale, wire)
+            .map(Step::Done)
+    }
+
+    /// Starts the record layer, unless the certificate in a client's ticket has become `stale`.
+    fn establish<D: Protection>(
+        &mut self,
+        (receive, send): (D, D),
+        peer: Peer,
+        stale: Option<rustls::Error>,
+        wire: &mut Vec<u8>,
+    ) -> Result<Box<Established<D>>, TlsError> {
+        let mut traffic = Box::new(Traffic::new(receive, send));
+        if let Some(error) = stale {
             traffic.refuse(AlertDescription::CertificateExpired, wire);
             return Err(error.into());
         }
-        Ok(Established {
+        Ok(Box::new(Established {
             traffic,
             peer,
             rest: self.incoming.split_off(self.given),
-        })
+        }))
     }
 }
 

@@ -30,6 +30,7 @@ mod meeting;
 mod ocsp;
 mod peer;
 mod private_key;
+mod protection;
 mod provider;
 mod psk;
 mod record;
@@ -39,6 +40,7 @@ mod secret;
 mod secret_log;
 mod settings;
 mod signatures;
+mod sm;
 mod suites;
 mod tickets;
 mod traffic;
@@ -56,7 +58,8 @@ pub use meeting::{Meeting, Met, Side, TlsStream};
 pub use ocsp::{OcspError, OcspQuestion, OcspValidity};
 pub use peer::{ClientCertificate, Peer};
 pub use settings::{
-    CertificateFiles, ClientAuthorities, ClientCertificates, PskFormat, SessionTickets, Staple,
-    TlsSettings, TlsVersion,
+    CertificateFiles, ClientAuthorities, ClientCertificates, PskFormat, SessionTickets, SmSettings,
+    Staple, TlsSettings, TlsVersion,
 };
 pub use signatures::{signature_schemes, verify_tls12_signature, verify_tls13_signature};
+pub use sm::sm_provider;

@@ -12,6 +12,8 @@ use openssl::asn1::Asn1Time;
 use openssl::base64::encode_block;
 use openssl::pkey::PKey;
 use openssl::x509::X509Crl;
+use rustls::pki_types::SubjectPublicKeyInfoDer;
+use rustls::pki_types::pem::PemObject;
 use x509_cert::ext::pkix::CrlDistributionPoints;
 use x509_cert::ext::pkix::name::GeneralName;
 
@@ -117,6 +119,14 @@ impl ListSource {
         })
     }
 
+    /// Whether the CA signed `list` in a way that OpenSSL does not verify: SM2 with the standard signer ID.
+    fn has_signed(&self, list: &X509Crl) -> bool {
+        let key = SubjectPublicKeyInfoDer::from_pem_slice(self.key.as_bytes());
+        let list = list.to_der().ok().and_then(|der| Crl::from_der(&der).ok());
+        list.zip(key.ok())
+            .is_some_and(|(list, key)| list.is_signed_by(&key))
+    }
+
     /// What belongs in the file, if a list that was fetched is good at `now`, and not older than that of the `former` file.
     ///
     /// # Errors
@@ -132,7 +142,7 @@ impl ListSource {
         let list = X509Crl::from_der(answer).or_else(|_| X509Crl::from_pem(answer));
         let list = list.map_err(|_| unusable(&"there is none in DER or PEM"))?;
         let key = PKey::public_key_from_pem(self.key.as_bytes());
-        if !key.is_ok_and(|key| list.verify(&key).unwrap_or_default()) {
+        if !key.is_ok_and(|key| list.verify(&key).unwrap_or_default()) && !self.has_signed(&list) {
             return Err(ListError::Signature);
         }
         let seconds = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();

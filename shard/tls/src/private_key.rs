@@ -15,7 +15,7 @@ use crate::ecdsa::P521Key;
 use crate::files::{pem_text, read, unusable};
 
 /// What the file holds, as sentences call it.
-const KEY: &str = "private key";
+pub(crate) const KEY: &str = "private key";
 
 /// What stands in keys that a password protects: in the label (PKCS #8) or in a header, as older programs write it.
 const MARK: &str = "ENCRYPTED";
@@ -70,7 +70,20 @@ pub(crate) fn signing_key(
     provider: &CryptoProvider,
     passwords: &Passwords,
 ) -> Result<Arc<dyn SigningKey>, TlsSettingsError> {
+    let key = read_key(path, passwords)?;
+    let loaded = provider.key_provider.load_private_key(key.clone_key()).ok();
+    let loaded = loaded.or_else(|| P521Key::load(key.secret_der()));
+    loaded.ok_or_else(|| unusable(path, KEY, &UNSUPPORTED))
+}
+
+/// The key in a PEM file, decrypted, as DER.
+pub(crate) fn read_key(
+    path: &Path,
+    passwords: &Passwords,
+) -> Result<Zeroizing<PrivateKeyDer<'static>>, TlsSettingsError> {
     let text = pem_text(path, &Zeroizing::new(read(path)?), KEY)?;
+    // OpenSSL 3.0 has a label of its own for SM2 keys in SEC 1.
+    let text = Zeroizing::new(text.replace(" SM2 PRIVATE KEY-", " EC PRIVATE KEY-"));
     let key = match PrivateKeyDer::from_pem_slice(text.as_bytes()) {
         Err(_) if text.contains(MARK) => passwords
             .decrypt(text.as_bytes())
@@ -78,8 +91,5 @@ pub(crate) fn signing_key(
         Err(pem::Error::NoItemsFound) => Err(unusable(path, KEY, &"there is none in PEM")),
         read => read.map_err(|error| unusable(path, KEY, &error)),
     }?;
-    let key = Zeroizing::new(key);
-    let loaded = provider.key_provider.load_private_key(key.clone_key()).ok();
-    let loaded = loaded.or_else(|| P521Key::load(key.secret_der()));
-    loaded.ok_or_else(|| unusable(path, KEY, &UNSUPPORTED))
+    Ok(Zeroizing::new(key))
 }

@@ -13,11 +13,17 @@ use rustls::crypto::ring as library;
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::{CipherSuite, SupportedCipherSuite};
 
-use crate::ecdsa;
+use crate::{ecdsa, sm};
 
-/// The signature algorithms of certificates, CRLs and handshakes: the library's, and P-521.
-pub(crate) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> =
-    LazyLock::new(|| ecdsa::extend(provider().signature_verification_algorithms));
+/// The signature algorithms of certificates, CRLs and handshakes: the library's, P-521, and SM2
+/// for certificates and CRLs only.
+pub(crate) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
+    let mut algorithms = ecdsa::extend(provider().signature_verification_algorithms);
+    algorithms.all = [algorithms.all, &[&sm::CERTIFICATE_SIGNATURE]]
+        .concat()
+        .leak();
+    algorithms
+});
 
 /// Everything that rustls can do with it.
 #[cfg_attr(

@@ -53,6 +53,7 @@ impl SharedKeys {
             return Err(TlsSettingsError::NoCertificate);
         };
         if !settings.certificates.is_empty()
+            || settings.sm.is_some()
             || settings.client_certificates != ClientCertificates::Off
         {
             return Err(TlsSettingsError::KeysAndCertificates);
@@ -87,7 +88,7 @@ fn context(
 ) -> Result<SslContext, ErrorStack> {
     let version = |version: Option<&TlsVersion>| {
         version.map(|version| match version {
-            TlsVersion::Tls12 => SslVersion::TLS1_2,
+            TlsVersion::Tls12 | TlsVersion::Tlcp => SslVersion::TLS1_2,
             TlsVersion::Tls13 => SslVersion::TLS1_3,
         })
     };

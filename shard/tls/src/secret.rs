@@ -22,6 +22,11 @@ impl Secret {
         Some(Self(secret))
     }
 
+    /// The secret of a suite whose hash has `BYTES` bytes.
+    pub(crate) fn prefix<const BYTES: usize>(&self) -> [u8; BYTES] {
+        *self.0.first_chunk().expect("no hash is longer")
+    }
+
     /// Becomes the next generation; the one before cannot be had from it.
     pub(crate) fn advance(&mut self, cipher: Cipher) {
         let mut next = [0; HASH_BYTES_MAX];

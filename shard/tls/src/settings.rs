@@ -39,6 +39,23 @@ pub struct TlsSettings {
     pub protocols: Vec<String>,
     /// How clients may come back without a whole handshake.
     pub tickets: SessionTickets,
+    /// Chinese national cryptography, beside ordinary TLS or, without `certificates`, alone.
+    pub sm: Option<SmSettings>,
+}
+
+/// The SM2 certificates of a listener, for RFC 8998 and TLCP. [`TlsSettings::versions`] does not
+/// apply to these protocols.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SmSettings {
+    /// The signing certificate.
+    pub signing: CertificateFiles,
+    /// The encryption certificate, which TLCP needs.
+    pub encryption: Option<CertificateFiles>,
+    /// CA bundles (PEM) for SM2 client certificates; if empty, those of
+    /// [`TlsSettings::client_certificates`].
+    pub roots: Vec<PathBuf>,
+    /// Refuse clients of ordinary TLS.
+    pub only: bool,
 }
 
 impl TlsSettings {
@@ -59,6 +76,7 @@ impl TlsSettings {
             suites: Vec::new(),
             protocols: vec!["mqtt".to_owned()],
             tickets: SessionTickets::default(),
+            sm: None,
         }
     }
 
@@ -80,7 +98,13 @@ impl TlsSettings {
     #[must_use]
     pub fn files(&self) -> Vec<&Path> {
         let mut files: Vec<&Path> = Vec::new();
-        for CertificateFiles { chain, key, staple } in &self.certificates {
+        let mut certificates: Vec<_> = self.certificates.iter().collect();
+        if let Some(sm) = &self.sm {
+            certificates.push(&sm.signing);
+            certificates.extend(&sm.encryption);
+            files.extend(sm.roots.iter().map(PathBuf::as_path));
+        }
+        for CertificateFiles { chain, key, staple } in certificates {
             files.extend([chain.as_path(), key]);
             match staple {
                 Staple::None => {}
@@ -200,6 +224,8 @@ pub enum TlsVersion {
     Tls12,
     /// RFC 8446.
     Tls13,
+    /// TLCP 1.1, GB/T 38636. It is enabled by [`SmSettings::encryption`], not as a version.
+    Tlcp,
 }
 
 impl fmt::Display for TlsVersion {
@@ -207,6 +233,7 @@ impl fmt::Display for TlsVersion {
         formatter.write_str(match self {
             Self::Tls12 => "TLS 1.2",
             Self::Tls13 => "TLS 1.3",
+            Self::Tlcp => "TLCP",
         })
     }
 }

@@ -3,10 +3,11 @@
 use rustls::crypto::CryptoProvider;
 use rustls::{CipherSuite, SupportedCipherSuite};
 
+use crate::sm::{RFC8998_SUITE, TLS_SM4_GCM_SM3};
 use crate::{TlsSettingsError, TlsVersion};
 
 /// Suites, each with its name in the IANA registry and in OpenSSL.
-const NAMES: [(CipherSuite, &str, &str); 9] = [
+const NAMES: [(CipherSuite, &str, &str); 10] = [
     (
         CipherSuite::TLS13_AES_128_GCM_SHA256,
         "TLS_AES_128_GCM_SHA256",
@@ -52,6 +53,7 @@ const NAMES: [(CipherSuite, &str, &str); 9] = [
         "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
         "ECDHE-RSA-CHACHA20-POLY1305",
     ),
+    (TLS_SM4_GCM_SM3, RFC8998_SUITE, RFC8998_SUITE),
 ];
 
 /// The name of `suite` in the registry.

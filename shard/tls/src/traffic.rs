@@ -7,7 +7,7 @@ use wire_message::append;
 
 use crate::direction::{Content, Direction};
 use crate::limits::{RECORD_PLAIN_MAX, TEXTLESS_RECORDS_MAX};
-use crate::provider::aead::LessSafeKey;
+use crate::protection::Protection;
 use crate::record::{complete, whole_record};
 use crate::refusal::{Refusal, refuse};
 use crate::{Progress, TlsError};
@@ -24,9 +24,9 @@ const LEVEL_FATAL: u8 = 2;
 
 /// All that an established connection keeps: two keys, two counters and, while a record has not
 /// arrived whole, its beginning.
-pub(crate) struct Traffic {
-    receive: Direction,
-    send: Direction,
+pub(crate) struct Traffic<D = Direction> {
+    receive: D,
+    send: D,
     partial: Vec<u8>,
     /// Records in a row that brought no text.
     textless: u8,
@@ -45,8 +45,8 @@ struct Renewal {
     asked: bool,
 }
 
-impl Traffic {
-    pub(crate) fn new(receive: Direction, send: Direction) -> Self {
+impl<D: Protection> Traffic<D> {
+    pub(crate) fn new(receive: D, send: D) -> Self {
         Self {
             receive,
             send,
@@ -68,7 +68,7 @@ impl Traffic {
     ) -> Result<Progress, TlsError> {
         let start = plain.len();
         if self.has_partial() {
-            match complete(&mut self.partial, &mut bytes) {
+            match complete(&mut self.partial, &mut bytes, &self.receive) {
                 Ok(true) => append(plain, &mem::take(&mut self.partial)),
                 Ok(false) => return Ok(Progress::Established),
                 Err(refusal) => return Err(self.end(refusal, wire)),
@@ -96,7 +96,7 @@ impl Traffic {
     ) -> Result<Progress, TlsError> {
         let (mut at, mut key) = (0, None);
         while !self.peer_closed {
-            let taken = match whole_record(&bytes[at..]) {
+            let taken = match whole_record(&bytes[at..], &self.receive) {
                 Ok(Some(size)) => {
                     let (begin, end) = (at - *text, at + size);
                     at = end;
@@ -118,7 +118,7 @@ impl Traffic {
         &mut self,
         bytes: &mut [u8],
         begin: usize,
-        key: &mut Option<LessSafeKey>,
+        key: &mut Option<D::Key>,
         wire: &mut Vec<u8>,
     ) -> Result<usize, Refusal> {
         let ready = key.get_or_insert_with(|| self.receive.expand());
@@ -228,7 +228,10 @@ impl Traffic {
 
     /// Appends `text` to what stands in `staged` from `base` on, as records of 16 KiB that are to be sealed there.
     pub(crate) fn stage(&self, mut text: &[u8], base: usize, staged: &mut Vec<u8>) {
-        let (head, tail) = (self.send.head_bytes(), self.send.tail_bytes());
+        let (head, tail) = (
+            self.send.head_bytes(),
+            self.send.tail_bytes(RECORD_PLAIN_MAX),
+        );
         let full = head + RECORD_PLAIN_MAX;
         while !text.is_empty() {
             let mut taken = (staged.len() - base) % (full + tail);
@@ -257,15 +260,18 @@ impl Traffic {
     }
 
     fn seal_from(&mut self, base: usize, staged: &mut Vec<u8>) -> usize {
-        let (head, tail) = (self.send.head_bytes(), self.send.tail_bytes());
+        let head = self.send.head_bytes();
         let (mut begin, mut text, mut key) = (base, 0, None);
         while begin < staged.len() {
             let end = staged.len().min(begin + head + RECORD_PLAIN_MAX);
+            let size = end - begin - head;
+            let tail = self.send.tail_bytes(size);
             staged.resize(staged.len().max(end + tail), 0);
             let ready = key.get_or_insert_with(|| self.send.expand());
             let record = &mut staged[begin..end + tail];
-            self.send.seal(ready, Content::ApplicationData, record);
-            text += end - begin - head;
+            self.send
+                .seal(ready, Content::ApplicationData, record, size);
+            text += size;
             begin = end + tail;
         }
         text
@@ -335,9 +341,10 @@ impl Traffic {
         let begin = wire.len();
         wire.resize(begin + self.send.head_bytes(), 0);
         wire.extend_from_slice(message);
-        wire.resize(wire.len() + self.send.tail_bytes(), 0);
+        wire.resize(wire.len() + self.send.tail_bytes(message.len()), 0);
         let key = self.send.expand();
-        self.send.seal(&key, content, &mut wire[begin..]);
+        self.send
+            .seal(&key, content, &mut wire[begin..], message.len());
     }
 }
 

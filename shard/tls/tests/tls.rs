@@ -50,5 +50,15 @@ mod secrets;
 mod settings;
 #[path = "tls/several_lists.rs"]
 mod several_lists;
+#[path = "tls/sm.rs"]
+mod sm;
+#[path = "tls/sm_authority.rs"]
+mod sm_authority;
 #[path = "tls/strange_records.rs"]
 mod strange_records;
+#[path = "tls/tlcp.rs"]
+mod tlcp;
+#[path = "tls/tlcp_client.rs"]
+mod tlcp_client;
+#[path = "tls/tlcp_play.rs"]
+mod tlcp_play;

@@ -48,7 +48,7 @@ impl Exactly {
 /// How passwords are kept whose hash does not say so itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HashForm {
-    /// `md5`, `sha1`, `sha256`, `sha512`, `pbkdf2` or `plain`; for new passwords also `argon2id`, `bcrypt`, `scrypt`, `scram_sha256` or
+    /// `md5`, `sha1`, `sha256`, `sha512`, `sm3`, `pbkdf2` or `plain`; for new passwords also `argon2id`, `bcrypt`, `scrypt`, `scram_sha256` or
     /// `scram_sha512`. `None`: every hash says what it is, and new ones are of Argon2id.
     pub function: Option<&'static str>,
     /// For `pbkdf2`: `sha1`, `sha256`, `sha384` or `sha512`, and how often.

@@ -153,7 +153,7 @@ impl HashForm {
 mod tests {
     use super::*;
 
-    const FUNCTIONS: [Option<&str>; 12] = [
+    const FUNCTIONS: [Option<&str>; 13] = [
         None,
         Some("argon2id"),
         Some("bcrypt"),
@@ -166,6 +166,7 @@ mod tests {
         Some("sha1"),
         Some("sha256"),
         Some("sha512"),
+        Some("sm3"),
     ];
 
     #[test]

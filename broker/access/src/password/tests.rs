@@ -5,7 +5,7 @@ use super::*;
 const PASSWORD: &[u8] = b"correct horse";
 
 /// Made with Python's hashlib, crypt and cryptography.
-const HASHES: [&str; 25] = [
+const HASHES: [&str; 26] = [
     "$argon2id$v=19$m=64,t=2,p=1$MDEyMzQ1Njc4OWFiY2RlZg$dPtrHTEawLtMiR9+/XloAkXZ+EtyrY+bvmHIbiufhk0",
     "$scrypt$ln=4,r=8,p=1$MDEyMzQ1Njc4OWFiY2RlZg$OAkZqUBelG6VIYdTJfYSENL5OmZRxMa3GwXn5oFliTg",
     "$pbkdf2-sha256$i=1000,l=32$MDEyMzQ1Njc4OWFiY2RlZg$cBg8D2DungRB9k76szThf5ehfyBz991ay6PT8Srwk4M",
@@ -31,6 +31,7 @@ const HASHES: [&str; 25] = [
     "$6$NaCl./0123456789$KkRyqJ4Hiw44cdMhM0KrPlCFurEFl/TQ44Mi8lzmNYj/KyYqqRIuij49kLCRMoIj/E.Ydk2affV5DO6TNFaMv1",
     "{CRYPT}$6$rounds=1000$NaCl$Tab4BLWeaCxHHEtpUxb4F4wjfA.8gjB.4u2ODpwn4RyRfBn.jZh3A/IjpEV9h2mstwWo3XSLqH0W4bIfDlpVM.",
     "$5$rounds=1000$NaCl$PTiIl.scC5EyEuT1k998BN/Z3uX38du2Ia8YsjO7nIB",
+    "$sm3$suffix$NaCl$1620e6d31725a543fa408a85bcda85fa453413867516e17d3b008e069e002169",
 ];
 
 #[test]

@@ -120,6 +120,7 @@ enum DigestFunction {
     Sha1,
     Sha256,
     Sha512,
+    Sm3,
 }
 
 #[derive(Clone, Copy, Deserialize, ToSchema)]
@@ -138,6 +139,7 @@ impl DigestQuery {
             DigestFunction::Sha1 => "sha1",
             DigestFunction::Sha256 => "sha256",
             DigestFunction::Sha512 => "sha512",
+            DigestFunction::Sm3 => "sm3",
         });
         let salt = self.salt_position.map_or(form.salt, |it| match it {
             SaltPosition::Disable => "none",

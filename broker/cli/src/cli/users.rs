@@ -57,7 +57,7 @@ pub enum UsersCommand {
         /// The file
         file: PathBuf,
         /// Hash function of bare digests; default: the broker's `password_hash_algorithm`, or sha256
-        #[arg(long, value_parser = ["md5", "sha1", "sha256", "sha512"])]
+        #[arg(long, value_parser = ["md5", "sha1", "sha256", "sha512", "sm3"])]
         hash_function: Option<String>,
         /// Position of the salt in bare digests; default: the broker's `password_hash_algorithm`
         #[arg(long, value_parser = ["prefix", "suffix", "disable"])]

@@ -36,9 +36,23 @@ pub(super) fn check(listener: &Listener, findings: &mut Findings<'_>) {
         }
     };
     let is_certified = tls.psk_file.is_empty();
-    needs(is_certified, "certfile", &tls.certfile);
-    needs(is_certified, "keyfile", &tls.keyfile);
-    needs(tls.verify == Verify::Peer, "cacertfile", &tls.cacertfile);
+    needs(tls.uses_certfile(), "certfile", &tls.certfile);
+    needs(tls.uses_certfile(), "keyfile", &tls.keyfile);
+    let sm = &tls.sm;
+    let needs_ca = tls.verify == Verify::Peer && (tls.uses_certfile() || sm.cacertfile.is_empty());
+    needs(needs_ca, "cacertfile", &tls.cacertfile);
+    needs(tls.has_sm(), "sm.sign_certfile", &sm.sign_certfile);
+    needs(tls.has_sm(), "sm.sign_keyfile", &sm.sign_keyfile);
+    needs(
+        !sm.enc_keyfile.is_empty(),
+        "sm.enc_certfile",
+        &sm.enc_certfile,
+    );
+    needs(
+        !sm.enc_certfile.is_empty(),
+        "sm.enc_keyfile",
+        &sm.enc_keyfile,
+    );
     needs(
         tls.session_tickets == TicketKeys::KeyFile,
         "ticket_keyfile",
@@ -54,7 +68,10 @@ pub(super) fn check(listener: &Listener, findings: &mut Findings<'_>) {
     }
     staples(tls, &place, findings);
     if !is_certified
-        && (!tls.certfile.is_empty() || !tls.sni.is_empty() || tls.verify == Verify::Peer)
+        && (!tls.certfile.is_empty()
+            || !tls.sni.is_empty()
+            || tls.has_sm()
+            || tls.verify == Verify::Peer)
     {
         let shared = format!("{place}.psk_file");
         findings.add(&shared, "excludes certificates: they need another listener");
@@ -107,6 +124,7 @@ fn quic(listener: &Listener, findings: &mut Findings<'_>) {
         "must be an address with a port, because QUIC is over UDP",
     );
     if let Some(tls) = &listener.ssl_options {
+        refuse(tls.has_sm(), "ssl_options.sm", "is not supported for QUIC");
         refuse(
             !tls.psk_file.is_empty(),
             "ssl_options.psk_file",

@@ -57,6 +57,50 @@ section! {
         /// The secrets of tickets, for several machines that take each other's: one of 32 bytes or more in a
         /// line, in hexadecimal; the first makes tickets. For `session_tickets = key_file`.
         ticket_keyfile: String = "",
+        /// Chinese national cryptography (SM2, SM3, SM4), for `ssl` and `wss` listeners.
+        sm: SmConfig,
+    }
+}
+
+section! {
+    /// Chinese national cryptography: TLS 1.3 with RFC 8998, and TLCP (GB/T 38636), on the same port as ordinary TLS.
+    pub struct SmConfig {
+        /// SM2 signing certificate (PEM), followed by its intermediate CAs. Enables RFC 8998.
+        sign_certfile: String = "",
+        /// Private key of the signing certificate.
+        sign_keyfile: String = "",
+        /// SM2 encryption certificate (PEM). Enables TLCP.
+        enc_certfile: String = "",
+        /// Private key of the encryption certificate.
+        enc_keyfile: String = "",
+        /// CA bundle (PEM) used to verify SM2 client certificates with `verify = verify_peer`. Empty: `ssl_options.cacertfile`.
+        cacertfile: String = "",
+        /// Refuse clients of ordinary TLS.
+        only: bool = "false",
+    }
+}
+
+impl SslOptionsConfig {
+    /// Whether any key of `sm` is set.
+    #[must_use]
+    pub fn has_sm(&self) -> bool {
+        let sm = &self.sm;
+        let files = [
+            &sm.sign_certfile,
+            &sm.sign_keyfile,
+            &sm.enc_certfile,
+            &sm.enc_keyfile,
+            &sm.cacertfile,
+        ];
+        sm.only || files.iter().any(|file| !file.is_empty())
+    }
+
+    /// Whether clients of ordinary TLS are served with `certfile`: not with pre-shared keys, nor on a listener for SM alone.
+    #[must_use]
+    pub fn uses_certfile(&self) -> bool {
+        let is_absent = self.certfile.is_empty() && self.keyfile.is_empty() && self.sni.is_empty();
+        let is_sm_alone = self.sm.only || (self.has_sm() && is_absent);
+        self.psk_file.is_empty() && !is_sm_alone
     }
 }
 

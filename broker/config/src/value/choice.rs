@@ -107,6 +107,8 @@ choice! {
         Sha256 = "sha256",
         /// By SHA-512.
         Sha512 = "sha512",
+        /// By SM3.
+        Sm3 = "sm3",
     }
 
     /// What PBKDF2 does again and again.

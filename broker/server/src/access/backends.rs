@@ -299,6 +299,7 @@ pub(super) fn hash_form(config: &HashConfig) -> HashForm {
             HashFunction::Sha1 => Some("sha1"),
             HashFunction::Sha256 => Some("sha256"),
             HashFunction::Sha512 => Some("sha512"),
+            HashFunction::Sm3 => Some("sm3"),
         },
         rounds: (
             match config.mac_fun {

@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use broker_config::value::{PskFormat, TicketKeys, TlsVersion, Verify};
-use broker_config::{ClusterConfig, SslOptionsConfig};
+use broker_config::{ClusterConfig, SmConfig, SslOptionsConfig};
 use shard_tls::{
-    CertificateFiles, ClientAuthorities, ClientCertificates, SessionTickets, Staple, TlsSettings,
+    CertificateFiles, ClientAuthorities, ClientCertificates, SessionTickets, SmSettings, Staple,
+    TlsSettings,
 };
 
 /// Certificates at the most between a node's own and an authority.
@@ -27,8 +28,8 @@ pub(super) fn tls_settings(options: &SslOptionsConfig, protocol: &str) -> TlsSet
         },
     };
     let shared_keys = (!options.psk_file.is_empty()).then(|| PathBuf::from(&options.psk_file));
-    let own = shared_keys
-        .is_none()
+    let own = options
+        .uses_certfile()
         .then(|| files(&options.certfile, &options.keyfile, &options.ocsp_file));
     let others = options.sni.iter();
     let others = others.map(|sni| files(&sni.certfile, &sni.keyfile, &sni.ocsp_file));
@@ -69,6 +70,22 @@ pub(super) fn tls_settings(options: &SslOptionsConfig, protocol: &str) -> TlsSet
             },
             TicketKeys::OwnKeys => SessionTickets::OwnKeys { lifetime },
         },
+        sm: options.has_sm().then(|| sm_settings(&options.sm)),
+    }
+}
+
+fn sm_settings(sm: &SmConfig) -> SmSettings {
+    let files = |chain: &str, key: &str| CertificateFiles {
+        chain: chain.into(),
+        key: key.into(),
+        staple: Staple::None,
+    };
+    let has_encryption = !sm.enc_certfile.is_empty();
+    SmSettings {
+        signing: files(&sm.sign_certfile, &sm.sign_keyfile),
+        encryption: has_encryption.then(|| files(&sm.enc_certfile, &sm.enc_keyfile)),
+        roots: Vec::from_iter((!sm.cacertfile.is_empty()).then(|| PathBuf::from(&sm.cacertfile))),
+        only: sm.only,
     }
 }
 

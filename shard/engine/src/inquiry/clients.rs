@@ -12,6 +12,7 @@ use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::key::ConnectionKey;
 use crate::session::Session;
+use crate::tls_suite::TlsSuite;
 
 /// Which sessions are wanted: everything that is given has to hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -95,6 +96,8 @@ pub struct ConnectionView {
     pub listener: Box<str>,
     /// What the client speaks.
     pub version: Version,
+    /// The cipher suite, if the connection has TLS.
+    pub tls: Option<TlsSuite>,
     /// The keep alive in force, seconds; 0: none.
     pub keep_alive_s: u16,
     /// When the connection was accepted.
@@ -195,6 +198,7 @@ impl Engine {
                 peer: connection.peer.into(),
                 listener: listener.name.clone(),
                 version: connection.version,
+                tls: connection.tls,
                 keep_alive_s: connection.keep_alive.interval_s(mqtt.keep_alive_percent),
                 since: clock.at(connection.accepted_at),
             }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use shard_engine::{Certificate, Introduction};
+use shard_engine::{Certificate, Introduction, TlsSuite};
 use shard_tls::{ClientCertificate, Peer};
 use wire_framing::{ProxyAddresses, ProxyHeader, Upgrade};
 
@@ -37,6 +37,7 @@ impl Transport {
         if let Some(certificate) = &peer.certificate {
             self.introduce_named(self.settings.introduce(certificate));
         }
+        self.note(|introduction| introduction.tls = TlsSuite::named(peer.suite));
     }
 
     /// What a client's request for a WebSocket tells: the address, if a trusted proxy speaks for it, whose port is 0 if the proxy

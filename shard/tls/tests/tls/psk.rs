@@ -62,6 +62,7 @@ fn settings() -> (TempDir, TlsSettings) {
     let path = folder.path().join("keys");
     std::fs::write(&path, format!("# devices\nsensor 7:{KEY}\nother:{OTHER}\n")).unwrap();
     let settings = TlsSettings {
+        sm: None,
         key_passwords: None,
         fetched_lists: None,
         secrets_noted: false,
@@ -201,7 +202,7 @@ fn secrets_are_noted_as_with_certificates() {
     let acceptor = acceptor(&settings);
     for (version, expected, suite, _) in SUITES {
         let label = match expected {
-            TlsVersion::Tls12 => "CLIENT_RANDOM ",
+            TlsVersion::Tls12 | TlsVersion::Tlcp => "CLIENT_RANDOM ",
             TlsVersion::Tls13 => "CLIENT_TRAFFIC_SECRET_0 ",
         };
         let mut pair = Pair::new(&acceptor, version, suite, "sensor 7", KEY);

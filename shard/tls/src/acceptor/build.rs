@@ -1,0 +1,154 @@
+//! Builds the rustls configuration of a listener from its settings.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use rustls::ServerConfig;
+use rustls::crypto::CryptoProvider;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoClientAuth, NoServerSessionStorage};
+
+use super::Shared;
+use crate::certificates::{Certificate, Certificates};
+use crate::client_rules::ClientRules;
+use crate::private_key::Passwords;
+use crate::provider::provider;
+use crate::secret_log::SecretLog;
+use crate::sm::{SmVerifier, sm_provider};
+use crate::tickets::{TicketSecrets, Tickets};
+use crate::witness::Witness;
+use crate::{
+    ClientCertificates, SessionTickets, TlsSettings, TlsSettingsError, TlsVersion, files, meeting,
+    suites,
+};
+
+/// The longest life of a ticket, RFC 8446 section 4.6.1.
+const TICKET_LIFETIME_MAX: Duration = Duration::from_hours(7 * 24);
+
+/// What all protocols of a listener have in common.
+pub(crate) struct Common {
+    pub(crate) now: SystemTime,
+    pub(crate) drawn: TicketSecrets,
+    pub(crate) log: Option<Arc<SecretLog>>,
+}
+
+impl Shared {
+    /// TLS 1.2 and 1.3 with the certificates in `settings`.
+    pub(crate) fn ordinary(
+        settings: &TlsSettings,
+        common: &Common,
+    ) -> Result<Self, TlsSettingsError> {
+        let mut provider = provider();
+        suites::restrict(&mut provider, &settings.suites, &settings.versions)?;
+        let at = (common.now, settings.outdated_allowed);
+        let passwords = Passwords::read(settings.key_passwords.as_deref())?;
+        let certificates = settings
+            .certificates
+            .iter()
+            .map(|files| files::certificate(files, (&provider, &passwords), at))
+            .collect::<Result<Vec<_>, _>>()?;
+        if certificates.is_empty() {
+            return Err(TlsSettingsError::NoCertificate);
+        }
+        Self::new(settings, (provider, false), certificates, common)
+    }
+
+    /// RFC 8998 with an SM2 certificate.
+    pub(crate) fn sm(
+        settings: &TlsSettings,
+        certificate: Certificate,
+        common: &Common,
+    ) -> Result<Self, TlsSettingsError> {
+        Self::new(settings, (sm_provider(), true), vec![certificate], common)
+    }
+
+    fn new(
+        settings: &TlsSettings,
+        (provider, is_sm): (CryptoProvider, bool),
+        certificates: Vec<Certificate>,
+        common: &Common,
+    ) -> Result<Self, TlsSettingsError> {
+        let certificates = Arc::new(Certificates(certificates));
+        let clients = ClientRules::new(settings, common.now)?;
+        let versions = versions(&settings.versions)?;
+        let is_for_peers = matches!(settings.client_certificates, ClientCertificates::Peers(_));
+        let client = clients.verifier.as_ref().filter(|_| is_for_peers);
+        let client = client.map(|verifier| {
+            let own = Arc::clone(&certificates.0[0].key);
+            meeting::client_config(provider.clone(), own, Arc::clone(verifier))
+        });
+        let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
+            .with_protocol_versions(&versions)
+            .expect("each version has a suite")
+            .with_client_cert_verifier(match &clients.verifier {
+                Some(verifier) if is_sm => Arc::new(SmVerifier(Arc::clone(verifier))),
+                Some(verifier) => Arc::clone(verifier) as Arc<dyn ClientCertVerifier>,
+                None => Arc::new(NoClientAuth),
+            })
+            .with_cert_resolver(Arc::new(Witness::new(Arc::clone(&certificates))));
+        // The operator's order if there is one. Without it each client's hello decides: in `begin`, and so does QUIC.
+        config.ignore_client_order = !settings.suites.is_empty();
+        config.alpn_protocols = settings
+            .protocols
+            .iter()
+            .map(|protocol| protocol.clone().into_bytes())
+            .collect();
+        config.enable_secret_extraction = true;
+        if let Some(log) = &common.log {
+            config.key_log = log.clone();
+        }
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        // A device has one connection, so one ticket is enough.
+        config.send_tls13_tickets = 0;
+        if let Some(tickets) = tickets(&settings.tickets, &common.drawn, &clients)? {
+            config.ticketer = Arc::new(tickets);
+            config.send_tls13_tickets = 1;
+        }
+        Ok(Self {
+            config,
+            client,
+            certificates,
+            verifier: clients.verifier,
+            lists_until: clients.good_until,
+            log: common.log.clone(),
+            drawn: common.drawn.clone(),
+        })
+    }
+}
+
+fn versions(
+    wanted: &[TlsVersion],
+) -> Result<Vec<&'static rustls::SupportedProtocolVersion>, TlsSettingsError> {
+    if wanted.is_empty() {
+        return Err(TlsSettingsError::NoVersion);
+    }
+    let version = |version: &TlsVersion| match version {
+        TlsVersion::Tls12 | TlsVersion::Tlcp => &rustls::version::TLS12,
+        TlsVersion::Tls13 => &rustls::version::TLS13,
+    };
+    Ok(wanted.iter().map(version).collect())
+}
+
+fn tickets(
+    settings: &SessionTickets,
+    drawn: &TicketSecrets,
+    clients: &ClientRules,
+) -> Result<Option<Tickets>, TlsSettingsError> {
+    let (secrets, lifetime) = match settings {
+        SessionTickets::Off => return Ok(None),
+        SessionTickets::OwnKeys { lifetime } => (drawn.clone(), *lifetime),
+        SessionTickets::KeyFile { path, lifetime } => {
+            let secrets = files::ticket_secrets(path)?;
+            (TicketSecrets::Shared(secrets), *lifetime)
+        }
+    };
+    if lifetime.as_secs() == 0 || lifetime > TICKET_LIFETIME_MAX {
+        return Err(TlsSettingsError::TicketLifetime);
+    }
+    Ok(Some(Tickets {
+        secrets,
+        lifetime,
+        rules: clients.hash,
+        good_until: clients.good_until,
+    }))
+}

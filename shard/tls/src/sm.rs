@@ -1,0 +1,108 @@
+//! Chinese national cryptography (SM2, SM3, SM4): TLS 1.3 with RFC 8998, and TLCP (GB/T 38636).
+//!
+//! A listener with [`SmSettings`] chooses the protocol by the client's hello. rustls performs
+//! RFC 8998 handshakes with a provider of SM algorithms; TLCP has a handshake of its own.
+
+mod cbc;
+mod direction;
+mod gcm;
+mod handshake;
+mod keys;
+mod provider;
+mod suites;
+mod tlcp;
+mod verifier;
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+pub(crate) use self::direction::SmDirection;
+pub(crate) use self::handshake::SmHandshake;
+use self::keys::{Identity, Role};
+pub use self::provider::sm_provider;
+pub(crate) use self::provider::{CERTIFICATE_SIGNATURE, TLS_SM4_GCM_SM3};
+pub(crate) use self::suites::RFC8998_SUITE;
+use self::suites::Suites;
+use self::tlcp::TlcpServer;
+pub(crate) use self::verifier::SmVerifier;
+use crate::acceptor::{Common, Shared};
+use crate::private_key::Passwords;
+use crate::{ClientCertificates, SmSettings, TlsSettings, TlsSettingsError, TlsVersion};
+
+/// The protocols of a listener that has SM certificates.
+pub(crate) struct SmListener {
+    /// The listener's name, for the log.
+    name: String,
+    /// `None` if only SM clients are accepted.
+    pub(crate) ordinary: Option<Arc<Shared>>,
+    pub(crate) rfc8998: Arc<Shared>,
+    /// Whether the configured cipher suites allow RFC 8998.
+    has_rfc8998: bool,
+    /// `None` without an encryption certificate or a TLCP cipher suite.
+    tlcp: Option<Arc<TlcpServer>>,
+    /// When the encryption certificate expires, if there is one.
+    pub(crate) encryption_until: Option<SystemTime>,
+}
+
+impl SmListener {
+    /// Reads and checks the files of all protocols.
+    pub(crate) fn new(
+        settings: &TlsSettings,
+        sm: &SmSettings,
+        common: &Common,
+    ) -> Result<Self, TlsSettingsError> {
+        let suites = Suites::split(&settings.suites, sm.encryption.is_some())?;
+        let ordinary = TlsSettings {
+            suites: suites.others,
+            ..settings.clone()
+        };
+        let is_served = !sm.only && !settings.certificates.is_empty();
+        let ordinary = is_served.then(|| Shared::ordinary(&ordinary, common));
+        let ordinary = ordinary.transpose()?.map(Arc::new);
+
+        let passwords = Passwords::read(settings.key_passwords.as_deref())?;
+        let at = (common.now, settings.outdated_allowed);
+        let signing = Identity::read(&sm.signing, Role::Signing, &passwords, at)?;
+        let encryption = sm.encryption.as_ref();
+        let encryption =
+            encryption.map(|files| Identity::read(files, Role::Encryption, &passwords, at));
+        let encryption = encryption.transpose()?;
+
+        let chain = signing.certificate.key.cert.clone();
+        let rfc8998 = Shared::sm(&for_sm_clients(settings, sm), signing.certificate, common)?;
+        let encryption_until = encryption.as_ref().map(|it| it.certificate.until);
+        let encryption = encryption.filter(|_| !suites.tlcp.is_empty());
+        let tlcp = encryption.map(|encryption| TlcpServer {
+            certificates: tlcp::certificate_list(&chain, &encryption.certificate.key.cert),
+            signing_key: signing.key,
+            encryption_key: encryption.key,
+            suites: suites.tlcp,
+            protocols: settings.protocols.clone(),
+            verifier: rfc8998.verifier.clone().map(SmVerifier),
+            log: common.log.clone(),
+        });
+        Ok(Self {
+            name: settings.listener.clone(),
+            ordinary,
+            rfc8998: Arc::new(rfc8998),
+            has_rfc8998: suites.has_rfc8998,
+            tlcp: tlcp.map(Arc::new),
+            encryption_until,
+        })
+    }
+}
+
+/// `settings` as they apply to SM clients, which may have CAs of their own.
+fn for_sm_clients(settings: &TlsSettings, sm: &SmSettings) -> TlsSettings {
+    let mut settings = TlsSettings {
+        versions: vec![TlsVersion::Tls13],
+        ..settings.clone()
+    };
+    if let ClientCertificates::Optional(authorities) | ClientCertificates::Required(authorities) =
+        &mut settings.client_certificates
+        && !sm.roots.is_empty()
+    {
+        authorities.roots.clone_from(&sm.roots);
+    }
+    settings
+}
