@@ -1,9 +1,9 @@
 //! The grammar of the command line.
 
 mod backup;
+mod bridges;
 mod config;
 mod dashboard;
-mod bridges;
 mod gateways;
 mod operate;
 mod rule_engine;
@@ -19,9 +19,9 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
 pub use backup::BackupCommand;
+pub use bridges::{BridgeCommand, BridgeFile, BridgeId, BridgesCommand};
 pub use config::ConfigCommand;
 pub use dashboard::DashboardCommand;
-pub use bridges::{BridgeCommand, BridgeFile, BridgeId, BridgesCommand};
 pub use gateways::{GatewayCommand, GatewaysArguments, OneGateway};
 pub use operate::{
     OperateCommand, TopArguments, TopicsArguments, TopicsCommand, TraceArguments, TraceCommand,

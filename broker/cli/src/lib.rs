@@ -34,8 +34,8 @@ mod users;
 mod watch;
 
 pub use bans::bans;
-pub use cli::DashboardCommand;
 pub use bridges::bridges;
+pub use cli::DashboardCommand;
 pub use cli::{
     BackupCommand, BanKind, BansCommand, BrokerArguments, Cli, ClientState, ClientsCommand,
     ClusterCommand, Command, ConfigCommand, DataCommand, DataFolder, DescribeCommand,
