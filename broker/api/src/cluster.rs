@@ -161,7 +161,7 @@ async fn name_failures(response: Response, mut failed_nodes: Vec<NodeFailure>) -
         let reason = &failure.reason[..failure.reason.floor_char_boundary(REASON_BYTES_MAX)];
         json!({"node": failure.node, "reason": reason})
     });
-    let header = HeaderValue::try_from(ascii(&Value::from_iter(header).to_string()));
+    let header = HeaderValue::try_from(ascii(&header.collect::<Value>().to_string()));
     parts
         .headers
         .extend(header.map(|value| (header::HeaderName::from_static(FAILED_NODES), value)));

@@ -85,14 +85,10 @@ fn described() -> OpenApiRouter<Desk> {
         .routes(routes!(publish::publish))
         .routes(routes!(publish::publish_bulk))
         .merge(kept())
-        .merge(crate::gateways::routes())
         .merge(access())
         .merge(administration::all())
         .merge(process())
-        .merge(configs::history::routes())
-        .merge(crate::rule_engine::routes())
-        .merge(crate::schema_registry::routes())
-        .merge(crate::bridges::routes())
+        .merge(integration())
         .routes(routes!(nodes::list_nodes))
         .routes(routes!(nodes::show_node))
         .routes(routes!(nodes::show_cluster))
@@ -142,9 +138,17 @@ fn described() -> OpenApiRouter<Desk> {
         .routes(routes!(problem::error_codes))
 }
 
+/// Rules, bridges and gateways.
+fn integration() -> OpenApiRouter<Desk> {
+    crate::rule_engine::routes()
+        .merge(crate::schema_registry::routes())
+        .merge(crate::bridges::routes())
+        .merge(crate::gateways::routes())
+}
+
 /// What the broker is told to be like, and to do.
 fn process() -> OpenApiRouter<Desk> {
-    OpenApiRouter::new()
+    configs::history::routes()
         .routes(routes!(configs::list_config, configs::change_config))
         .routes(routes!(section::show_section, section::change_section))
         .routes(routes!(listeners::list_listeners))

@@ -45,7 +45,10 @@ fn null_deletes_a_document_and_is_kept_only_where_the_file_has_one() {
     let values = ["rule_engine.rules.hot", "rule_engine.rules.cold"].map(|key| (key, Value::Null));
     let (changes, loaded) = changed(&loaded, &values);
     assert!(loaded.config.rule_engine.rules.0.is_empty());
-    assert_eq!(Vec::from_iter(changes.0.keys()), ["rule_engine.rules.hot"]);
+    assert_eq!(
+        changes.0.keys().collect::<Vec<_>>(),
+        ["rule_engine.rules.hot"]
+    );
 }
 
 #[test]

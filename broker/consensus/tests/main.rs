@@ -151,7 +151,7 @@ impl Cluster {
             }
         }
         let nodes = self.net().nodes.clone();
-        panic!(
+        unreachable!(
             "no agreement: {:?}",
             nodes
                 .values()

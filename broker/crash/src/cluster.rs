@@ -2,6 +2,7 @@
 
 mod act;
 mod cast;
+mod configuration;
 mod network;
 mod node;
 mod trouble;
@@ -79,7 +80,16 @@ fn play(
     let mut chance = Chance::new(seed);
     let mut cluster = Cluster::form(settings, folder, &mut chance)?;
     say("  node 0 gives a connection up, and node 1 does not hear of it");
-    if let Err(error) = unheard::play(&mut cluster) {
+    let prelude = unheard::play(&mut cluster).and_then(|()| {
+        if !cluster.is_mixed {
+            say(
+                "  all nodes change the configuration, while its leader is killed and then cut off",
+            );
+            say(&format!("    {}", configuration::play(&mut cluster)?));
+        }
+        Ok(())
+    });
+    if let Err(error) = prelude {
         let nodes = cluster.nodes.iter().map(Node::condition);
         return Err(error + "\n" + &nodes.collect::<String>());
     }

@@ -72,7 +72,7 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
         }
         Command::Bans(command) => broker_cli::bans(&command, environment(), out, errors),
         Command::Bridges(command) => {
-            broker_cli::bridges(&command, environment(), &mut out, &mut complaints)
+            broker_cli::bridges(&command, environment(), &mut out, &mut )
         }
         Command::Clients(command) => broker_cli::clients(&command, environment(), out, errors),
         Command::Cluster(command) => {
@@ -85,7 +85,7 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
         Command::Data(command) => broker_cli::data(&command, environment(), out, errors),
         Command::Describe(command) => broker_cli::describe(&command, out, errors),
         Command::Gateways(arguments) => {
-            broker_cli::gateways(&arguments, environment(), &mut out, &mut complaints)
+            broker_cli::gateways(&arguments, environment(), &mut out, &mut )
         }
         Command::Keys(command) => broker_cli::keys(&command, chance()?, out, errors),
         Command::Listeners(arguments) => {

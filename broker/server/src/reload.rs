@@ -122,9 +122,9 @@ impl Reload {
                     self.certificates.write_secrets();
                     self.tidy().await;
                 }
-                _ = hangups.recv() => _ = self.serve(ConfigWish::Read, control).await,
+                _ = hangups.recv() => drop(self.serve(ConfigWish::Read, control).await),
                 // Whoever went away needs no answer.
-                Some(request) = requests.recv() => _ = request.answer.send(self.serve(request.wish, control).await),
+                Some(request) = requests.recv() => drop(request.answer.send(self.serve(request.wish, control).await)),
             }
         }
     }

@@ -220,10 +220,10 @@ impl Answer {
     }
 
     pub(super) fn into_response(self) -> Response {
-        match self.json {
-            Value::Null => self.status.into_response(),
-            json => (self.status, Json(json)).into_response(),
+        if self.json.is_null() {
+            return self.status.into_response();
         }
+        (self.status, Json(self.json)).into_response()
     }
 }
 
@@ -302,7 +302,7 @@ impl Call {
             match answer {
                 Some(answer) if answer.status.is_success() => successes.push(answer),
                 Some(answer) if !is_missing_expected || answer.status != StatusCode::NOT_FOUND => {
-                    target.fail(answer.reason())
+                    target.fail(answer.reason());
                 }
                 _ => {}
             }

@@ -124,7 +124,11 @@ fn by_identity(
     match (first, other) {
         (Value::Array(rows), Value::Array(others)) => {
             let key = |row: &Value| {
-                Value::from_iter(identity.iter().map(|field| row[field].clone())).to_string()
+                identity
+                    .iter()
+                    .map(|field| row[field].clone())
+                    .collect::<Value>()
+                    .to_string()
             };
             let places: std::collections::BTreeMap<_, _> = rows.iter().map(key).zip(0..).collect();
             for other in others {

@@ -52,11 +52,7 @@ pub(crate) struct Broker {
 pub(crate) async fn start(shards: Shards, silent: &'static [u8]) -> Broker {
     let shards = Arc::new(Mutex::new(shards));
     let folder = tempfile::tempdir().unwrap();
-    let listener = BoundListener {
-        name: "tcp:default".into(),
-        address: ListenAddress::Internet("127.0.0.1:4711".parse().unwrap()),
-        door: Arc::default(),
-    };
+    let config = broker_config::load(None, []).unwrap().config;
     let settings = ControlSettings {
         node: Node {
             name: "skein@here".to_owned(),
@@ -64,18 +60,13 @@ pub(crate) async fn start(shards: Shards, silent: &'static [u8]) -> Broker {
             kernel: String::new(),
             kernel_tls: false,
             started: SystemTime::now(),
-            listeners: vec![listener],
+            listeners: vec![listener()],
             open_files_max: 1024,
         },
         api: Some("127.0.0.1:0".parse().unwrap()),
         guard: guard(ApiSettings {
             keys: Keys::parse(&keys()).unwrap().into(),
-            integration: broker_integration::Integration::new(
-                &broker_config::load(None, []).unwrap().config,
-                1,
-                [],
-            )
-            .unwrap(),
+            integration: broker_integration::Integration::new(&config, 1, []).unwrap(),
             live: LiveConfig::default(),
             serves_dashboard: true,
             body_bytes_max: 10_000,
@@ -123,6 +114,14 @@ pub(crate) async fn start(shards: Shards, silent: &'static [u8]) -> Broker {
         control,
         _folder: folder,
         shards,
+    }
+}
+
+fn listener() -> BoundListener {
+    BoundListener {
+        name: "tcp:default".into(),
+        address: ListenAddress::Internet("127.0.0.1:4711".parse().unwrap()),
+        door: Arc::default(),
     }
 }
 

@@ -25,9 +25,12 @@ pub(super) fn check(listener: &Listener, findings: &mut Findings<'_>) {
     if matches!(listener.kind, ListenerKind::Udp | ListenerKind::Dtls) {
         datagrams(listener, findings);
     }
-    let Some(tls) = &listener.ssl_options else {
-        return;
-    };
+    if let Some(tls) = &listener.ssl_options {
+        tls_options(listener, tls, findings);
+    }
+}
+
+fn tls_options(listener: &Listener, tls: &SslOptionsConfig, findings: &mut Findings<'_>) {
     let place = listener.tls_path();
     let is_used = listener.config.enable;
     let mut needs = |is_needed: bool, key: &str, value: &str| {

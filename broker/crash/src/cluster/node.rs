@@ -38,6 +38,25 @@ pub(super) struct Plan<'a> {
     pub(super) waits: bool,
 }
 
+/// The command line of a node.
+pub(super) struct Cli {
+    number: usize,
+    binary: PathBuf,
+    config: PathBuf,
+}
+
+impl Cli {
+    /// The output of a command; `None` if it fails.
+    pub(super) fn run(&self, arguments: &[&str]) -> Option<String> {
+        let mut command = Network::command(self.number);
+        command.arg(&self.binary).args(arguments);
+        let output = command.arg("--config").arg(&self.config).output().ok()?;
+        String::from_utf8(output.stdout)
+            .ok()
+            .filter(|_| output.status.success())
+    }
+}
+
 impl Node {
     /// A node that is not started.
     pub(super) fn new(number: usize, plan: &Plan<'_>) -> Result<Self, String> {
@@ -126,15 +145,18 @@ impl Node {
         self.broker.as_mut().is_some_and(Broker::has_ended)
     }
 
+    pub(super) fn cli(&self) -> Cli {
+        Cli {
+            number: self.number,
+            binary: self.binary.clone(),
+            config: self.folder.join("skein.conf"),
+        }
+    }
+
     /// Other nodes to which all its shards are connected.
     pub(super) fn linked(&self) -> usize {
-        let mut command = Network::command(self.number);
-        command
-            .arg(&self.binary)
-            .args(["cluster", "status", "--json"]);
-        command.arg("--config").arg(self.folder.join("skein.conf"));
-        let said = command.output().map(|said| said.stdout).unwrap_or_default();
-        let status = serde_json::from_slice::<Value>(&said).unwrap_or_default();
+        let said = self.cli().run(&["cluster", "status", "--json"]);
+        let status = serde_json::from_str::<Value>(&said.unwrap_or_default()).unwrap_or_default();
         let others = status["nodes"].as_array().map_or(&[][..], Vec::as_slice);
         let is_linked = |other: &&Value| {
             other["state"] == "up" && other["links"] != 0 && other["links_open"] == other["links"]
