@@ -71,9 +71,7 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
             return run::run(&arguments);
         }
         Command::Bans(command) => broker_cli::bans(&command, environment(), out, errors),
-        Command::Bridges(command) => {
-            broker_cli::bridges(&command, environment(), &mut out, &mut )
-        }
+        Command::Bridges(command) => broker_cli::bridges(&command, environment(), out, errors),
         Command::Clients(command) => broker_cli::clients(&command, environment(), out, errors),
         Command::Cluster(command) => {
             broker_cli::cluster(&command, chance()?, environment(), out, errors)
@@ -85,7 +83,7 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
         Command::Data(command) => broker_cli::data(&command, environment(), out, errors),
         Command::Describe(command) => broker_cli::describe(&command, out, errors),
         Command::Gateways(arguments) => {
-            broker_cli::gateways(&arguments, environment(), &mut out, &mut )
+            broker_cli::gateways(&arguments, environment(), out, errors)
         }
         Command::Keys(command) => broker_cli::keys(&command, chance()?, out, errors),
         Command::Listeners(arguments) => {
