@@ -223,7 +223,7 @@ class Bridge:
         self.text, self.kind, self.unit_settings = text, kind, unit or {}
         self.section, self.name = ("actions", "readings") if f"actions.{kind}." in text else ("sources", "commands")
         self.broker = start(text=self.configuration(connector))
-        self.broker.expect_log("bridge_")
+        self.broker.expect_log("bridge_|action_failed")
 
     def configuration(self, connector: dict) -> str:
         text, often = self.text, {"resource_opts.health_check_interval": "250ms"}

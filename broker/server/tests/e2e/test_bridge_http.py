@@ -211,6 +211,7 @@ def test_rejected_and_expired_messages_go_to_the_fallback_actions(broker, target
 
 
 def test_the_api_hides_and_keeps_secrets_and_refuses_bad_requests(broker, target):
+    broker.expect_log("config_refused")
     target.start()
     made = connector(broker, "http", {"url": target.url, "headers": {"Authorization": "s3cret"}})
     assert (made["type"], made["name"], made["headers"]) == ("http", "c", {"Authorization": "******"})

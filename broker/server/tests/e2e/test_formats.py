@@ -111,6 +111,8 @@ def test_protobuf_and_avro_are_translated_into_each_other(broker):
 
 
 def test_a_schema_changes_for_the_next_message_and_outlasts_a_crash(broker):
+    broker.expect_log("config_refused")
+
     def schema(maximum):
         return {"type": "json", "source": json.dumps({"maximum": maximum}), "description": "Temperature"}
 
@@ -130,7 +132,7 @@ def test_a_schema_changes_for_the_next_message_and_outlasts_a_crash(broker):
     assert accepted()
 
     status, error = api(broker, "DELETE", "/schema_registry/t")
-    assert status == 400 and "`check`" in error["message"]
+    assert status == 400 and "rules.check`" in error["message"]
     assert api(broker, "DELETE", "/rules/check") == (200, None)
     assert api(broker, "DELETE", "/schema_registry/t") == (200, None)
     for method, body in [("GET", None), ("PUT", schema(1)), ("DELETE", None)]:
@@ -138,6 +140,7 @@ def test_a_schema_changes_for_the_next_message_and_outlasts_a_crash(broker):
 
 
 def test_a_bad_schema_is_refused_with_the_cause(broker):
+    broker.expect_log("config_refused")
     good = {"name": "s", "type": "protobuf", "source": PROTO, "description": ""}
     create(broker, "/schema_registry", good)
     status, error = api(broker, "POST", "/schema_registry", good)
@@ -155,7 +158,7 @@ def test_a_bad_schema_is_refused_with_the_cause(broker):
 
 def test_a_bad_schema_in_the_file_is_reported_by_the_check(idle):
     idle.text = 'schema_registry.schemas.s { type = avro, source = "{" }'
-    checked = idle.cli("config", "check", "--config", str(idle.config_file()))
+    checked = idle.cli("config", "check", str(idle.config_file()))
     assert checked.returncode == 1
     assert re.search(r"schema_registry\.schemas\.s.*not JSON", checked.stdout + checked.stderr)
 
@@ -187,6 +190,7 @@ def test_sparkplug_aliases_are_resolved_without_a_rule_for_births(broker, uses_j
 
 
 def test_jq_reshapes_a_payload_and_a_bad_program_is_refused(broker):
+    broker.expect_log("config_refused")
     create(broker, "/rules", {"id": "mean"} | rule(guide_blocks("sql")[1], "${summary}"))
     out = watcher(broker)
     broker.client().publish("batch/1", '[{"t": 1}, {"t": 2}]', 1)

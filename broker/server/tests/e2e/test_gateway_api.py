@@ -51,9 +51,11 @@ def test_a_gateway_is_loaded_changed_and_stopped_at_run_time(start):
 def test_clients_are_listed_and_disconnected(start):
     broker, port = serve(start)
     broker.client("mqtt")
-    raw = Raw(port, b"CONNECT\naccept-version:1.1\nlogin:ada\nclient-id:c\n\n\0")
+    connect = b"CONNECT\naccept-version:1.1\nlogin:ada\nclient-id:c\n\n\0"
+    subscribe = b"SUBSCRIBE\nid:1\ndestination:a/+\nreceipt:r\n\n\0"
+    raw = Raw(port, connect)
     raw.frame()
-    raw.ask(b"SUBSCRIBE\nid:1\ndestination:a/+\nreceipt:r\n\n\0")
+    raw.ask(subscribe)
     page = api(broker, "GET", "/gateways/stomp/clients")[1]
     expected = {"clientid": "c", "username": "ada", "proto_name": "STOMP", "proto_ver": "1.1", "connected": True}
     assert (page["meta"]["count"], len(page["data"])) == (1, 1)
@@ -66,7 +68,9 @@ def test_clients_are_listed_and_disconnected(start):
     for path in ("stomp/clients/mqtt", "coap/clients/c"):
         assert api(broker, "DELETE", f"/gateways/{path}")[0] == 404
     assert run(broker, "gateways", "clients", "stomp").splitlines()[1].split()[:2] == ["c", "ada"]
-    assert json.loads(run(broker, "gateways", "metrics", "stomp", "--json"))["bytes_received"] == 99
+    assert json.loads(run(broker, "gateways", "metrics", "stomp", "--json"))["bytes_received"] == len(
+        connect + subscribe
+    )
     assert api(broker, "DELETE", "/gateways/stomp/clients/c") == (200, None)
     assert "AdministrativeAction" in raw.frame()
     until(lambda: api(broker, "GET", "/gateways/stomp")[1]["current_connections"] == 0, "the client is gone")

@@ -11,7 +11,8 @@ from datagrams import acl, coap_client, gateway, on_first_node
 from test_cluster import form, reach
 
 pytestmark = pytest.mark.skein
-BODY = "".join(f"{number:05}" for number in range(6000))
+# libcoap's client reads at most 20,000 bytes from standard input.
+BODY = "".join(f"{number:05}" for number in range(3900))
 
 
 def publish_and_read(peer, base, *options, program="coap-client-notls"):
@@ -98,7 +99,7 @@ def test_aiocoap_to_and_from_an_mqtt_client(start):
 
 def test_across_a_cluster(start, tmp_path, idle):
     settings, port = gateway("coap")
-    nodes = form(on_first_node(start, settings), tmp_path, idle)
+    nodes = form(on_first_node(start, settings), tmp_path, idle, {"mqtt.subscribe_wait": "cluster"})
     peer = nodes[1].client("peer")
     peer.subscribe(("up/x", 1))
     reach(nodes[0].client("probe"), peer, "up/x")

@@ -144,7 +144,7 @@ def test_a_session_that_is_not_clean_keeps_its_messages(start, device):
 
 def test_across_a_cluster(start, device, tmp_path, idle):
     settings, port = gateway("mqttsn")
-    nodes = form(on_first_node(start, settings), tmp_path, idle)
+    nodes = form(on_first_node(start, settings), tmp_path, idle, {"mqtt.subscribe_wait": "cluster"})
     peer = nodes[1].client("peer")
     peer.subscribe(("up/x", 1))
     reach(nodes[0].client("probe"), peer, "up/x")

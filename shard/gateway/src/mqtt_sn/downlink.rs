@@ -17,7 +17,7 @@ use crate::{Context, Counter};
 
 /// The topic of the REGISTER by which an address proves itself: nothing else in MQTT-SN makes every
 /// client echo a number. No delivery uses it.
-const PROBE: (u16, &str) = (0xfffe, "$");
+const PROBE: (u16, &str) = (0x7ffe, "$");
 
 /// Credit that deliveries leave for two probes.
 const PROBE_RESERVE: usize = 14;
@@ -349,11 +349,9 @@ impl Delivery {
     }
 }
 
+/// The gateway's message ids, like its topic ids, stay below 0x8000: some clients treat them as signed.
 fn next_id(last: &mut Option<u16>, context: &mut Context<'_>) -> u16 {
-    let id = last
-        .unwrap_or_else(|| random_id(context))
-        .checked_add(1)
-        .unwrap_or(1);
+    let id = last.unwrap_or_else(|| random_id(context)) % 0x7fff + 1;
     *last = Some(id);
     id
 }

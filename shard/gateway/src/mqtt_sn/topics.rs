@@ -72,7 +72,7 @@ impl Topics {
     /// begin elsewhere, so that an old one is rejected and does not name another topic.
     pub(super) fn displaced(random: u16) -> Self {
         Self {
-            offset: 1024 + random % 60_000,
+            offset: 1024 + random % 29_000,
             ..Self::default()
         }
     }
