@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn values_keep_their_types_and_json_text_is_embedded() {
+    fn a_value_keeps_its_type_and_json_text_is_embedded() {
         let fields = json!({"n": 1.5, "map": {"a": [true]}, "text": "{\"b\":\n2}"});
         let json = render(r#"{"x": [${n}, ${map}, ${text}, ${none}]}"#, &fields);
         assert_eq!(

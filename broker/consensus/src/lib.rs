@@ -15,24 +15,13 @@ mod group;
 mod host;
 pub mod limits;
 mod network;
+mod raft;
 mod state;
 mod store;
 mod voters;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use raft::{Raft, Types};
 
 pub use consensus::{Applied, Consensus, Overview, ProposeError, Settings, Unavailable};
 pub use host::{Host, Peer};
 pub use state::{Entry, Proposal, Revision, State, Values};
-
-openraft::declare_raft_types!(
-    /// The response to a proposal is the version that it made, or `None` if it was outdated.
-    pub(crate) Types: D = Proposal, R = Option<u64>, Node = group::Member
-);
-
-type Raft = openraft::Raft<Types, store::StateMachine>;
-
-/// A poisoned lock is used as it is: no critical section here can leave its data half changed.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

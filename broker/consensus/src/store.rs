@@ -9,14 +9,13 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::log::LogStore;
 pub(crate) use self::machine::{Record, StateMachine};
-use crate::lock;
 
 /// The format of the files. Another one is refused.
 const FORMAT: u32 = 1;
@@ -157,4 +156,9 @@ fn replace(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     file.sync_all()?;
     fs::rename(new, folder.join(name))?;
     File::open(folder)?.sync_all()
+}
+
+/// A poisoned lock is used as it is: no critical section here can leave its data half changed.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -30,11 +30,11 @@ const PURGE_PATIENCE: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(crate) struct Buffers {
     queues: Mutex<BTreeMap<Arc<str>, Arc<Queue>>>,
-    common: Arc<Common>,
+    backing: Arc<Backing>,
 }
 
 #[derive(Debug, Default)]
-struct Common {
+struct Backing {
     /// The store, and the position from which its entries are of this run. Set before the first read.
     store: OnceLock<(StoreWatch, Number)>,
     /// Changes when any buffer has new entries.
@@ -47,7 +47,7 @@ struct Common {
 pub(crate) struct Queue {
     pub(crate) name: Arc<str>,
     pub(crate) level: Arc<BufferLevel>,
-    common: Arc<Common>,
+    backing: Arc<Backing>,
     /// Set when `level` includes the entries of earlier runs.
     counted: OnceCell<()>,
     state: Mutex<State>,
@@ -71,9 +71,9 @@ struct State {
 impl Buffers {
     /// Has the buffers be those of `store`.
     pub(crate) fn attach(&self, store: StoreWatch) {
-        let appended = self.common.appended.clone();
+        let appended = self.backing.appended.clone();
         let first = store.on_append(Box::new(move || appended.send_replace(())));
-        _ = self.common.store.set((store, first));
+        _ = self.backing.store.set((store, first));
     }
 
     pub(crate) fn queue(&self, name: &str) -> Arc<Queue> {
@@ -84,7 +84,7 @@ impl Buffers {
         let queue = Arc::new(Queue {
             name: name.into(),
             level: Arc::default(),
-            common: Arc::clone(&self.common),
+            backing: Arc::clone(&self.backing),
             counted: OnceCell::new(),
             state: Mutex::default(),
         });
@@ -99,13 +99,13 @@ impl Buffers {
         state.next_in_memory += 1;
         let entry = to_entry(state.next_in_memory, &append.entry());
         state.memory.push_back(entry);
-        self.common.appended.send_replace(());
+        self.backing.appended.send_replace(());
     }
 
     /// Has the store remove finished entries, for ever.
     pub(crate) async fn remove_released(&self, desk: &Desk) {
         loop {
-            self.common.released.notified().await;
+            self.backing.released.notified().await;
             tokio::time::sleep(RELEASE_DELAY).await;
             self.flush(desk).await;
         }
@@ -138,7 +138,7 @@ impl Queue {
     /// Adds the entries of earlier runs to the level, once.
     pub(crate) async fn count(&self) -> Result<(), String> {
         let count = async || {
-            let Some((store, first)) = self.common.store.get().cloned() else {
+            let Some((store, first)) = self.backing.store.get().cloned() else {
                 return Ok(());
             };
             let name = Arc::clone(&self.name);
@@ -201,7 +201,7 @@ impl Queue {
                 ControlFlow::Break(())
             }
         };
-        let Some((store, _)) = self.common.store.get().cloned() else {
+        let Some((store, _)) = self.backing.store.get().cloned() else {
             let memory = &lock(&self.state).memory;
             let start = memory.partition_point(|entry| entry.position < from);
             _ = memory
@@ -234,7 +234,7 @@ impl Buffer for Queue {
         max_bytes: usize,
     ) -> Result<Vec<Entry>, String> {
         self.count().await?;
-        let mut appended = self.common.appended.subscribe();
+        let mut appended = self.backing.appended.subscribe();
         loop {
             let (from, may_have_more) = {
                 let state = lock(&self.state);
@@ -282,7 +282,7 @@ impl Buffer for Queue {
             }
         }
         self.level.remove(count as u64, bytes);
-        self.common.released.notify_one();
+        self.backing.released.notify_one();
     }
 
     fn depth(&self) -> Depth {

@@ -279,7 +279,10 @@ impl Shared {
             .map(|rule| self.deferred_mode(rule));
         let births = here.chain(queued).map(|mode| RuleEntry {
             id: "$sparkplug".into(),
-            rule: Arc::new(Rule::compile("$sparkplug", BIRTHS).expect("the statement is valid")),
+            rule: Arc::new(
+                Rule::compile("$sparkplug", BIRTHS)
+                    .expect("the statement is a constant that compiles"),
+            ),
             mode,
             counters: Arc::new(RuleCounters::new(1)),
         });

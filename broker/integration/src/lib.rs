@@ -21,30 +21,14 @@ mod integration;
 pub mod limits;
 mod metrics;
 mod reports;
+mod system;
 mod trial;
 mod worker;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
+use system::{lock, now_ns, seed};
 
 pub use catalog::{Catalog, ManagedRule};
 pub use definition::RuleDefinition;
 pub use integration::Integration;
 pub use metrics::{RuleError, RuleMetrics, RuleState};
 pub use trial::{Difference, DryRun, TestError};
-
-/// A poisoned lock is used as it is: no critical section here can leave its data half changed.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// The Unix time in nanoseconds.
-fn now_ns() -> i64 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    i64::try_from(since.unwrap_or_default().as_nanos()).unwrap_or(i64::MAX)
-}
-
-/// A seed for the random functions of rules.
-fn seed() -> [u8; 32] {
-    broker_control::chance().expect("the system had randomness when the broker started")
-}

@@ -205,7 +205,9 @@ pub(crate) fn resolve(folder: &str, target: &str) -> String {
 
 fn is_ignored(below: &str, name: &str) -> bool {
     let output = below.is_empty() || below.ends_with("/fuzz");
-    IGNORED_ANYWHERE.contains(&name) || output && IGNORED_OUTPUT.contains(&name)
+    // The dashboard's bundles are checked by building them again.
+    let is_bundle = (below, name) == ("broker/dashboard", "dist");
+    IGNORED_ANYWHERE.contains(&name) || is_bundle || output && IGNORED_OUTPUT.contains(&name)
 }
 
 #[cfg(test)]

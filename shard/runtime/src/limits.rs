@@ -130,20 +130,21 @@ pub(crate) const GLOMMIO_PREEMPT: Duration = Duration::from_hours(24 * 365 * 50)
 /// seen to start. Full: the start is refused.
 pub(crate) const LOCKED_BYTES_PER_SHARD: u64 = 512 * 1024;
 
-/// Gateways that have counters of their own.
+/// Gateways that have counters of their own. Full: a further protocol needs a higher value.
 pub(crate) const GATEWAYS_MAX: usize = 8;
 
 /// Latest peers of a UDP listener on one shard that may be without an accepted MQTT connection. Full: the
 /// oldest is dropped.
 pub(crate) const PENDING_PEERS_MAX: usize = 4096;
 
-/// The same for a DTLS listener, where each has returned a cookie and holds an OpenSSL session.
+/// The same for a DTLS listener, where each has returned a cookie and holds an OpenSSL session. Full: the
+/// oldest is dropped.
 pub(crate) const PENDING_DTLS_PEERS_MAX: usize = 1024;
 
-/// DTLS handshakes that a shard begins in one turn. More: the hello is dropped, and its client repeats it.
+/// DTLS handshakes that a shard begins in one turn. Full: the hello is dropped, and its client repeats it.
 pub(crate) const DTLS_HELLOS_PER_TURN_MAX: usize = 16;
 
-/// Bytes that may be sent to an unproven address for each byte from it. More: the datagram is dropped.
+/// Bytes that may be sent to an unproven address for each byte from it. Full: the datagram is dropped.
 pub(crate) const AMPLIFICATION_MAX: usize = 3;
 
 /// MQTT bytes of a peer that the engine has not consumed. Full: its datagrams are dropped.
@@ -152,5 +153,5 @@ pub(crate) const PEER_UNREAD_BYTES_MAX: usize = 64 * 1024;
 /// Bytes of gateways' datagrams that wait for the kernel, with their bookkeeping. Full: more are dropped.
 pub(crate) const WAITING_DATAGRAMS_BYTES_MAX: usize = 32 << 20;
 
-/// Timers of translators that run in one turn. More: they run in the next turn.
+/// Timers of translators that run in one turn. Full: they run in the next turn.
 pub(crate) const GATEWAY_TIMERS_PER_TURN_MAX: usize = 1024;

@@ -12,7 +12,7 @@ use rustls::server::UnbufferedServerConnection;
 use rustls::{ClientConfig, ServerConfig};
 use zeroize::Zeroizing;
 
-pub(crate) use self::build::Common;
+pub(crate) use self::build::HandshakePolicy;
 use crate::certificates::{Certificate, Certificates};
 use crate::client_verifier::ClientVerifier;
 use crate::hello::first_suite;
@@ -237,10 +237,10 @@ impl TlsAcceptor {
             return Ok(Self(Kind::SharedKeys(Arc::new(keys))));
         }
         let log = settings.secrets_noted.then(Arc::default);
-        let common = Common { now, drawn, log };
+        let policy = HandshakePolicy { now, drawn, log };
         Ok(Self(match &settings.sm {
-            Some(sm) => Kind::Sm(Arc::new(SmListener::new(settings, sm, &common)?)),
-            None => Kind::Certificates(Arc::new(Shared::ordinary(settings, &common)?)),
+            Some(sm) => Kind::Sm(Arc::new(SmListener::new(settings, sm, &policy)?)),
+            None => Kind::Certificates(Arc::new(Shared::ordinary(settings, &policy)?)),
         }))
     }
 }

@@ -95,7 +95,7 @@ pub struct GatewayKind {
 
 section! {
     /// What every gateway has.
-    pub struct GatewayCommonConfig {
+    pub struct GatewaySettings {
         /// Enable the gateway. Its `listeners.<kind>.<name>` take the keys of MQTT listeners, and its `authentication` takes those of
         /// MQTT's authenticator chain: see [Gateways](gateways.md).
         enable: bool = "true" => AtReload,
@@ -125,7 +125,7 @@ pub struct GatewayConfig {
     /// Its index in [`GATEWAYS`].
     pub number: usize,
     /// What every gateway has.
-    pub common: GatewayCommonConfig,
+    pub common: GatewaySettings,
     /// Its own authenticator chain. Each entry names the listeners that it is for.
     pub authentication: Vec<AuthenticationConfig>,
     /// Its listeners, which [`Config::listeners`] has too.
@@ -139,7 +139,7 @@ pub struct ListenerGateway {
     pub number: usize,
     /// The protocol's settings.
     pub protocol: ProtocolConfig,
-    /// [`GatewayCommonConfig::idle_timeout`].
+    /// [`GatewaySettings::idle_timeout`].
     pub idle_timeout: Interval,
     /// For the kinds `udp` and `dtls`.
     pub udp_options: Option<UdpOptionsConfig>,
@@ -219,7 +219,7 @@ impl Field for GatewaysConfig {
     /// The keys of listeners and authenticators are described where they stand for MQTT.
     fn keys(declaration: &Declaration, path: &str, keys: &mut Vec<Key>) {
         let path = join(path, declaration.name);
-        <GatewayCommonConfig as Section>::keys(&format!("{path}.<gateway>"), keys);
+        <GatewaySettings as Section>::keys(&format!("{path}.<gateway>"), keys);
         for kind in GATEWAYS {
             (kind.keys)(&join(&path, kind.name), keys);
         }
@@ -245,7 +245,7 @@ fn gateway(number: usize, node: Node, reading: &mut Reading) -> GatewayConfig {
     set_default(&mut fields, "mountpoint", kind.mountpoint);
     let common = ["enable", "enable_stats", "idle_timeout", "mountpoint"];
     let common = common.iter().filter_map(|name| fields.remove_entry(*name));
-    let common: GatewayCommonConfig = Section::read(common.collect(), reading);
+    let common: GatewaySettings = Section::read(common.collect(), reading);
     let (named, mut chain) = (fields.remove("listeners"), fields.remove("authentication"));
     // EMQX has a single authenticator here.
     if let Some(node) = chain

@@ -50,19 +50,11 @@ macro_rules! choice {
 // Declared below the macro, which it uses.
 mod backend;
 mod gateway;
+mod node;
 
 pub use backend::{HttpMethod, LdapMethod, RedisType};
 pub use gateway::{CoapQos, NotifyType, UpdateCondition, ValidateAddress};
-
-choice! {
-    /// A node's part in the cluster's configuration.
-    pub enum NodeRole {
-        /// It may vote.
-        Core = "core",
-        /// It only follows.
-        Replicant = "replicant",
-    }
-}
+pub use node::NodeRole;
 
 choice! {
     /// Which clients need not say who they are.

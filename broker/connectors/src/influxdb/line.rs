@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_have_the_types_of_their_values_or_suffixes() {
+    fn a_field_has_the_type_of_its_value_or_suffix() {
         let fields = json!({"n": 2, "f": 3.0, "s": "4", "b": true, "m": {"a": 1}});
         let syntax = r#"m\ 1 a=${n},b=${f}i,c=${s},d=${s}u,e=${b},f=${m},g="${n}, =",h=5i ${n}"#;
         let line = r#"m\ 1 a=2,b=3i,c="4",d=4u,e=true,f="{\"a\":1}",g="2, =",h=5i 2000000"#;

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_bound_with_their_types_and_within_the_protocol_limit() {
+    fn a_value_is_bound_with_its_type_and_within_the_protocol_limit() {
         let statement = compile("CALL f(${a}, ${b}, ${c}, ${d})", Dialect::MySql).unwrap();
         let fields = json!({"a": "'; --", "b": 1, "c": {"x": null}});
         let values = with_output(&fields, |output| statement.bind(output)).unwrap();

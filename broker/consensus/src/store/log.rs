@@ -10,8 +10,8 @@ use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::{LogState, RaftLogReader};
 use serde::{Deserialize, Serialize};
 
-use super::{Folder, LOG, encode};
-use crate::{Types, lock};
+use super::{Folder, LOG, encode, lock};
+use crate::Types;
 
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub(super) struct Log {

@@ -1,3 +1,5 @@
+//! The store against the suite of openraft, and against a sample of its format.
+
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{StorageError, Vote};

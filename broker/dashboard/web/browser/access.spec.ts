@@ -24,7 +24,7 @@ test("authentication is turned on, and a new user can connect to another node of
       () => "accepted",
       (error) => (error.code >= 0x80 ? "refused" : error.message),
     );
-  await expect.poll(() => outcome(first)).toBe("accepted");
+  await expect.poll(() => outcome(third)).toBe("accepted");
 
   await setUp(page, first);
   await page.getByRole("link", { name: "Access" }).click();
@@ -32,11 +32,9 @@ test("authentication is turned on, and a new user can connect to another node of
   await page.getByRole("button", { name: "Built-in database" }).click();
   await expectAccessible(page);
   await button(page, "Save").click();
-  await expect.poll(() => outcome(first)).toBe("refused");
+  await expect.poll(() => outcome(third)).toBe("refused");
 
-  // Each node has its own authenticators; users are replicated.
   const alice = { username: "alice", password: "wonderland" };
-  await third.api("POST", "/authentication", { mechanism: "password_based", backend: "built_in_database" });
   expect(await outcome(third, alice)).toBe("refused");
 
   await page.getByRole("link", { name: "Users" }).click();

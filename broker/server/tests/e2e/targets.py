@@ -211,7 +211,7 @@ HOSTILE = [
 
 def example(heading: str, language: str = "hocon") -> str:
     """The code block in that section of the guide, or nothing."""
-    page = (transports.ROOT / "broker/docs/guide/bridge-types.md").read_text()
+    page = (transports.ROOT / "broker/docs/guide/bridge-targets.md").read_text()
     section = page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
     return "".join(re.findall(f"^```{language}\n(.*?)^```$", section, re.DOTALL | re.MULTILINE))
 

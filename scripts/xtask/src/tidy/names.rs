@@ -8,8 +8,16 @@ const BANNED_WORDS: [&str; 9] = [
     "util", "utils", "helper", "helpers", "manager", "common", "misc", "types", "stuff",
 ];
 
-/// Names with `get_` that every reader knows from the standard library.
-const STANDARD_GETTERS: [&str; 3] = ["get_mut", "get_or_insert_with", "get_many_mut"];
+/// Names with `get_` that every reader knows from the standard library, and those that openraft's traits prescribe.
+const STANDARD_GETTERS: [&str; 7] = [
+    "get_mut",
+    "get_or_insert_with",
+    "get_many_mut",
+    "get_log_state",
+    "get_log_reader",
+    "get_snapshot_builder",
+    "get_current_snapshot",
+];
 
 /// Keywords after which a name is declared.
 const DECLARATIONS: [&str; 7] = ["mod", "struct", "enum", "trait", "type", "fn", "union"];

@@ -26,7 +26,12 @@ const ALLOWED: [&str; 13] = [
 const FILE_BYTES_MAX: u64 = 100_000;
 
 /// Lock files and the description of the API, which is made from the code, are as long as they are.
-const BLOBS_ALLOWED: [&str; 3] = ["Cargo.lock", "openapi.json", "package-lock.json"];
+const BLOBS_ALLOWED: [&str; 4] = [
+    "Cargo.lock",
+    "openapi.json",
+    "package-lock.json",
+    "schema.d.ts",
+];
 
 pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     let names = tree

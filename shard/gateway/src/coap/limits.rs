@@ -23,17 +23,17 @@ pub(crate) const RETAINED_WAIT: Duration = Duration::from_millis(500);
 /// Received messages that are remembered with their replies. Full: the oldest is forgotten.
 pub(crate) const EXCHANGES_MAX: usize = 64;
 
-/// Requests that wait for an earlier one. Full: 5.03.
+/// Requests that wait for an earlier one. Full: the response is 5.03.
 pub(crate) const REQUESTS_MAX: usize = 32;
 
-/// Bytes of the requests that wait. Full: 5.03.
+/// Bytes of the requests that wait. Full: the response is 5.03.
 pub(crate) const REQUEST_BYTES_MAX: usize = 64 * 1024;
 
 /// Bytes of a body that are kept for an unproven address. Full: an upload waits until the address
 /// has answered a ping, and a retained message is read again for its next block.
 pub(crate) const UNPROVEN_BYTES_MAX: usize = 16 * 1024;
 
-/// Observed topic filters. Full: 4.29.
+/// Observed topic filters. Full: the response is 4.29.
 pub(crate) const OBSERVATIONS_MAX: usize = 64;
 
 /// Notifications that wait. Full: further ones of QoS 0 are dropped and counted.

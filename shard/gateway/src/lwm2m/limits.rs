@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-/// Bytes of an endpoint name, which must fit into a location. Full: 4.00.
+/// Bytes of an endpoint name, which must fit into a location. Full: the response is 4.00.
 pub(crate) const ENDPOINT_BYTES_MAX: usize = 120;
 
 /// Bytes of an object list, and of the arguments of a registration. Full: 4.13 and 4.00.

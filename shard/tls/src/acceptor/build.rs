@@ -25,8 +25,8 @@ use crate::{
 /// The longest life of a ticket, RFC 8446 section 4.6.1.
 const TICKET_LIFETIME_MAX: Duration = Duration::from_hours(7 * 24);
 
-/// What all protocols of a listener have in common.
-pub(crate) struct Common {
+/// What all protocols of a listener have in policy.
+pub(crate) struct HandshakePolicy {
     pub(crate) now: SystemTime,
     pub(crate) drawn: TicketSecrets,
     pub(crate) log: Option<Arc<SecretLog>>,
@@ -36,11 +36,11 @@ impl Shared {
     /// TLS 1.2 and 1.3 with the certificates in `settings`.
     pub(crate) fn ordinary(
         settings: &TlsSettings,
-        common: &Common,
+        policy: &HandshakePolicy,
     ) -> Result<Self, TlsSettingsError> {
         let mut provider = provider();
         suites::restrict(&mut provider, &settings.suites, &settings.versions)?;
-        let at = (common.now, settings.outdated_allowed);
+        let at = (policy.now, settings.outdated_allowed);
         let passwords = Passwords::read(settings.key_passwords.as_deref())?;
         let certificates = settings
             .certificates
@@ -50,26 +50,26 @@ impl Shared {
         if certificates.is_empty() {
             return Err(TlsSettingsError::NoCertificate);
         }
-        Self::new(settings, (provider, false), certificates, common)
+        Self::new(settings, (provider, false), certificates, policy)
     }
 
     /// RFC 8998 with an SM2 certificate.
     pub(crate) fn sm(
         settings: &TlsSettings,
         certificate: Certificate,
-        common: &Common,
+        policy: &HandshakePolicy,
     ) -> Result<Self, TlsSettingsError> {
-        Self::new(settings, (sm_provider(), true), vec![certificate], common)
+        Self::new(settings, (sm_provider(), true), vec![certificate], policy)
     }
 
     fn new(
         settings: &TlsSettings,
         (provider, is_sm): (CryptoProvider, bool),
         certificates: Vec<Certificate>,
-        common: &Common,
+        policy: &HandshakePolicy,
     ) -> Result<Self, TlsSettingsError> {
         let certificates = Arc::new(Certificates(certificates));
-        let clients = ClientRules::new(settings, common.now)?;
+        let clients = ClientRules::new(settings, policy.now)?;
         let versions = versions(&settings.versions)?;
         let is_for_peers = matches!(settings.client_certificates, ClientCertificates::Peers(_));
         let client = clients.verifier.as_ref().filter(|_| is_for_peers);
@@ -94,13 +94,13 @@ impl Shared {
             .map(|protocol| protocol.clone().into_bytes())
             .collect();
         config.enable_secret_extraction = true;
-        if let Some(log) = &common.log {
+        if let Some(log) = &policy.log {
             config.key_log = log.clone();
         }
         config.session_storage = Arc::new(NoServerSessionStorage {});
         // A device has one connection, so one ticket is enough.
         config.send_tls13_tickets = 0;
-        if let Some(tickets) = tickets(&settings.tickets, &common.drawn, &clients)? {
+        if let Some(tickets) = tickets(&settings.tickets, &policy.drawn, &clients)? {
             config.ticketer = Arc::new(tickets);
             config.send_tls13_tickets = 1;
         }
@@ -110,8 +110,8 @@ impl Shared {
             certificates,
             verifier: clients.verifier,
             lists_until: clients.good_until,
-            log: common.log.clone(),
-            drawn: common.drawn.clone(),
+            log: policy.log.clone(),
+            drawn: policy.drawn.clone(),
         })
     }
 }

@@ -1,0 +1,29 @@
+import { expect } from "@playwright/test";
+import { once } from "node:events";
+import { connect } from "node:net";
+import { freePorts } from "./broker";
+import { button, expectAccessible, fill, setUp, test } from "./fixtures";
+
+test("a gateway is started, shows its client, and is stopped", async ({ page, broker }) => {
+  const [port] = await freePorts(1);
+  await setUp(page, broker);
+  await page.goto(`${broker.url}/gateways`);
+  await page.getByRole("link", { name: "STOMP" }).click();
+  await button(page, "Add listener").click();
+  await fill(page, { Address: `127.0.0.1:${port}` });
+  await button(page, "Save").click();
+  await expect(page.getByText("No client is connected.")).toBeVisible();
+
+  const device = connect(Number(port), "127.0.0.1");
+  device.write("CONNECT\naccept-version:1.2\nclient-id:meter\n\n\0");
+  expect(String(await once(device, "data"))).toMatch(/^CONNECTED/);
+  const closed = once(device.resume(), "close");
+  await page.reload();
+  await expect(page.getByRole("link", { name: "meter" })).toBeVisible();
+  await expectAccessible(page);
+
+  await button(page, "Stop").click();
+  await page.getByRole("dialog").getByRole("button", { name: "Stop" }).click();
+  await closed;
+  await expect(button(page, "Start")).toBeVisible();
+});

@@ -1,0 +1,20 @@
+//! Locks, the clock and randomness.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
+
+/// A poisoned lock is used as it is: no critical section here can leave its data half changed.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The Unix time in nanoseconds.
+pub(crate) fn now_ns() -> i64 {
+    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+    i64::try_from(since.unwrap_or_default().as_nanos()).unwrap_or(i64::MAX)
+}
+
+/// A seed for the random functions of rules.
+pub(crate) fn seed() -> [u8; 32] {
+    broker_control::chance().expect("the system had randomness when the broker started")
+}
