@@ -25,7 +25,7 @@ pub(crate) use self::suites::RFC8998_SUITE;
 use self::suites::Suites;
 use self::tlcp::TlcpServer;
 pub(crate) use self::verifier::SmVerifier;
-use crate::acceptor::{Common, Shared};
+use crate::acceptor::{HandshakePolicy, Shared};
 use crate::private_key::Passwords;
 use crate::{ClientCertificates, SmSettings, TlsSettings, TlsSettingsError, TlsVersion};
 
@@ -49,7 +49,7 @@ impl SmListener {
     pub(crate) fn new(
         settings: &TlsSettings,
         sm: &SmSettings,
-        common: &Common,
+        policy: &HandshakePolicy,
     ) -> Result<Self, TlsSettingsError> {
         let suites = Suites::split(&settings.suites, sm.encryption.is_some())?;
         let ordinary = TlsSettings {
@@ -57,11 +57,11 @@ impl SmListener {
             ..settings.clone()
         };
         let is_served = !sm.only && !settings.certificates.is_empty();
-        let ordinary = is_served.then(|| Shared::ordinary(&ordinary, common));
+        let ordinary = is_served.then(|| Shared::ordinary(&ordinary, policy));
         let ordinary = ordinary.transpose()?.map(Arc::new);
 
         let passwords = Passwords::read(settings.key_passwords.as_deref())?;
-        let at = (common.now, settings.outdated_allowed);
+        let at = (policy.now, settings.outdated_allowed);
         let signing = Identity::read(&sm.signing, Role::Signing, &passwords, at)?;
         let encryption = sm.encryption.as_ref();
         let encryption =
@@ -69,7 +69,7 @@ impl SmListener {
         let encryption = encryption.transpose()?;
 
         let chain = signing.certificate.key.cert.clone();
-        let rfc8998 = Shared::sm(&for_sm_clients(settings, sm), signing.certificate, common)?;
+        let rfc8998 = Shared::sm(&for_sm_clients(settings, sm), signing.certificate, policy)?;
         let encryption_until = encryption.as_ref().map(|it| it.certificate.until);
         let encryption = encryption.filter(|_| !suites.tlcp.is_empty());
         let tlcp = encryption.map(|encryption| TlcpServer {
@@ -79,7 +79,7 @@ impl SmListener {
             suites: suites.tlcp,
             protocols: settings.protocols.clone(),
             verifier: rfc8998.verifier.clone().map(SmVerifier),
-            log: common.log.clone(),
+            log: policy.log.clone(),
         });
         Ok(Self {
             name: settings.listener.clone(),

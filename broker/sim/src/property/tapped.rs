@@ -17,8 +17,8 @@ use crate::violation::{Violation, ensure};
 /// How often each message is in the buffer.
 fn buffered(outside: &Outside) -> BTreeMap<PublishId, usize> {
     let (mut scratch, environment) = (Scratch::new([1; 32]), Environment::default());
-    let template =
-        Template::compile("${payload}").expect("the template is a constant that compiles");
+    let template = Template::compile("${payload}");
+    let template = template.expect("the template is a constant that compiles");
     let mut counts = BTreeMap::new();
     let mut count = |output: &[u8]| {
         let output = scratch
