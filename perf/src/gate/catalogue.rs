@@ -151,6 +151,8 @@ fn rule_engine() -> Vec<Source> {
         ),
         source("publish-through-1-rule", &["--rules", "1", "--messages"]),
         source("publish-through-10-rules", &["--rules", "10", "--messages"]),
+        source("publish-beside-plugin", &["--plugin", "2", "--messages"]),
+        source("publish-through-plugin", &["--plugin", "1", "--messages"]),
     ]
 }
 

@@ -25,6 +25,7 @@
 //! | `--remembered 0\|1` | 0 | 1: others have said who may publish, and that is remembered |
 //! | `--rules N` | 0 | rules that read a field of each message, which is JSON then, and let none pass |
 //! | `--other-rules N` | 0 | rules for other topics |
+//! | `--plugin 1\|2` | 0 | a plugin that reads and passes messages: 1 these, 2 those of other topics |
 //! | `--plant 1\|2` | 0 | waste for each message: 1 an allocation, 2 a loop; the gate must notice |
 
 #![allow(
@@ -73,6 +74,8 @@ fn main() {
             ("--remembered", _) => settings.remembered = value == 1,
             ("--rules", _) => settings.rules = value,
             ("--other-rules", _) => settings.other_rules = value,
+            ("--plugin", 1) => settings.hooked = Some("site/plant7/#"),
+            ("--plugin", _) => settings.hooked = Some("site/area1/#"),
             ("--batch", _) => settings.batch = value.max(1),
             _ => unreachable!("{USAGE}"),
         }

@@ -10,6 +10,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use std::sync::Arc;
 
+use shard_rules::{PendingVerdict, Verdict};
 use store_model::Release;
 use wire_message::{ClientId, Message, Qos};
 use wire_mqtt::{ReasonCode, Version};
@@ -63,6 +64,13 @@ pub enum ControlInput {
         data: Box<[u8]>,
         /// What comes back with its next step.
         memory: Memory,
+    },
+    /// The answer to [`ControlOutput::Hook`].
+    Hooked {
+        /// Whose.
+        connection: ConnectionKey,
+        /// What becomes of its message.
+        verdict: Verdict,
     },
     /// An operator wants something. Answered with [`ControlOutput::Found`].
     Inquire {
@@ -127,6 +135,13 @@ pub enum ControlOutput {
         question: QuestionId,
         /// What was found, or done.
         finding: Finding,
+    },
+    /// A publish hook needs I/O. The connection waits for [`ControlInput::Hooked`].
+    Hook {
+        /// The connection.
+        connection: ConnectionKey,
+        /// To be polled.
+        verdict: PendingVerdict,
     },
     /// What decided about clients until [`ControlInput::Access`] brought something else. It may be large, and whoever has it
     /// last takes it apart: not a shard.

@@ -1,5 +1,6 @@
 //! The end of connections, and of sessions.
 
+use shard_rules::Signal;
 use shard_topics::SubscriptionId;
 use wire_message::Instant;
 use wire_mqtt::{Disconnect, DisconnectProperties, ReasonCode};
@@ -217,6 +218,7 @@ impl Engine {
 
     /// Ends a session: its will is published, its subscriptions end, what waits for it is lost.
     pub(crate) fn end_session(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        self.clients.signal(key, Signal::Terminated);
         self.publish_will(key, now);
         self.change_members(key, false, out);
         self.redispatch_all(key);

@@ -17,6 +17,7 @@ use crate::introduction::{Certificate, Introduction, PeerProcess};
 use crate::key::ConnectionKey;
 use crate::output::{Output, Outputs};
 use crate::persist::Waits;
+use crate::publish::Hooked;
 use crate::rights::AskedBy;
 use crate::route::HeldRoute;
 
@@ -39,6 +40,8 @@ pub(crate) struct Hold {
     pub(crate) until: Option<Instant>,
     /// It waited for the store as long as it may.
     pub(crate) refused: bool,
+    /// What publish hooks have made of it.
+    pub(crate) hooked: Option<Box<Hooked>>,
     /// The route of its topic.
     pub(crate) route: Option<Box<HeldRoute>>,
     /// Who has its message from earlier attempts, if all were asked.
@@ -87,6 +90,8 @@ pub(crate) enum Wait {
     Authorized,
     /// The same, on what a session has.
     Inherited,
+    /// The verdict of a publish hook.
+    Hook,
     /// The right to its client id, and its session if another node has that.
     Claimed,
     /// Its rate allows the packet at this time.

@@ -1,5 +1,6 @@
 //! PUBLISH from a client.
 
+mod allowed;
 mod answer;
 mod kept;
 
@@ -21,6 +22,8 @@ use crate::receive::Step;
 use crate::route::{HeldRoute, Routed, Scope, Waiter};
 use crate::settings::RewriteAction;
 use crate::troubles::limit;
+
+pub(crate) use allowed::Hooked;
 
 /// Why a PUBLISH is not taken.
 enum Fault {
@@ -192,25 +195,7 @@ impl Engine {
             received_at: self.clients.rules.stamp(now),
             publisher: self.publisher(session),
         };
-        let step = if self.is_refused_by_store(key) {
-            self.refuse_unstored(key, publish, now, out)
-        } else if self.clients.rules.is_active()
-            && !self.is_for_later(message.topic)
-            && let Some(step) = self.admit_to_rules((key, session), publish, &message, now, out)
-        {
-            step
-        } else if is_repeated {
-            self.finish_publish(
-                (key, session),
-                publish,
-                &message,
-                (ReasonCode::Success, Waits::NONE),
-                now,
-                out,
-            )
-        } else {
-            self.send_publish_on(key, session, publish, message, now, out)
-        };
+        let step = self.publish_allowed((key, session), publish, (message, is_repeated), now, out);
         // One that is held comes again.
         if step == Step::Done {
             self.clients.counters.count_rights(grounds);

@@ -107,6 +107,7 @@ impl Engine {
             Rights::Known(verdicts) => verdicts,
         };
         self.clients.counters.packets_subscribe_received += 1;
+        self.clients.signal_subscribe(session, subscribe);
         let identifier = subscribe
             .properties
             .subscription_id
@@ -123,6 +124,11 @@ impl Engine {
                 subscription: wanted(&request, identifier),
             };
             let verdict = verdicts.get(place).copied().unwrap_or(Ok(()));
+            let hooks = |()| {
+                self.clients
+                    .hook_subscribe(session, request.filter, request.qos)
+            };
+            let verdict = verdict.and_then(hooks);
             if verdict.is_err() {
                 let filter = Some(request.filter);
                 self.clients.note(session, Cause::SubscribeDenied, filter);

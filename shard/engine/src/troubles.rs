@@ -148,6 +148,7 @@ impl Cause {
             Wait::Authenticated
             | Wait::Authorized
             | Wait::Claimed
+            | Wait::Hook
             | Wait::Inherited
             | Wait::Loaded
             | Wait::Route

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use shard_rules::Signal;
 use shard_session::Delivery;
 use shard_topics::{Mark, Presence, SessionIndex, SubscriptionId};
 use wire_message::{FilterTarget, Instant, Message};
@@ -35,6 +36,10 @@ impl Engine {
             return self.disconnect(key, ReasonCode::ProtocolError, now, out);
         }
         self.clients.counters.packets_unsubscribe_received += 1;
+        if self.clients.rules.hooks.signals {
+            let filters: Vec<_> = unsubscribe.filters.iter().collect();
+            self.clients.signal(session, Signal::Unsubscribe(&filters));
+        }
         let mut codes = Vec::new();
         for text in unsubscribe.filters {
             let named = self.clients.name(session, text, RewriteAction::Subscribe);

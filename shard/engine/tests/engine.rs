@@ -23,6 +23,7 @@ mod greedy;
 mod grounds;
 mod group_backlog;
 mod harness;
+mod hooks;
 mod inheriting;
 mod inquiries;
 mod keeping;

@@ -30,6 +30,12 @@ pub struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
+    /// The environment of the run.
+    #[must_use]
+    pub const fn environment(&self) -> &'a Environment<'a> {
+        self.environment
+    }
+
     /// Charges `count` steps.
     ///
     /// # Errors

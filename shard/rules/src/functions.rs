@@ -11,6 +11,7 @@ mod maps;
 mod math;
 mod message;
 mod patterns;
+mod plugins;
 mod predicates;
 mod schemas;
 mod sparkplug;
@@ -145,7 +146,8 @@ pub fn format_function_names() -> impl Iterator<Item = &'static str> {
 
 /// The function for a call of `name` with `count` arguments, or what is wrong with that call.
 pub(crate) fn find(name: &str, count: usize) -> Result<&'static Function, String> {
-    if let Some(function) = all().find(|function| function.name() == name) {
+    let mut known = all().chain([&plugins::PLUGIN_CALL]);
+    if let Some(function) = known.find(|function| function.name() == name) {
         let wrong = || {
             format!(
                 "expected `{}`, found {count} argument(s)",

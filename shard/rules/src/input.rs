@@ -9,6 +9,7 @@ mod read;
 mod sample;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 pub(crate) use column::Column;
 pub use event::{Alarm, Client, Connection, Delivery, Event, Message};
@@ -17,7 +18,7 @@ pub(crate) use properties::{Forwarded, forwarded, user_properties};
 pub(crate) use read::read;
 pub(crate) use sample::with_properties;
 
-use crate::Formats;
+use crate::{Formats, Hook};
 
 /// Rules can read only the environment variables with these prefixes. The first has priority.
 const PREFIXES: [&str; 2] = ["SKEINVAR_", "EMQXVAR_"];
@@ -37,6 +38,10 @@ pub struct Environment<'a> {
     pub variables: &'a Variables,
     /// The schema registry and jq. Without them, their functions fail.
     pub formats: Option<&'a dyn Formats>,
+    /// The plugins that `plugin_call` looks in.
+    pub hooks: &'a [Arc<dyn Hook>],
+    /// The index of the shard, or `usize::MAX` on other threads.
+    pub thread: usize,
 }
 
 impl Default for Environment<'_> {
@@ -48,6 +53,8 @@ impl Default for Environment<'_> {
             utc_offset_s: 0,
             variables: &NO_VARIABLES,
             formats: None,
+            hooks: &[],
+            thread: usize::MAX,
         }
     }
 }

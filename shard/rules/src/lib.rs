@@ -48,6 +48,7 @@ mod evaluate;
 mod formats;
 mod from;
 mod functions;
+mod hook;
 mod input;
 mod json;
 mod operators;
@@ -68,6 +69,10 @@ pub use error::{Diagnostic, EvalError, JsonError};
 pub use formats::{Formats, SchemaRef};
 pub use from::Inputs;
 pub use functions::{format_function_names, function_names};
+pub use hook::{
+    Hook, HookContext, HookInterest, HookMessage, Notification, PendingVerdict, Reply, Signal,
+    Verdict,
+};
 pub use input::{
     Alarm, Client, Connection, Delivery, Environment, Event, EventKind, EventSet, Message,
     Variables,

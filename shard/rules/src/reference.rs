@@ -23,6 +23,7 @@ rule for that message.
   or `null` is compared with its name. Other types are ordered as in EMQX: numbers, `false`, `null`,
   `true`, maps, arrays, strings. So `payload.t > 40` holds if `t` is `null`; `is_num` excludes that.
 - `IN`, `CASE x WHEN` and `contains` convert nothing: 1 differs from 1.0 and from `'1'`.
+- `plugin_call(function[, argument, ...])` calls a function of a running [plugin](plugins.md).
 ";
 
 const LIMITS: [(&str, usize); 11] = [

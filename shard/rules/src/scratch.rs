@@ -135,7 +135,13 @@ pub struct Evaluation<'a> {
     environment: &'a Environment<'a>,
 }
 
-impl Evaluation<'_> {
+impl<'e> Evaluation<'e> {
+    /// Its event.
+    #[must_use]
+    pub const fn event(&self) -> &'e Event<'e> {
+        self.event
+    }
+
     /// Runs `rule`, whatever its `FROM` clause says. The outputs are valid until the next run.
     ///
     /// `SELECT` gives one output, or none if `WHERE` does not hold. `FOREACH` gives any number.

@@ -43,6 +43,7 @@ impl Driver {
             // Nobody is watched.
             ControlOutput::Denied(_)
             | ControlOutput::DeniedMore(_)
+            | ControlOutput::Hook { .. }
             | ControlOutput::Replaced(_)
             | ControlOutput::Rule(_)
             | ControlOutput::Seen(_) => return,

@@ -2,6 +2,7 @@
 
 mod crowd;
 mod link;
+mod plugins;
 mod rules;
 
 use std::net::SocketAddr;
@@ -51,6 +52,8 @@ pub(crate) struct LaneSettings {
     pub(crate) rules: usize,
     /// Rules for other topics.
     pub(crate) other_rules: usize,
+    /// The filter of a plugin's publish hook.
+    pub(crate) hooked: Option<&'static str>,
 }
 
 impl LaneSettings {
@@ -69,6 +72,7 @@ impl LaneSettings {
             remembered: false,
             rules: 0,
             other_rules: 0,
+            hooked: None,
         }
     }
 }
@@ -119,7 +123,7 @@ impl Lane {
                 connecting: false,
                 acting: settings.remembered,
             }),
-            rules: rules::rule_set(settings.rules, settings.other_rules),
+            rules: rules::rule_set(&settings),
             ..Settings::default()
         });
         let shards = settings.shards;

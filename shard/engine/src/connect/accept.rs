@@ -1,5 +1,6 @@
 //! A CONNECT that is accepted: what was there ends or is resumed, CONNACK is sent.
 
+use shard_rules::Signal;
 use shard_session::{ConnectLimits, Inbound, KeepAlive, Negotiated, Queue, Subscriptions};
 use shard_topics::{Mark, SubscriptionId};
 use wire_message::{ClientId, Instant, PublisherId};
@@ -79,6 +80,9 @@ impl Engine {
             self.clients.counters.session_resumed += 1;
             self.disinherit(session, &lost, out);
             self.change_members(session, true, out);
+            self.clients.signal(session, Signal::Resumed);
+        } else {
+            self.clients.signal(session, Signal::Created);
         }
         self.tell_connected((key, session), connect, terms);
         self.clients
@@ -109,6 +113,11 @@ impl Engine {
             .sessions
             .get(session)
             .and_then(|s| s.connection);
+        if clean_start {
+            self.clients.signal(session, Signal::Discarded);
+        } else if connection.is_some() {
+            self.clients.signal(session, Signal::TakenOver);
+        }
         if let Some(connection) = connection {
             self.clients.counters.session_takenover += 1;
             self.clients

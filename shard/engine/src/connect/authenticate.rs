@@ -30,6 +30,9 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<Result<Granted, ReasonCode>> {
         let nobody = (client, &Granted::default());
+        if self.clients.rules.hooks.signals {
+            self.clients.signal_connect(key, connect, client.as_str());
+        }
         if self.puts_off(key) {
             let why = (Hindrance::Load, ReasonCode::ServerBusy);
             return Some(Err(self.turn_away(key, connect, nobody, why, out)));

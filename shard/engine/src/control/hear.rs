@@ -45,6 +45,10 @@ impl Engine {
                 verdicts,
                 lasts,
             } => self.authorized((connection, occasion), verdicts, now + lasts, out),
+            ControlInput::Hooked {
+                connection,
+                verdict,
+            } => self.hear_hook(connection, verdict, out),
             ControlInput::Inquire { question, inquiry } => {
                 let finding = self.inquire(inquiry, now, out);
                 let found = ControlOutput::Found { question, finding };

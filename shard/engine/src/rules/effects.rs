@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use shard_rules::Republished;
+use shard_rules::{HookMessage, Notification, Republished};
 use store_model::Append;
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId};
 
@@ -84,6 +84,8 @@ pub enum RuleReport {
         /// The start of the event's columns as JSON.
         input: Box<[u8]>,
     },
+    /// Work for a hook.
+    Notification(Notification),
     /// The rules that a shard no longer uses. Freeing them takes too long for a shard.
     Replaced(Arc<RuleSet>),
     /// An input of a [sampled](super::RuleMode::Sampled) rule.
@@ -135,6 +137,31 @@ impl RuleEffects {
             message,
             origin: None,
         });
+    }
+
+    /// Adds a message of the hook `name`, unless the effects are full. It raises no message event, which could never end.
+    pub fn publish_for_hook(&mut self, name: &str, message: &HookMessage, now: Instant) {
+        let (messages, bytes) = self.used;
+        if messages >= RULE_JOB_MESSAGES_MAX || bytes >= RULE_JOB_BYTES_MAX {
+            return;
+        }
+        let message = Republished {
+            topic: message.topic.as_ref(),
+            payload: &message.payload,
+            properties: &[],
+            qos: message.qos,
+            retain: message.retain,
+            expiry_interval_s: None,
+        };
+        let message = to_message(&message, FROM_MESSAGE_EVENT, now);
+        self.used = (messages + 1, bytes + message.cost_bytes());
+        let lineage = Lineage {
+            is_from_message_event: true,
+            ..Lineage::default()
+        };
+        let origin = Some((name.into(), lineage));
+        self.republications
+            .push_back(Republication { message, origin });
     }
 }
 

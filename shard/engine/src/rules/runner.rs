@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use shard_rules::{Evaluation, Event, EventKind, Output, Republish, Scratch};
+use shard_rules::{
+    Environment, Evaluation, Event, EventKind, Hook, HookContext, Output, Republish, Scratch,
+};
 use store_model::{Append, UnixMillis};
 use wire_message::{Instant, Seed};
 
 use super::effects::{FROM_MESSAGE_EVENT, REPUBLISHED, Republication, to_message};
 use super::{
-    BufferTarget, Lineage, RuleAction, RuleCount, RuleEffects, RuleEntry, RuleMode, RuleReport,
-    RuleSet,
+    BufferTarget, Lineage, RuleAction, RuleCount, RuleEffects, RuleEntry, RuleMode, RuleOptions,
+    RuleReport, RuleSet,
 };
 use crate::limits::{
     RULE_DEPTH_MAX, RULE_ERRORS_PER_SECOND_MAX, RULE_INPUT_SHOWN_BYTES_MAX, RULE_JOB_BYTES_MAX,
@@ -93,9 +95,21 @@ impl RuleRunner {
         self.state.stamp(now)
     }
 
+    /// Shows `event` to a hook.
+    pub fn show(
+        &mut self,
+        options: &RuleOptions,
+        event: &Event<'_>,
+        hook: &dyn Hook,
+        cx: &mut HookContext,
+    ) {
+        let environment = self.state.environment(options);
+        hook.event(cx, &mut self.scratch.begin(event, &environment));
+    }
+
     /// Whether one of `rules` would write to a full buffer that refuses publishes. Nothing is counted.
     pub fn is_refused(&mut self, set: &RuleSet, rules: &[u32], event: &Event<'_>) -> bool {
-        let environment = set.options.environment(self.state.now_ns);
+        let environment = self.state.environment(&set.options);
         let mut evaluation = self.scratch.begin(event, &environment);
         rules.iter().any(|number| {
             let entry = &set.entries[*number as usize];
@@ -123,7 +137,7 @@ impl RuleRunner {
                 | EventKind::Dropped
                 | EventKind::DeliveryDropped
         );
-        let environment = set.options.environment(self.state.now_ns);
+        let environment = self.state.environment(&set.options);
         let mut evaluation = self.scratch.begin(event, &environment);
         for number in rules {
             let mut run = Run {
@@ -141,6 +155,13 @@ impl RuleRunner {
 }
 
 impl State {
+    fn environment<'a>(&self, options: &'a RuleOptions) -> Environment<'a> {
+        Environment {
+            thread: self.slot,
+            ..options.environment(self.now_ns)
+        }
+    }
+
     fn stamp(&mut self, now: Instant) -> Instant {
         self.last_stamp = now.max(Instant::from_nanos(self.last_stamp.as_nanos() + 1));
         self.last_stamp

@@ -4,7 +4,7 @@ use core::net::SocketAddr;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use shard_rules::{Environment, EventKind, EventSet, Formats, Republish, Rule, Variables};
+use shard_rules::{Environment, EventKind, EventSet, Formats, Hook, Republish, Rule, Variables};
 use shard_topics::FilterSet;
 use wire_message::Seed;
 
@@ -126,6 +126,8 @@ pub struct RuleOptions {
     pub formats: Option<Arc<dyn Formats>>,
     /// The address of each listener by its name, for the column `sockname`.
     pub listeners: BTreeMap<Box<str>, SocketAddr>,
+    /// The running plugins and ExHook servers, in the order in which they are called.
+    pub hooks: Vec<Arc<dyn Hook>>,
 }
 
 impl RuleOptions {
@@ -138,6 +140,8 @@ impl RuleOptions {
             utc_offset_s: self.utc_offset_s,
             variables: &self.variables,
             formats: self.formats.as_deref(),
+            hooks: &self.hooks,
+            thread: usize::MAX,
         }
     }
 }
@@ -148,7 +152,12 @@ pub struct RuleSet {
     pub(super) entries: Vec<RuleEntry>,
     pub(super) options: RuleOptions,
     pub(super) topics: Arc<FilterSet>,
+    /// The same with the filters of publish hooks.
+    pub(super) tapped: Arc<FilterSet>,
+    /// The kinds that rules or hooks want.
     pub(super) events: EventSet,
+    /// The kinds that hooks want.
+    pub(super) hook_events: EventSet,
     /// Present if a rule selects delivery events.
     pub(super) publishers: Option<Publishers>,
     /// Indexed by [`EventKind`].
@@ -171,12 +180,28 @@ impl RuleSet {
             }
             events = events.union(inputs.events());
         }
+        let topics = Arc::new(topics);
+        let interests = || options.hooks.iter().map(|hook| hook.interest());
+        let hook_events = interests().fold(EventSet::default(), |all, it| all.union(it.events));
+        events = events.union(hook_events);
+        let tapped = if interests().all(|interest| interest.publish.is_empty()) {
+            Arc::clone(&topics)
+        } else {
+            let of_rules = entries.iter().flat_map(|it| it.rule.inputs().topics());
+            let mut tapped = FilterSet::default();
+            for filter in of_rules.chain(interests().flat_map(|it| &it.publish)) {
+                tapped.insert(filter.as_ref(), 0);
+            }
+            Arc::new(tapped)
+        };
         let names_publishers = DELIVERY_EVENTS.iter().any(|kind| events.contains(*kind));
         Self {
             entries,
             options,
-            topics: Arc::new(topics),
+            topics,
+            tapped,
             events,
+            hook_events,
             publishers: names_publishers.then(Publishers::new),
             by_event,
         }

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use shard_rules::{Client, Event, EventKind, EventSet};
+use shard_rules::{Client, Event, EventKind, EventSet, HookContext};
 use shard_topics::{FilterId, FilterSet};
 use store_model::WallClock;
 use wire_message::{Instant, MessageRef, TopicRef};
 
+use super::hooks::HookPoints;
 use super::{Lineage, RuleEffects, RuleEntry, RuleRunner, RuleSet};
 use crate::connection::SessionKey;
 use crate::engine::Place;
@@ -22,6 +23,9 @@ pub(super) type OwnedProperties = Vec<(Box<str>, Box<str>)>;
 pub(crate) struct Tap {
     /// The kinds of inputs that any rule selects.
     events: EventSet,
+    pub(crate) hooks: HookPoints,
+    /// Whether there has ever been a publish hook, whose verdict a parked packet may still have.
+    pub(crate) had_publish_hooks: bool,
     /// Whether `pending` needs attention.
     pub(crate) is_dirty: bool,
     pub(super) state: Box<TapState>,
@@ -31,7 +35,8 @@ pub(crate) struct Tap {
 #[derive(Debug)]
 pub(super) struct TapState {
     pub(super) set: Arc<RuleSet>,
-    runner: RuleRunner,
+    pub(super) runner: RuleRunner,
+    pub(super) hook_context: HookContext,
     /// The rules that select the topic at hand.
     selected: Vec<u32>,
     filters: Vec<FilterId>,
@@ -52,14 +57,21 @@ impl Tap {
         let state = TapState {
             set: Arc::clone(set),
             runner: RuleRunner::new(place.shard.index(), seed),
+            hook_context: HookContext {
+                thread: place.shard.index(),
+                ..HookContext::default()
+            },
             selected: Vec::new(),
             filters: Vec::new(),
             pending: RuleEffects::default(),
             has_event_job: false,
             subscribe_properties: BTreeMap::new(),
         };
+        let hooks = HookPoints::of(&set.options.hooks);
         Self {
             events: set.events,
+            hooks,
+            had_publish_hooks: hooks.publish,
             is_dirty: false,
             state: Box::new(state),
         }
@@ -68,6 +80,8 @@ impl Tap {
     /// Swaps the rules, and returns the former ones.
     pub(super) fn replace(&mut self, set: Arc<RuleSet>) -> Arc<RuleSet> {
         self.events = set.events;
+        self.hooks = HookPoints::of(&set.options.hooks);
+        self.had_publish_hooks |= self.hooks.publish;
         self.state.selected.clear();
         core::mem::replace(&mut self.state.set, set)
     }
@@ -91,14 +105,14 @@ impl Tap {
 
     /// The filters whose topics the fast paths must decline.
     pub(crate) fn filters(&self) -> Option<Arc<FilterSet>> {
-        let topics = &self.state.set.topics;
+        let topics = &self.state.set.tapped;
         (!topics.is_empty()).then(|| Arc::clone(topics))
     }
 
     /// When a message that arrives `now` counts as received; see [`RuleRunner::stamp`].
     #[inline]
     pub(crate) fn stamp(&mut self, now: Instant) -> Instant {
-        if self.is_active() {
+        if self.is_active() || self.hooks.publish {
             self.state.runner.stamp(now)
         } else {
             now
@@ -193,6 +207,9 @@ impl Tap {
             &mut state.pending,
         );
         self.is_dirty |= !state.pending.is_empty();
+        if state.set.hook_events.contains(event.kind()) {
+            self.observe(event, journal.clock(), now);
+        }
     }
 }
 

@@ -256,7 +256,9 @@ impl<'a> Event<'a> {
         properties.unwrap_or_default()
     }
 
-    pub(super) fn message(&self) -> Option<&'a Message<'a>> {
+    /// Its message, if it is about one.
+    #[must_use]
+    pub fn message(&self) -> Option<&'a Message<'a>> {
         match *self {
             Self::Publish { message, .. }
             | Self::Dropped { message, .. }
@@ -266,7 +268,9 @@ impl<'a> Event<'a> {
         }
     }
 
-    pub(super) fn client(&self) -> Option<&'a Client<'a>> {
+    /// The client that it is about, if any. For a delivery, that is the subscriber.
+    #[must_use]
+    pub fn client(&self) -> Option<&'a Client<'a>> {
         match *self {
             Self::Publish { client, .. }
             | Self::Dropped { client, .. }

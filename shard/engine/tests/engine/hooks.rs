@@ -1,0 +1,205 @@
+//! Publish and subscribe hooks: their order, the paths that they close, and packets that wait for them.
+
+use std::sync::Arc;
+
+use shard_engine::{ControlInput, ControlOutput, Input, RuleOptions, RuleSet, Settings};
+use shard_plugins::{Plugin, PluginSettings};
+use shard_rules::{
+    Evaluation, EventKind, EventSet, Hook, HookContext, HookInterest, Message, PendingVerdict,
+    Reply, Verdict,
+};
+use wire_message::Qos;
+use wire_mqtt::{Packet, ReasonCode, Version};
+
+use super::harness::{Broker, Client};
+use super::rights::payloads;
+
+fn interest(filter: &str) -> HookInterest {
+    HookInterest {
+        publish: vec![filter.try_into().expect("it is valid")],
+        ..HookInterest::default()
+    }
+}
+
+/// See the guest for what it does with which payload.
+fn plugin(interest: HookInterest, mark: &str) -> Arc<Plugin> {
+    let settings = PluginSettings {
+        name: "guest".to_owned(),
+        interest,
+        counters: vec!["side".to_owned()],
+        config: [("mark".to_owned(), mark.to_owned())].into(),
+        fuel: 10_000,
+        memory_bytes: 1 << 20,
+        ..PluginSettings::default()
+    };
+    let module = wat::parse_str(include_str!("../../../plugins/tests/guest.wat"));
+    Arc::new(Plugin::start(&module.expect("it is valid"), settings, 3).expect("it starts"))
+}
+
+/// A hook whose verdicts come from the control side, as those of ExHook servers do.
+#[derive(Debug)]
+struct Remote(HookInterest);
+
+impl Hook for Remote {
+    fn name(&self) -> &'static str {
+        "remote"
+    }
+
+    fn interest(&self) -> &HookInterest {
+        &self.0
+    }
+
+    fn publish(&self, _: &mut HookContext, _: &shard_rules::Client<'_>, _: &Message<'_>) -> Reply {
+        Reply::Later(PendingVerdict(Box::pin(core::future::pending())))
+    }
+
+    fn event(&self, _: &mut HookContext, _: &mut Evaluation<'_>) {}
+}
+
+fn install(broker: &mut Broker, hooks: Vec<Arc<dyn Hook>>) {
+    let options = RuleOptions {
+        hooks,
+        ..RuleOptions::default()
+    };
+    let set = Arc::new(RuleSet::new(Vec::new(), options));
+    for shard in 0..broker.engines.len() {
+        let rules = ControlInput::Rules(Arc::clone(&set));
+        broker.input(shard, Input::Control(Box::new(rules)));
+    }
+}
+
+fn subscriber(broker: &mut Broker, id: &str, filter: &str) -> Client {
+    let client = broker.client(Version::V5, id);
+    broker.subscribe(client, filter, Qos::AtMostOnce);
+    broker.take(client);
+    client
+}
+
+fn reasons(broker: &mut Broker, client: Client) -> Vec<ReasonCode> {
+    let mut reasons = Vec::new();
+    broker.take_with(client, |packet| {
+        if let Packet::Puback(ack) | Packet::Pubrec(ack) = packet {
+            reasons.push(ack.reason);
+        }
+    });
+    reasons
+}
+
+#[test]
+fn hooks_run_once_and_in_order_whatever_path_the_topic_took_before() {
+    for (shards, qos) in [
+        (1, Qos::AtMostOnce),
+        (3, Qos::AtMostOnce),
+        (3, Qos::AtLeastOnce),
+    ] {
+        let mut broker = Broker::with(Settings::default(), shards);
+        let reader = subscriber(&mut broker, "reader", "#");
+        let publisher = broker.client(Version::V311, "p");
+        let publish = |broker: &mut Broker| {
+            for topic in ["s/1", "s/1", "other", "s/2"] {
+                broker.publish(publisher, topic, "C", qos);
+            }
+            payloads(broker, reader)
+        };
+        assert_eq!(publish(&mut broker), ["C"; 4]);
+        let [first, second] =
+            [("s/+", "a"), ("s/1", "b")].map(|(filter, mark)| plugin(interest(filter), mark));
+        install(&mut broker, vec![Arc::clone(&first) as _, second]);
+        assert_eq!(publish(&mut broker), ["Cab", "Cab", "C", "Ca"]);
+        assert_eq!(first.counts().calls, 3);
+        install(&mut broker, Vec::new());
+        assert_eq!(publish(&mut broker), ["C"; 4]);
+    }
+}
+
+#[test]
+fn a_publisher_is_told_what_hooks_have_made_of_its_message() {
+    let mut broker = Broker::new();
+    install(&mut broker, vec![plugin(interest("#"), "")]);
+    let reader = subscriber(&mut broker, "reader", "#");
+    let publisher = broker.client(Version::V5, "p");
+    for payload in ["Move", "No", "Trap", "Ping"] {
+        broker.publish(publisher, "t", payload, Qos::AtLeastOnce);
+    }
+    let (none, failed) = (
+        ReasonCode::NoMatchingSubscribers,
+        ReasonCode::ImplementationSpecificError,
+    );
+    assert_eq!(
+        reasons(&mut broker, publisher),
+        [ReasonCode::Success, none, failed, ReasonCode::Success]
+    );
+    // The plugin's own message does not pass the hooks.
+    let expected = [("moved", "Move"), ("t", "Ping"), ("side", "Ping")];
+    assert_eq!(
+        broker.messages(reader),
+        expected.map(|(topic, payload)| (topic.to_owned(), payload.to_owned()))
+    );
+}
+
+#[test]
+fn a_delay_does_not_lead_around_a_hook() {
+    let mut broker = Broker::new();
+    install(&mut broker, vec![plugin(interest("t"), "")]);
+    let reader = subscriber(&mut broker, "reader", "#");
+    let publisher = broker.client(Version::V5, "p");
+    for payload in ["No", "Move"] {
+        broker.publish(publisher, "$delayed/2/t", payload, Qos::AtMostOnce);
+    }
+    assert_eq!(broker.messages(reader), []);
+    broker.pass(core::time::Duration::from_secs(3));
+    assert_eq!(
+        broker.messages(reader),
+        [("moved".to_owned(), "Move".to_owned())]
+    );
+}
+
+#[test]
+fn a_message_of_an_event_hook_raises_no_further_event() {
+    let mut broker = Broker::new();
+    let (reader, events) = (subscriber(&mut broker, "reader", "#"), EventSet::default());
+    let interest = HookInterest {
+        events: events.with(EventKind::Delivered),
+        ..HookInterest::default()
+    };
+    install(&mut broker, vec![plugin(interest, "")]);
+    broker.publish(reader, "t", "x", Qos::AtMostOnce);
+    let messages = broker.messages(reader);
+    assert_eq!(messages.len(), 2);
+    assert!(messages[1].1.contains(r#""event":"message.delivered""#));
+}
+
+#[test]
+fn a_parked_packet_keeps_its_verdict_and_holds_up_only_its_own_connection() {
+    for (verdict, expected) in [
+        (Verdict::Pass, &["x", "Ca", "y"][..]),
+        (Verdict::Drop, &["x", "y"]),
+    ] {
+        let (mut broker, first) = (Broker::new(), plugin(interest("t"), "a"));
+        install(
+            &mut broker,
+            vec![Arc::clone(&first) as _, Arc::new(Remote(interest("t")))],
+        );
+        let reader = subscriber(&mut broker, "reader", "#");
+        let [waiting, other] = ["waiting", "other"].map(|id| broker.client(Version::V5, id));
+        broker.publish(waiting, "t", "C", Qos::ExactlyOnce);
+        broker.publish(waiting, "u", "y", Qos::AtMostOnce);
+        broker.publish(other, "u", "x", Qos::AtMostOnce);
+        assert!(broker.is_paused(waiting));
+        let is_question = |said: &&ControlOutput| matches!(said, ControlOutput::Hook { .. });
+        assert_eq!(broker.control.iter().filter(is_question).count(), 1);
+        // Also when the hooks are gone by then.
+        install(&mut broker, Vec::new());
+        let (shard, connection) = broker.place_of(waiting);
+        let answer = ControlInput::Hooked {
+            connection,
+            verdict,
+        };
+        broker.input(shard, Input::Control(Box::new(answer)));
+        assert_eq!(payloads(&mut broker, reader), expected);
+        assert_eq!(
+            (reasons(&mut broker, waiting).len(), first.counts().calls),
+            (1, 1)
+        );
+    }
+}
