@@ -181,6 +181,12 @@ impl Policy {
         Right::Known(self.permission(self.settings.no_match))
     }
 
+    /// Whether no source has decided about a wish.
+    #[must_use]
+    pub fn has_passed_all(&self, progress: &Progress) -> bool {
+        progress.place >= self.settings.sources.len()
+    }
+
     /// Of those who were asked about a wish, the backends that did not know, and the one that has decided, if one has.
     #[must_use]
     pub fn asked(&self, progress: &Progress) -> (Vec<BackendId>, Option<BackendId>) {
@@ -266,7 +272,9 @@ impl Policy {
         }
     }
 
-    fn deny(&self) -> Permission {
+    /// What a denial means for the client.
+    #[must_use]
+    pub fn deny(&self) -> Permission {
         if self.settings.deny_disconnects {
             Permission::Disconnect
         } else {

@@ -281,6 +281,8 @@ impl Control {
     pub async fn change_access(&self, before: Option<Arc<Policy>>, judges: Judges) {
         self.shared.show(&judges.backends);
         let mut judging = self.shared.judging.lock().await;
+        let hooks = judging.judges.hooks.take();
+        let judges = Judges { hooks, ..judges };
         *judging = Judging { before, judges };
         self.shared.judge(&judging).await;
     }

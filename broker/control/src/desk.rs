@@ -3,6 +3,7 @@
 mod access;
 mod archives;
 mod cluster;
+mod hooks;
 mod monitoring;
 mod rules;
 

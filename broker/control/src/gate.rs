@@ -6,13 +6,14 @@
 //! come again, and so is who has guessed too often.
 
 mod hasher;
+mod hooks;
 mod lines;
+mod penalties;
 mod tally;
 
 use core::cell::Cell;
 use core::num::NonZeroUsize;
 use core::time::Duration;
-use std::borrow::Cow;
 use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,9 +21,10 @@ use std::time::Instant;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use broker_access::{Attempt, Guest, Moment, Penalties, PenaltySettings, Progress, Refusal, Step};
+use broker_access::{Moment, Penalties, PenaltySettings, Progress, Refusal, Step};
 use broker_backends::Question;
 use shard_engine::{ClientAttributes, ConnectionKey, ControlInput, Credentials, Grant};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tracing::error;
 use wire_message::{Seed, ShardId};
@@ -33,6 +35,7 @@ use crate::judges::{guest, wall_time};
 use crate::{Judges, chance};
 
 use hasher::Hasher;
+use hooks::HookProgress;
 use lines::Lines;
 pub(crate) use tally::Tally;
 pub use tally::VisitFigures;
@@ -69,10 +72,19 @@ struct Visit {
     attributes: Option<ClientAttributes>,
     judges: Judges,
     progress: Progress,
+    hooks: HookProgress,
+    /// Where hooks are asked.
+    runtime: Option<Handle>,
     /// Where it waits again when a backend has answered, or a password has to be hashed.
     lines: Lines,
     /// After that it has waited too long.
     deadline: Instant,
+}
+
+/// Who has to look at a client before its next step.
+enum Detour {
+    Hasher,
+    Hooks,
 }
 
 type Answers = mpsc::Sender<(ShardId, ControlInput)>;
@@ -163,10 +175,16 @@ impl Gate {
             let verdict = self.tally.count(Err(ReasonCode::BadUserNameOrPassword));
             return Some(self.answer(connection, &credentials, verdict));
         }
-        if let Some(verdict) = self.judges.welcome(&credentials) {
-            return Some(self.answer(connection, &credentials, verdict));
+        let (judges, known) = (&self.judges, self.judges.welcome(&credentials));
+        let is_hooked = judges.authenticating_hooks(&credentials).is_some();
+        if let Some(known) = known.filter(|known| known.is_err() || !is_hooked) {
+            let describe =
+                |()| judges.describe(&credentials, &Progress::default(), Grant::default());
+            return Some(self.answer(connection, &credentials, known.and_then(describe)));
         }
         let visit = Visit {
+            hooks: HookProgress::new(judges, &credentials, known.is_some()),
+            runtime: Handle::try_current().ok(),
             shard,
             connection,
             credentials,
@@ -207,9 +225,16 @@ impl Desk {
             // Held while nothing comes: who gets it next is the next to work.
             let visit = locked(line).recv();
             let Ok(mut visit) = visit else { return };
-            let Some(step) = self.step(&mut visit, hasher) else {
-                self.have_wait(visit, |lines| &lines.slow);
-                continue;
+            let step = match self.step(&mut visit, hasher) {
+                Ok(step) => step,
+                Err(Detour::Hasher) => {
+                    self.have_wait(visit, |lines| &lines.slow);
+                    continue;
+                }
+                Err(Detour::Hooks) => {
+                    self.ask_hooks(visit);
+                    continue;
+                }
             };
             match step {
                 Step::Done(Ok(grant)) => {
@@ -272,7 +297,8 @@ impl Desk {
     ) {
         let verdict = self.tally.count(verdict);
         if let Err(reason) = &verdict {
-            let event = refused(&visit.judges, &visit.credentials, progress, *reason);
+            let mut event = refused(&visit.judges, &visit.credentials, progress, *reason);
+            event.why = visit.hooks.why().map_or(event.why, Into::into);
             self.denials.tell(event);
         }
         let answer = ControlInput::Authenticated {
@@ -282,21 +308,21 @@ impl Desk {
         _ = self.answers.blocking_send((visit.shard, answer));
     }
 
-    /// What follows for a client; `None`: somebody with a hasher has to look at it.
-    fn step(&self, visit: &mut Visit, hasher: Option<&Hasher>) -> Option<Step> {
+    /// What follows for a client.
+    fn step(&self, visit: &mut Visit, hasher: Option<&Hasher>) -> Result<Step, Detour> {
         let refuse = |reason| {
             let is_guess = false;
-            Some(Step::Done(Err(Refusal { reason, is_guess })))
+            Ok(Step::Done(Err(Refusal { reason, is_guess })))
         };
         if Instant::now() >= visit.deadline {
             return refuse(ReasonCode::ServerBusy);
         }
-        let claimed = visit.attributes.get_or_insert_with(|| {
+        visit.attributes.get_or_insert_with(|| {
             let (credentials, rules) = (&visit.credentials, &visit.judges.attributes);
             let known = credentials.known.clone();
             known.unwrap_or_else(|| rules.claimed(&guest(credentials, None)))
         });
-        let guest = guest(&visit.credentials, Some(claimed));
+        let guest = guest(&visit.credentials, visit.attributes.as_ref());
         let names = visit.judges.chain.names(&guest);
         // Also if a backend has answered: whoever guesses at many passwords at once learns nothing from that.
         if self.has_to_wait(&guest, &names) {
@@ -332,64 +358,34 @@ impl Desk {
                 None => kept.is(password),
             },
         };
-        let chain = &visit.judges.chain;
-        let step = chain.go_on(&guest, &mut visit.progress, &moment);
+        let ask_chain = || {
+            visit
+                .judges
+                .chain
+                .go_on(&guest, &mut visit.progress, &moment)
+        };
+        let step = visit.hooks.step_without_chain().unwrap_or_else(ask_chain);
         // What has come of it rests on a password that nobody has looked at.
         if let Some(before) = before.filter(|_| is_slow.get()) {
             visit.progress = before;
-            return None;
+            return Err(Detour::Hasher);
         }
         // Nobody has guessed wrong whose user could not be looked up.
         if is_unreadable.get() && matches!(step, Step::Done(Err(_))) {
             return refuse(ReasonCode::ServerUnavailable);
         }
-        if let Step::Done(verdict) = &step {
-            visit.judges.note_client(&visit.progress, verdict.is_ok());
+        if visit.awaits_hooks(&step) {
+            return Err(Detour::Hooks);
         }
-        match &step {
-            Step::Done(Ok(grant)) => {
-                if let Some(name) = chain.proved(&guest, &visit.progress, grant) {
-                    locked(&self.penalties).note_right(&attempt(&guest, &name));
-                }
-            }
-            // Without a password nothing was guessed.
-            Step::Done(Err(refusal)) if refusal.is_guess && guest.has_secret() => {
-                self.note_guess(&guest, &names);
-            }
-            Step::Done(Err(_)) | Step::Ask(..) | Step::Challenge(..) => {}
-        }
-        Some(step)
-    }
-
-    /// Whether wrong passwords came before.
-    fn has_to_wait(&self, guest: &Guest<'_>, names: &[Cow<'_, str>]) -> bool {
-        let (mut penalties, now) = (locked(&self.penalties), self.now());
-        let mut names = names.iter();
-        names.any(|name| !penalties.wait(&attempt(guest, name), now).is_zero())
-    }
-
-    /// Counts a wrong password for each name that it may have been for.
-    fn note_guess(&self, guest: &Guest<'_>, names: &[Cow<'_, str>]) {
-        let (mut penalties, now) = (locked(&self.penalties), self.now());
-        penalties.note_wrong(&attempt(guest, &names[0]), now);
-        for name in &names[1..] {
-            penalties.note_also_wrong(&attempt(guest, name), now);
-        }
-    }
-
-    fn now(&self) -> wire_message::Instant {
-        wire_message::Instant::ZERO + self.opened.elapsed()
+        let step = visit.after_hooks(step);
+        self.note_attempt(visit, (&guest, &names), &step);
+        Ok(step)
     }
 }
 
 /// What a lock guards is whole at all times.
 pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-fn attempt<'a>(guest: &Guest<'_>, name: &'a str) -> Attempt<'a> {
-    let address = guest.peer.ip();
-    Attempt { name, address }
 }
 
 #[cfg(test)]

@@ -3,6 +3,8 @@
 //! Everybody who wants figures asks the hub. It has at most one question for them out to the shards, and
 //! whoever asks meanwhile gets the same answer. What operators want is passed on to the shard that they name.
 
+mod reports;
+
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -23,28 +25,13 @@ use crate::rights::{Court, Petition};
 use crate::watchers::{Sights, Watchers};
 use crate::{Judges, ShardFigures};
 
+pub(crate) use reports::Reports;
+
 /// Time in which a shard answers or is shown as silent.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Requests from this side that wait for the hub. Full: the asker waits.
 const REQUESTS_MAX: usize = 64;
-
-/// What the shards reported.
-#[derive(Debug, Default)]
-pub(crate) struct Reports {
-    /// In order; none for a shard that did not answer in time.
-    pub(crate) shards: Vec<Option<ShardFigures>>,
-    /// What such shards had said the last time, by their numbers.
-    pub(crate) late: BTreeMap<usize, ShardFigures>,
-}
-
-impl Reports {
-    /// What a shard has said last.
-    fn of(&self, shard: usize) -> Option<&ShardFigures> {
-        let answered = self.shards.get(shard).and_then(Option::as_ref);
-        answered.or_else(|| self.late.get(&shard))
-    }
-}
 
 enum Request {
     Access(Arc<dyn Access>, Judges),
@@ -359,6 +346,10 @@ impl Hub {
                     self.tell(shard, answer).await;
                 }
             }
+            ControlOutput::Hook {
+                connection,
+                verdict,
+            } => self.court.await_verdict((shard, connection), verdict),
             ControlOutput::Authorize {
                 connection,
                 asker,

@@ -10,7 +10,7 @@ use shard_engine::{Asker, ClientAttributes, Credentials, Grant, Permission, Who,
 use store_model::UnixMillis;
 use wire_mqtt::ReasonCode;
 
-use crate::{Managed, Roll, Tenants};
+use crate::{AccessHooks, Managed, Roll, Tenants};
 
 /// Who knows clients and what they may do.
 #[derive(Clone, Debug, Default)]
@@ -35,6 +35,8 @@ pub struct Judges {
     pub tenants: Arc<Tenants>,
     /// All who are asked, and what they have said.
     pub roll: Arc<Roll>,
+    /// Plugins and ExHook servers. After the start, only [`crate::Desk::set_access_hooks`] changes them.
+    pub hooks: Option<Arc<dyn AccessHooks>>,
 }
 
 impl Judges {
@@ -60,16 +62,8 @@ impl Judges {
     }
 
     /// What holds for a client that has nothing to prove, and is asked about only because of its attributes; `None`: it has.
-    pub(crate) fn welcome(&self, credentials: &Credentials) -> Option<Result<Grant, ReasonCode>> {
-        let who = Who {
-            client: credentials.client.as_str(),
-            username: credentials.username.as_deref(),
-            is_user: credentials.is_named,
-            address: credentials.peer.ip().to_canonical(),
-            listener: &credentials.listener,
-            zone: &credentials.zone,
-            grant: None,
-        };
+    pub(crate) fn welcome(&self, credentials: &Credentials) -> Option<Result<(), ReasonCode>> {
+        let who = newcomer(credentials);
         if !self.policy.knows(&who, credentials.proof, wall_time()) {
             return None;
         }
@@ -87,7 +81,7 @@ impl Judges {
                 return Some(Err(ReasonCode::BadUserNameOrPassword));
             }
         }
-        Some(self.describe(credentials, &Progress::default(), Grant::default()))
+        Some(Ok(()))
     }
 
     /// For how long the answer to a client's wish holds.
@@ -143,6 +137,19 @@ impl Judges {
 pub(crate) fn wall_time() -> UnixMillis {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     UnixMillis(now.map_or(0, |now| u64::try_from(now.as_millis()).unwrap_or(u64::MAX)))
+}
+
+/// A client that has proved nothing yet, as the policy sees it.
+pub(crate) fn newcomer(credentials: &Credentials) -> Who<'_> {
+    Who {
+        client: credentials.client.as_str(),
+        username: credentials.username.as_deref(),
+        is_user: credentials.is_named,
+        address: credentials.peer.ip().to_canonical(),
+        listener: &credentials.listener,
+        zone: &credentials.zone,
+        grant: None,
+    }
 }
 
 pub(crate) fn guest<'a>(

@@ -5,12 +5,14 @@ use std::time::Instant;
 
 use broker_access::{Progress, Right};
 use broker_backends::Question;
-use shard_engine::{Asker, ConnectionKey, ControlInput, Occasion, Permission, Wish};
+use shard_engine::{Asker, ConnectionKey, ControlInput, Occasion, Permission, Rules as _, Wish};
+use shard_rules::PendingVerdict;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use wire_message::ShardId;
 
-use crate::Judges;
+use crate::hooks::is_unmatched;
+use crate::{HookOutcome, Judges};
 
 /// Those who ask. Each backend has places for so many: others wait here, with their packets unread, for as long as they would for an
 /// answer.
@@ -35,6 +37,28 @@ impl Court {
         timeout: Duration,
     ) -> Self {
         Self { answers, timeout }
+    }
+
+    /// Waits for the verdict of a publish hook, which has its own time limit; the answer goes to the client's shard.
+    pub(crate) fn await_verdict(
+        &self,
+        (shard, connection): (ShardId, ConnectionKey),
+        pending: PendingVerdict,
+    ) {
+        let answers = self.answers.clone();
+        tokio::spawn(async move {
+            let verdict = pending.0.await;
+            // Fails only when the process ends.
+            _ = answers
+                .send((
+                    shard,
+                    ControlInput::Hooked {
+                        connection,
+                        verdict,
+                    },
+                ))
+                .await;
+        });
     }
 
     /// Has a client's wishes judged; the answer goes to its shard.
@@ -100,12 +124,20 @@ async fn verdict(
     wish: &Wish,
     left: &mut Duration,
 ) -> (Permission, bool) {
-    let mut progress = Progress::default();
+    let (mut progress, policy) = (Progress::default(), &judges.policy);
+    if judges.hooks.is_some() && is_unmatched(policy, &asker.who(), &wish.intent()) {
+        let permission = policy.permit(&asker.who(), &wish.intent());
+        return ask_hooks(judges, (asker, wish), (permission, true)).await;
+    }
     loop {
         let (backend, request) = match judges.policy.go_on(asker, wish, &mut progress) {
             Right::Known(permission) => {
                 judges.note_wish(&progress, permission);
-                return (permission, !progress.is_doubtful());
+                let verdict = (permission, !progress.is_doubtful());
+                if policy.has_passed_all(&progress) {
+                    return ask_hooks(judges, (asker, wish), verdict).await;
+                }
+                return verdict;
             }
             Right::Ask(backend, request) => (backend, request),
         };
@@ -127,6 +159,24 @@ async fn verdict(
         };
         progress.hear(answer);
         *left = left.saturating_sub(begun.elapsed());
+    }
+}
+
+/// What the hooks make of the verdict on a wish that no rule matches.
+async fn ask_hooks(
+    judges: &Judges,
+    (asker, wish): (&Asker, &Wish),
+    (permission, is_sure): (Permission, bool),
+) -> (Permission, bool) {
+    let Some(hooks) = judges.hooks.as_ref().filter(|hooks| hooks.authorizes()) else {
+        return (permission, is_sure);
+    };
+    let asked = hooks.authorize(asker.clone(), wish.clone(), permission == Permission::Allow);
+    match asked.await.map(|decision| decision.outcome) {
+        None => (permission, is_sure),
+        Some(HookOutcome::Allow | HookOutcome::Superuser) => (Permission::Allow, is_sure),
+        Some(HookOutcome::Deny) => (judges.policy.deny(), is_sure),
+        Some(HookOutcome::Failed) => (judges.policy.deny(), false),
     }
 }
 

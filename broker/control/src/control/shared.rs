@@ -20,7 +20,9 @@ use crate::hub::HubHandle;
 use crate::judges::wall_time;
 use crate::managed::News;
 use crate::metrics::{self, Family};
-use crate::{Archive, ArchiveError, Cluster, Judges, Managed, Node, Roll, Snapshot, process};
+use crate::{
+    AccessHooks, Archive, ArchiveError, Cluster, Judges, Managed, Node, Roll, Snapshot, process,
+};
 
 impl Shared {
     /// Every value of the configuration that is in force.
@@ -111,7 +113,20 @@ impl Shared {
             }),
             None => policy,
         };
-        self.hub.change_access(bans.before(access), judges).await;
+        let access = bans.before(judges.with_hooks(access));
+        self.hub.change_access(access, judges).await;
+    }
+
+    /// See [`crate::Desk::set_access_hooks`].
+    pub(crate) async fn set_access_hooks(&self, hooks: Arc<dyn AccessHooks>) {
+        let mut judging = self.judging.lock().await;
+        let former = judging.judges.hooks.replace(hooks);
+        self.judge(&judging).await;
+        let mut both = former.iter().chain(&judging.judges.hooks);
+        if both.any(|hooks| hooks.authorizes()) {
+            // A shard that is silent does it later.
+            self.ask_all_again().await;
+        }
     }
 
     /// Has the bans and rules of operators hold as they are now.

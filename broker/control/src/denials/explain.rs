@@ -150,6 +150,9 @@ pub(crate) fn forbidden(judges: &Judges, asker: &Asker, wish: &Wish) -> String {
             };
             format!("built_in_database: `{}`", rule.line(whose, name))
         }
+        Ground::NoMatch if judges.hooks.as_ref().is_some_and(|it| it.authorizes()) => {
+            "no ACL rule matches, and no plugin or ExHook server allows it".to_owned()
+        }
         Ground::NoMatch => "no rule allows it (`authorization.no_match`)".to_owned(),
         Ground::Own => "a rule that its authentication has brought".to_owned(),
         Ground::Rule(Rule { origin, .. }) => match origin {

@@ -6,6 +6,7 @@ use shard_engine::{Access as _, Asker, Permission, Rules as _, Wish};
 use super::Desk;
 use crate::BanError;
 use crate::denials::deciding_rule;
+use crate::hooks::is_unmatched;
 
 impl Desk {
     /// What the ACL says about a client's request, and which rule decides.
@@ -16,6 +17,11 @@ impl Desk {
         let judges = self.0.judges().await;
         let policy = &judges.policy;
         client.is_user = client.username.is_some() && policy.proves_names();
+        let has_hooks = judges.hooks.as_ref().is_some_and(|it| it.authorizes());
+        if has_hooks && is_unmatched(policy, &client.who(), &wish.intent()) {
+            let reason = "no rule matches, so plugins and ExHook servers are asked";
+            return (Permission::Undecided, reason.to_owned());
+        }
         let (permission, is_matched) = policy.judge(&client.who(), &wish.intent());
         let reason = match policy.ground(&client.who(), &wish.intent()) {
             Ground::NoMatch if is_matched => "no ACL source is enabled".to_owned(),
