@@ -16,7 +16,7 @@ use crate::section::{
     ZonesConfig,
 };
 use crate::section::{DashboardConfig, PrometheusConfig};
-use crate::section::{RuleEngineConfig, SchemaRegistryConfig};
+use crate::section::{ExhookConfig, PluginsConfig, RuleEngineConfig, SchemaRegistryConfig};
 use crate::{
     CHANGES_FILE, Changes, Effective, Finding, Key, LoadError, Origin, TypedDocuments, Written,
     check, environment, read,
@@ -73,6 +73,10 @@ section! {
         actions: TypedDocuments => AtRunTime,
         /// Reads messages for rules through a connector.
         sources: TypedDocuments => AtRunTime,
+        /// WebAssembly plugins.
+        plugins: PluginsConfig,
+        /// gRPC hook servers.
+        exhook: ExhookConfig,
         /// Several machines as one broker.
         cluster: ClusterConfig,
         /// From when on something is the matter.

@@ -39,6 +39,10 @@ pub struct Documents(pub BTreeMap<String, Document>);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TypedDocuments(pub BTreeMap<String, Document>);
 
+/// Documents in an order. A runtime change replaces the whole list.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DocumentList(pub Vec<Document>);
+
 /// Checks the name of a document, which appears in keys, URLs and metric labels.
 ///
 /// # Errors
@@ -136,6 +140,34 @@ impl Field for TypedDocuments {
                 documents.extend(of_kind.into_iter().map(named));
             }
             Self(documents)
+        })
+    }
+}
+
+impl Field for DocumentList {
+    fn keys(declaration: &Declaration, path: &str, keys: &mut Vec<Key>) {
+        keys.push(Key {
+            path: format!("{}[]", join(path, declaration.name)),
+            ..key(declaration, path, "an object".to_owned())
+        });
+    }
+
+    fn read(declaration: &Declaration, node: Option<Node>, reading: &mut Reading) -> Self {
+        reading.at(declaration.name, |reading| {
+            let Some(node) = node else {
+                reading.accept_text("[]".to_owned(), &Origin::Default);
+                return Self::default();
+            };
+            let Content::List(items) = node.content else {
+                reading.refuse(&node, "a list of objects");
+                return Self::default();
+            };
+            if items.is_empty() {
+                reading.accept_text("[]".to_owned(), &node.origin);
+            }
+            // The component checks the name, which is a field here.
+            let item = |(index, node)| reading.at_item(index, |it| read_one("item", node, it));
+            Self(items.into_iter().enumerate().filter_map(item).collect())
         })
     }
 }

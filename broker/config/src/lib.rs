@@ -43,7 +43,7 @@ pub use config::{
     API_ADDRESS_FILE, API_KEY_FILE, Config, EXAMPLE, Loaded, keys, load, load_changed,
     load_in_force, load_roughly, load_written,
 };
-pub use documents::{Document, Documents, TypedDocuments, check_document_name};
+pub use documents::{Document, DocumentList, Documents, TypedDocuments, check_document_name};
 pub use effective::Effective;
 pub use finding::{Finding, LoadError};
 pub use json::json_of;

@@ -22,7 +22,11 @@ use crate::Error;
 ///
 /// HOCON and environment variables do not tell `5` from `"5"` or `true` from `"true"`, so a scalar
 /// of the wrong type is tried in its other form.
-pub(crate) fn parse<T: DeserializeOwned>(value: &Value) -> Result<T, Error> {
+///
+/// # Errors
+///
+/// The first key that is unknown, missing or invalid.
+pub fn parse<T: DeserializeOwned>(value: &Value) -> Result<T, Error> {
     let mut value = value.clone();
     let mut last: Option<Error> = None;
     loop {
@@ -62,7 +66,8 @@ fn convert(mut value: &mut Value, path: &Path) -> Option<()> {
 }
 
 /// `settings` as the API shows them: with defaults, and without secrets or unset keys.
-pub(crate) fn shown(settings: &impl Serialize) -> Value {
+#[must_use]
+pub fn shown(settings: &impl Serialize) -> Value {
     fn prune(value: &mut Value) {
         if let Value::Object(members) = value {
             members.retain(|_, member| !member.is_null());

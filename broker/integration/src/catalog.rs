@@ -7,6 +7,7 @@ use broker_config::value::ListenAddress;
 use broker_config::{Config, Document};
 use broker_connectors::Plan;
 use broker_formats::{JqPool, Registry};
+use broker_plugins::{Extensions, Plugins};
 use serde::Deserialize as _;
 use serde_json::Value;
 use shard_engine::RuleOptions;
@@ -48,6 +49,8 @@ pub struct Catalog {
     pub schemas: BTreeMap<String, Value>,
     /// The connectors, actions and sources.
     pub plan: Plan,
+    /// The plugins and ExHook servers.
+    pub extensions: Arc<Extensions>,
     /// The documents that `plan` was made of.
     bridges: [BTreeMap<String, Value>; 3],
     registry: Registry,
@@ -61,6 +64,7 @@ pub(crate) struct Compiler {
     pub(crate) shards: usize,
     pub(crate) variables: Variables,
     pub(crate) jq: Arc<JqPool>,
+    pub(crate) plugins: Plugins,
 }
 
 fn values(documents: &BTreeMap<String, Document>) -> BTreeMap<String, Value> {
@@ -90,12 +94,17 @@ impl Compiler {
             .map(|documents| values(&documents.0));
         let plan = Plan::compile(&bridges[0], &bridges[1], &bridges[2])
             .map_err(|error| error.to_string())?;
+        let extensions = Arc::new(self.plugins.compile(config, &former.extensions)?);
         let mut catalog = Catalog {
             rules: BTreeMap::new(),
             schemas,
             plan,
             bridges,
-            options: self.options(config, &registry),
+            options: RuleOptions {
+                hooks: extensions.plugin_hooks().collect(),
+                ..self.options(config, &registry)
+            },
+            extensions,
             registry,
         };
         for (id, document) in &config.rule_engine.rules.0 {
@@ -120,6 +129,7 @@ impl Compiler {
             variables: self.variables.clone(),
             formats: Some(Arc::new(registry.clone().with_jq(Arc::clone(&self.jq)))),
             listeners: listeners.collect(),
+            hooks: Vec::new(),
         }
     }
 
@@ -191,6 +201,7 @@ impl Catalog {
         self.rules.len() == former.rules.len()
             && self.rules.values().zip(former.rules.values()).all(same)
             && self.schemas == former.schemas
+            && self.extensions.is_like(&former.extensions)
             // Bridges read their certificates and secrets again.
             && self.bridges.iter().chain(&former.bridges).all(BTreeMap::is_empty)
             && (self.rules.is_empty() || own.sees_system == other.sees_system && own.listeners == other.listeners)
@@ -213,16 +224,15 @@ mod tests {
 
     fn compile(rule: &Value, former: &Catalog) -> Result<Catalog, String> {
         let variables = [("SKEIN__RULE_ENGINE__RULES__R".to_owned(), rule.to_string())];
+        let config = broker_config::load(None, variables).unwrap().config;
         let compiler = Compiler {
+            plugins: Plugins::new(&config, 1),
             node: "n".into(),
             shards: 1,
             variables: Variables::default(),
             jq: Arc::new(JqPool::new(Duration::from_secs(1))),
         };
-        compiler.compile(
-            &broker_config::load(None, variables).unwrap().config,
-            former,
-        )
+        compiler.compile(&config, former)
     }
 
     #[test]

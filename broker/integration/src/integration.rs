@@ -8,6 +8,7 @@ use broker_config::Config;
 use broker_connectors::{Bridges, BufferFull};
 use broker_control::Desk;
 use broker_formats::JqPool;
+use broker_plugins::Plugins;
 use shard_engine::{
     BufferTarget, RuleAction, RuleCounters, RuleEffects, RuleEntry, RuleMode, RuleOptions, RuleSet,
 };
@@ -69,11 +70,13 @@ impl Integration {
             node: config.node.name.as_str().into(),
             shards,
             variables: Variables::new(environment),
+            plugins: Plugins::new(config, shards),
             jq: Arc::new(JqPool::new(
                 config.rule_engine.jq_function_default_timeout.0,
             )),
         };
         let catalog = compiler.compile(config, &Catalog::default())?;
+        compiler.plugins.select(&catalog.extensions);
         let buffers = Arc::new(Buffers::default());
         Ok(Self(Arc::new_cyclic(|shared| {
             let host = BridgeHost {
@@ -116,16 +119,19 @@ impl Integration {
         desk.add_metrics(Box::new(move || {
             weak.upgrade().map(families).unwrap_or_default()
         }));
+        self.plugins().start(&desk);
         _ = shared.desk.set(desk);
+        tokio::spawn(reports::follow_registrations(self.clone()));
         shared.run(&self.catalog()).await;
     }
 
-    /// Compiles `config` without changing anything.
+    /// Compiles `config` without changing anything, but for fetching the plugin packages that this node lacks.
     ///
     /// # Errors
     ///
     /// The first mistake, with its key.
     pub async fn prepare(&self, config: &Config) -> Result<Catalog, String> {
+        self.plugins().fetch_missing(config).await?;
         let (shared, config) = (Arc::clone(&self.0), config.clone());
         blocking(move || shared.compiler.compile(&config, &shared.catalog())).await
     }
@@ -139,7 +145,9 @@ impl Integration {
         let catalog = Arc::new(catalog);
         shared.catalog.send_replace(Arc::clone(&catalog));
         shared.run(&catalog).await;
+        self.plugins().apply(&catalog.extensions).await;
         shared.distribute().await;
+        self.plugins().retire(&former.extensions).await;
         let actions = former.plan.actions().map(|(name, _)| name);
         let actions =
             actions.filter(|name| catalog.plan.actions().all(|(other, _)| other != *name));
@@ -162,6 +170,7 @@ impl Integration {
     /// Stops the bridges. What they have finished is not sent again after the next start.
     pub async fn stop(&self) {
         self.0.bridges.shutdown();
+        self.plugins().stop().await;
         if let Some(desk) = self.0.desk.get() {
             self.0.buffers.flush(desk).await;
             // The shards have taken the removals when they answer.
@@ -179,6 +188,12 @@ impl Integration {
     #[must_use]
     pub fn bridges(&self) -> &Bridges {
         &self.0.bridges
+    }
+
+    /// The plugins and ExHook servers.
+    #[must_use]
+    pub fn plugins(&self) -> &Plugins {
+        &self.0.compiler.plugins
     }
 
     /// To be held from reading a document until its change is answered.
@@ -292,6 +307,7 @@ impl Shared {
             entries,
             RuleOptions {
                 utc_offset_s: utc_offset_s(),
+                hooks: self.compiler.plugins.hooks(),
                 ..catalog.options.clone()
             },
         ))

@@ -12,7 +12,7 @@ use tracing::info;
 use crate::catalog::utc_offset_s;
 use crate::integration::Shared;
 use crate::worker::{Input, Worker};
-use crate::{RuleError, now_ns};
+use crate::{Integration, RuleError, now_ns};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -47,6 +47,7 @@ fn handle(shared: &Shared, report: RuleReport) {
                 rule.state.add_error(RuleError { at, error, input });
             }
         }
+        RuleReport::Notification(notification) => (notification.0)(),
         RuleReport::Replaced(set) => drop(tokio::task::spawn_blocking(move || drop(set))),
         RuleReport::Sample { rule, event } => shared.trials.add_sample(&rule, event),
     }
@@ -80,5 +81,13 @@ async fn sample(shared: Arc<Shared>) {
         if core::mem::replace(&mut offset_s, utc_offset_s()) != offset_s {
             shared.distribute().await;
         }
+    }
+}
+
+/// Gives the shards new hooks whenever an ExHook server registers others than before.
+pub(crate) async fn follow_registrations(integration: Integration) {
+    loop {
+        integration.plugins().follow_registration().await;
+        integration.0.distribute().await;
     }
 }

@@ -105,6 +105,7 @@ pub(crate) fn load(
             attributes: Arc::new(attributes),
             tenants: Arc::new(tenants(config)),
             roll: Arc::new(roll(config)),
+            hooks: None,
         },
     })
 }

@@ -90,6 +90,7 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
             broker_cli::listeners(&arguments, environment(), out, errors)
         }
         Command::Operate(command) => broker_cli::operate(&command, environment(), out, errors),
+        Command::Plugins(command) => broker_cli::plugins(&command, environment(), out, errors),
         Command::Publish(message) => {
             broker_cli::publish(&message, environment(), &mut io::stdin(), out, errors)
         }

@@ -124,11 +124,14 @@ async fn serve(
     let (transports, certificates) = transports(config, None)?;
     let membership = cluster::prepare(config, certificates.cluster())?;
     let managed = managed(config, membership.as_ref())?;
-    let access = access::load(config, &managed, None)?;
+    let mut access = access::load(config, &managed, None)?;
     let api_keys = ApiKeys::new(config, chance()?)?;
-    let decides = managed.bans.before(Arc::clone(&access.policy) as _);
     let integration =
         Integration::new(config, cores.shards.len(), environment()).map_err(anyhow::Error::msg)?;
+    access.judges.hooks = integration.plugins().access_hooks();
+    let decides = managed
+        .bans
+        .before(access.judges.with_hooks(Arc::clone(&access.policy) as _));
     let mut settings =
         shards_settings(config, cores, transports, (decides, integration.rule_set()))?;
     settings.cluster = membership.as_ref().map(|it| it.settings(config));

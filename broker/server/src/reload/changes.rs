@@ -85,6 +85,8 @@ fn is_followed(path: &str) -> bool {
         "connectors.",
         "actions.",
         "sources.",
+        "plugins.",
+        "exhook.",
     ];
     let keys = [
         "api.key_file",

@@ -10,8 +10,8 @@ const FENCED: [(&str, &[&str]); 3] = [
     ("rocksdb", &["store/rocks"]),
 ];
 
-/// The one crate that holds unsafe code.
-const UNSAFE_FOLDER: &str = "shard/uring/";
+/// The one crate of the broker that holds unsafe code, and the imports and exports of plugins, which run in their sandbox.
+const UNSAFE_PATHS: [&str; 2] = ["shard/uring/", "broker/plugins/sdk/src/abi.rs"];
 
 /// Depends on everything to select features, and has no code.
 const UNBUILT_FOLDER: &str = "scripts/features";
@@ -69,7 +69,7 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
         }
     }
     for (file, source) in tree.rust() {
-        if file.path.starts_with(UNSAFE_FOLDER) {
+        if UNSAFE_PATHS.iter().any(|path| file.path.starts_with(path)) {
             continue;
         }
         for (line, _) in source.words().filter(|(_, word)| *word == "unsafe") {

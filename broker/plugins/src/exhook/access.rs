@@ -1,0 +1,104 @@
+//! `client.authenticate` and `client.authorize`.
+
+use std::sync::Arc;
+
+use broker_control::{Decision, HookOutcome};
+use shard_engine::{Asker, Certificate, Credentials, Wish};
+use shard_rules::Client;
+
+use super::proto::{Fields, client_info, first};
+use super::{Point, Server};
+use crate::FailedAction;
+use crate::plugins::Node;
+
+/// A request without its field `result`, which each server gets from the one before.
+pub(crate) struct AccessRequest {
+    point: Point,
+    fields: Fields,
+    result_number: u32,
+}
+
+fn info(
+    node: &Node,
+    client: &Client<'_>,
+    port: Option<u16>,
+    certificate: Option<&Certificate>,
+) -> Fields {
+    let info = client_info(node, client).integer(6, port.unwrap_or(0));
+    match certificate {
+        Some(it) => info.bytes(11, &*it.common_name).bytes(12, &*it.subject),
+        None => info,
+    }
+}
+
+pub(crate) fn authentication(
+    node: &Node,
+    credentials: &Credentials,
+    port: Option<u16>,
+) -> AccessRequest {
+    let client = Client {
+        id: credentials.client.as_str(),
+        username: credentials.username.as_deref(),
+        peer: Some(credentials.peer),
+        attributes: &[],
+    };
+    // The field is a string, and a server refuses a request in which it is not UTF-8.
+    let password = String::from_utf8_lossy(credentials.password.as_deref().unwrap_or_default());
+    let info = info(node, &client, port, credentials.certificate.as_deref());
+    AccessRequest {
+        point: Point::Authenticate,
+        fields: first(info.bytes(4, &*password)),
+        result_number: 2,
+    }
+}
+
+pub(crate) fn authorization(
+    node: &Node,
+    (asker, port): (&Asker, Option<u16>),
+    wish: &Wish,
+) -> AccessRequest {
+    let client = Client {
+        id: asker.client.as_str(),
+        username: asker.username.as_deref(),
+        peer: Some(asker.peer),
+        attributes: &[],
+    };
+    let fields = first(info(node, &client, port, asker.who().certificate()))
+        .integer(2, matches!(wish, Wish::Subscribe { .. }))
+        .bytes(3, wish.intent().topic());
+    AccessRequest {
+        point: Point::Authorize,
+        fields,
+        result_number: 4,
+    }
+}
+
+impl AccessRequest {
+    /// Asks the servers in their order. The last result counts.
+    pub(crate) async fn decide(
+        self,
+        servers: &[Arc<Server>],
+        mut result: bool,
+    ) -> Option<Decision> {
+        let mut decision = None;
+        for server in servers {
+            let request = self.fields.clone().integer(self.result_number, result);
+            let asked = server.ask(self.point, request, |response| Ok(response.bool_result));
+            let (outcome, is_last) = match asked.await {
+                Ok(Some((true, is_last))) => (HookOutcome::Allow, is_last),
+                Ok(Some((false, is_last))) => (HookOutcome::Deny, is_last),
+                Err(_) if server.settings.failed_action == FailedAction::Deny => {
+                    (HookOutcome::Failed, true)
+                }
+                Ok(None) | Err(_) => continue,
+            };
+            result = outcome == HookOutcome::Allow;
+            let by = format!("the ExHook server `{}`", server.settings.name);
+            decision = Some(Decision { by, outcome });
+            if is_last {
+                break;
+            }
+        }
+        decision
+    }
+}

@@ -1,0 +1,175 @@
+//! Unary gRPC calls over one HTTP/2 connection.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use broker_connectors::setting::{Tls, host_and_port};
+use bytes::{BufMut as _, Bytes};
+use h2::client::{Builder, SendRequest};
+use http::{HeaderMap, Request, StatusCode};
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::task::JoinHandle;
+use tokio_rustls::TlsConnector;
+
+use crate::limits::RESPONSE_BYTES_MAX;
+
+const SERVICE: &str = "emqx.exhook.v2.HookProvider";
+
+/// How long a server's host may be silent before its connection is given up.
+const SILENCE: Duration = Duration::from_secs(20);
+
+/// The flow control window of a response.
+const WINDOW_BYTES: u32 = 1 << 20;
+
+/// Where a server is.
+#[derive(Debug)]
+pub(super) struct Endpoint {
+    /// The scheme and the authority.
+    origin: String,
+    host: String,
+    port: u16,
+    tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
+}
+
+/// A connection. Clones are the same; it closes when the last is dropped.
+#[derive(Clone, Debug)]
+pub(super) struct Channel {
+    sender: SendRequest<Bytes>,
+    origin: Arc<str>,
+}
+
+impl Endpoint {
+    pub(super) fn new(url: &str, ssl: &Tls) -> Result<Self, String> {
+        let origin = url.trim_end_matches('/').to_owned();
+        let (is_tls, authority) = match origin.split_once("://") {
+            Some(("http", _)) if ssl.enable => {
+                return Err("url: must start with https:// if `ssl.enable` is set".to_owned());
+            }
+            Some(("http", authority)) => (false, authority),
+            Some(("https", authority)) => (true, authority),
+            _ => return Err("url: expected http://host:port or https://host:port".to_owned()),
+        };
+        let address = host_and_port(authority, if is_tls { 443 } else { 80 });
+        let (host, port) = address.map_err(|why| format!("url: {why}"))?;
+        let tls = || {
+            let mut config = ssl.client().map_err(|error| error.to_string())?;
+            config.alpn_protocols = vec![b"h2".to_vec()];
+            let name = ServerName::try_from(ssl.server_name().unwrap_or(&host).to_owned());
+            let name = name.map_err(|error| format!("url: {error}"))?;
+            Ok::<_, String>((Arc::new(config), name))
+        };
+        let tls = is_tls.then(tls).transpose()?;
+        Ok(Self {
+            origin,
+            host,
+            port,
+            tls,
+        })
+    }
+
+    /// Connects. The task ends when the connection does.
+    pub(super) async fn connect(&self) -> Result<(Channel, JoinHandle<()>), String> {
+        let (host, port) = (self.host.as_str(), self.port);
+        let stream = TcpStream::connect((host, port)).await.and_then(|stream| {
+            stream.set_nodelay(true)?;
+            let socket = SockRef::from(&stream);
+            socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENCE))?;
+            socket.set_tcp_user_timeout(Some(SILENCE))?;
+            Ok(stream)
+        });
+        let stream = stream.map_err(|error| format!("cannot connect to {host}:{port}: {error}"))?;
+        let Some((config, name)) = self.tls.clone() else {
+            return self.handshake(stream).await;
+        };
+        let stream = TlsConnector::from(config).connect(name, stream).await;
+        let stream = stream.map_err(|error| format!("TLS handshake failed: {error}"))?;
+        self.handshake(stream).await
+    }
+
+    async fn handshake(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    ) -> Result<(Channel, JoinHandle<()>), String> {
+        let mut builder = Builder::new();
+        builder
+            .enable_push(false)
+            .initial_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(4 * WINDOW_BYTES);
+        let (sender, connection) = builder.handshake(stream).await.map_err(|it| failed(&it))?;
+        let origin = self.origin.as_str().into();
+        // A failure reaches the calls on it.
+        let task = tokio::spawn(async { _ = connection.await });
+        Ok((Channel { sender, origin }, task))
+    }
+}
+
+impl Channel {
+    /// Sends an encoded request, and returns the encoded response.
+    pub(super) async fn call(self, method: &str, message: &[u8]) -> Result<Bytes, String> {
+        let request = Request::post(format!("{}/{SERVICE}/{method}", self.origin))
+            .header("content-type", "application/grpc")
+            .header("te", "trailers")
+            .body(());
+        let request = request.map_err(|error| error.to_string())?;
+        let mut frame = Vec::with_capacity(5 + message.len());
+        frame.put_u8(0);
+        frame.put_u32(u32::try_from(message.len()).map_err(|error| error.to_string())?);
+        frame.put_slice(message);
+        let exchange = async {
+            let (response, mut stream) = self.sender.ready().await?.send_request(request, false)?;
+            // A server may answer with an error before it has read the request.
+            _ = stream.send_data(frame.into(), true);
+            let (head, mut body) = response.await?.into_parts();
+            let mut bytes = Vec::new();
+            while let Some(chunk) = body.data().await.transpose()? {
+                body.flow_control().release_capacity(chunk.len())?;
+                bytes.extend_from_slice(&chunk);
+                if bytes.len() > RESPONSE_BYTES_MAX {
+                    return Ok((head, bytes, None));
+                }
+            }
+            Ok((head, bytes, body.trailers().await?))
+        };
+        let (head, bytes, trailers) = exchange.await.map_err(|error| failed(&error))?;
+        if head.status != StatusCode::OK {
+            return Err(format!("HTTP status {}", head.status));
+        }
+        if bytes.len() > RESPONSE_BYTES_MAX {
+            return Err(format!(
+                "the response has more than {RESPONSE_BYTES_MAX} bytes"
+            ));
+        }
+        check_status(trailers.as_ref().unwrap_or(&head.headers))?;
+        match bytes.split_first_chunk::<5>() {
+            Some(([0, length @ ..], rest))
+                if u32::from_be_bytes(*length) as usize == rest.len() =>
+            {
+                Ok(Bytes::from(bytes).slice(5..))
+            }
+            _ => Err("the response is not one uncompressed message".to_owned()),
+        }
+    }
+}
+
+fn failed(error: &h2::Error) -> String {
+    format!("HTTP/2: {error}")
+}
+
+fn check_status(headers: &HeaderMap) -> Result<(), String> {
+    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
+    match text("grpc-status") {
+        Some("0") => Ok(()),
+        Some(status) => {
+            let why = format!(
+                "gRPC status {status}: {}",
+                text("grpc-message").unwrap_or("")
+            );
+            Err(why[..why.floor_char_boundary(200)].to_owned())
+        }
+        None => Err("the response has no gRPC status".to_owned()),
+    }
+}

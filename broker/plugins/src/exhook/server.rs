@@ -1,0 +1,330 @@
+//! One ExHook server: its connection, the hooks that it has registered, and the queues of its events.
+
+use core::time::Duration;
+use std::fs;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use prost::Message as _;
+use serde_json::Value;
+use shard_rules::Notification;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::task::{AbortHandle, JoinHandle};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{debug, info};
+use wire_message::Seed;
+
+use super::counts::Counters;
+use super::grpc::{Channel, Endpoint};
+use super::point::{HookSpecs, Registration};
+use super::proto::{DESCRIPTION, Fields, LoadedResponse, VERSION, ValuedResponse, first};
+use super::{CallCounts, Point, ServerSettings};
+use crate::executor::lock;
+use crate::limits::EVENT_BYTES_MAX;
+use crate::plugins::Node;
+
+/// The first pause between attempts to connect, and the longest once the server has been loaded.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
+
+/// How long a change of the configuration, or the end of the process, waits for a server.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// What a queued event costs besides its request.
+const EVENT_BYTES: usize = 256;
+
+/// The state of a server on this node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ServerStatus {
+    /// It is not enabled.
+    Disabled,
+    /// Calls wait for an attempt to connect.
+    Connecting,
+    /// It has been loaded.
+    Connected,
+    /// The last attempt has failed for this reason, and calls fail at once.
+    Disconnected(String),
+}
+
+/// `None` while connecting.
+type Link = Option<Result<Channel, String>>;
+
+type Queued = (Arc<Server>, Point, Fields, OwnedSemaphorePermit);
+
+/// An ExHook server.
+#[derive(Debug)]
+pub struct Server {
+    /// Its settings.
+    pub settings: ServerSettings,
+    /// What they were made of, with secrets.
+    pub document: Value,
+    pub(super) node: Arc<Node>,
+    endpoint: Endpoint,
+    link: watch::Sender<Link>,
+    registration: Mutex<Arc<Registration>>,
+    /// By [`Point`], and last their sum.
+    counters: Box<[Counters]>,
+    sampled_at: Mutex<Instant>,
+    /// Bounded by `room`.
+    queues: Box<[mpsc::UnboundedSender<Queued>]>,
+    room: Arc<Semaphore>,
+    /// The other ends of the queues, until it is started.
+    unstarted: Mutex<Vec<mpsc::UnboundedReceiver<Queued>>>,
+    connector: Mutex<Option<AbortHandle>>,
+}
+
+impl Server {
+    /// A server with the hooks that it registered last, also before a restart: it must not be bypassed while it is down.
+    pub(crate) fn new(document: &Value, node: &Arc<Node>) -> Result<Arc<Self>, String> {
+        let settings = ServerSettings::parse(document)?;
+        let remembered = fs::read(node.folder.path(&file_name(&settings))).unwrap_or_default();
+        let remembered = serde_json::from_slice(&remembered).unwrap_or_default();
+        let queues = (0..settings.pool_size).map(|_| mpsc::unbounded_channel());
+        let (queues, unstarted): (Vec<_>, _) = queues.unzip();
+        Ok(Arc::new(Self {
+            endpoint: Endpoint::new(&settings.url, &settings.ssl)?,
+            settings,
+            document: document.clone(),
+            node: Arc::clone(node),
+            link: watch::Sender::new(None),
+            registration: Mutex::new(Arc::new(Registration::new(&remembered).unwrap_or_default())),
+            counters: (0..=Point::ALL.len())
+                .map(|_| Counters::default())
+                .collect(),
+            sampled_at: Mutex::new(Instant::now()),
+            queues: queues.into(),
+            room: Arc::new(Semaphore::new(EVENT_BYTES_MAX)),
+            unstarted: Mutex::new(unstarted),
+            connector: Mutex::default(),
+        }))
+    }
+
+    /// Its state on this node.
+    #[must_use]
+    pub fn status(&self) -> ServerStatus {
+        match &*self.link.borrow() {
+            _ if !self.settings.enable => ServerStatus::Disabled,
+            None => ServerStatus::Connecting,
+            Some(Ok(_)) => ServerStatus::Connected,
+            Some(Err(why)) => ServerStatus::Disconnected(why.clone()),
+        }
+    }
+
+    /// The hooks that it has registered, each with its topic filters and its calls.
+    #[must_use]
+    pub fn hooks(&self) -> Vec<(&'static str, Vec<String>, CallCounts)> {
+        let registration = self.registration();
+        let hooks = registration.0.iter().map(|(point, filters)| {
+            let filters = filters.iter().map(|it| it.as_str().to_owned()).collect();
+            (point.name(), filters, self.counters[*point as usize].read())
+        });
+        hooks.collect()
+    }
+
+    /// The calls of all its hooks.
+    #[must_use]
+    pub fn counts(&self) -> CallCounts {
+        self.counters[Point::ALL.len()].read()
+    }
+
+    pub(crate) fn registration(&self) -> Arc<Registration> {
+        Arc::clone(&lock(&self.registration))
+    }
+
+    pub(crate) fn forget_registration(&self) {
+        // It is not there if the server has never answered.
+        _ = fs::remove_file(self.node.folder.path(&file_name(&self.settings)));
+    }
+
+    /// Updates the rates, if a second has passed.
+    pub(crate) fn sample(&self) {
+        let mut sampled_at = lock(&self.sampled_at);
+        let span = sampled_at.elapsed();
+        if span >= Duration::from_secs(1) {
+            *sampled_at = Instant::now();
+            self.counters.iter().for_each(|it| it.sample(span));
+        }
+    }
+
+    /// Begins to connect, unless it has.
+    pub(crate) fn start(self: &Arc<Self>) {
+        let (queues, executor) = (
+            core::mem::take(&mut *lock(&self.unstarted)),
+            &self.node.executor,
+        );
+        if queues.is_empty() {
+            return;
+        }
+        for mut queue in queues {
+            executor.spawn(async move {
+                while let Some((server, point, request, _room)) = queue.recv().await {
+                    // The outcome is counted.
+                    _ = server.call(point, request, |_| Ok(())).await;
+                }
+            });
+        }
+        let connector = executor.spawn(Arc::clone(self).stay_connected());
+        *lock(&self.connector) = Some(connector.abort_handle());
+    }
+
+    /// Waits a moment for the outcome of its first attempt to connect.
+    pub(crate) async fn first_attempt(&self) {
+        // A slow server's hooks follow later.
+        _ = timeout(PATIENCE, self.channel()).await;
+    }
+
+    /// Stops reconnecting. Calls that are under way or queued still use the connection.
+    pub(crate) fn stop(self: &Arc<Self>, is_unloaded: bool) -> JoinHandle<()> {
+        if let Some(connector) = lock(&self.connector).take() {
+            connector.abort();
+        }
+        self.link
+            .send_modify(|link| _ = link.get_or_insert_with(|| Err("it is stopped".into())));
+        let link = self.link.borrow().clone().filter(|_| is_unloaded);
+        let request = Fields::default().meta(1, &self.node);
+        self.node.executor.spawn(async move {
+            if let Some(Ok(channel)) = link {
+                // Nothing depends on the answer.
+                _ = timeout(PATIENCE, channel.call("OnProviderUnloaded", &request.0)).await;
+            }
+        })
+    }
+
+    async fn stay_connected(self: Arc<Self>) {
+        let (mut pause, mut longest) = (PAUSES.0, self.settings.auto_reconnect.0);
+        loop {
+            let attempted_at = Instant::now();
+            match self.within_timeout(self.load()).await {
+                Ok((channel, connection)) => {
+                    let server = self.settings.name.as_str();
+                    info!(
+                        code = "exhook_connected",
+                        server, "An ExHook server is connected"
+                    );
+                    self.link.send_replace(Some(Ok(channel)));
+                    _ = connection.await;
+                    self.link.send_replace(None);
+                    (pause, longest) = (PAUSES.0, Some(PAUSES.1));
+                    sleep(pause.saturating_sub(attempted_at.elapsed())).await;
+                }
+                Err(why) => {
+                    self.link.send_replace(Some(Err(why)));
+                    let Some(longest) = longest else { return };
+                    sleep(pause).await;
+                    pause = (2 * pause).min(longest).max(PAUSES.0);
+                }
+            }
+        }
+    }
+
+    /// Connects, and asks the server for its hooks.
+    async fn load(&self) -> Result<(Channel, JoinHandle<()>), String> {
+        let (channel, connection) = self.endpoint.connect().await?;
+        let uptime = self.node.started.elapsed().unwrap_or_default();
+        let broker = first(VERSION)
+            .bytes(2, DESCRIPTION)
+            .integer(3, u64::try_from(uptime.as_millis()).unwrap_or(0))
+            .bytes(4, jiff::Timestamp::now().to_string());
+        let request = first(broker).meta(2, &self.node);
+        let response = channel.clone().call("OnProviderLoaded", &request.0).await?;
+        let hooks = LoadedResponse::decode(response)
+            .map_err(|error| error.to_string())?
+            .hooks;
+        let specs: HookSpecs = hooks.into_iter().map(|it| (it.name, it.topics)).collect();
+        let registration = Arc::new(Registration::new(&specs)?);
+        if registration != self.registration() {
+            let (folder, name) = (self.node.folder.clone(), file_name(&self.settings));
+            let json = serde_json::to_vec(&specs).map_err(|error| error.to_string())?;
+            // The hooks work without the file, until the next start.
+            _ = tokio::task::spawn_blocking(move || folder.write(&name, &json)).await;
+            *lock(&self.registration) = registration;
+            self.node.registered.notify_one();
+        }
+        Ok((channel, connection))
+    }
+
+    async fn channel(&self) -> Result<Channel, String> {
+        let mut link = self.link.subscribe();
+        let link = link.wait_for(Option::is_some).await.ok();
+        let link = link.and_then(|link| link.clone());
+        link.unwrap_or_else(|| Err("it is stopped".to_owned()))
+    }
+
+    async fn within_timeout<T>(
+        &self,
+        work: impl Future<Output = Result<T, String>>,
+    ) -> Result<T, String> {
+        let limit = self.settings.request_timeout;
+        let done = timeout(limit.0, Box::pin(work)).await;
+        done.unwrap_or_else(|_| Err(format!("no answer within {limit}")))
+    }
+
+    /// Calls a hook, has `read` interpret the response, and counts the outcome.
+    async fn call<T>(
+        &self,
+        point: Point,
+        request: Fields,
+        read: impl FnOnce(Bytes) -> Result<T, String>,
+    ) -> Result<T, String> {
+        let (method, meta) = point.method();
+        let request = request.meta(meta, &self.node);
+        let call = async { self.channel().await?.call(method, &request.0).await };
+        let result = self.within_timeout(call).await.and_then(read);
+        self.count(point, result.is_ok());
+        if let Err(reason) = &result {
+            let (server, hook) = (self.settings.name.as_str(), point.name());
+            debug!(
+                code = "exhook_call_failed",
+                server, hook, reason, "A call of an ExHook server has failed"
+            );
+        }
+        result
+    }
+
+    /// Calls a hook with a result. Returns what `read` makes of it, unless it is to be ignored, and whether it ends the chain.
+    pub(super) async fn ask<T>(
+        &self,
+        point: Point,
+        request: Fields,
+        read: impl FnOnce(ValuedResponse) -> Result<Option<T>, String>,
+    ) -> Result<Option<(T, bool)>, String> {
+        let decode = |bytes| {
+            let response = ValuedResponse::decode(bytes).map_err(|error| error.to_string())?;
+            if response.kind == ValuedResponse::IGNORE {
+                return Ok(None);
+            }
+            let is_last = response.kind == ValuedResponse::STOP_AND_RETURN;
+            Ok(read(response)?.map(|value| (value, is_last)))
+        };
+        self.call(point, request, decode).await
+    }
+
+    fn count(&self, point: Point, has_succeeded: bool) {
+        for place in [point as usize, Point::ALL.len()] {
+            self.counters[place].count(has_succeeded);
+        }
+    }
+
+    /// What queues an event behind the earlier ones of `client`; `None` if there is no room. Shards call this.
+    pub(super) fn notification(
+        self: &Arc<Self>,
+        point: Point,
+        client: &str,
+        request: Fields,
+    ) -> Option<Notification> {
+        let bytes = u32::try_from(EVENT_BYTES + request.0.len()).unwrap_or(u32::MAX >> 3);
+        let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(bytes) else {
+            self.count(point, false);
+            return None;
+        };
+        let queue = Seed(0).hash(client.as_bytes()) % self.queues.len() as u64;
+        let (server, queue) = (Arc::clone(self), usize::try_from(queue).unwrap_or(0));
+        Some(Notification(Box::new(move || {
+            // It fails only when the process ends.
+            _ = server.queues[queue].send((Arc::clone(&server), point, request, room));
+        })))
+    }
+}
+
+fn file_name(settings: &ServerSettings) -> String {
+    format!("exhook-{}.json", settings.name)
+}

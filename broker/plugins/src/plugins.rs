@@ -1,0 +1,245 @@
+//! Putting extensions into force on a node.
+
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::SystemTime;
+
+use broker_config::Config;
+use broker_control::{AccessHooks, Desk};
+use futures_util::future::join_all;
+use shard_rules::{Hook, HookMessage};
+use tokio::sync::{Notify, watch};
+use tokio::task::spawn_blocking;
+use wire_message::{Expiry, Instant, MessageRef, PublisherId};
+
+use crate::chain::Chain;
+use crate::executor::{Executor, lock};
+use crate::exhook::Servers;
+use crate::{Extensions, Folder, PluginEntry, fetch, metrics, monitor};
+
+/// The plugins and ExHook servers of a node. Clones are the same.
+#[derive(Clone, Debug)]
+pub struct Plugins(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    node: Arc<Node>,
+    extensions: watch::Sender<Arc<Extensions>>,
+    /// What access control has been given. Locked while it is told, so that the last chain holds.
+    told: tokio::sync::Mutex<Option<Arc<Chain>>>,
+    /// What it has been started with.
+    first: Mutex<Option<Arc<Chain>>>,
+}
+
+/// What all extensions of a node share.
+pub(crate) struct Node {
+    pub(crate) name: String,
+    pub(crate) cluster: String,
+    pub(crate) started: SystemTime,
+    pub(crate) shards: usize,
+    pub(crate) folder: Folder,
+    pub(crate) executor: Executor,
+    pub(crate) desk: OnceLock<Desk>,
+    /// Told when an ExHook server has registered other hooks than before.
+    pub(crate) registered: Notify,
+}
+
+impl core::fmt::Debug for Node {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.write_str(&self.name)
+    }
+}
+
+impl Node {
+    /// Publishes what a hook has produced outside of a shard.
+    pub(crate) async fn publish(&self, messages: Vec<HookMessage>) {
+        for message in messages {
+            let message = MessageRef {
+                topic: message.topic.as_ref(),
+                payload: &message.payload,
+                properties: &[],
+                qos: message.qos,
+                retain: message.retain,
+                expiry: Expiry::NEVER,
+                received_at: Instant::ZERO,
+                publisher: PublisherId::BROKER,
+            };
+            if let Some(desk) = self.desk.get() {
+                desk.publish(message.to_message()).await;
+            }
+        }
+    }
+}
+
+impl Plugins {
+    /// Those of a node with so many shards. It has none before [`Self::select`].
+    #[must_use]
+    pub fn new(config: &Config, shards: usize) -> Self {
+        let node = Node {
+            name: config.node.name.clone(),
+            cluster: config.cluster.name.clone(),
+            started: SystemTime::now(),
+            shards,
+            folder: Folder::new(&config.node.data_dir),
+            executor: Executor::default(),
+            desk: OnceLock::new(),
+            registered: Notify::new(),
+        };
+        Self(Arc::new(Shared {
+            node: Arc::new(node),
+            extensions: watch::Sender::default(),
+            told: tokio::sync::Mutex::default(),
+            first: Mutex::default(),
+        }))
+    }
+
+    /// Where packages are kept.
+    #[must_use]
+    pub fn folder(&self) -> &Folder {
+        &self.0.node.folder
+    }
+
+    /// What is in force.
+    #[must_use]
+    pub fn extensions(&self) -> Arc<Extensions> {
+        Arc::clone(&self.0.extensions.borrow())
+    }
+
+    /// Loads and starts the plugins of `config` that differ from `former`, which blocks. Nothing calls them yet.
+    ///
+    /// # Errors
+    ///
+    /// The first mistake, with its key.
+    pub fn compile(&self, config: &Config, former: &Extensions) -> Result<Extensions, String> {
+        Extensions::compile(config, former, &self.0.node)
+    }
+
+    /// Fetches the packages that `config` names and this node lacks.
+    ///
+    /// # Errors
+    ///
+    /// One could not be stored. That no node has one is reported by [`Self::compile`].
+    pub async fn fetch_missing(&self, config: &Config) -> Result<(), String> {
+        let (Some(desk), extensions) = (self.0.node.desk.get(), self.extensions()) else {
+            return Ok(());
+        };
+        for document in &config.plugins.installed.0 {
+            let is_new = |entry: &PluginEntry| {
+                let mut loaded = extensions.plugins.iter();
+                loaded.all(|it| it.entry.sha256 != entry.sha256)
+            };
+            let Some(entry) = PluginEntry::parse(&document.value).ok().filter(is_new) else {
+                continue;
+            };
+            let (folder, sha256) = (self.folder().clone(), entry.sha256.clone());
+            let is_there = spawn_blocking(move || folder.archive(&sha256).is_ok()).await;
+            if is_there.is_ok_and(|is_there| !is_there)
+                && let Some(archive) = fetch::fetch(desk, &entry.sha256).await
+            {
+                let folder = self.folder().clone();
+                let stored = spawn_blocking(move || folder.store(&archive)).await;
+                let stored = stored.unwrap_or_else(|error| Err(error.into()));
+                stored
+                    .map_err(|error| format!("store the package of `{}`: {error}", entry.name))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sets the extensions that the node starts with.
+    pub fn select(&self, extensions: &Arc<Extensions>) {
+        self.0.extensions.send_replace(Arc::clone(extensions));
+    }
+
+    /// What shards call, in order.
+    #[must_use]
+    pub fn hooks(&self) -> Vec<Arc<dyn Hook>> {
+        let extensions = self.extensions();
+        let servers = Servers::new(&extensions, &self.0.node);
+        let servers = servers.map(|servers| Arc::new(servers) as _);
+        extensions.plugin_hooks().chain(servers).collect()
+    }
+
+    /// What access control starts with.
+    #[must_use]
+    pub fn access_hooks(&self) -> Option<Arc<dyn AccessHooks>> {
+        let chain = Arc::new(Chain::new(&self.extensions(), &self.0.node));
+        let chain = Some(chain).filter(|chain| !chain.is_empty());
+        lock(&self.0.first).clone_from(&chain);
+        chain.map(|chain| chain as _)
+    }
+
+    /// Connects to the ExHook servers, and starts to report logs, alarms and metrics.
+    pub fn start(&self, desk: &Desk) {
+        let (node, extensions) = (&self.0.node, self.0.extensions.subscribe());
+        _ = node.desk.set(desk.clone());
+        self.extensions()
+            .enabled_servers()
+            .for_each(|it| it.start());
+        tokio::spawn(monitor::watch(desk.clone(), extensions.clone()));
+        let alarms = desk.alarm_changes();
+        let shown = monitor::show_alarms(Arc::downgrade(node), alarms, extensions.clone());
+        tokio::spawn(shown);
+        desk.add_metrics(Box::new(move || metrics::families(&extensions.borrow())));
+    }
+
+    /// Puts `extensions` into force for access control. The caller gives the shards their [`Self::hooks`].
+    pub async fn apply(&self, extensions: &Arc<Extensions>) {
+        extensions.enabled_servers().for_each(|it| it.start());
+        join_all(extensions.enabled_servers().map(|it| it.first_attempt())).await;
+        self.select(extensions);
+        self.tell_access_control().await;
+    }
+
+    /// Waits until an ExHook server registers other hooks than before, and then does as [`Self::apply`].
+    pub async fn follow_registration(&self) {
+        self.0.node.registered.notified().await;
+        self.tell_access_control().await;
+    }
+
+    async fn tell_access_control(&self) {
+        let mut told = self.0.told.lock().await;
+        let former = told.take().or_else(|| lock(&self.0.first).take());
+        let chain = Arc::new(Chain::new(&self.extensions(), &self.0.node));
+        let is_same = former.map_or(chain.is_empty(), |former| chain.is_like(&former));
+        if let Some(desk) = self.0.node.desk.get().filter(|_| !is_same) {
+            desk.set_access_hooks(Arc::clone(&chain) as _).await;
+        }
+        *told = Some(chain);
+    }
+
+    /// Cleans up after what only `former` had, once no shard calls it.
+    pub async fn retire(&self, former: &Arc<Extensions>) {
+        let (now, folder) = (self.extensions(), self.folder().clone());
+        for server in former.enabled_servers() {
+            if !now.servers.iter().any(|it| Arc::ptr_eq(it, server)) {
+                let mut others = now.enabled_servers();
+                drop(server.stop(others.all(|it| it.settings.url != server.settings.url)));
+            }
+        }
+        let former = Arc::clone(former);
+        let clean = move || {
+            for sha256 in former.plugins.iter().map(|it| &it.entry.sha256) {
+                if now.plugins.iter().all(|it| it.entry.sha256 != *sha256) {
+                    folder.discard(sha256);
+                }
+            }
+            for server in &former.servers {
+                if now
+                    .servers
+                    .iter()
+                    .all(|it| it.settings.name != server.settings.name)
+                {
+                    server.forget_registration();
+                }
+            }
+        };
+        // It fails only when the process ends.
+        _ = spawn_blocking(clean).await;
+    }
+
+    /// Tells the ExHook servers that the node stops.
+    pub async fn stop(&self) {
+        let extensions = self.extensions();
+        join_all(extensions.enabled_servers().map(|it| it.stop(true))).await;
+    }
+}
