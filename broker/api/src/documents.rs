@@ -47,8 +47,13 @@ impl Documents {
     ) -> Result<(), Problem> {
         let checked = broker_config::check_document_name(name);
         checked.map_err(|why| Problem::bad_request(format!("`{name}`: {why}")))?;
+        self.set(format!("{section}.{name}"), document).await
+    }
+
+    /// The same for the value at `key`, such as a list of documents.
+    pub(crate) async fn set(&self, key: String, document: &Value) -> Result<(), Problem> {
         let change = ConfigChange {
-            values: BTreeMap::from([(format!("{section}.{name}"), Some(document.to_string()))]),
+            values: BTreeMap::from([(key, Some(document.to_string()))]),
             ..ConfigChange::default()
         };
         match configs::commit(&self.desk, &self.author, change).await {

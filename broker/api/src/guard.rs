@@ -232,6 +232,9 @@ async fn admit(State(door): State<Door>, mut request: Request, next: Next) -> Re
     if is_open(path, address, &door.figures_for) || SCRAPED.contains(&path) && is_public() {
         return next.run(request).await;
     }
+    if crate::plugins::is_peer_download(path, &request) {
+        return next.run(request).await;
+    }
     if let Some(opened) = cluster::caller(&request) {
         // The node that was asked has checked the rate, and audits the request.
         request.extensions_mut().insert(opened.clone());

@@ -138,12 +138,14 @@ fn described() -> OpenApiRouter<Desk> {
         .routes(routes!(problem::error_codes))
 }
 
-/// Rules, bridges and gateways.
+/// Rules, bridges, gateways and extensions.
 fn integration() -> OpenApiRouter<Desk> {
     crate::rule_engine::routes()
         .merge(crate::schema_registry::routes())
         .merge(crate::bridges::routes())
         .merge(crate::gateways::routes())
+        .merge(crate::plugins::routes())
+        .merge(crate::exhooks::routes())
 }
 
 /// What the broker is told to be like, and to do.

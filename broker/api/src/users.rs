@@ -1,7 +1,7 @@
 //! Users who come and go while the broker runs.
 
 pub(crate) mod import;
-mod upload;
+pub(crate) mod upload;
 
 use std::io;
 use std::sync::Arc;

@@ -165,16 +165,16 @@ impl Broker {
         &self,
         method: &str,
         path: &str,
-        body: (&str, &str),
+        (kind, body): (&str, &(impl AsRef<[u8]> + ?Sized)),
     ) -> Result<String, Undone> {
-        let mut answer = self.answer(method, path, body)?;
+        let mut answer = self.answer(method, path, (kind, body.as_ref()))?;
         let said = answer.body_mut().with_config().limit(ANSWER_BYTES_MAX);
         said.read_to_string().map_err(|error| self.failed(&error))
     }
 
     /// An answer that goes on, to be read as it comes.
     pub(crate) fn follow(&self, path: &str, query: &Query) -> Result<impl BufRead + use<>, Undone> {
-        let answer = self.answer("GET", &query.behind(path), (JSON, ""))?;
+        let answer = self.answer("GET", &query.behind(path), (JSON, &[]))?;
         Ok(BufReader::new(answer.into_body().into_reader()))
     }
 
@@ -182,7 +182,7 @@ impl Broker {
         &self,
         method: &str,
         path: &str,
-        (kind, body): (&str, &str),
+        (kind, body): (&str, &[u8]),
     ) -> Result<Response<Body>, Undone> {
         let separator = if path.contains('?') { '&' } else { '?' };
         let node = self

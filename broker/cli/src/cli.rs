@@ -6,6 +6,7 @@ mod config;
 mod dashboard;
 mod gateways;
 mod operate;
+mod plugins;
 mod rule_engine;
 mod rules;
 mod running;
@@ -27,6 +28,7 @@ pub use operate::{
     OperateCommand, TopArguments, TopicsArguments, TopicsCommand, TraceArguments, TraceCommand,
     TracePayload,
 };
+pub use plugins::{OnePlugin, PluginsCommand};
 pub use rule_engine::{NewRule, RuleEngineCommand, RuleSample};
 pub use rules::{RulesCommand, RulesOf, RulesOrigin};
 pub use running::{
@@ -82,6 +84,9 @@ pub enum Command {
     /// Ask how a running broker is and was.
     #[command(flatten)]
     Operate(OperateCommand),
+    /// Create and pack WebAssembly plugins, or manage those of a running broker
+    #[command(subcommand)]
+    Plugins(PluginsCommand),
     /// Have a running broker publish a message
     Publish(PublishArguments),
     /// Ask a running broker for retained messages, or have it forget one

@@ -156,7 +156,7 @@ fn status(thing: &mut Value, other: Value) {
         match name.as_str() {
             "metrics" | "resource_metrics" => add(own, other),
             "status" if own.is_string() && *own != other => *own = json!("inconsistent"),
-            name if name.starts_with("node_") => join(own, other),
+            name if name.starts_with("node_") || name == "running_status" => join(own, other),
             _ => {}
         }
     }

@@ -68,6 +68,9 @@ fn query_spread(segments: &[&str], query: &Query) -> Spread {
         ["rules" | "actions" | "sources", _, "metrics"]
         | ["connectors" | "actions" | "sources" | "listeners" | "listeners_status"]
         | ["connectors" | "actions" | "sources" | "listeners", _]
+        | ["plugins" | "exhooks"]
+        | ["plugins" | "exhooks", _]
+        | ["exhooks", _, "hooks"]
         | ["mqtt", "topic_metrics", ..]
         | ["authentication", _, "status"]
         | ["authorization", "sources", _, "status"] => Spread::Gather(Merge::Status),

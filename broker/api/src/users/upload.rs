@@ -21,6 +21,11 @@ pub(super) fn users(content_type: &str, body: &[u8]) -> Result<Vec<ImportedUser>
 
 /// The content of the first part that has a file name (RFC 7578).
 fn first_file<'a>(content_type: &str, body: &'a [u8]) -> Option<&'a [u8]> {
+    first_part(content_type, body, b"filename=")
+}
+
+/// The content of the first part with `mark` in its head.
+pub(crate) fn first_part<'a>(content_type: &str, body: &'a [u8], mark: &[u8]) -> Option<&'a [u8]> {
     let mut parameters = content_type.split(';').map(str::trim);
     let boundary = parameters.find_map(|it| it.strip_prefix("boundary="))?;
     let delimiter = format!("\r\n--{}", boundary.trim_matches('"'));
@@ -28,7 +33,7 @@ fn first_file<'a>(content_type: &str, body: &'a [u8]) -> Option<&'a [u8]> {
     loop {
         let (part, behind) = split(rest, delimiter.as_bytes())?;
         let (head, content) = split(part, b"\r\n\r\n")?;
-        if split(head, b"filename=").is_some() {
+        if split(head, mark).is_some() {
             return Some(content);
         }
         rest = behind;

@@ -1,0 +1,213 @@
+//! `skein plugins`.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write};
+use std::path::{Path, PathBuf};
+
+use broker_plugins::limits::UNPACKED_BYTES_MAX;
+use broker_plugins::{FILES, Folder, Package, template};
+use serde_json::{Value, json};
+
+use crate::broker::{Broker, Undone, encoded, installed, outcome, report};
+use crate::{BrokerArguments, OnePlugin, Outcome, PluginsCommand};
+
+const BASE: &str = "/api/v5/plugins";
+
+type Environment = Vec<(String, String)>;
+
+/// Creates, packs, installs or manages a plugin.
+///
+/// # Errors
+///
+/// Only if a stream fails.
+pub fn plugins(
+    command: &PluginsCommand,
+    environment: impl IntoIterator<Item = (String, String)>,
+    out: &mut dyn Write,
+    errors: &mut dyn Write,
+) -> io::Result<Outcome> {
+    let environment: Environment = environment.into_iter().collect();
+    let change = |plugin: &OnePlugin, (method, action), done, out: &mut dyn Write| {
+        let path = format!("{BASE}/{}{action}", encoded(&plugin.name));
+        Broker::of(&plugin.broker, environment.clone())?.ask(method, &path, "")?;
+        say(&format!("{done} {}", plugin.name), &plugin.broker, out)
+    };
+    let done = match command {
+        PluginsCommand::Allow { sha256, config } => {
+            let sha256 = sha256.trim_start_matches("sha256:").to_lowercase();
+            allow(&sha256, config.as_deref(), environment.clone()).and_then(|()| {
+                Ok(writeln!(
+                    out,
+                    "Allowed one upload of {sha256} for 5 minutes"
+                )?)
+            })
+        }
+        PluginsCommand::Configure { plugin, settings } => {
+            configure(plugin, settings, environment.clone(), out)
+        }
+        PluginsCommand::Install { package, broker } => {
+            install(package, broker, environment.clone(), out)
+        }
+        PluginsCommand::List(broker) => list(broker, environment.clone(), out),
+        PluginsCommand::New { name } => create(name, out),
+        PluginsCommand::Pack { folder, module } => pack(folder, module.as_deref(), out),
+        PluginsCommand::Start(plugin) => change(plugin, ("PUT", "/start"), "Started", out),
+        PluginsCommand::Stop(plugin) => change(plugin, ("PUT", "/stop"), "Stopped", out),
+        PluginsCommand::Uninstall(plugin) => change(plugin, ("DELETE", ""), "Uninstalled", out),
+    };
+    outcome(done, errors)
+}
+
+fn say(message: &str, broker: &BrokerArguments, out: &mut dyn Write) -> Result<(), Undone> {
+    let said = json!({"message": message}).to_string();
+    Ok(report(&said, broker.json, out)?)
+}
+
+fn unable(action: &str, path: &Path) -> impl Fn(io::Error) -> Undone + use<> {
+    let what = format!("cannot {action} {}", path.display());
+    move |error| Undone::Unable(format!("{what}: {error}"))
+}
+
+/// A file, or so much of it that it is refused as too large.
+fn read(path: &Path) -> Result<Vec<u8>, Undone> {
+    let mut content = Vec::new();
+    let file = File::open(path).map(|file| file.take(UNPACKED_BYTES_MAX + 1));
+    let read = file.and_then(|mut file| file.read_to_end(&mut content));
+    read.map(|_| content).map_err(unable("read", path))
+}
+
+fn create(name: &str, out: &mut dyn Write) -> Result<(), Undone> {
+    let files = template(name).map_err(|why| Undone::Refused(format!("`{name}`: {why}")))?;
+    let folder = Path::new(name);
+    fs::create_dir(folder).map_err(unable("create", folder))?;
+    for (path, content) in files {
+        let path = folder.join(path);
+        let made = fs::create_dir_all(path.parent().unwrap_or(folder));
+        let written = made.and_then(|()| fs::write(&path, content));
+        written.map_err(unable("write", &path))?;
+    }
+    Ok(writeln!(
+        out,
+        "Created {name}; its code is in {name}/src/lib.rs"
+    )?)
+}
+
+fn pack(folder: &Path, module: Option<&Path>, out: &mut dyn Write) -> Result<(), Undone> {
+    let [manifest, own_module, readme, schema] = FILES.map(|name| folder.join(name));
+    let manifest = read(&manifest)?;
+    let module = module.map(PathBuf::from).unwrap_or_else(|| {
+        let json: Value = serde_json::from_slice(&manifest).unwrap_or_default();
+        match json["name"].as_str().filter(|_| !own_module.exists()) {
+            Some(name) => folder.join(format!("target/wasm32-unknown-unknown/release/{name}.wasm")),
+            None => own_module,
+        }
+    });
+    let contents = [manifest, read(&module)?, read(&readme)?, read(&schema)?];
+    let (package, archive) =
+        Package::pack(&contents).map_err(|it| Undone::Refused(it.to_string()))?;
+    let name = format!("{}.tar.gz", package.manifest.id());
+    fs::write(&name, archive).map_err(unable("write", Path::new(&name)))?;
+    Ok(writeln!(out, "Packed {name}, SHA-256 {}", package.sha256)?)
+}
+
+fn allow(sha256: &str, config: Option<&Path>, environment: Environment) -> Result<(), Undone> {
+    let data_dir = data_dir(config, environment)?;
+    let allowed = Folder::new(&data_dir).allow(sha256);
+    allowed.map_err(unable("allow the upload in", &data_dir))
+}
+
+fn data_dir(config: Option<&Path>, environment: Environment) -> Result<PathBuf, Undone> {
+    let config = config.or_else(installed);
+    let loaded = broker_config::load(config, environment);
+    let loaded = loaded.map_err(|error| Undone::Unable(error.to_string()))?;
+    Ok(loaded.config.node.data_dir.into())
+}
+
+fn install(
+    path: &Path,
+    arguments: &BrokerArguments,
+    environment: Environment,
+    out: &mut dyn Write,
+) -> Result<(), Undone> {
+    let archive = read(path)?;
+    let refused = |why| Undone::Refused(format!("{}: {why}", path.display()));
+    let package = Package::read(&archive).map_err(refused)?;
+    let broker = Broker::of(arguments, environment.clone())?;
+    // Away from the broker's data directory this fails, and the broker says how to allow the upload.
+    _ = allow(&package.sha256, arguments.config.as_deref(), environment);
+    // No archive contains its own checksum.
+    let (id, boundary) = (package.manifest.id(), &package.sha256);
+    let head = format!(
+        "--{boundary}\r\nContent-Disposition: form-data; name=\"plugin\"; filename=\"{id}.tar.gz\"\r\n\r\n"
+    );
+    let form = [
+        head.as_bytes(),
+        &archive,
+        format!("\r\n--{boundary}--\r\n").as_bytes(),
+    ]
+    .concat();
+    let kind = format!("multipart/form-data; boundary={boundary}");
+    broker.send("POST", &format!("{BASE}/install"), (&kind, &form))?;
+    let plugin = broker.read(&format!("{BASE}/{}", package.manifest.name))?;
+    let status = plugin["status"].as_str().unwrap_or_default();
+    say(&format!("Installed {id} ({status})"), arguments, out)
+}
+
+fn list(
+    arguments: &BrokerArguments,
+    environment: Environment,
+    out: &mut dyn Write,
+) -> Result<(), Undone> {
+    let all = Broker::of(arguments, environment)?.read(BASE)?;
+    let row = |[name, version, status, calls, failures]: [&str; 5]| {
+        format!("{name:<24} {version:<10} {status:<12} {calls:>10} {failures:>8}")
+    };
+    if !arguments.json {
+        writeln!(
+            out,
+            "{}",
+            row(["NAME", "VERSION", "STATUS", "CALLS", "FAILURES"])
+        )?;
+    }
+    for plugin in all.as_array().into_iter().flatten() {
+        let [name, version, status] =
+            ["name", "rel_vsn", "status"].map(|key| plugin[key].as_str().unwrap_or_default());
+        let [calls, failures] = ["calls", "failures"].map(|key| plugin["metrics"][key].to_string());
+        if arguments.json {
+            writeln!(out, "{plugin}")?;
+        } else {
+            writeln!(out, "{}", row([name, version, status, &calls, &failures]))?;
+        }
+    }
+    Ok(())
+}
+
+fn configure(
+    plugin: &OnePlugin,
+    settings: &[String],
+    environment: Environment,
+    out: &mut dyn Write,
+) -> Result<(), Undone> {
+    let broker = Broker::of(&plugin.broker, environment)?;
+    let base = format!("{BASE}/{}", encoded(&plugin.name));
+    let path = format!("{base}/config");
+    let config = broker.read(&path)?;
+    if settings.is_empty() {
+        return Ok(writeln!(out, "{config:#}")?);
+    }
+    let schema = broker.read(&format!("{base}/schema"))?;
+    let mut config = config.as_object().cloned().unwrap_or_default();
+    for setting in settings {
+        let malformed = || Undone::Refused("expected settings as KEY=VALUE".to_owned());
+        let (key, text) = setting.split_once('=').ok_or_else(malformed)?;
+        let is_string = schema["properties"][key]["type"] == "string";
+        let json = serde_json::from_str(text).ok().filter(|_| !is_string);
+        if text.is_empty() {
+            config.remove(key);
+        } else {
+            config.insert(key.to_owned(), json.unwrap_or_else(|| text.into()));
+        }
+    }
+    broker.ask("PUT", &path, &Value::Object(config).to_string())?;
+    say(&format!("Configured {}", plugin.name), &plugin.broker, out)
+}
