@@ -56,6 +56,13 @@ export async function send<T = unknown>(method: string, path: string, body?: unk
   return (text ? JSON.parse(text) : null) as T;
 }
 
+/** Posts a file as the one field of a form. */
+export async function upload(path: string, field: string, file: File) {
+  const body = new FormData();
+  body.set(field, file);
+  await checkedFetch(new Request(BASE + path, { method: "POST", body }));
+}
+
 export function saveFile(name: string, content: Blob) {
   const link = document.createElement("a");
   link.href = URL.createObjectURL(content);

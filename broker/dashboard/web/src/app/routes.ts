@@ -57,6 +57,7 @@ export const routes: Pages = {
   ...section(() => import("../pages/manage"), {
     "/listeners": "Listeners",
     "/gateways": "Gateways",
+    "/plugins": "Plugins",
     "/settings": "Settings",
     "/monitoring": "Monitoring",
     "/backups": "Backups",
@@ -122,6 +123,7 @@ export const menu = () => [
     pages: {
       "/listeners": t("Listeners"),
       "/gateways": t("Gateways"),
+      "/plugins": t("Plugins"),
       "/settings": t("Settings"),
       "/monitoring": t("Monitoring"),
       "/backups": t("Backups"),

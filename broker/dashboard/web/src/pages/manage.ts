@@ -1,5 +1,6 @@
 export { Listeners } from "./manage/Listeners";
 export { Gateways } from "./manage/Gateways";
+export { Plugins } from "./manage/Plugins";
 export { Settings } from "./manage/Settings";
 export { Monitoring } from "./manage/Monitoring";
 export { Backups } from "./manage/Backups";
