@@ -5,6 +5,7 @@ import pytest
 # Prefixes of `file::test`.
 SLOW = (
     "test_package.py",
+    "test_plugin_examples.py",
     "test_schema.py",
 )
 
