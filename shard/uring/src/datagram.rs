@@ -1,5 +1,6 @@
 //! Datagrams as their sender and receiver see them.
 
+pub(crate) mod batch;
 pub(crate) mod buffers;
 pub(crate) mod control;
 pub(crate) mod outgoing;
@@ -51,7 +52,7 @@ impl<'a> Datagrams<'a> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DatagramCounts {
     /// Times that all buffers were full when datagrams came. They wait in the socket's own buffer,
-    /// and the kernel drops what that cannot hold.
+    /// and the kernel drops what that cannot hold. Always 0 with epoll, where all of them wait there.
     pub starved: u64,
     /// Received ones dropped because the kernel cut them or said too little about them.
     pub dropped: u64,

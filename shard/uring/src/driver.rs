@@ -4,6 +4,7 @@ mod accept;
 mod close;
 mod connect;
 mod datagrams;
+mod epoll;
 mod reap;
 mod receive;
 mod send;
@@ -19,11 +20,12 @@ use io_uring::types::Fd;
 use io_uring::{opcode, squeue};
 use socket2::SockRef;
 
+use crate::backend::Backend;
 use crate::pool::Pool;
-use crate::ring::{Completion, Ring, Wait};
+use crate::ring::{Completion, Wait};
 use crate::slots::{Slots, Watch};
 use crate::token::{Operation, Token};
-use crate::{DriverSettings, Event, ProbeError, SocketKey, Waker};
+use crate::{DriverSettings, Event, ProbeError, SendPath, SocketKey, Waker};
 
 pub use close::DetachError;
 pub use receive::ReceiveError;
@@ -32,7 +34,7 @@ pub use wake::PeerId;
 use accept::Listener;
 use datagrams::DatagramSockets;
 
-/// All sockets of one thread, on one ring.
+/// All sockets of one thread, on one ring or epoll instance.
 ///
 /// Calls queue operations; [`Self::submit`] or [`Self::submit_and_wait`] hands them to the kernel and
 /// [`Self::reap`] reports what came of them.
@@ -54,7 +56,7 @@ use datagrams::DatagramSockets;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub struct Driver {
-    ring: Ring,
+    backend: Backend,
     slots: Slots,
     listeners: Vec<Option<Listener>>,
     /// Whether reserved descriptors are so near that listeners accept only a few connections per turn.
@@ -80,12 +82,15 @@ impl Driver {
     ///
     /// # Errors
     ///
-    /// A [`ProbeError`] that says why the kernel refused the ring.
-    pub fn new(settings: DriverSettings) -> Result<Self, ProbeError> {
-        let ring = Ring::new(&settings).map_err(ProbeError::from_setup)?;
-        let waker = wake::waker(&ring).map_err(ProbeError::Refused)?;
+    /// A [`ProbeError`] that says why the kernel refused the backend.
+    pub fn new(mut settings: DriverSettings) -> Result<Self, ProbeError> {
+        let backend = Backend::new(&settings)?;
+        let waker = wake::waker(&backend)?;
+        if backend.is_epoll() && settings.send_path == SendPath::Either {
+            settings.send_path = SendPath::Call;
+        }
         let mut driver = Self {
-            ring,
+            backend,
             slots: Slots::new(),
             listeners: Vec::new(),
             accepts_singly: settings.first_reserved_descriptor <= crate::limits::ACCEPT_HEADROOM,
@@ -100,7 +105,9 @@ impl Driver {
             busy: 0,
             _thread: PhantomData,
         };
-        driver.arm_waker();
+        if !driver.backend.is_epoll() {
+            driver.arm_waker();
+        }
         Ok(driver)
     }
 
@@ -171,9 +178,9 @@ impl Driver {
     ///
     /// # Errors
     ///
-    /// Only if the ring itself is broken.
+    /// Only if the backend itself is broken.
     pub fn submit(&mut self) -> io::Result<()> {
-        self.ring.enter(Wait::No)
+        self.enter(Wait::No)
     }
 
     /// Hands everything queued to the kernel and sleeps until something completes or `time_out`
@@ -182,9 +189,9 @@ impl Driver {
     ///
     /// # Errors
     ///
-    /// Only if the ring itself is broken.
+    /// Only if the backend itself is broken.
     pub fn submit_and_wait(&mut self, time_out: Option<Duration>) -> io::Result<()> {
-        self.ring.enter(match time_out {
+        self.enter(match time_out {
             _ if !self.events.is_empty() || !self.dirty.is_empty() => Wait::No,
             _ if self.datagrams.waiting > 0 => Wait::No,
             None => Wait::Forever,
@@ -192,7 +199,20 @@ impl Driver {
         })
     }
 
+    fn enter(&mut self, wait: Wait) -> io::Result<()> {
+        if let Backend::Ring(ring) = &mut self.backend {
+            return ring.enter(wait);
+        }
+        // As in a ring, a finished send ends the wait: the caller may have more to send.
+        let has_sent = self.send_queued_datagrams();
+        let wait = if has_sent { Wait::No } else { wait };
+        self.backend.poller().wait(wait)
+    }
+
     fn arm_poll(&mut self, key: SocketKey) {
+        if self.backend.is_epoll() {
+            return self.register(key);
+        }
         let Some(slot) = self.slots.open(key) else {
             return;
         };
@@ -211,7 +231,7 @@ impl Driver {
     fn push_plain(&mut self, entry: squeue::Entry, token: Token) {
         // SAFETY: the entry points at nothing. Its descriptor is closed only by an entry behind this one
         // or, when the driver is dropped, after all entries have been submitted.
-        unsafe { self.ring.push(&entry.user_data(token.encode())) };
+        unsafe { self.backend.push(&entry.user_data(token.encode())) };
     }
 }
 

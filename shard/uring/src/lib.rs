@@ -1,4 +1,4 @@
-//! Sockets on an `io_uring` of one's own, for a thread that owns many of them.
+//! Sockets on a private `io_uring` or epoll instance, for a thread that owns many of them.
 //!
 //! A [`Driver`] belongs to one thread. It accepts and connects sockets, reports which are readable,
 //! sends what was put into their [`Outbox`]es with at most one send in flight per socket, and sleeps
@@ -12,7 +12,7 @@
 //! given to the kernel live until their completion; a [`SocketKey`] that has been closed never names
 //! the socket that took its place; this crate is the only one with unsafe code.
 //!
-//! Start with [`probe()`], then [`Driver::new`], then the loop of `examples/echo.rs`.
+//! Start with [`IoBackend::select`], then [`Driver::new`], then the loop of `examples/echo.rs`.
 #![allow(
     unsafe_code,
     reason = "submission entries carry pointers that the kernel follows"
@@ -20,6 +20,7 @@
 #![allow(clippy::disallowed_methods, reason = "drives I/O")]
 
 mod affinity;
+mod backend;
 mod datagram;
 mod driver;
 mod event;
@@ -27,6 +28,7 @@ mod idle;
 mod limits;
 mod listener;
 mod outbox;
+mod poller;
 mod pool;
 mod probe;
 mod ring;
@@ -40,6 +42,7 @@ mod tunnel;
 mod waker;
 
 pub use affinity::{available_cores, stay_at};
+pub use backend::IoBackend;
 pub use datagram::settings::{DatagramSettings, FilterInstruction};
 pub use datagram::{DatagramCounts, DatagramHeader, DatagramKey, Datagrams};
 pub use driver::{DetachError, Driver, PeerId, ReceiveError, peer_address};

@@ -84,3 +84,13 @@ pub(crate) const SINGLE_ACCEPTS: u32 = 8;
 
 /// Descriptors that a server reserves for its store, backends and API. Full: the rest are for connections.
 pub(crate) const DESCRIPTOR_RESERVE_MAX: u64 = 1024;
+
+/// Readiness events that the epoll backend takes per turn. Full: the kernel keeps the rest for the next turn.
+pub(crate) const EPOLL_EVENTS_MAX: usize = 1024;
+
+/// Connections that the epoll backend accepts from one listener per turn; [`SINGLE_ACCEPTS`] near the reserved
+/// descriptors. Full: the rest wait in the backlog for the next turn.
+pub(crate) const EPOLL_ACCEPTS_MAX: u32 = 256;
+
+/// Arrivals that the epoll backend receives with one system call. Full: it makes another.
+pub(crate) const DATAGRAM_BATCH: usize = 16;

@@ -26,6 +26,9 @@ pub enum ProbeError {
         /// The sysctl's value.
         value: u32,
     },
+    /// The epoll backend can't be set up.
+    #[error("the kernel refused an epoll instance: {0}")]
+    Epoll(#[source] io::Error),
     /// A filter forbids the system calls, as container runtimes do by default.
     #[error(
         "io_uring is forbidden by a seccomp filter: allow io_uring_setup, io_uring_enter and \
@@ -79,7 +82,7 @@ pub enum ProbeError {
 }
 
 impl ProbeError {
-    /// Explains a failed `io_uring_setup`.
+    /// Explains a failed `io_uring` system call.
     pub(crate) fn from_setup(error: io::Error) -> Self {
         explain(error, disabled_sysctl())
     }
@@ -105,7 +108,8 @@ fn disabled_sysctl() -> u32 {
         .unwrap_or(0)
 }
 
-/// Checks that the kernel lets this process have the rings it needs, with a ring of two entries.
+/// Checks that the kernel allows all three `io_uring` system calls and has the operations that a
+/// driver needs, with a ring of two entries.
 ///
 /// # Errors
 ///
@@ -125,7 +129,9 @@ pub fn probe() -> Result<(), ProbeError> {
     let mut known = Probe::new();
     ring.submitter()
         .register_probe(&mut known)
-        .map_err(ProbeError::Refused)?;
+        .map_err(ProbeError::from_setup)?;
+    // A filter may forbid `io_uring_enter` alone.
+    ring.submit().map_err(ProbeError::from_setup)?;
     let needed = [
         (opcode::AcceptMulti::CODE, "ACCEPT"),
         (opcode::AsyncCancel::CODE, "ASYNC_CANCEL"),
@@ -226,6 +232,8 @@ fn lock_for_a_moment(bytes: usize) -> Result<(), ProbeError> {
     };
     // SAFETY: the registration ends with `ring`, which is dropped before `buffer`; no operation uses it.
     unsafe { ring.submitter().register_buffers(&[whole]) }.map_err(ProbeError::from_setup)?;
+    // Closing the ring would release the memory only some time later.
+    _ = ring.submitter().unregister_buffers();
     drop(ring);
     drop(buffer);
     Ok(())

@@ -1,5 +1,7 @@
 //! What a driver is made with.
 
+use crate::IoBackend;
+
 /// How queued bytes reach the kernel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SendPath {
@@ -7,9 +9,9 @@ pub enum SendPath {
     Call,
     /// [`Self::Call`] if a flush has few sockets to serve, [`Self::Entry`] if it has many: what is
     /// sent by a call is done when the flush is, so that the thread can go to sleep at once; what
-    /// is sent by entries takes one system call in all.
+    /// is sent by entries takes one system call in all. With epoll, always [`Self::Call`].
     Either,
-    /// A SEND entry in the ring.
+    /// A SEND entry in the ring; with epoll, a send in the next reap.
     Entry,
 }
 
@@ -18,13 +20,15 @@ pub enum SendPath {
 pub enum WakePath {
     /// A write to the other's event descriptor: one system call.
     EventDescriptor,
-    /// An entry in one's own ring, sent with the rest of the turn.
+    /// An entry in one's own ring, sent with the rest of the turn. Only between two rings.
     RingMessage,
 }
 
 /// Sizes and choices of a [`crate::Driver`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DriverSettings {
+    /// The kernel interface, see [`IoBackend::select`].
+    pub backend: IoBackend,
     /// Submission entries, a power of two. Full: queued entries are submitted at once.
     pub submissions: u32,
     /// Completion entries, a power of two. Full: the kernel keeps the rest, at a cost.
@@ -43,6 +47,7 @@ pub struct DriverSettings {
 impl Default for DriverSettings {
     fn default() -> Self {
         Self {
+            backend: IoBackend::IoUring,
             submissions: 1024,
             completions: 8192,
             pooled_bytes_max: 4 << 20,

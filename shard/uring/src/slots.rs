@@ -26,7 +26,6 @@ const _: () = assert!(SOCKETS_MAX < u32::MAX, "the last index is no socket's");
 /// The one operation of a socket, besides its poll, that the kernel may hold memory for.
 #[derive(Default)]
 pub(crate) enum Busy {
-    #[allow(dead_code, reason = "the kernel reads it")]
     Connecting(Box<socket2::SockAddr>),
     #[default]
     Nothing,
@@ -70,6 +69,8 @@ pub(crate) struct Slot {
     pub(crate) watch: Watch,
     /// CLOSE has not completed.
     pub(crate) close_pending: bool,
+    /// The socket is in the epoll set.
+    pub(crate) registered: bool,
 }
 
 impl Slot {

@@ -9,8 +9,8 @@ use nix::sys::eventfd::EventFd;
 #[derive(Clone, Debug)]
 pub struct Waker {
     pub(crate) descriptor: Arc<EventFd>,
-    /// The driver's ring, for wakes from other rings; kept open by this.
-    pub(crate) ring: Arc<OwnedFd>,
+    /// The driver's ring, for wakes from other rings; kept open by this. `None` with epoll.
+    pub(crate) ring: Option<Arc<OwnedFd>>,
 }
 
 impl Waker {

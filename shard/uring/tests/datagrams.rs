@@ -10,12 +10,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
 
+use super::harness::driver_settings;
 use shard_uring::{
-    DatagramHeader, DatagramKey, DatagramSettings, Driver, DriverSettings, FilterInstruction,
+    DatagramHeader, DatagramKey, DatagramSettings, Driver, FilterInstruction, IoBackend,
 };
 
 fn driver() -> Driver {
-    Driver::new(DriverSettings::default()).unwrap()
+    Driver::new(driver_settings()).unwrap()
 }
 
 fn bound(driver: &mut Driver, address: SocketAddr) -> (DatagramKey, SocketAddr) {
@@ -146,7 +147,9 @@ fn more_datagrams_than_buffers_wait_in_the_socket() {
         driver.submit().unwrap();
         driver.reap(&mut Vec::new());
     }
-    assert!(driver.datagram_counts(socket).starved > 0);
+    // Only a ring fills buffers ahead of the caller.
+    let has_starved = driver.datagram_counts(socket).starved > 0;
+    assert_eq!(has_starved, super::BACKEND == IoBackend::IoUring);
     let mut received = Vec::new();
     receive_until(&mut driver, socket, |_, datagrams| {
         received.extend(datagrams.into_iter().map(<[u8]>::to_vec));

@@ -9,13 +9,13 @@
 use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::harness::{LOOPBACK, turn_until};
+use super::harness::{LOOPBACK, driver_settings, turn_until};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use shard_uring::{Driver, DriverSettings, Event, ListenerSettings};
 
 #[test]
 fn a_listener_without_descriptors_rests_until_it_is_armed_again() {
-    let mut driver = Driver::new(DriverSettings::default()).unwrap();
+    let mut driver = Driver::new(driver_settings()).unwrap();
     let (listener, address) = driver.listen(&ListenerSettings::new(LOOPBACK)).unwrap();
     let clients = [
         TcpStream::connect(address).unwrap(),
@@ -48,7 +48,7 @@ fn a_burst_of_connections_takes_only_a_few_reserved_descriptors() {
     for (first_reserved_descriptor, is_reserved) in [(8193, false), (1, true)] {
         let mut driver = Driver::new(DriverSettings {
             first_reserved_descriptor,
-            ..DriverSettings::default()
+            ..driver_settings()
         })
         .unwrap();
         let (_, address) = driver.listen(&ListenerSettings::new(LOOPBACK)).unwrap();

@@ -7,22 +7,24 @@
 )]
 #![allow(clippy::disallowed_methods, reason = "needs a thread of its own")]
 
-use shard_uring::{Driver, DriverSettings, ProbeError, probe};
+use std::time::Duration;
 
-/// Makes `io_uring_setup` fail with `errno` in this thread from now on.
-fn forbid(errno: i32) {
+use shard_uring::{Driver, DriverSettings, Event, IoBackend, ProbeError, probe};
+
+/// Makes a system call fail with `errno` in this thread from now on.
+fn forbid(call: libc::c_long, errno: i32) {
     let statement = |code: u32, jump_true, k| libc::sock_filter {
         code: u16::try_from(code).unwrap(),
         jt: jump_true,
         jf: 0,
         k,
     };
-    let setup = u32::try_from(libc::SYS_io_uring_setup).unwrap();
+    let call = u32::try_from(call).unwrap();
     let deny = libc::SECCOMP_RET_ERRNO | errno.cast_unsigned();
     let mut filter = [
         // The number of the system call is the first word of `seccomp_data`.
         statement(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0, 0),
-        statement(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, 1, setup),
+        statement(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, 1, call),
         statement(libc::BPF_RET | libc::BPF_K, 0, libc::SECCOMP_RET_ALLOW),
         statement(libc::BPF_RET | libc::BPF_K, 0, deny),
     ];
@@ -46,7 +48,7 @@ fn forbid(errno: i32) {
 
 fn errors_with(errno: i32) -> [ProbeError; 2] {
     let thread = std::thread::spawn(move || {
-        forbid(errno);
+        forbid(libc::SYS_io_uring_setup, errno);
         let driver = Driver::new(DriverSettings::default()).err().unwrap();
         [probe().unwrap_err(), driver]
     });
@@ -71,4 +73,71 @@ fn a_kernel_without_it_is_named() {
 #[test]
 fn this_machine_will_do() {
     probe().unwrap();
+}
+
+#[test]
+fn epoll_is_selected_if_any_call_is_refused() {
+    let selected = IoBackend::select(None, 0).unwrap();
+    assert!(matches!(selected, (IoBackend::IoUring, None)));
+    for call in [
+        libc::SYS_io_uring_setup,
+        libc::SYS_io_uring_enter,
+        libc::SYS_io_uring_register,
+    ] {
+        let thread = std::thread::spawn(move || {
+            forbid(call, libc::EPERM);
+            [None, Some(IoBackend::Epoll), Some(IoBackend::IoUring)]
+                .map(|wanted| IoBackend::select(wanted, 0))
+        });
+        let selected = thread.join().unwrap();
+        let is_right = matches!(
+            selected,
+            [
+                Ok((IoBackend::Epoll, Some(ProbeError::Forbidden))),
+                Ok((IoBackend::Epoll, None)),
+                Err(ProbeError::Forbidden)
+            ]
+        );
+        assert!(is_right, "{call}: {selected:?}");
+    }
+}
+
+#[test]
+fn epoll_waits_without_the_call_for_precise_time_outs() {
+    let thread = std::thread::spawn(|| {
+        forbid(libc::SYS_epoll_pwait2, libc::EPERM);
+        let mut driver = Driver::new(DriverSettings {
+            backend: IoBackend::Epoll,
+            ..DriverSettings::default()
+        })
+        .unwrap();
+        let mut events = Vec::new();
+        let moment = Duration::from_micros(10);
+        driver.submit_and_wait(Some(moment)).unwrap();
+        driver.waker().wake();
+        driver.submit_and_wait(Some(Duration::MAX)).unwrap();
+        driver.reap(&mut events);
+        events
+    });
+    assert!(matches!(thread.join().unwrap()[..], [Event::Woken]));
+}
+
+#[test]
+fn a_socket_that_epoll_cannot_watch_ends() {
+    let thread = std::thread::spawn(|| {
+        let mut driver = Driver::new(DriverSettings {
+            backend: IoBackend::Epoll,
+            ..DriverSettings::default()
+        })
+        .unwrap();
+        forbid(libc::SYS_epoll_ctl, libc::ENOSPC);
+        let (_peer, socket) = std::os::unix::net::UnixStream::pair().unwrap();
+        let key = driver.attach(socket.into(), 7).unwrap();
+        let mut events = Vec::new();
+        driver.reap(&mut events);
+        assert!(matches!(events[..], [Event::Readable { ended: true, .. }]));
+        driver.receive(key, &mut [0; 8])
+    });
+    let received = thread.join().unwrap();
+    assert_eq!(received, Err(shard_uring::ReceiveError::Finished));
 }

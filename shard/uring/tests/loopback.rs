@@ -12,13 +12,13 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::harness::{EchoServer, LOOPBACK, receive_all, turn_until};
+use super::harness::{EchoServer, LOOPBACK, driver_settings, receive_all, turn_until};
 use shard_uring::{
     DetachError, Driver, DriverSettings, Event, ListenerSettings, SendPath, SharedBytes, SocketKey,
 };
 
 fn driver() -> Driver {
-    Driver::new(DriverSettings::default()).unwrap()
+    Driver::new(driver_settings()).unwrap()
 }
 
 /// Two ends of one connection, the second attached to `driver` with the tag 7.
@@ -73,14 +73,14 @@ fn echo_thousand(settings: DriverSettings) {
 
 #[test]
 fn a_thousand_connections_get_their_own_echo() {
-    echo_thousand(DriverSettings::default());
+    echo_thousand(driver_settings());
 }
 
 #[test]
 fn a_thousand_connections_get_their_own_echo_by_system_calls() {
     echo_thousand(DriverSettings {
         send_path: SendPath::Call,
-        ..DriverSettings::default()
+        ..driver_settings()
     });
 }
 
@@ -89,7 +89,7 @@ fn a_ring_that_is_far_too_small_is_slow_and_loses_nothing() {
     echo_thousand(DriverSettings {
         submissions: 4,
         completions: 8,
-        ..DriverSettings::default()
+        ..driver_settings()
     });
 }
 
@@ -107,7 +107,7 @@ fn read_to_end(address: SocketAddr) -> Vec<u8> {
 fn short_writes(send_path: SendPath) {
     let mut driver = Driver::new(DriverSettings {
         send_path,
-        ..DriverSettings::default()
+        ..driver_settings()
     })
     .unwrap();
     let settings = ListenerSettings {
@@ -426,4 +426,27 @@ fn a_reset_breaks_the_connection_where_a_close_ends_it() {
     };
     assert_eq!(end(Driver::close), Ok(0));
     assert_eq!(end(Driver::reset), Err(ErrorKind::ConnectionReset));
+}
+
+#[test]
+fn arrivals_survive_many_submissions_and_exceed_one_batch() {
+    let mut driver = driver();
+    let peers: Vec<_> = (0..1500)
+        .map(|tag| {
+            let (mut peer, socket) = std::os::unix::net::UnixStream::pair().unwrap();
+            driver.attach(socket.into(), tag).unwrap();
+            peer.write_all(b"x").unwrap();
+            driver.submit().unwrap();
+            peer
+        })
+        .collect();
+    let mut seen = std::collections::BTreeSet::new();
+    turn_until(&mut driver, |_, events| {
+        for event in events.drain(..) {
+            if let Event::Readable { tag, .. } = event {
+                seen.insert(tag);
+            }
+        }
+        seen.len() == peers.len()
+    });
 }

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use crate::harness::{LOOPBACK, turn_until};
+use super::harness::{LOOPBACK, driver_settings, turn_until};
 use shard_uring::{Driver, DriverSettings, Event, ListenerSettings, WakePath};
 
 fn woken(events: &[Event]) -> bool {
@@ -21,7 +21,7 @@ fn woken(events: &[Event]) -> bool {
 
 #[test]
 fn another_thread_wakes_a_sleeping_driver_again_and_again() {
-    let mut driver = Driver::new(DriverSettings::default()).unwrap();
+    let mut driver = Driver::new(driver_settings()).unwrap();
     let waker = driver.waker();
     let (go, next) = mpsc::channel::<()>();
     let thread = std::thread::spawn(move || {
@@ -42,7 +42,7 @@ fn another_thread_wakes_a_sleeping_driver_again_and_again() {
 fn drivers_wake_each_other(wake_path: WakePath) {
     let settings = DriverSettings {
         wake_path,
-        ..DriverSettings::default()
+        ..driver_settings()
     };
     let (to_second, from_first) = mpsc::channel();
     let (to_first, from_second) = mpsc::channel();
@@ -90,7 +90,7 @@ fn drivers_share_a_port_and_lose_no_connection() {
         for mine in &accepted {
             let (accepted, listening) = (&accepted, &listening);
             scope.spawn(move || {
-                let mut driver = Driver::new(DriverSettings::default()).unwrap();
+                let mut driver = Driver::new(driver_settings()).unwrap();
                 driver.listen(&ListenerSettings::new(address)).unwrap();
                 driver.submit().unwrap();
                 listening.wait();
@@ -119,7 +119,7 @@ fn drivers_share_a_port_and_lose_no_connection() {
 
 #[test]
 fn a_closed_listener_accepts_nothing_more() {
-    let mut driver = Driver::new(DriverSettings::default()).unwrap();
+    let mut driver = Driver::new(driver_settings()).unwrap();
     let (listener, address) = driver.listen(&ListenerSettings::new(LOOPBACK)).unwrap();
     driver.submit().unwrap();
     driver.close_listener(listener);

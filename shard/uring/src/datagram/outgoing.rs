@@ -51,6 +51,11 @@ impl Outgoing {
         self.message.msg_iovlen = 1;
         self.message.msg_control = self.control.as_mut_ptr().cast();
         self.message.msg_controllen = self.control.len();
+        self.message()
+    }
+
+    /// The message as [`Self::address`] left it.
+    pub(crate) const fn message(&self) -> *const libc::msghdr {
         &raw const self.message
     }
 }

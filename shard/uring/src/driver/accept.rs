@@ -15,9 +15,9 @@ use crate::token::{Operation, Token};
 use crate::{Event, ListenerKey, ListenerSettings};
 
 pub(super) struct Listener {
-    descriptor: OwnedFd,
-    /// Accept operations in flight.
-    armed: u32,
+    pub(super) descriptor: OwnedFd,
+    /// Accept operations in flight; with epoll, 1 while it is registered.
+    pub(super) armed: u32,
 }
 
 impl Driver {
@@ -54,7 +54,11 @@ impl Driver {
     }
 
     fn arm_listener(&mut self, index: usize) {
-        let Some(Some(listener)) = self.listeners.get_mut(index) else {
+        let index = u32::try_from(index).expect("listeners are numbered by u32");
+        if self.backend.is_epoll() {
+            return self.register_listener(index);
+        }
+        let Some(Some(listener)) = self.listeners.get_mut(index as usize) else {
             return;
         };
         let wanted = if self.accepts_singly {
@@ -64,7 +68,6 @@ impl Driver {
         };
         let armed = core::mem::replace(&mut listener.armed, wanted);
         let descriptor = Fd(listener.descriptor.as_raw_fd());
-        let index = u32::try_from(index).expect("listeners are numbered by u32");
         for _ in armed..wanted {
             let entry = if self.accepts_singly {
                 let accept = opcode::Accept::new(descriptor, null_mut(), null_mut());
@@ -124,6 +127,9 @@ impl Driver {
         else {
             return;
         };
+        if self.backend.is_epoll() {
+            return self.backend.poller().delete(closed.descriptor);
+        }
         self.cancel_accepts(listener.0);
         // The accept operation holds the socket open until its cancellation, so submit that first.
         _ = self.submit();

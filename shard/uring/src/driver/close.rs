@@ -50,6 +50,12 @@ impl Driver {
             self.pool.give(outbox);
         }
         let SocketKey { index, generation } = socket;
+        if self.backend.is_epoll() {
+            // This also removes it from the epoll set.
+            drop(descriptor);
+            self.fail_operation(socket, libc::ECANCELED);
+            return self.close_completed(index, generation);
+        }
         let descriptor = Fd(descriptor.into_raw_fd());
         // What is under way would keep the connection alive behind the closed descriptor. It is named by
         // its token: to find it by the descriptor, the kernel looks at the polls of all sockets.
@@ -110,6 +116,13 @@ impl Driver {
             self.pool.give(outbox);
         }
         let SocketKey { index, generation } = socket;
+        if self.backend.is_epoll() {
+            if slot.registered {
+                self.backend.poller().delete(&descriptor);
+            }
+            self.slots.remove(index);
+            return Ok(descriptor);
+        }
         if watch != Watch::No {
             let poll = Token::new(Operation::Poll, index, generation);
             let remove = opcode::PollRemove::new(poll.encode()).build();
@@ -169,7 +182,7 @@ impl Driver {
             } else {
                 Wait::UpTo(Duration::from_millis(10))
             };
-            _ = self.ring.enter(wait);
+            _ = self.enter(wait);
             // Sockets accepted too late close here, too.
             self.reap(&mut events);
             events.clear();
@@ -182,6 +195,11 @@ impl Driver {
 
 impl Drop for Driver {
     fn drop(&mut self) {
+        if self.backend.is_epoll() {
+            // The kernel holds no memory of this driver.
+            self.send_queued_datagrams();
+            return;
+        }
         self.quiesce();
         if self.busy == 0 {
             return;

@@ -50,10 +50,14 @@ impl Driver {
             slot.busy = Busy::Connecting(address);
             self.busy += 1;
         }
+        if self.backend.is_epoll() {
+            self.connect_nonblocking(key);
+            return Ok(key);
+        }
         let token = Token::new(Operation::Connect, key.index, key.generation);
         // SAFETY: the address is boxed in the slot, which keeps it until the completion of this entry
         // takes it out; a dropped driver waits for that or leaks it.
-        unsafe { self.ring.push(&entry.user_data(token.encode())) };
+        unsafe { self.backend.push(&entry.user_data(token.encode())) };
         Ok(key)
     }
 

@@ -1,13 +1,18 @@
 //! Datagrams: received into buffers that all sockets share, sent by entries.
 
+mod epoll;
+
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 
 use io_uring::opcode;
 use io_uring::types::{Fd, RecvMsgOut};
+use nix::sys::epoll::EpollFlags;
 
 use super::Driver;
+use crate::backend::Backend;
+use crate::datagram::batch::Batch;
 use crate::datagram::buffers::Buffers;
 use crate::datagram::control::{self, ADDRESS_BYTES, CONTROL_BYTES};
 use crate::datagram::outgoing::Outgoing;
@@ -22,6 +27,8 @@ pub(super) struct DatagramSockets {
     sockets: Vec<DatagramSocket>,
     /// Made for the first socket.
     buffers: Option<Buffers>,
+    /// What epoll has instead; made for the first arrival.
+    batch: Option<Batch>,
     #[allow(clippy::vec_box, reason = "the kernel has their addresses")]
     sends: Vec<Box<Outgoing>>,
     /// Indices of `sends` that are not under way.
@@ -30,6 +37,7 @@ pub(super) struct DatagramSockets {
     pub(super) waiting: usize,
 }
 
+#[allow(clippy::struct_excessive_bools, reason = "they vary independently")]
 struct DatagramSocket {
     descriptor: Option<OwnedFd>,
     /// Says how much room addresses and control messages get; the kernel reads it while armed.
@@ -40,6 +48,12 @@ struct DatagramSocket {
     /// The kernel, or the device behind it, does not cut datagrams.
     cuts_nothing: bool,
     counts: DatagramCounts,
+    /// With epoll: datagrams were reported, and the socket has not been drained since.
+    readable: bool,
+    /// With epoll: indices of its queued sends, in order.
+    unsent: VecDeque<u32>,
+    /// With epoll: those wait for room in the send buffer.
+    blocked: bool,
 }
 
 impl Driver {
@@ -53,17 +67,24 @@ impl Driver {
     ///
     /// At the 2^32nd socket.
     pub fn attach_datagrams(&mut self, socket: OwnedFd) -> io::Result<DatagramKey> {
-        if self.datagrams.buffers.is_none() {
-            let buffers = Buffers::new();
-            self.ring.register_buffers(&buffers)?;
-            self.datagrams.buffers = Some(buffers);
+        let index =
+            u32::try_from(self.datagrams.sockets.len()).expect("sockets are numbered by u32");
+        match &self.backend {
+            Backend::Epoll(poller) => {
+                let token = Token::new(Operation::ReceiveDatagrams, index, 0);
+                poller.add(&socket, EpollFlags::EPOLLIN, token)?;
+            }
+            Backend::Ring(ring) if self.datagrams.buffers.is_none() => {
+                let buffers = Buffers::new();
+                ring.register_buffers(&buffers)?;
+                self.datagrams.buffers = Some(buffers);
+            }
+            Backend::Ring(_) => {}
         }
         // SAFETY: integers and null pointers, for which zero is a value.
         let mut layout: Box<libc::msghdr> = Box::new(unsafe { core::mem::zeroed() });
         layout.msg_namelen = u32::try_from(ADDRESS_BYTES).expect("addresses are short");
         layout.msg_controllen = CONTROL_BYTES;
-        let index =
-            u32::try_from(self.datagrams.sockets.len()).expect("sockets are numbered by u32");
         self.datagrams.sockets.push(DatagramSocket {
             descriptor: Some(socket),
             layout,
@@ -71,8 +92,13 @@ impl Driver {
             received: VecDeque::new(),
             cuts_nothing: false,
             counts: DatagramCounts::default(),
+            readable: false,
+            unsent: VecDeque::new(),
+            blocked: false,
         });
-        self.arm_datagrams();
+        if !self.backend.is_epoll() {
+            self.arm_datagrams();
+        }
         Ok(DatagramKey(index))
     }
 
@@ -86,6 +112,9 @@ impl Driver {
         arrivals: usize,
         mut take: impl FnMut(Datagrams<'_>),
     ) -> usize {
+        if self.backend.is_epoll() {
+            return self.receive_datagrams(socket, arrivals, take);
+        }
         let DatagramSockets {
             sockets,
             buffers,
@@ -136,8 +165,8 @@ impl Driver {
             free.push(index);
             sends.push(Box::new(Outgoing::new()));
         }
-        let (Some(sender), Some(index)) = (sockets.get(socket.0 as usize), free.last().copied())
-        else {
+        let sender = sockets.get_mut(socket.0 as usize);
+        let (Some(sender), Some(index)) = (sender, free.last().copied()) else {
             return false;
         };
         let Some(descriptor) = &sender.descriptor else {
@@ -156,12 +185,16 @@ impl Driver {
         free.pop();
         outgoing.socket = socket.0;
         let message = outgoing.address(&header);
+        self.busy += 1;
+        if self.backend.is_epoll() {
+            sender.unsent.push_back(index);
+            return true;
+        }
         let entry = opcode::SendMsg::new(Fd(descriptor.as_raw_fd()), message).build();
         let token = Token::new(Operation::SendDatagrams, index, 0);
-        self.busy += 1;
         // SAFETY: the message and all that it points at stand in a box that is neither freed nor used
         // again until the completion of this entry; a dropped driver waits for that or leaks it.
-        unsafe { self.ring.push(&entry.user_data(token.encode())) };
+        unsafe { self.backend.push(&entry.user_data(token.encode())) };
         true
     }
 
@@ -174,6 +207,9 @@ impl Driver {
 
     /// Stops receiving and sending on the socket. What has arrived is dropped.
     pub fn close_datagrams(&mut self, socket: DatagramKey) {
+        if self.backend.is_epoll() {
+            return self.unregister_datagrams(socket);
+        }
         self.take_datagrams(socket, usize::MAX, |_| {});
         let Some(closed) = self.datagrams.sockets.get_mut(socket.0 as usize) else {
             return;
@@ -203,7 +239,7 @@ impl Driver {
             let token = Token::new(Operation::ReceiveDatagrams, index, 0);
             // SAFETY: the layout is boxed in the socket's entry, which stays until the driver is dropped;
             // that waits for the last completion or leaks it, with the buffers that the kernel writes.
-            unsafe { self.ring.push(&entry.build().user_data(token.encode())) };
+            unsafe { self.backend.push(&entry.build().user_data(token.encode())) };
         }
     }
 

@@ -2,18 +2,23 @@
 
 use super::Driver;
 use crate::Event;
+use crate::backend::Backend;
 use crate::ring::Completion;
 use crate::token::{Operation, Token};
 
 impl Driver {
     /// Appends what has happened to `events`, in the order in which it happened for each socket.
     pub fn reap(&mut self, events: &mut Vec<Event>) {
-        let mut completions = core::mem::take(&mut self.completions);
-        self.ring.reap(&mut completions);
-        for completion in completions.drain(..) {
-            self.complete(&completion);
+        if let Backend::Ring(ring) = &mut self.backend {
+            let mut completions = core::mem::take(&mut self.completions);
+            ring.reap(&mut completions);
+            for completion in completions.drain(..) {
+                self.complete(&completion);
+            }
+            self.completions = completions;
+        } else {
+            self.reap_readiness();
         }
-        self.completions = completions;
         events.append(&mut self.events);
     }
 

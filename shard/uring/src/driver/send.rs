@@ -115,6 +115,9 @@ impl Driver {
 
     /// Queues the send of what is left in the outbox of a socket that is being sent.
     fn push_send(&mut self, key: SocketKey) {
+        if self.backend.is_epoll() {
+            return self.register(key);
+        }
         let Some(slot) = self.slots.open(key) else {
             return;
         };
@@ -126,7 +129,7 @@ impl Driver {
         // SAFETY: the entry points into the boxed outbox (its buffer, its shared bytes, its list of
         // pieces), which the slot keeps unchanged until the completion of this entry; a dropped driver
         // waits for that or leaks it.
-        unsafe { self.ring.push(&entry.user_data(token.encode())) };
+        unsafe { self.backend.push(&entry.user_data(token.encode())) };
     }
 
     pub(super) fn send_completed(&mut self, index: u32, generation: u32, result: i32) {
@@ -209,7 +212,7 @@ fn entry(descriptor: Fd, outbox: &mut Outbox) -> squeue::Entry {
 }
 
 /// Sends what the socket takes at once.
-fn call(descriptor: BorrowedFd<'_>, outbox: &mut Outbox) -> Result<usize, i32> {
+pub(super) fn call(descriptor: BorrowedFd<'_>, outbox: &mut Outbox) -> Result<usize, i32> {
     let flags = libc::MSG_NOSIGNAL | libc::MSG_DONTWAIT;
     let descriptor = descriptor.as_raw_fd();
     let result = match outbox.remaining() {

@@ -6,22 +6,39 @@ use std::sync::Arc;
 
 use io_uring::opcode;
 use io_uring::types::Fd;
+use nix::sys::epoll::EpollFlags;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
 use super::Driver;
-use crate::ring::Ring;
+use crate::backend::Backend;
 use crate::token::{Operation, Token};
-use crate::{Event, WakePath, Waker};
+use crate::{Event, ProbeError, WakePath, Waker};
 
 /// Names a driver that this one may wake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct PeerId(u32);
 
-pub(super) fn waker(ring: &Ring) -> io::Result<Waker> {
-    let flags = EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK;
-    let descriptor = Arc::new(EventFd::from_value_and_flags(0, flags)?);
-    let ring = Arc::new(ring.as_fd().try_clone_to_owned()?);
-    Ok(Waker { descriptor, ring })
+/// Makes the waker of a driver. With epoll it is registered; a ring still has to arm it.
+pub(super) fn waker(backend: &Backend) -> Result<Waker, ProbeError> {
+    let make = || -> io::Result<Waker> {
+        let flags = EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK;
+        let descriptor = Arc::new(EventFd::from_value_and_flags(0, flags)?);
+        let ring = match backend {
+            Backend::Epoll(poller) => {
+                // Each write is an edge, so nobody has to read the descriptor.
+                let flags = EpollFlags::EPOLLIN | EpollFlags::EPOLLET;
+                let token = Token::new(Operation::WokenByDescriptor, 0, 0);
+                poller.add(descriptor.as_fd(), flags, token)?;
+                None
+            }
+            Backend::Ring(ring) => Some(Arc::new(ring.as_fd().try_clone_to_owned()?)),
+        };
+        Ok(Waker { descriptor, ring })
+    };
+    make().map_err(match backend {
+        Backend::Epoll(_) => ProbeError::Epoll,
+        Backend::Ring(_) => ProbeError::Refused,
+    })
 }
 
 impl Driver {
@@ -47,13 +64,13 @@ impl Driver {
         let Some(waker) = self.peers.get(peer.0 as usize) else {
             return;
         };
-        match self.settings.wake_path {
-            WakePath::EventDescriptor => waker.wake(),
-            WakePath::RingMessage => {
+        match (self.settings.wake_path, &waker.ring) {
+            (WakePath::RingMessage, Some(ring)) if !self.backend.is_epoll() => {
                 let woken = Token::new(Operation::WokenByRing, 0, 0).encode();
-                let entry = opcode::MsgRingData::new(Fd(waker.ring.as_raw_fd()), 0, woken, None);
+                let entry = opcode::MsgRingData::new(Fd(ring.as_raw_fd()), 0, woken, None);
                 self.push_plain(entry.build(), Token::new(Operation::WakePeer, peer.0, 0));
             }
+            (WakePath::EventDescriptor | WakePath::RingMessage, _) => waker.wake(),
         }
     }
 

@@ -20,6 +20,14 @@ use shard_uring::{
 
 pub const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
+/// The default settings, with the backend that is being tested.
+pub fn driver_settings() -> DriverSettings {
+    DriverSettings {
+        backend: super::BACKEND,
+        ..DriverSettings::default()
+    }
+}
+
 /// Turns `driver` until `step` says that it is done.
 ///
 /// # Panics
