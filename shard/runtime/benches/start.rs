@@ -237,6 +237,8 @@ fn start(folder: &Path) -> Shards {
         engine: Arc::default(),
         listeners: vec![ListenerSettings::new(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).into()],
         transports: vec![TransportSettings::default()],
+        is_pinned: true,
+        io: None,
         driver: DriverSettings::default(),
         grace: Duration::from_secs(10),
         store: Some(StoreSettings {

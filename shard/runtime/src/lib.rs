@@ -4,7 +4,7 @@
 //! is the turn: reap completions, feed connections, drain the rings, run due timers, flush every
 //! socket that has something to send with one send, and wait in the shard's own `io_uring` if nothing
 //! is left. There is no protocol knowledge here: bytes go to the engine, and what it wants done is done
-//! in order.
+//! in order. With the epoll backend the same turn runs without glommio, which needs `io_uring`.
 //!
 //! Invariants: an idle connection has no task, timer, future or buffer; all work of a turn is bounded
 //! (`limits.rs`); the clock is read when a turn begins and before a sleep, and by nobody else, that on the wall once a
@@ -55,7 +55,7 @@ pub use listeners::{BoundListener, ChangeError, ListenerPlan, Listeners};
 pub use listening::{ListenAddress, SocketSettings};
 pub use mailbox::{Bell, Mailbox};
 pub use quic::{QuicListenerSettings, ResetSecret};
-pub use shard_uring::{available_cores, stay_at};
+pub use shard_uring::{IoBackend, available_cores, stay_at};
 pub use shards::{Shards, ShardsSettings};
 pub use start_error::StartError;
 pub use stop::{EndError, StopSignal};

@@ -127,7 +127,7 @@ pub(crate) const GLOMMIO_RING_DEPTH: usize = 128;
 pub(crate) const GLOMMIO_PREEMPT: Duration = Duration::from_hours(24 * 365 * 50);
 
 /// Locked memory that a shard's rings take: the smallest limit under which 1, 2, 4 and 8 shards were
-/// seen to start. Full: the start is refused.
+/// seen to start. Full: the shards use epoll, or the start is refused.
 pub(crate) const LOCKED_BYTES_PER_SHARD: u64 = 512 * 1024;
 
 /// Gateways that have counters of their own. Full: a further protocol needs a higher value.

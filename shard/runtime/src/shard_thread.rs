@@ -1,12 +1,13 @@
 //! The thread of one shard, and the only place that names glommio.
 
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, Once, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 use shard_engine::Engine;
-use shard_uring::{Driver, DriverSettings, Waker, take_short_slices};
+use shard_uring::{Driver, DriverSettings, IoBackend, Waker, stay_at, take_short_slices};
+use tracing::warn;
 use wire_message::ShardId;
 
 use crate::clock::Clock;
@@ -45,7 +46,8 @@ pub(crate) struct Surroundings {
 /// What a thread makes its shard from.
 pub(crate) struct Seedling {
     pub(crate) id: ShardId,
-    pub(crate) core: usize,
+    /// The processor to pin the thread to.
+    pub(crate) core: Option<usize>,
     /// Where it may run beside that.
     pub(crate) free_core: Option<usize>,
     pub(crate) engine: Engine,
@@ -94,12 +96,22 @@ fn run(
     let Ok(surroundings) = surroundings.recv() else {
         return;
     };
-    executor.run(grow(seedling, driver, quic, surroundings).run());
+    let turns = grow(seedling, driver, quic, surroundings).run();
+    match executor {
+        Some(executor) => executor.run(turns),
+        None => futures_lite::future::block_on(turns),
+    }
 }
 
-/// What can fail on the shard's own thread.
-fn make(seedling: &mut Seedling) -> Result<(LocalExecutor, Driver, QuicListeners), StartError> {
-    let executor = executor(seedling.core)?;
+/// What can fail on the shard's own thread. Glommio needs `io_uring`, so epoll has no executor.
+fn make(
+    seedling: &mut Seedling,
+) -> Result<(Option<LocalExecutor>, Driver, QuicListeners), StartError> {
+    seedling.core = seedling.core.filter(|core| pin(*core));
+    let executor = match seedling.driver.backend {
+        IoBackend::Epoll => None,
+        IoBackend::IoUring => Some(executor(seedling.core)?),
+    };
     let mut driver = Driver::new(seedling.driver)?;
     let mut quic = QuicListeners::default();
     for (address, mut listener) in seedling.share.quic.drain(..) {
@@ -110,14 +122,26 @@ fn make(seedling: &mut Seedling) -> Result<(LocalExecutor, Driver, QuicListeners
     Ok((executor, driver, quic))
 }
 
+/// Pins the calling thread, and returns whether that worked. Glommio would panic if it does not.
+fn pin(core: usize) -> bool {
+    static WARNING: Once = Once::new();
+    let pinned = stay_at(&[core]);
+    if let Err(error) = &pinned {
+        WARNING.call_once(|| {
+            warn!(code = "shards_not_pinned", %error, "Could not set the CPU affinity of the shards; allow sched_setaffinity to pin them");
+        });
+    }
+    pinned.is_ok()
+}
+
 /// An executor that never sleeps by itself. If its timer for preemption fires before a task got its
 /// turn, as happens when others take the processor, glommio 0.9 takes the thread for idle and sleeps in
 /// its own ring, where nothing wakes it. So that timer is put off for good, and there must be no other
 /// timer of glommio in this thread.
-fn executor(core: usize) -> Result<LocalExecutor, StartError> {
+fn executor(core: Option<usize>) -> Result<LocalExecutor, StartError> {
     // The builder takes for granted that this works.
     glommio::CpuSet::online().map_err(|error| StartError::Processors(error.to_string()))?;
-    LocalExecutorBuilder::new(Placement::Fixed(core))
+    LocalExecutorBuilder::new(core.map_or(Placement::Unbound, Placement::Fixed))
         .io_memory(GLOMMIO_IO_BYTES)
         .ring_depth(GLOMMIO_RING_DEPTH)
         .preempt_timer(GLOMMIO_PREEMPT)
@@ -183,7 +207,9 @@ fn grow(
         handshakes,
         cluster,
         grace,
-        whereabouts: free_core.and_then(|free| Whereabouts::new(core, free, now)),
+        whereabouts: core
+            .zip(free_core)
+            .and_then(|(home, free)| Whereabouts::new(home, free, now)),
         state: State::new(now),
     }
 }
@@ -202,7 +228,7 @@ mod tests {
     #[test]
     fn an_executor_never_wants_to_preempt_however_late_a_turn_is() {
         let core = crate::available_cores()[0];
-        let executor = executor(core).expect("there is io_uring");
+        let executor = executor(Some(core)).expect("there is io_uring");
         executor.run(async {
             for _ in 0..2 {
                 let start = Instant::now();

@@ -9,11 +9,10 @@ use std::time::Duration;
 
 use shard_engine::{Engine, Place, Settings};
 use shard_topics::Epochs;
-use shard_uring::{
-    DriverSettings, OpenFiles, ProbeError, Waker, probe, raise_memory_lock, raise_open_files,
-};
+use shard_uring::{DriverSettings, IoBackend, OpenFiles, ProbeError, Waker, raise_open_files};
 use store_model::StoreState;
 use store_rocks::{Store, Wake};
+use tracing::warn;
 use wire_message::{Seed, ShardId};
 
 use crate::clock::Clock;
@@ -45,6 +44,10 @@ pub struct ShardsSettings {
     pub cores: Vec<usize>,
     /// Cores without a shard. The first shards, one for each, may run there while they have little to do.
     pub free_cores: Vec<usize>,
+    /// Whether the threads are pinned to those cores. Otherwise the kernel places them.
+    pub is_pinned: bool,
+    /// The I/O backend, which overrides that of `driver`; none: `io_uring`, or epoll with a warning.
+    pub io: Option<IoBackend>,
     /// The engines' settings.
     pub engine: Arc<Settings>,
     /// Where the engines' listeners listen, in the same order.
@@ -71,6 +74,7 @@ pub struct Shards {
     listeners: Option<Listeners>,
     addresses: Vec<SocketAddr>,
     open_files: OpenFiles,
+    io: IoBackend,
     /// None of the engines stores anything if it is empty.
     store: SharedStore,
     cluster: Option<ClusterPorts>,
@@ -93,13 +97,8 @@ impl Shards {
         if count == 0 || count > wire_message::SHARDS_MAX {
             return Err(StartError::ShardCount(count));
         }
-        probe()?;
         let open_files = raise_open_files()?.with_reserve();
-        let driver = DriverSettings {
-            first_reserved_descriptor: u32::try_from(open_files.connections).unwrap_or(u32::MAX),
-            ..settings.driver
-        };
-        raise_memory_lock(LOCKED_BYTES_PER_SHARD * count as u64)?;
+        let driver = driver_settings(settings, open_files)?;
         // A port that is taken is found before a large store is read; but nobody comes in before.
         for listener in &settings.listeners {
             listener.check()?;
@@ -124,7 +123,7 @@ impl Shards {
             let (tell, told) = mpsc::channel();
             let seedling = Seedling {
                 id,
-                core: *core,
+                core: settings.is_pinned.then_some(*core),
                 free_core: settings.free_cores.get(id.index()).copied(),
                 engine,
                 share,
@@ -156,6 +155,7 @@ impl Shards {
             listeners: Some(Listeners::new(outlets, started, clock)),
             addresses,
             open_files,
+            io: driver.backend,
             store: Arc::new(RwLock::new(store)),
             cluster,
         })
@@ -172,6 +172,12 @@ impl Shards {
     #[must_use]
     pub const fn open_files(&self) -> OpenFiles {
         self.open_files
+    }
+
+    /// The I/O backend in use.
+    #[must_use]
+    pub const fn io(&self) -> IoBackend {
+        self.io
     }
 
     /// What ends the shards; may go to any thread.
@@ -229,6 +235,23 @@ impl Shards {
             (None, state) => Err(EndError::NotStored(state)),
         }
     }
+}
+
+/// The drivers' settings, with a backend that works here.
+fn driver_settings(
+    settings: &ShardsSettings,
+    open_files: OpenFiles,
+) -> Result<DriverSettings, ProbeError> {
+    let locked_bytes = LOCKED_BYTES_PER_SHARD * settings.cores.len() as u64;
+    let (backend, fallback) = IoBackend::select(settings.io, locked_bytes)?;
+    if let Some(reason) = fallback {
+        warn!(code = "io_uring_unavailable", %reason, "Using epoll because io_uring is unavailable; set `node.io = epoll` to accept that");
+    }
+    Ok(DriverSettings {
+        backend,
+        first_reserved_descriptor: u32::try_from(open_files.connections).unwrap_or(u32::MAX),
+        ..settings.driver
+    })
 }
 
 fn ids(count: usize) -> impl Iterator<Item = ShardId> {

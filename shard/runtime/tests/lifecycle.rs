@@ -9,7 +9,7 @@
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use crate::harness::{Running, settings, stored};
+use super::harness::{Running, settings, stored};
 use shard_runtime::{ShardsSettings, StartError};
 use shard_uring::ListenerSettings;
 

@@ -11,7 +11,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 
-use crate::harness::{Client, LOOPBACK, Running, settings};
+use super::harness::{Client, LOOPBACK, Running, settings};
 use shard_runtime::{
     AccessRule, AccessRules, ChangeError, ListenAddress, ListenerPlan, SocketSettings,
     TransportSettings, UnixSocketSettings,

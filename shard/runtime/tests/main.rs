@@ -1,4 +1,12 @@
 //! The integration tests of this crate, linked into one program.
+#![expect(
+    clippy::duplicate_mod,
+    reason = "the same tests run with both I/O backends"
+)]
+
+use shard_runtime::IoBackend;
+
+const BACKEND: IoBackend = IoBackend::IoUring;
 
 #[path = "harness/lib.rs"]
 mod harness;
@@ -11,6 +19,22 @@ mod sleep_flag;
 mod storm;
 mod traffic;
 mod web_socket;
+
+#[path = "."]
+mod epoll {
+    const BACKEND: super::IoBackend = super::IoBackend::Epoll;
+
+    #[path = "harness/lib.rs"]
+    mod harness;
+
+    mod lifecycle;
+    mod listeners;
+    mod persistence;
+    mod quic;
+    mod storm;
+    mod traffic;
+    mod web_socket;
+}
 
 /// What `src/sleep_flag.rs` finds at `crate::atomic`.
 mod atomic {

@@ -10,7 +10,7 @@ use std::fs;
 use std::io::Read;
 use std::sync::atomic::AtomicBool;
 
-use crate::harness::{Client, Running, publish_at_1, stored};
+use super::harness::{Client, Running, publish_at_1, stored};
 use shard_runtime::{Shards, StartError};
 use store_model::StoreState;
 

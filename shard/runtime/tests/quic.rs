@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use crate::harness::{LOOPBACK, Running, publish, publish_at_1, settings};
+use super::harness::{LOOPBACK, Running, publish, publish_at_1, settings};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use shard_quic::{

@@ -12,7 +12,7 @@
 use std::net::{Shutdown, SocketAddr};
 use std::time::{Duration, Instant};
 
-use crate::harness::{Client, Running, publish, settings};
+use super::harness::{Client, Running, publish, settings};
 
 const THREADS: usize = 8;
 const ROUNDS: usize = 150;

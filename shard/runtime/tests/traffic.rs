@@ -14,7 +14,7 @@ use std::sync::atomic::AtomicBool;
 use shard_runtime::{Shards, TransportSettings};
 use shard_uring::ListenerSettings;
 
-use crate::harness::{Client, Running, publish, settings};
+use super::harness::{Client, Running, publish, settings};
 
 fn exchange(running: &Running, clients: usize) {
     let mut all: Vec<Client> = (0..clients).map(|_| running.client()).collect();

@@ -9,7 +9,7 @@
 use std::io::{self, ErrorKind, Read, Write};
 use std::time::Duration;
 
-use crate::harness::{Client, Running, publish, settings};
+use super::harness::{Client, Running, publish, settings};
 use shard_runtime::WebSocketTransport;
 use wire_framing::{Compressor, WebSocket, WebSocketSettings};
 

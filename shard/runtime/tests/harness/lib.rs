@@ -30,6 +30,8 @@ pub(crate) fn settings(count: usize) -> ShardsSettings {
     ShardsSettings {
         cores: cores.iter().copied().cycle().take(count).collect(),
         free_cores: Vec::new(),
+        is_pinned: true,
+        io: Some(super::BACKEND),
         engine: Arc::new(Settings::default()),
         listeners: vec![ListenerSettings::new(LOOPBACK).into()],
         transports: vec![TransportSettings::default()],
@@ -65,6 +67,7 @@ pub(crate) struct Running {
 impl Running {
     pub(crate) fn start(settings: &ShardsSettings) -> Result<Self, StartError> {
         let mut shards = Shards::start(settings, &AtomicBool::new(false))?;
+        assert_eq!(shards.io(), super::BACKEND);
         let listeners = shards.take_listeners().unwrap();
         let (address, stop) = (shards.addresses()[0], shards.stop_signal());
         Ok(Self {
