@@ -77,11 +77,13 @@ fn execution(asked: Asked<'_>) -> Execution {
         threads,
         processes,
         ref cpus,
+        io,
     } = *asked.generator;
     Execution {
         threads,
         processes,
         cpus: cpus.clone(),
+        io,
         interval: asked.output.interval,
         broker_pids: asked.broker.broker_pid.clone(),
     }

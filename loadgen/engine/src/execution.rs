@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use loadgen_report::{Interval, Tally};
 
+use crate::Io;
+
 /// How a run is carried out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Execution {
@@ -13,6 +15,8 @@ pub struct Execution {
     pub processes: u16,
     /// Processors that threads are bound to, in turn; empty if they may run anywhere.
     pub cpus: Vec<usize>,
+    /// The I/O backend.
+    pub io: Io,
     /// Length of the intervals that a stage is reported in.
     pub interval: Duration,
     /// Processes of the broker, to be watched through `/proc`.
@@ -26,6 +30,7 @@ impl Default for Execution {
             threads: 1,
             processes: 1,
             cpus: Vec::new(),
+            io: Io::Auto,
             interval: Duration::from_secs(1),
             broker_pids: Vec::new(),
         }

@@ -51,6 +51,7 @@ pub fn carry_out(
         first: 0,
         workers: execution.threads * execution.processes,
         cpus: execution.cpus.clone(),
+        io: execution.io,
     };
     let watch = Watch::new(&execution.broker_pids)
         .map_err(|(pid, error)| RunError::Watch { pid, error })?;

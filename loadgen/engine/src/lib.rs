@@ -5,7 +5,7 @@
 //! glommio executor whose root task is a loop around an `io_uring` of its own (`shard/uring`) and a
 //! [`Crew`](loadgen_work::Crew); with more than one process, the workers live in children that run
 //! [`serve_parent`] and speak JSON over pipes. Which client does what is the crew's business, what
-//! counts as wrong too; here is no MQTT.
+//! counts as wrong too; here is no MQTT. With the epoll backend the same loop runs without glommio.
 //!
 //! Invariants: a worker never blocks but in its ring; samples of all workers are taken at the same
 //! times, which are the borders of intervals and stages; a worker that fails ends the run; children
@@ -17,6 +17,7 @@
 mod capacity;
 mod clock;
 mod execution;
+mod io;
 mod leader;
 mod limits;
 mod machine;
@@ -36,6 +37,7 @@ mod worker_process;
 mod worker_thread;
 
 pub use execution::{Execution, Glance};
+pub use io::Io;
 pub use leader::carry_out;
 pub use machine::describe_machine;
 pub use relay::{BadLink, LinkSettings, Relay};

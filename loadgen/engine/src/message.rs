@@ -77,4 +77,5 @@ pub(crate) struct Setup {
     pub(crate) workers: u16,
     /// Processors that workers are bound to, in turn; empty if they may run anywhere.
     pub(crate) cpus: Vec<usize>,
+    pub(crate) io: crate::Io,
 }

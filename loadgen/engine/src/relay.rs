@@ -13,7 +13,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
 
-use shard_uring::{DatagramHeader, DatagramKey, DatagramSettings, Driver, DriverSettings, Waker};
+use shard_uring::{
+    DatagramHeader, DatagramKey, DatagramSettings, Driver, DriverSettings, IoBackend, Waker,
+};
 use wire_message::Instant;
 
 use crate::clock;
@@ -124,7 +126,12 @@ impl Relaying {
         link: LinkSettings,
         shared: Arc<Shared>,
     ) -> Result<(Self, SocketAddr), String> {
-        let driver = Driver::new(DriverSettings::default());
+        let driver = IoBackend::select(None, 0).and_then(|(backend, _)| {
+            Driver::new(DriverSettings {
+                backend,
+                ..DriverSettings::default()
+            })
+        });
         let mut driver = driver.map_err(|error| error.to_string())?;
         let (front, address) = open(&mut driver, listen).map_err(|error| error.to_string())?;
         let relaying = Self {

@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 use loadgen_plan::{Audience, Worker as Place};
 use loadgen_work::Crew;
-use shard_uring::{Driver, DriverSettings};
+use shard_uring::{Driver, DriverSettings, IoBackend, stay_at};
 
 use crate::clock;
 use crate::limits::{GLOMMIO_IO_BYTES, GLOMMIO_PREEMPT, GLOMMIO_RING_DEPTH};
@@ -27,6 +27,7 @@ pub(crate) struct Seed {
     pub(crate) audience: Arc<Audience>,
     /// The worker's number among those of all processes.
     pub(crate) index: u16,
+    pub(crate) backend: IoBackend,
     pub(crate) notices: Sender<(u16, Notice)>,
 }
 
@@ -44,9 +45,12 @@ pub(crate) fn spawn(
 
 fn run(seed: Seed, hello: Sender<Hello>, peers: &Receiver<Vec<Address>>) {
     let index = seed.index;
-    let made = executor(&seed.setup, index).and_then(|executor| {
-        let driver = Driver::new(DriverSettings::default())
-            .map_err(|error| RunError::Machine(error.to_string()))?;
+    let made = executor(&seed).and_then(|executor| {
+        let settings = DriverSettings {
+            backend: seed.backend,
+            ..DriverSettings::default()
+        };
+        let driver = Driver::new(settings).map_err(|error| RunError::Machine(error.to_string()))?;
         let plan = &seed.setup.plan;
         let transport = Transport::new(plan, seed.setup.run)?;
         let datagrams = if plan.target.transport.quic {
@@ -72,7 +76,10 @@ fn run(seed: Seed, hello: Sender<Hello>, peers: &Receiver<Vec<Address>>) {
     };
     let state = State::new(seed.setup.plan.clients(), peers.len(), transport, datagrams);
     let worker = hire(seed, driver, mailbox, peers, state);
-    executor.run(worker.run());
+    match executor {
+        Some(executor) => executor.run(worker.run()),
+        None => futures_lite::future::block_on(worker.run()),
+    }
 }
 
 fn hire(seed: Seed, driver: Driver, mailbox: Mailbox, peers: Vec<Address>, state: State) -> Worker {
@@ -101,21 +108,28 @@ fn hire(seed: Seed, driver: Driver, mailbox: Mailbox, peers: Vec<Address>, state
     }
 }
 
-/// An executor that never sleeps by itself. If its timer for preemption fires before a task got its
+/// Pins the thread, and makes its executor. Glommio needs `io_uring`, so epoll has none.
+///
+/// The executor never sleeps by itself. If its timer for preemption fires before a task got its
 /// turn, glommio 0.9 takes the thread for idle and sleeps in its own ring, where nothing wakes it. So that
 /// timer is put off for good, and there must be no other timer of glommio in this thread.
-fn executor(setup: &Setup, index: u16) -> Result<LocalExecutor, RunError> {
+fn executor(seed: &Seed) -> Result<Option<LocalExecutor>, RunError> {
     let worker = |error: String| RunError::Worker(error);
+    let cpu = seed.setup.cpus.iter().cycle().nth(seed.index.into());
+    if let Some(&cpu) = cpu {
+        stay_at(&[cpu]).map_err(|error| worker(format!("pin a thread to CPU {cpu}: {error}")))?;
+    }
+    if seed.backend == IoBackend::Epoll {
+        return Ok(None);
+    }
     // The builder takes for granted that this works.
     glommio::CpuSet::online().map_err(|error| worker(error.to_string()))?;
-    let placement = match setup.cpus.len() {
-        0 => Placement::Unbound,
-        cpus => Placement::Fixed(setup.cpus[usize::from(index) % cpus]),
-    };
+    let placement = cpu.copied().map_or(Placement::Unbound, Placement::Fixed);
     LocalExecutorBuilder::new(placement)
         .io_memory(GLOMMIO_IO_BYTES)
         .ring_depth(GLOMMIO_RING_DEPTH)
         .preempt_timer(GLOMMIO_PREEMPT)
         .make()
+        .map(Some)
         .map_err(|error| worker(error.to_string()))
 }

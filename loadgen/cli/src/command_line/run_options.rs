@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::PossibleValue;
+use loadgen_engine::Io;
 use loadgen_plan::{Size, SourceRange, parse_duration};
 
 use super::{LinkOptions, TransportOptions};
@@ -197,6 +198,13 @@ pub(crate) struct GeneratorOptions {
     /// Processors that threads are bound to, in turn, e.g. 2,3; anywhere without it
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub(crate) cpus: Vec<usize>,
+    #[arg(
+        long,
+        value_name = "BACKEND",
+        default_value = "auto",
+        help = "I/O backend: io_uring, epoll, or auto for epoll where io_uring is unavailable"
+    )]
+    pub(crate) io: Io,
 }
 
 /// Where the results go.

@@ -37,6 +37,15 @@ fn measured(report: &Value) -> &Value {
 
 #[test]
 fn messages_pass_through_every_transport() {
+    through_every_transport("io_uring");
+}
+
+#[test]
+fn messages_pass_through_every_transport_with_epoll() {
+    through_every_transport("epoll");
+}
+
+fn through_every_transport(io: &str) {
     let (tls, trust) = secure(false);
     let (both, trust_both) = secure(true);
     let web_socket = Server::through(ServerTransport {
@@ -54,7 +63,7 @@ fn messages_pass_through_every_transport() {
             "WebSocket at /mqtt over TLS",
         ),
     ] {
-        let words = format!("p2p --pairs 5 -r 500 -q 1 -s 16..20000 {SHORT} {words}");
+        let words = format!("p2p --pairs 5 -r 500 -q 1 -s 16..20000 --io {io} {SHORT} {words}");
         let report = loadgen(&words, server.address()).report(0);
         assert_eq!(report["run"]["transport"], transport);
         let checks = &report["checks"];

@@ -6,7 +6,6 @@ use std::thread::JoinHandle;
 
 use loadgen_plan::Audience;
 
-use crate::limits::LOCKED_BYTES_PER_WORKER;
 use crate::mailbox::{Address, Mail};
 use crate::message::{Command, Notice, Setup};
 use crate::run_error::RunError;
@@ -26,9 +25,7 @@ impl Threads {
         notices: &Sender<(u16, Notice)>,
     ) -> Result<Self, RunError> {
         let machine = |error: shard_uring::ProbeError| RunError::Machine(error.to_string());
-        shard_uring::probe().map_err(machine)?;
-        let locked = LOCKED_BYTES_PER_WORKER * u64::from(setup.threads);
-        shard_uring::raise_memory_lock(locked).map_err(machine)?;
+        let backend = setup.io.select(setup.threads).map_err(machine)?;
         shard_uring::raise_open_files().map_err(machine)?;
         let (hello, hellos) = channel();
         let mut handles = Vec::new();
@@ -39,6 +36,7 @@ impl Threads {
                 setup: setup.clone(),
                 audience: Arc::clone(audience),
                 index,
+                backend,
                 notices: notices.clone(),
             };
             handles.push(worker_thread::spawn(seed, hello.clone(), peers)?);
