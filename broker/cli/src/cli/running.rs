@@ -38,8 +38,14 @@ pub struct EvacuationArguments {
     /// Tell clients that the node will not be back
     #[arg(long)]
     pub for_good: bool,
+    /// Return only when the sessions have left, as a `preStop` hook or an upgrade script needs
+    #[arg(long)]
+    pub until_done: bool,
+    /// Seconds after which `--until-done` fails; the sessions go on leaving
+    #[arg(long, default_value_t = 3600, requires = "until_done")]
+    pub timeout: u32,
     /// Have the node keep the clients that it has, and take others again
-    #[arg(long, conflicts_with_all = ["rate", "wait", "to", "for_good"])]
+    #[arg(long, conflicts_with_all = ["rate", "wait", "to", "for_good", "until_done"])]
     pub stop: bool,
     /// Which broker.
     #[command(flatten)]

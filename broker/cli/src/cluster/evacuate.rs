@@ -1,9 +1,16 @@
 //! `skein cluster evacuate` and `skein cluster rebalance`.
 
+use std::time::{Duration, Instant};
+
 use serde_json::json;
 
 use crate::EvacuationArguments;
 use crate::broker::{Broker, Undone, encoded};
+
+const STATUS: &str = "/api/v5/load_rebalance/status";
+
+/// Time between two requests for the progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Has the node that is asked give its clients away, all of them or those above its share; or keep them.
 pub(super) fn evacuate(
@@ -26,9 +33,38 @@ pub(super) fn evacuate(
         "redirect_to": arguments.to,
         "permanent": arguments.for_good,
     });
-    broker.ask("POST", &format!("{path}/start"), &wanted.to_string())?;
+    // A hook may run twice, or on a node that an operator is already draining.
+    let is_under_way =
+        arguments.until_done && is_whole && broker.read(STATUS)?["process"] == "evacuation";
+    if !is_under_way {
+        broker.ask("POST", &format!("{path}/start"), &wanted.to_string())?;
+    }
+    if arguments.until_done {
+        wait_until_done(&broker, is_whole, arguments.timeout)?;
+        return Ok(format!("{name} has moved its sessions\n"));
+    }
     Ok(format!(
         "{name} is not ready from now on, and tells clients to go in {} seconds; `skein cluster status` shows how many are left\n",
         arguments.wait
     ))
+}
+
+#[allow(clippy::disallowed_methods, reason = "a command waits for the broker")]
+fn wait_until_done(broker: &Broker, is_whole: bool, timeout_s: u32) -> Result<(), Undone> {
+    let deadline = Instant::now() + Duration::from_secs(timeout_s.into());
+    loop {
+        let status = broker.read(STATUS)?;
+        // An evacuation stays in the state `done`; a rebalance ends by itself.
+        match status["state"].as_str() {
+            Some("done") => return Ok(()),
+            None if !is_whole => return Ok(()),
+            None => return Err(Undone::Refused("the evacuation was cancelled".to_owned())),
+            Some(_) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
+            Some(_) => {
+                return Err(Undone::Refused(format!(
+                    "not done after {timeout_s} seconds; `skein cluster status` shows the progress"
+                )));
+            }
+        }
+    }
 }
