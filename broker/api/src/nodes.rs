@@ -33,6 +33,8 @@ enum NodeStatus {
 #[derive(Serialize, ToSchema)]
 struct NodeFigures {
     version: &'static str,
+    /// The I/O backend in use: `io_uring` or `epoll`
+    io: &'static str,
     /// Milliseconds since the start
     uptime: u64,
     /// Sessions, with and without a client
@@ -67,6 +69,7 @@ impl From<&Snapshot> for Node {
             status: NodeStatus::Running,
             more: Some(NodeFigures {
                 version: snapshot.node.version,
+                io: snapshot.node.io.name(),
                 uptime: u64::try_from(snapshot.uptime().as_millis()).unwrap_or(u64::MAX),
                 connections: gauges.sessions,
                 live_connections: gauges.live_connections,

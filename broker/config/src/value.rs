@@ -36,7 +36,7 @@ pub use choice::{
     SharedStrategy, Silence, SlowTime, SourceType, StatsdForm, SubscribeWait, TicketKeys,
     TlsVersion, TokenPlace, UserIdType, Verdict, Verify, WhenStopped,
 };
-pub use choice::{CoapQos, NotifyType, UpdateCondition, ValidateAddress};
+pub use choice::{CoapQos, NodeIo, NotifyType, UpdateCondition, ValidateAddress};
 pub use cpu_list::CpuList;
 pub use file_mode::FileMode;
 pub use filter::Filter;

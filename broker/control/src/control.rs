@@ -338,8 +338,7 @@ impl Control {
 
     /// Whether every shard has answered within a second.
     pub async fn shards_answer(&self) -> bool {
-        let reports = self.shared.hub.reports().await;
-        reports.shards.len() == self.shared.shards && reports.shards.iter().all(Option::is_some)
+        self.shared.shards_answer().await
     }
 
     /// Says whether the broker takes clients.

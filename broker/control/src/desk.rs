@@ -59,6 +59,10 @@ impl Desk {
         self.0.takes_clients()
     }
 
+    pub(crate) async fn shards_answer(&self) -> bool {
+        self.0.shards_answer().await
+    }
+
     pub(crate) fn has_store_failed(&self) -> bool {
         self.0.has_store_failed()
     }

@@ -3,6 +3,7 @@
 //! | request | answer |
 //! | --- | --- |
 //! | `GET /status` | the state as text, `?format=json` as JSON; 503 while the broker is not ready or gives its clients away, and after the store has failed. To those without a key nothing else |
+//! | `GET /health/live`, `GET /health/ready` | probes, outside the guard: see `health.rs` |
 //! | `GET /metrics` | all figures as Prometheus text, or in its binary form for who accepts that |
 //! | `GET /cluster` | the nodes of the cluster as text, `?format=json` as JSON; 404 if the broker is alone |
 //! | `GET /log/level` | the log level in force |
@@ -28,7 +29,7 @@ use tokio::net::TcpListener;
 use crate::checkpoints::CheckpointError;
 use crate::desk::{Desk, Guard, Insider};
 use crate::endpoint_tls::TlsListener;
-use crate::{connections, metrics, status};
+use crate::{connections, health, metrics, status};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
@@ -42,8 +43,8 @@ pub(crate) fn router(desk: Desk, guard: Guard) -> Router {
         .route("/config/reload", put(reload_config))
         .route("/store/checkpoints", put(copy_store))
         .with_state(desk.clone());
-    // What there is not is no secret: it is told to everybody, by the empty router.
-    guard(desk, guarded).merge(Router::new())
+    // What there is not is no secret: it is told to everybody, by the unguarded router.
+    guard(desk.clone(), guarded).merge(health::routes(desk))
 }
 
 /// Serves until the runtime ends.

@@ -26,6 +26,7 @@ mod denials;
 mod desk;
 mod endpoint_tls;
 mod gate;
+mod health;
 mod http;
 mod hub;
 mod judges;

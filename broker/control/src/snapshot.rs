@@ -6,7 +6,9 @@ use std::time::SystemTime;
 
 use broker_backends::BackendFigures;
 use shard_engine::{Counters, Delays, Gauges};
-use shard_runtime::{BoundListener, GatewayFigures, QuicFigures, StoreFigures, TurnTimes, Turns};
+use shard_runtime::{
+    BoundListener, GatewayFigures, IoBackend, QuicFigures, StoreFigures, TurnTimes, Turns,
+};
 
 use crate::VisitFigures;
 
@@ -27,6 +29,8 @@ pub struct Node {
     pub listeners: Vec<BoundListener>,
     /// Open files that the process may have, which bounds connections.
     pub open_files_max: u64,
+    /// The I/O backend of the shards.
+    pub io: IoBackend,
 }
 
 /// What one shard reports.

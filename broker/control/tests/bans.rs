@@ -27,6 +27,7 @@ fn settings(desk: &Arc<Mutex<Option<Desk>>>) -> ControlSettings {
             version: "0",
             kernel: String::new(),
             kernel_tls: false,
+            io: shard_runtime::IoBackend::IoUring,
             started: SystemTime::now(),
             listeners: Vec::new(),
             open_files_max: 1024,

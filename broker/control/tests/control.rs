@@ -31,6 +31,7 @@ fn node() -> Node {
         version: "0.1.0",
         kernel: "6.1 \"test\"".to_owned(),
         kernel_tls: false,
+        io: shard_runtime::IoBackend::IoUring,
         started: SystemTime::now(),
         listeners: vec![BoundListener {
             name: "tcp:default".into(),
@@ -172,6 +173,7 @@ async fn status_is_503_until_ready_and_names_ports() {
         "status       running",
         "connections  4",
         "shards       2 of 2 answer",
+        "io           io_uring",
         "listener     tcp:default on 127.0.0.1:4711",
     ] {
         assert!(
@@ -206,6 +208,20 @@ async fn anybody_learns_whether_the_broker_is_ready_and_nothing_else() {
         let expected = serde_json::json!({ "ready": is_ready });
         assert_eq!((json.0, found), (code, expected));
     }
+}
+
+#[tokio::test]
+async fn probes_tell_liveness_from_readiness() {
+    let control = Control::start(settings(), shards(&[]).0).await.unwrap();
+    for (is_ready, code) in [(false, 503), (true, 200)] {
+        control.set_ready(is_ready);
+        assert_eq!(request(&control, "GET", "/health/live", "").await.0, 200);
+        assert_eq!(request(&control, "GET", "/health/ready", "").await.0, code);
+    }
+    let stuck = Control::start(settings(), shards(&[0]).0).await.unwrap();
+    // The shard answers only once.
+    stuck.shards_answer().await;
+    assert_eq!(request(&stuck, "GET", "/health/live", "").await.0, 503);
 }
 
 #[tokio::test]

@@ -62,6 +62,7 @@ fn snapshot() -> Snapshot {
             version: "0.1.0",
             kernel: "6.1".to_owned(),
             kernel_tls: false,
+            io: shard_runtime::IoBackend::IoUring,
             started,
             listeners: Vec::new(),
             open_files_max: 20_000,

@@ -16,6 +16,17 @@ pub(crate) struct Assignment {
     /// Those without a shard that shards may use while they have little to do. None if the operator names processors: then
     /// shards stay where they were put.
     pub(crate) free: Vec<usize>,
+    /// Whether shards are pinned to their processors.
+    pub(crate) is_pinned: bool,
+}
+
+/// [`assign`] for this process, within its cgroup's CPU quota. To be called on a thread that is not pinned.
+pub(crate) fn assign_here(node: &NodeConfig) -> anyhow::Result<Assignment> {
+    let available = shard_runtime::available_cores();
+    // The standard library reads the quotas of cgroup v1 and v2, ancestors included, and rounds down.
+    let usable = std::thread::available_parallelism().map_or(usize::MAX, usize::from);
+    let quota = (usable < available.len()).then_some(usable);
+    Ok(assign(node, &available)?.within(quota, node))
 }
 
 /// Gives each shard its processor.
@@ -53,10 +64,24 @@ pub(crate) fn assign(node: &NodeConfig, available: &[usize]) -> anyhow::Result<A
     Ok(Assignment {
         free: free.collect(),
         shards,
+        is_pinned: true,
     })
 }
 
 impl Assignment {
+    /// Counts a CPU quota as that many processors, unless the operator names them. The process shares the machine then,
+    /// and pinned shards of several containers would all choose the same processors.
+    fn within(mut self, quota: Option<usize>, node: &NodeConfig) -> Self {
+        if let (Some(quota), Auto::Auto) = (quota, &node.cpus) {
+            if node.shards == Auto::Auto {
+                self.shards.truncate(quota - reserved(quota));
+            }
+            self.free.clear();
+            self.is_pinned = false;
+        }
+        self
+    }
+
     /// Where the control side runs, so that it leaves shards alone: at the free processors, or anywhere (none are named) if
     /// there are fewer than threads that check passwords.
     pub(crate) fn beside_shards(&self, checking: u8) -> Vec<usize> {
@@ -115,6 +140,23 @@ mod tests {
         let places = [1, 2].map(|checking| assigned.beside_shards(checking));
         assert_eq!(places, [vec![0], vec![]]);
         assert_eq!((assigned.shards, assigned.free), (vec![2, 5], vec![0]));
+    }
+
+    #[test]
+    fn a_cpu_quota_counts_as_processors_unless_they_are_named() {
+        let available: Vec<_> = (0..64).collect();
+        for (shards, cpus, quota, expected) in [
+            ("auto", "auto", None, (60, 4, true)),
+            ("auto", "auto", Some(1), (1, 0, false)),
+            ("auto", "auto", Some(4), (3, 0, false)),
+            ("8", "auto", Some(4), (8, 0, false)),
+            ("auto", "1-6", Some(4), (6, 0, true)),
+        ] {
+            let node = node(shards, cpus);
+            let found = assign(&node, &available).unwrap().within(quota, &node);
+            let found = (found.shards.len(), found.free.len(), found.is_pinned);
+            assert_eq!(found, expected, "{shards} {cpus} {quota:?}");
+        }
     }
 
     #[test]

@@ -12,7 +12,7 @@ use std::time::SystemTime;
 use anyhow::{Context as _, anyhow, bail};
 use broker_api::ApiSettings;
 use broker_cli::{Outcome, RunArguments};
-use broker_config::value::{List, LogFormat, Network};
+use broker_config::value::{List, LogFormat, Network, NodeIo};
 use broker_config::{AlarmsConfig, Config, Loaded};
 use broker_control::{
     AlarmLimits, Checkpoints, Control, ControlSettings, GateSettings, Judges, LogLevels, Mailboxes,
@@ -21,6 +21,7 @@ use broker_control::{
 use broker_integration::Integration;
 use ipnet::IpNet;
 use shard_runtime::{ClusterPorts, Listeners, Shards, ShardsSettings, SharedTls, StartError};
+use shard_uring::{IoBackend, ProbeError};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -52,7 +53,7 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
     };
     let loaded = load()?;
     let config = &loaded.config;
-    let mut cores = cores::assign(&config.node, &shard_runtime::available_cores())?;
+    let mut cores = cores::assign_here(&config.node)?;
     data_dir::prepare(&config.node.data_dir)?;
     // The last records are sent when this function ends.
     let (tap, _last_records) = telemetry::log_tap(config)?.unzip();
@@ -63,7 +64,7 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
         .then(load)
         .transpose()?;
     if let Some(restored) = &restored {
-        cores = cores::assign(&restored.config.node, &shard_runtime::available_cores())?;
+        cores = cores::assign_here(&restored.config.node)?;
     }
     let loaded = restored.as_ref().unwrap_or(&loaded);
     // The first thread keeps all processors of the process: whoever asks for them looks there.
@@ -98,7 +99,7 @@ fn turn_on(
 ) -> anyhow::Result<()> {
     cores::keep_to(&cores.beside_shards(loaded.config.authentication_settings.threads));
     let node = node(&loaded.config);
-    startup_log::starting(&node, file, &cores.shards);
+    startup_log::starting(&node, file, &cores);
     data_dir::look(&loaded.config.node.data_dir);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -252,6 +253,7 @@ async fn control(
 ) -> anyhow::Result<Control> {
     let scheme = if tls.is_some() { "https" } else { "http" };
     node.open_files_max = shards.open_files().limit;
+    node.io = shards.io();
     startup_log::limits(shards.open_files(), config);
     let mailboxes = Mailboxes::connect(shards.take_mailboxes(), shards.bell())
         .context("listen to the shards")?;
@@ -353,6 +355,7 @@ fn node(config: &Config) -> Node {
         started: SystemTime::now(),
         listeners: Vec::new(),
         open_files_max: 0,
+        io: IoBackend::IoUring,
     }
 }
 
@@ -360,6 +363,11 @@ fn node(config: &Config) -> Node {
 fn start_error(error: StartError, config: &Config) -> anyhow::Error {
     if let StartError::Store(reason) = error {
         return anyhow!("`node.data_dir`: {reason}");
+    }
+    if config.node.io == NodeIo::IoUring
+        && matches!(&error, StartError::Probe(it) if !matches!(it, ProbeError::OpenFiles { .. }))
+    {
+        return anyhow!("{error}; or set `node.io = auto` to fall back to epoll");
     }
     let StartError::Listen { address, source } = &error else {
         return error.into();

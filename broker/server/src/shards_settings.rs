@@ -5,11 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use broker_config::Config;
-use broker_config::value::Auto;
+use broker_config::value::{Auto, NodeIo};
 use nix::sys::statvfs::statvfs;
 use shard_engine::{Access, RuleSet};
 use shard_runtime::{ShardsSettings, StoreSettings, TransportSettings};
-use shard_uring::DriverSettings;
+use shard_uring::{DriverSettings, IoBackend};
 
 use crate::cores::Assignment;
 use crate::listeners::socket;
@@ -48,6 +48,12 @@ pub(crate) fn shards_settings(
         cluster: None,
         cores: cores.shards,
         free_cores: cores.free,
+        is_pinned: cores.is_pinned,
+        io: match config.node.io {
+            NodeIo::Auto => None,
+            NodeIo::IoUring => Some(IoBackend::IoUring),
+            NodeIo::Epoll => Some(IoBackend::Epoll),
+        },
     })
 }
 

@@ -10,9 +10,10 @@ use shard_uring::OpenFiles;
 use tracing::{info, warn};
 
 use crate::access::anonymous;
+use crate::cores::Assignment;
 
 /// Who starts, on what.
-pub(crate) fn starting(node: &Node, file: Option<&Path>, cores: &[usize]) {
+pub(crate) fn starting(node: &Node, file: Option<&Path>, cores: &Assignment) {
     let file = file.map_or_else(
         || "none, defaults hold".to_owned(),
         |path| path.display().to_string(),
@@ -25,7 +26,8 @@ pub(crate) fn starting(node: &Node, file: Option<&Path>, cores: &[usize]) {
         config = file,
         "Skein starts"
     );
-    info!(code = "shards_starting", shards = cores.len(), cores = ?cores, "Shards start, one thread each");
+    let pinned_to: &[usize] = if cores.is_pinned { &cores.shards } else { &[] };
+    info!(code = "shards_starting", shards = cores.shards.len(), cores = ?pinned_to, "Shards start, one thread each");
 }
 
 /// What the machine allows.

@@ -59,6 +59,7 @@ pub(crate) async fn start(shards: Shards, silent: &'static [u8]) -> Broker {
             version: "0.1.0",
             kernel: String::new(),
             kernel_tls: false,
+            io: shard_runtime::IoBackend::IoUring,
             started: SystemTime::now(),
             listeners: vec![listener()],
             open_files_max: 1024,

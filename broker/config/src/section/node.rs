@@ -1,7 +1,7 @@
 //! `node`: this process.
 
 use crate::field::section;
-use crate::value::{Auto, ByteCount, CpuList, Limit, NodeRole};
+use crate::value::{Auto, ByteCount, CpuList, Limit, NodeIo, NodeRole};
 
 section! {
     /// This process.
@@ -25,6 +25,9 @@ section! {
         /// use, so that the first stay free for interrupts unless there are as many shards as
         /// processors. With `auto`, a shard with little to do may run where its packets arrive.
         cpus: Auto<CpuList> = "auto",
+        /// [I/O backend](containers.md#io-backends) of the shards. `auto`: `io_uring`, or `epoll` with a warning if `io_uring` is
+        /// forbidden or locked memory is short.
+        io: NodeIo = "auto",
         /// Memory budget of the process. From 80 % on it refuses new sessions, subscriptions, retained and delayed messages, and
         /// disconnects the clients that hold most; from 90 % on it refuses all connections and publishes. `auto`: three quarters
         /// of the machine's memory, or of the cgroup's limit.

@@ -54,7 +54,7 @@ mod node;
 
 pub use backend::{HttpMethod, LdapMethod, RedisType};
 pub use gateway::{CoapQos, NotifyType, UpdateCondition, ValidateAddress};
-pub use node::NodeRole;
+pub use node::{NodeIo, NodeRole};
 
 choice! {
     /// Which clients need not say who they are.

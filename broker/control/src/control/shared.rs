@@ -74,6 +74,12 @@ impl Shared {
         (0..=u8::MAX).take(self.shards).map(ShardId)
     }
 
+    /// Whether every shard answers within a second. Concurrent callers share one request.
+    pub(crate) async fn shards_answer(&self) -> bool {
+        let reports = self.hub.reports().await;
+        reports.shards.len() == self.shards && reports.shards.iter().all(Option::is_some)
+    }
+
     pub(crate) fn is_ready(&self) -> bool {
         self.ready.load(Ordering::Relaxed)
     }

@@ -14,3 +14,15 @@ choice! {
         Replicant = "replicant",
     }
 }
+
+choice! {
+    /// The kernel interface for client and cluster sockets.
+    pub enum NodeIo {
+        /// `io_uring` if it is available, otherwise epoll.
+        Auto = "auto",
+        /// `io_uring`, or the start fails.
+        IoUring = "io_uring",
+        /// Always epoll.
+        Epoll = "epoll",
+    }
+}

@@ -59,6 +59,7 @@ fn snapshot() -> Snapshot {
             version: "0",
             kernel: String::new(),
             kernel_tls: false,
+            io: shard_runtime::IoBackend::IoUring,
             started: SystemTime::UNIX_EPOCH,
             listeners: Vec::new(),
             open_files_max: 100,

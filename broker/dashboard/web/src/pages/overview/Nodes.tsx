@@ -25,6 +25,7 @@ export function NodeTable() {
         ],
         [t("Status"), (row) => <Health status={row.node_status} />],
         [t("Version"), (row) => row.version],
+        [t("I/O backend"), (row) => row.io],
         [t("Uptime"), (row) => duration(row.uptime)],
         [t("Connections"), (row) => count(row.live_connections), "number"],
         [t("Memory"), (row) => bytes(row.memory_used), "number"],
