@@ -90,7 +90,7 @@ class Broker:
             "api.bind": f"{HOST}:{self.api_port}",
             "node.data_dir": str(folder / "data"),
             "node.shards": int(os.environ.get("E2E_SHARDS", "1")),
-        } | (settings or {})
+        } | ({"node.io": os.environ["E2E_IO"]} if "E2E_IO" in os.environ else {}) | (settings or {})
         # Raw clients may come over another listener, with the same tests.
         self.kind = os.environ.get("E2E_TRANSPORT", "tcp")
         self.raw_port = None

@@ -4,12 +4,15 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 import time
 from pathlib import Path
 
 import pytest
 
+import confine
 from broker import Broker, binary
+from test_installed import serves, works
 
 pytestmark = pytest.mark.skein
 ROOT = Path(__file__).parents[4]
@@ -58,6 +61,10 @@ def test_the_debian_package_is_in_order(packages):
     program = installed / "usr" / "bin" / "skein"
     assert run(program, "config", "check", installed / "etc" / "skein" / "skein.conf").endswith("no mistakes\n")
     assert "data_dir = /var/lib/skein " in run(program, "config", "show", "--config", installed / "etc" / "skein" / "skein.conf")
+
+
+def test_the_program_of_the_debian_package_works(packages, tmp_path):
+    works(packages[1] / "usr" / "bin" / "skein", tmp_path / "own")
 
 
 def test_manual_pages_and_completions_work(packages):
@@ -119,17 +126,7 @@ def test_the_tarball_needs_nothing_of_the_machine(packages, tmp_path):
     loader = next((folder / "lib").glob("ld-linux*"))
     for line in run(loader, "--library-path", folder / "lib", "--list", folder / "lib" / "skein").splitlines():
         assert "linux-vdso" in line or str(folder) in line, line
-    own = tmp_path / "own"
-    own.mkdir()
-    broker = Broker(own)
-    command = broker.command()
-    broker.command = lambda: [str(folder / "skein"), *command[1:]]
-    try:
-        broker.start()
-        broker.client("c").quiet()
-        broker.stop()
-    finally:
-        broker.kill()
+    works(folder / "skein", tmp_path / "own")
 
 
 def test_the_image_has_all_that_the_broker_needs(packages, tmp_path):
@@ -144,16 +141,22 @@ def test_the_image_has_all_that_the_broker_needs(packages, tmp_path):
     root.mkdir()
     run("tar", "-C", root, "-xpzf", made / "image.tar.gz")
     assert [str(path.relative_to(root)) for path in root.rglob("bin/*")] == ["usr/bin/skein"]
+    assert (root / "etc/skein/skein.conf").read_text() == (ROOT / "broker/server/package/container.conf").read_text()
+    assert (made / "compose.yaml").is_file() and (made / "helm" / "Chart.yaml").is_file()
     broker = Broker(tmp_path, {"node.data_dir": "/var/lib/skein"})
     shutil.copy(broker.config_file(), root / "etc" / "skein")
     is_root = os.geteuid() == 0
     enter = ["unshare", "--mount"] if is_root else ["unshare", "--mount", "--map-root-user"]
-    mounts = 'for each in dev proc sys; do mount --rbind "/$each" "$0/$each"; done; exec chroot "$@"'
-    user = [f"--userspec={image['User']}"] if is_root else []
-    broker.command = lambda: [*enter, "sh", "-ec", mounts, str(root), *user, str(root), *image["Entrypoint"], *image["Cmd"]]
+    mounts = 'for each in dev proc sys; do mount --rbind "/$each" "$0/$each"; done; exec "$@"'
+    user = ["--user", image["User"].split(":")[0]] if is_root else []
+    confined = [sys.executable, confine.__file__, "--docker", "--root", str(root), *user, "--"]
+    broker.command = lambda: [*enter, "sh", "-ec", mounts, str(root), *confined, *image["Entrypoint"], *image["Cmd"]]
+    broker.expect_log("io_uring_unavailable")
     try:
         broker.start()
-        broker.client("c", props={"session_expiry": 60}).quiet()
+        serves(broker)
+        # The image's health check, which needs only its own files.
+        assert ["io", "epoll"] in [line.split() for line in run(*enter, "sh", "-ec", mounts, root, *confined, *image["Entrypoint"], "status").splitlines()]
         broker.stop()
     finally:
         broker.kill()

@@ -1,0 +1,10 @@
+# An evacuation needs the other nodes to be up.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ include "skein.name" . }}
+  labels: {{- include "skein.labels" . | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "skein.selector" . | nindent 6 }}

@@ -1,0 +1,35 @@
+# Discovery: the name resolves to every pod, also to those that start or are being evacuated.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "skein.name" . }}-nodes
+  labels: {{- include "skein.labels" . | nindent 4 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- include "skein.selector" . | nindent 4 }}
+  ports:
+    - { name: cluster, port: 7946, protocol: TCP }
+    - { name: gossip, port: 7946, protocol: UDP }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "skein.name" . }}
+  labels: {{- include "skein.labels" . | nindent 4 }}
+  annotations: {{- toYaml .Values.service.annotations | nindent 4 }}
+spec:
+  type: {{ .Values.service.type }}
+  selector: {{- include "skein.selector" . | nindent 4 }}
+  ports: {{- toYaml .Values.service.ports | nindent 4 }}
+---
+# Separate, so that a load balancer for clients does not expose the API and the dashboard.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "skein.name" . }}-api
+  labels: {{- include "skein.labels" . | nindent 4 }}
+spec:
+  selector: {{- include "skein.selector" . | nindent 4 }}
+  ports:
+    - { name: api, port: 18083, protocol: TCP }

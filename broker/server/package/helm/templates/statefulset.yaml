@@ -1,0 +1,120 @@
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ include "skein.name" . }}
+  labels: {{- include "skein.labels" . | nindent 4 }}
+spec:
+  serviceName: {{ include "skein.name" . }}-nodes
+  replicas: {{ .Values.replicaCount | int }}
+  # A node is ready before it has found the others. It must have joined before the next one is evacuated.
+  minReadySeconds: 40
+  selector:
+    matchLabels: {{- include "skein.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "skein.labels" . | nindent 8 }}
+      annotations:
+        checksum/config: {{ include (print .Template.BasePath "/configmap.yaml") . | sha256sum | quote }}
+        {{- with .Values.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      # The evacuation, and then `shutdown.grace_period`.
+      terminationGracePeriodSeconds: {{ add .Values.evacuation.timeout 60 }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {{- toYaml .Values.seccompProfile | nindent 10 }}
+      imagePullSecrets: {{- toYaml .Values.imagePullSecrets | nindent 8 }}
+      nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
+      tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
+      affinity: {{- toYaml .Values.affinity | nindent 8 }}
+      containers:
+        - name: skein
+          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          args: [run, --config, /etc/skein/skein.conf]
+          env:
+            - name: SKEIN__NODE__NAME
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: SKEIN__CLUSTER__ADVERTISE
+              valueFrom: { fieldRef: { fieldPath: status.podIP } }
+            # The broker creates this folder for its own user only, whatever mode the volume has.
+            - name: SKEIN__NODE__DATA_DIR
+              value: /var/lib/skein/data
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          ports:
+            - { name: mqtt, containerPort: 1883 }
+            - { name: api, containerPort: 18083 }
+            - { name: cluster, containerPort: 7946 }
+            - { name: gossip, containerPort: 7946, protocol: UDP }
+          # The API opens when the store is loaded.
+          startupProbe:
+            httpGet: { path: /health/live, port: api }
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: {{ max 1 (div .Values.startupTimeout 2) }}
+          livenessProbe:
+            httpGet: { path: /health/live, port: api }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /health/ready, port: api }
+            periodSeconds: 2
+            timeoutSeconds: 2
+          # The sessions of a stopped node can't move.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - /usr/bin/skein
+                  - cluster
+                  - evacuate
+                  - --config=/etc/skein/skein.conf
+                  - --wait={{ .Values.evacuation.wait | int }}
+                  - --rate={{ .Values.evacuation.rate | int }}
+                  - --until-done
+                  - --timeout={{ .Values.evacuation.timeout | int }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/skein }
+            - { name: config, mountPath: /etc/skein, readOnly: true }
+            - { name: cluster-key, mountPath: /run/skein-cluster, readOnly: true }
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        - name: config
+          configMap:
+            name: {{ include "skein.name" . }}
+        - name: cluster-key
+          secret:
+            secretName: {{ required "clusterKeySecret must name a Secret with the cluster's key" .Values.clusterKeySecret }}
+            # 0440
+            defaultMode: 288
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ . | quote }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.persistence.size }}
