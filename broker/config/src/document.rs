@@ -29,7 +29,7 @@ const HINTS: [(&str, &str); 3] = [
     ("unexpected character", "put the value in double quotes"),
     (
         "unexpected token after key",
-        "write `key = value`; the settings of a mosquitto.conf must be rewritten with Skein's keys, see `skein config example`",
+        "write `key = value`; a mosquitto.conf must be translated first",
     ),
     (
         "same-kind operands",
