@@ -5,6 +5,7 @@ mod bridges;
 mod config;
 mod dashboard;
 mod gateways;
+mod migrate;
 mod operate;
 mod rule_engine;
 mod rules;
@@ -23,6 +24,7 @@ pub use bridges::{BridgeCommand, BridgeFile, BridgeId, BridgesCommand};
 pub use config::ConfigCommand;
 pub use dashboard::DashboardCommand;
 pub use gateways::{GatewayCommand, GatewaysArguments, OneGateway};
+pub use migrate::{ImportArguments, MigrateArguments, OtherBroker};
 pub use operate::{
     OperateCommand, TopArguments, TopicsArguments, TopicsCommand, TraceArguments, TraceCommand,
     TracePayload,
@@ -259,19 +261,9 @@ pub enum DataCommand {
         #[arg(long, value_name = "FILE")]
         to: PathBuf,
     },
-    /// Read an archive in, all of it or nothing; exit code 2 if nothing was
-    Import {
-        /// Where.
-        #[command(flatten)]
-        folder: DataFolder,
-        /// The archive
-        #[arg(long, value_name = "FILE")]
-        from: PathBuf,
-        /// Replace sessions, retained messages, users, rules, bans and files with those of the archive. Without
-        /// this, a session or retained message that exists is an error, and the others are kept
-        #[arg(long)]
-        replace: bool,
-    },
+    /// Import an archive atomically; exit code 2 if nothing was imported. With `--from emqx-api URL`, copy the data of a
+    /// running EMQX into a running broker; exit code 1 if an item was refused, 2 if a broker can't be reached
+    Import(ImportArguments),
     /// Save all that is readable into a new data directory, leaving the original unchanged; exit code 1 if data was
     /// lost, 2 if nothing was written
     Repair {

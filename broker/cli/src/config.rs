@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::broker::{Broker, Query, Undone, outcome, report};
 use crate::config_diff::config_diff;
 use crate::config_history::{history, rollback};
+use crate::config_migrate::config_migrate;
 use crate::config_reset::config_reset;
 use crate::config_show::show;
 use crate::{BrokerArguments, ConfigCommand, Outcome, StartCheck, config_check};
@@ -37,6 +38,9 @@ pub fn config(
         }
         ConfigCommand::History { broker } => {
             Broker::of(broker, environment).and_then(|asked| history(&asked, broker.json, out))
+        }
+        ConfigCommand::Migrate(arguments) => {
+            return config_migrate(arguments, environment, start_check, out, errors);
         }
         ConfigCommand::Rollback {
             to,

@@ -38,10 +38,23 @@ pub fn config_check(
     if let Some(folder) = file.parent().filter(|_| is_installed) {
         std::env::set_current_dir(folder)?;
     }
+    let environment: Vec<_> = environment.into_iter().collect();
+    let foreign = broker_migrate::emqx_variables(environment.iter().map(|(name, _)| name.clone()));
+    if !foreign.is_empty() {
+        let names = foreign.join(", ");
+        let advice = "translate them with `skein config migrate --from emqx`";
+        writeln!(
+            out,
+            "warning: Skein ignores EMQX's variables {names}; {advice}"
+        )?;
+    }
     let found = match broker_config::load_in_force(Some(file), environment) {
         Ok(loaded) => start_check(&loaded.config),
         Err(error) => {
             writeln!(out, "{error}")?;
+            if let Some(hint) = broker_migrate::migration_hint(file) {
+                writeln!(out, "{hint}")?;
+            }
             return Ok(Outcome::Refused);
         }
     };

@@ -3,6 +3,7 @@
 mod backup;
 mod check;
 mod checkpoint;
+mod emqx;
 mod export;
 mod import;
 mod repair;
@@ -17,6 +18,7 @@ use store_model::Family;
 use self::backup::backup;
 use self::check::data_check;
 use self::checkpoint::data_checkpoint;
+use self::emqx::import_emqx;
 use self::export::data_export;
 use self::import::data_import;
 use self::repair::data_repair;
@@ -49,11 +51,18 @@ pub fn data(
         }
         DataCommand::Check { folder } => (folder.json, data_check(folder, out)),
         DataCommand::Export { folder, to } => (folder.json, data_export(folder, to, out)),
-        DataCommand::Import {
-            folder,
-            from,
-            replace,
-        } => (folder.json, data_import(folder, from, *replace, out)),
+        DataCommand::Import(import) => {
+            let json = import.broker.json;
+            let Some(data_dir) = import.data_dir.clone().filter(|_| import.url.is_none()) else {
+                let done = import_emqx(import, environment, out, errors);
+                return outcome(done, errors);
+            };
+            let folder = DataFolder { data_dir, json };
+            (
+                json,
+                data_import(&folder, &import.from, import.replace, out),
+            )
+        }
         DataCommand::Repair { folder, to } => (folder.json, data_repair(folder, to, out)),
     };
     match done {

@@ -14,6 +14,7 @@ mod config;
 mod config_check;
 mod config_diff;
 mod config_history;
+mod config_migrate;
 mod config_reset;
 mod config_show;
 mod data;
@@ -46,6 +47,7 @@ pub use cli::{
     UsersCommand, WatchArguments,
 };
 pub use cli::{BridgeCommand, BridgeFile, BridgeId, BridgesCommand};
+pub use cli::{ImportArguments, MigrateArguments, OtherBroker};
 pub use cli::{NewRule, RuleEngineCommand, RuleSample};
 pub use clients::{clients, subscriptions};
 pub use cluster::cluster;

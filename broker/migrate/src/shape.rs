@@ -1,7 +1,8 @@
 //! EMQX's flat keys for authenticators and ACL sources, and the configuration's nested ones.
 //!
 //! The keys of the backend's section (`http`, `database` or `ldap`) and of `questions` stand at the top level of the flat
-//! shape, a few under other names. What is unknown is passed on, for the configuration to refuse.
+//! shape, a few under other names. What is unknown is passed on, for the configuration to refuse. A `kind` is
+//! the ID of an entry in the API, such as `password_based:mysql`, `jwt` or `file`.
 
 use std::fmt::Write as _;
 use std::sync::LazyLock;
@@ -11,15 +12,17 @@ use broker_config::value::is_pem;
 use broker_config::{Key, keys};
 use serde_json::{Map, Value, json};
 
-use super::List;
-use crate::problem::Problem;
+use crate::section::Fields;
 
-type Fields = Map<String, Value>;
+/// Why an authenticator or an ACL source has no equivalent in Skein.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ShapeError(pub String);
 
 static DECLARED: LazyLock<Vec<Key>> = LazyLock::new(keys);
 
 /// What answers add, and tuning of EMQX's drivers that has no counterpart here.
-const IGNORED: [&str; 19] = [
+pub(crate) const IGNORED: [&str; 19] = [
     "algorithm",
     "auto_reconnect",
     "config",
@@ -60,11 +63,11 @@ const RENAMED: [(&str, &str); 5] = [
 ];
 
 /// The keys of `ssl` that name files. Its others are ignored: servers are always verified.
-const TLS_FILES: [&str; 3] = ["cacertfile", "certfile", "keyfile"];
+pub(crate) const TLS_FILES: [&str; 3] = ["cacertfile", "certfile", "keyfile"];
 
 /// The section that has the settings of an entry's backend.
-fn section(list: List, entry: &Value) -> Option<&'static str> {
-    match list.kind(entry).rsplit(':').next() {
+fn section(kind: &str) -> Option<&'static str> {
+    match kind.rsplit(':').next() {
         Some("http" | "jwt") => Some("http"),
         Some("ldap") => Some("ldap"),
         Some("mongodb" | "mysql" | "postgresql" | "redis") => Some("database"),
@@ -89,9 +92,10 @@ fn take_object(fields: &mut Fields, name: &str) -> Fields {
 }
 
 /// The flat shape of an entry of the configuration.
-pub(crate) fn flat(list: List, entry: &Value) -> Fields {
+#[must_use]
+pub fn flat_entry(kind: &str, entry: &Value) -> Map<String, Value> {
     let mut fields = entry.as_object().cloned().unwrap_or_default();
-    let Some(section) = section(list, entry) else {
+    let Some(section) = section(kind) else {
         return fields;
     };
     let (mut backend, mut ssl) = (take_object(&mut fields, section), Fields::new());
@@ -116,7 +120,7 @@ pub(crate) fn flat(list: List, entry: &Value) -> Fields {
                 continue;
             }
             ("name", _) => "database",
-            ("query", _) if list.kind(entry).ends_with("redis") => "cmd",
+            ("query", _) if kind.ends_with("redis") => "cmd",
             ("timeout", _) => "request_timeout",
             (name, _) => name,
         };
@@ -125,7 +129,7 @@ pub(crate) fn flat(list: List, entry: &Value) -> Fields {
     if !ssl.is_empty() {
         fields.insert("ssl".to_owned(), ssl.into());
     }
-    if list.kind(entry) == "jwt" {
+    if kind == "jwt" {
         let has = |name: &str| entry[name].as_str().is_some_and(|text| !text.is_empty());
         fields.insert("use_jwks".to_owned(), has("endpoint").into());
         if !has("endpoint") {
@@ -142,18 +146,22 @@ pub(crate) fn flat(list: List, entry: &Value) -> Fields {
 }
 
 /// The entry of the configuration for a flat shape.
-pub(crate) fn nested(list: List, flat: Value) -> Result<Value, Problem> {
-    let (kind, section) = (list.kind(&flat), section(list, &flat));
+///
+/// # Errors
+///
+/// If a setting would mean something else in Skein.
+pub fn nested_entry(kind: &str, flat: Value) -> Result<Value, ShapeError> {
+    let section = section(kind);
     let Value::Object(mut fields) = flat else {
-        return Err(Problem::bad_request("the body must be an object"));
+        return Err(ShapeError("the body must be an object".to_owned()));
     };
     fields.retain(|_, value| !value.is_null());
     let ssl = take_object(&mut fields, "ssl");
     let is_secure = ssl
         .get("enable")
         .is_some_and(|it| *it == true || *it == "true");
-    hashing(&kind, &mut fields)?;
-    match (&*kind, section) {
+    hashing(kind, &mut fields)?;
+    match (kind, section) {
         ("file", _) => rules(&mut fields)?,
         ("jwt", _) => tokens(&mut fields),
         (_, Some("ldap")) => directory(&mut fields, is_secure),
@@ -167,9 +175,7 @@ pub(crate) fn nested(list: List, flat: Value) -> Result<Value, Problem> {
                 .map_or_else(|| value.to_string(), str::to_owned)
         };
         if fields.remove(name).is_some_and(|value| text(value) != only) {
-            return Err(Problem::bad_request(format!(
-                "`{name}` can only be `{only}`"
-            )));
+            return Err(ShapeError(format!("`{name}` can only be `{only}`")));
         }
     }
     let Some(section) = section else {
@@ -207,14 +213,14 @@ pub(crate) fn nested(list: List, flat: Value) -> Result<Value, Problem> {
 }
 
 /// Gives a new entry EMQX's defaults where scripts rely on them: bare digests in a database are SHA-256.
-pub(crate) fn add_defaults(list: List, entry: &mut Value) {
-    let has_digests = list == List::Authenticators && section(list, entry) == Some("database");
+pub fn add_entry_defaults(kind: &str, entry: &mut Value) {
+    let has_digests = kind.contains(':') && section(kind) == Some("database");
     if has_digests && entry["password_hash_algorithm"].is_null() {
         entry["password_hash_algorithm"] = json!({"name": "sha256"});
     }
 }
 
-fn hashing(kind: &str, fields: &mut Fields) -> Result<(), Problem> {
+fn hashing(kind: &str, fields: &mut Fields) -> Result<(), ShapeError> {
     let mut hash = take_object(fields, "password_hash_algorithm");
     // The length is that of the stored hash.
     hash.remove("dk_length");
@@ -232,7 +238,7 @@ fn hashing(kind: &str, fields: &mut Fields) -> Result<(), Problem> {
     if kind == "scram:built_in_database" && fields.get("algorithm").is_some_and(|it| it != "sha256")
     {
         let message = "`algorithm` can only be `sha256`; give a user `\"algorithm\": \"scram_sha512\"` for SCRAM-SHA-512";
-        return Err(Problem::bad_request(message));
+        return Err(ShapeError(message.to_owned()));
     }
     if fields
         .get("bootstrap_file")
@@ -292,7 +298,7 @@ fn directory(fields: &mut Fields, is_secure: bool) {
 }
 
 /// Inline rules replace a path. Those in EMQX's syntax are translated, with comments on where they differ.
-fn rules(fields: &mut Fields) -> Result<(), Problem> {
+fn rules(fields: &mut Fields) -> Result<(), ShapeError> {
     let Some(Value::String(text)) = fields.get_mut("rules").filter(|text| **text != "") else {
         return Ok(());
     };
@@ -303,7 +309,7 @@ fn rules(fields: &mut Fields) -> Result<(), Problem> {
     {
         let translation = rules_of_emqx(text).map_err(|errors| {
             let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
-            Problem::bad_request(format!("`rules`: {}", errors.join("; ")))
+            ShapeError(format!("`rules`: {}", errors.join("; ")))
         })?;
         text.clear();
         for warning in &translation.warnings {

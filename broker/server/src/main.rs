@@ -20,6 +20,7 @@ mod end;
 mod gateways;
 mod listeners;
 mod logging;
+mod migration;
 mod ocsp;
 mod pki_http;
 mod reload;

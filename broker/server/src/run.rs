@@ -50,7 +50,7 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
         let loaded = broker_config::load_in_force(file, environment());
         loaded.map_err(|error| anyhow!("the configuration is refused\n{error}"))
     };
-    let loaded = load()?;
+    let loaded = load().map_err(|error| crate::migration::with_hint(error, file))?;
     let config = &loaded.config;
     let mut cores = cores::assign(&config.node, &shard_runtime::available_cores())?;
     data_dir::prepare(&config.node.data_dir)?;
@@ -100,6 +100,7 @@ fn turn_on(
     let node = node(&loaded.config);
     startup_log::starting(&node, file, &cores.shards);
     data_dir::look(&loaded.config.node.data_dir);
+    crate::migration::warn_of_variables();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

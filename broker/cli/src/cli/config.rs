@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
-use super::BrokerArguments;
+use super::{BrokerArguments, MigrateArguments};
 
 /// Looks at a configuration, or changes that of a running broker.
 #[derive(Debug, Subcommand)]
@@ -82,4 +82,7 @@ pub enum ConfigCommand {
         #[arg(long)]
         json: bool,
     },
+    /// Print the configuration of EMQX or Mosquitto as one of Skein, and on standard error what was dropped or differs;
+    /// exit code 1 if a restriction can't be translated, or if `config check` would refuse the result
+    Migrate(MigrateArguments),
 }

@@ -1,0 +1,166 @@
+//! One authenticator or ACL source of EMQX, other than an ACL file.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::expression;
+use super::load::Paths;
+use super::syntax::read;
+use crate::draft::Draft;
+use crate::section::{Section, flag, text};
+use crate::shape::{IGNORED, TLS_FILES, add_entry_defaults, nested_entry};
+
+/// Keys that select a variant, and so are not lost when they go.
+const SELECTORS: [&str; 4] = ["algorithm", "bootstrap_type", "mongo_type", "use_jwks"];
+
+const MYSQL: &str = "the query must also select the `username` or `clientid` that it looks up, \
+    because MySQL ignores case; otherwise its clients are refused";
+
+/// The entry in Skein's keys. `kind` is its ID in the API.
+pub(super) fn translate(
+    kind: &str,
+    mut entry: Section,
+    paths: &Paths<'_>,
+    draft: &mut Draft,
+) -> Option<Value> {
+    let name = entry.name();
+    if kind.starts_with(':') || kind.ends_with(':') || kind.is_empty() {
+        draft.error(&name, "it lacks `mechanism`, `backend` or `type`");
+        return None;
+    }
+    entry.take("enable");
+    for key in IGNORED.into_iter().filter(|key| !SELECTORS.contains(key)) {
+        draft.drop_keys(&mut entry, key, "tuning that Skein does not have");
+    }
+    tls(&mut entry, draft);
+    secrets(&mut entry, paths);
+    conditions(&mut entry, draft);
+    match kind.rsplit(':').next() {
+        Some("built_in_database") => built_in(kind, &mut entry, draft),
+        Some("ldap") => ldap(kind, &mut entry),
+        Some("mongodb") => mongodb(&mut entry, draft),
+        Some(database @ ("mysql" | "postgresql")) => sql(database, &mut entry, draft),
+        _ => {}
+    }
+    let nested = nested_entry(kind, entry.fields.into());
+    let mut nested = nested.map_err(|error| draft.error(&name, &error.0)).ok()?;
+    add_entry_defaults(kind, &mut nested);
+    Some(nested)
+}
+
+fn tls(entry: &mut Section, draft: &mut Draft) {
+    let mut ssl = entry.take_section("ssl");
+    let mut urls = ["endpoint", "url"].into_iter();
+    let is_https = urls.any(|name| text(entry.get(name)).starts_with("https:"));
+    if ssl.take_flag("enable") != Some(true) && !is_https {
+        if !ssl.fields.is_empty() {
+            draft.dropped(&ssl.name(), "TLS is off");
+        }
+        return;
+    }
+    let mut kept = json!({"enable": true});
+    for name in TLS_FILES {
+        if let Some(file) = ssl.take_text(name) {
+            kept[name] = file.into();
+        }
+    }
+    if ssl.take("verify").is_none_or(|it| it != "verify_peer") {
+        let how =
+            "Skein always verifies the server: set `cacertfile` if the system does not trust it";
+        draft.differs(&ssl.key("verify"), how);
+    }
+    draft.drop_rest(&ssl, "tuning that Skein does not have");
+    entry.insert("ssl", kept);
+}
+
+fn secrets(entry: &mut Section, paths: &Paths<'_>) {
+    for name in ["password", "secret"] {
+        if let Some(file) = text(entry.get(name)).strip_prefix("file://") {
+            entry.take(name);
+            entry.insert(&format!("{name}_file"), paths.resolve(file));
+        }
+    }
+    if let Some(key) = entry.take_text("public_key") {
+        entry.insert("public_key", paths.resolve(&key));
+    }
+    if let Some(uses_jwks) = flag(entry.get("use_jwks")) {
+        entry.insert("use_jwks", uses_jwks);
+    }
+}
+
+/// `precondition`, and the `checks` of `cinfo`.
+fn conditions(entry: &mut Section, draft: &mut Draft) {
+    let mut translate = |section: &mut Section, name: &str| {
+        let Some(written) = section.take(name).filter(|it| it != "") else {
+            return;
+        };
+        match expression::translate(&written) {
+            Ok(translated) => section.insert(name, translated),
+            Err(why) => draft.error(&section.key(name), &why),
+        }
+    };
+    translate(entry, "precondition");
+    let mut checks = entry.take_list("checks");
+    for check in &mut checks {
+        translate(check, "is_match");
+    }
+    if !checks.is_empty() {
+        let checks: Vec<_> = checks.into_iter().map(|check| check.fields).collect();
+        entry.insert("checks", checks);
+    }
+}
+
+fn built_in(kind: &str, entry: &mut Section, draft: &mut Draft) {
+    let what = if kind.contains(':') { "users" } else { "rules" };
+    let why = format!(
+        "its {what} are not in the configuration: run `skein data import --from emqx-api URL` before clients connect"
+    );
+    draft.note(&entry.name(), &why);
+    if entry.prefix.starts_with("gateway.") {
+        let how = "in Skein, gateways and MQTT share the built-in database";
+        draft.differs(&entry.name(), how);
+    }
+    let file = read(Path::new(&text(entry.get("bootstrap_file"))));
+    let has_users = |text: String| text.contains('{') || wire_text::lines(&text).count() > 1;
+    if !file.is_ok_and(has_users) {
+        draft.drop_keys(entry, "bootstrap_file", "it can't be read, or has no users");
+    }
+}
+
+/// EMQX's defaults differ from Skein's.
+fn ldap(kind: &str, entry: &mut Section) {
+    entry.set_default("filter", "(objectClass=mqttUser)");
+    if kind.contains(':') {
+        let mut method = entry.take_section("method");
+        let is_bind = entry.has("bind_password");
+        method.set_default("type", if is_bind { "bind" } else { "hash" });
+        entry.set_default("method", method.fields);
+    }
+}
+
+fn mongodb(entry: &mut Section, draft: &mut Draft) {
+    entry.set_default("filter", json!({}));
+    draft.drop_keys(entry, "limit", "Skein reads all of a client's rules");
+    if entry.take("skip").is_some_and(|skip| skip != 0) {
+        draft.error(&entry.key("skip"), "Skein can't skip documents");
+    }
+}
+
+fn sql(database: &str, entry: &mut Section, draft: &mut Draft) {
+    let Some(query) = entry.take_text("query") else {
+        return;
+    };
+    // EMQX removes quotes around a placeholder, which is a bound parameter in both brokers.
+    let names = query.split("${").skip(1);
+    let names = names.filter_map(|rest| Some(rest.split_once('}')?.0));
+    let unquoted = names.fold(query.clone(), |query, name| {
+        let bare = format!("${{{name}}}");
+        let query = query.replace(&format!("'{bare}'"), &bare);
+        query.replace(&format!("\"{bare}\""), &bare)
+    });
+    if database == "mysql" {
+        draft.differs(&entry.key("query"), MYSQL);
+    }
+    entry.insert("query", unquoted.trim());
+}

@@ -1,0 +1,259 @@
+//! EMQX's rules, connectors, actions, sources and schemas, and the `bridges` of versions before 5.4.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use crate::draft::Draft;
+use crate::section::{Fields, Section, text};
+use crate::table::refuse_rest;
+
+/// The types that Skein has, with the keys of an old bridge that are the `parameters` of its action.
+const TYPES: [(&str, &str); 12] = [
+    ("clickhouse", "sql"),
+    ("http", "body max_retries method"),
+    ("influxdb", ""),
+    ("kafka_consumer", ""),
+    ("kafka_producer", "parameters"),
+    ("mongodb", ""),
+    ("mqtt", ""),
+    ("mysql", "sql"),
+    ("pgsql", "sql"),
+    ("redis", ""),
+    ("s3", ""),
+    ("timescale", "sql"),
+];
+
+/// In the order in which they depend on each other.
+pub(crate) const ROLES: [&str; 3] = ["connectors", "actions", "sources"];
+
+const NO_TYPE: &str = "Skein does not have this type";
+const TUNING: &str = "tuning that Skein does not have";
+
+struct Integration<'a> {
+    draft: &'a mut Draft,
+    /// What is left of actions and sources, as `actions.http:name`.
+    kept: BTreeSet<String>,
+}
+
+/// Translates what `root` has of all this.
+pub(crate) fn translate(root: &mut Section, draft: &mut Draft) {
+    let mut all = Integration {
+        draft,
+        kept: BTreeSet::new(),
+    };
+    for role in ROLES.into_iter().chain(["bridges"]) {
+        let mut kinds = root.take_section(role);
+        for (kind, mut named) in kinds.take_sections() {
+            let kind = current_type(&kind);
+            for (name, part) in named.take_sections() {
+                match TYPES.iter().find(|(known, _)| *known == kind) {
+                    None => all.draft.dropped(&part.name(), NO_TYPE),
+                    Some((_, keys)) if role == "bridges" => all.bridge((kind, &name), keys, part),
+                    Some(_) => all.part(role, (kind, &name), part),
+                }
+            }
+            refuse_rest(&named, all.draft);
+        }
+        refuse_rest(&kinds, all.draft);
+    }
+    let mut engine = root.take_section("rule_engine");
+    let mut rules = engine.take_section("rules");
+    for (id, rule) in rules.take_sections() {
+        all.rule(&id, rule);
+    }
+    refuse_rest(&rules, all.draft);
+    root.set_default("rule_engine", engine.fields);
+    let mut registry = root.take_section("schema_registry");
+    for (_, schema) in registry.take_section("schemas").take_sections() {
+        all.draft
+            .set(&schema.name(), schema.fields.clone(), &schema.name());
+    }
+    all.draft
+        .drop_rest(&registry, "Skein does not have this feature");
+}
+
+fn current_type(kind: &str) -> &str {
+    match kind {
+        "kafka" => "kafka_producer",
+        "webhook" => "http",
+        other => other,
+    }
+}
+
+impl Integration<'_> {
+    /// One connector, action or source.
+    fn part(&mut self, role: &str, (kind, name): (&str, &str), mut part: Section) {
+        let draft = &mut *self.draft;
+        part.take("created_at");
+        part.take("last_modified_at");
+        part.rename("kafka", "parameters");
+        draft.drop_keys(
+            &mut part,
+            "mode reconnect_interval static_clientids",
+            TUNING,
+        );
+        for key in ["database", "password", "username"] {
+            if part.get(key).is_number() {
+                part.insert(key, text(part.get(key)));
+            }
+        }
+        tls(&mut part, draft);
+        let mut transport = part.take_section("transport_options");
+        if !transport.fields.is_empty() {
+            tls(&mut transport, draft);
+            part.insert("transport_options", transport.fields);
+        }
+        let mut parameters = part.take_section("parameters");
+        draft.drop_keys(&mut parameters, "no_local", "Skein does not detect loops");
+        let mut local = parameters.take_section("local");
+        let (id, from) = (format!("{kind}:{name}"), part.name());
+        let topic = part
+            .take_text("local_topic")
+            .or_else(|| local.take_text("topic"));
+        // These forward without a rule in EMQX.
+        let rule = match (role, topic) {
+            ("actions", Some(topic)) => Some((topic, json!(id))),
+            ("sources", Some(topic)) => {
+                local.insert("topic", topic);
+                local.take("pool_size");
+                let republish = json!({"function": "republish", "args": local.fields});
+                Some((format!("$bridges/{id}"), republish))
+            }
+            _ => None,
+        };
+        if let Some((topic, action)) = rule {
+            let rule = json!({"sql": format!("SELECT * FROM \"{topic}\""), "actions": [action]});
+            let key = format!("rule_engine.rules.{role}_{kind}_{name}");
+            draft.differs(&from, &format!("its local topic has become `{key}`"));
+            draft.set(&key, rule, &from);
+        }
+        if !parameters.fields.is_empty() {
+            part.insert("parameters", parameters.fields);
+        }
+        draft.set(&format!("{role}.{kind}.{name}"), part.fields, &from);
+        self.kept.insert(format!("{role}.{id}"));
+    }
+
+    /// Splits an old bridge into a connector and its action or source.
+    fn bridge(&mut self, (kind, name): (&str, &str), keys: &str, mut bridge: Section) {
+        if keys.is_empty() && kind != "mqtt" {
+            let why = "bridges of this type are translated only as connectors and actions, which EMQX 5.4 and later save";
+            return self.draft.dropped(&bridge.name(), why);
+        }
+        bridge.rename("kafka", "parameters");
+        self.draft
+            .drop_keys(&mut bridge, "direction request_timeout", TUNING);
+        let mut action = Section::new(&*bridge.prefix, Fields::new());
+        action.insert("connector", name);
+        action.fields.extend(
+            bridge
+                .get("enable")
+                .as_bool()
+                .map(|it| ("enable".to_owned(), it.into())),
+        );
+        let source = action.clone();
+        action
+            .fields
+            .extend(bridge.fields.remove_entry("resource_opts"));
+        if kind == "mqtt" {
+            for (role, key, mut part) in [
+                ("actions", "egress", action),
+                ("sources", "ingress", source),
+            ] {
+                let mut direction = bridge.take_section(key);
+                let mut remote = direction.take_section("remote");
+                if remote.has("topic") {
+                    remote.fields.extend(direction.fields.remove_entry("local"));
+                    part.insert("parameters", remote.fields);
+                    self.part(role, (kind, name), part);
+                }
+                self.draft.drop_rest(&direction, TUNING);
+            }
+        } else {
+            let mut parameters = bridge.take_section("parameters").fields;
+            parameters.extend(
+                keys.split(' ')
+                    .filter_map(|key| bridge.fields.remove_entry(key)),
+            );
+            action.insert("parameters", parameters);
+            action
+                .fields
+                .extend(bridge.fields.remove_entry("local_topic"));
+            self.part("actions", (kind, name), action);
+        }
+        self.part("connectors", (kind, name), bridge);
+    }
+
+    fn rule(&mut self, id: &str, mut rule: Section) {
+        let sql = text(rule.get("sql"));
+        let mut sources = sql.split("$bridges/").skip(1);
+        let missing = sources.find_map(|rest| {
+            let source = rest.split(['"', '\'']).next()?;
+            let is_kept =
+                source.contains(['#', '+']) || self.kept.contains(&format!("sources.{source}"));
+            (!is_kept).then_some(source)
+        });
+        if let Some(source) = missing {
+            let why = format!("its source `{source}` is missing");
+            return self.draft.dropped(&rule.name(), &why);
+        }
+        let written = rule.take("actions").unwrap_or_default();
+        let mut actions = Vec::new();
+        for (index, action) in written.as_array().into_iter().flatten().enumerate() {
+            match self.action(action) {
+                Some(action) => actions.push(action),
+                None => self.draft.dropped(
+                    &rule.key(&format!("actions[{index}]")),
+                    "Skein does not have this action",
+                ),
+            }
+        }
+        rule.insert("actions", actions);
+        let from = rule.name();
+        self.draft
+            .set(&format!("rule_engine.rules.{id}"), rule.fields, &from);
+    }
+
+    fn action(&self, action: &Value) -> Option<Value> {
+        let Some(id) = action.as_str() else {
+            let is_built_in = action["function"] == "republish" || action["function"] == "console";
+            return is_built_in.then(|| action.clone());
+        };
+        let (kind, name) = id.split_once(':')?;
+        let id = format!("{}:{name}", current_type(kind));
+        self.kept
+            .contains(&format!("actions.{id}"))
+            .then(|| id.into())
+    }
+}
+
+/// Reduces `ssl` to the keys that Skein has.
+fn tls(part: &mut Section, draft: &mut Draft) {
+    let mut ssl = part.take_section("ssl");
+    let is_https = text(part.get("url")).starts_with("https:");
+    if ssl.take_flag("enable") != Some(true) && !is_https {
+        if !ssl.fields.is_empty() {
+            draft.dropped(&ssl.name(), "TLS is off");
+        }
+        return;
+    }
+    let mut kept = json!({"enable": true});
+    for name in [
+        "cacertfile",
+        "certfile",
+        "keyfile",
+        "server_name_indication",
+        "verify",
+    ] {
+        if let Some(value) = ssl.take_text(name).filter(|value| value != "disable") {
+            kept[name] = value.into();
+        }
+    }
+    if kept.get("verify").is_none() {
+        let how = "Skein verifies the server unless this is `verify_none`";
+        draft.differs(&ssl.key("verify"), how);
+    }
+    draft.drop_rest(&ssl, TUNING);
+    part.insert("ssl", kept);
+}

@@ -1,0 +1,211 @@
+//! Gathers EMQX's files and variables in its order of precedence.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf, absolute};
+
+use broker_config::value::is_pem;
+use serde_json::{Value, json};
+
+use super::EmqxInput;
+use super::syntax::{Reader, merge, nest, read};
+use crate::MigrationError;
+use crate::draft::Draft;
+use crate::limits::DEPTH_MAX;
+use crate::recognize::{emqx_variables, is_emqx_4, is_mosquitto};
+use crate::section::{Section, text};
+
+const BASE: &str = "base.hocon";
+const CLUSTER: &str = "cluster.hocon";
+/// Where EMQX 5.0 saved runtime changes. They override all else.
+const OVERRIDES: [&str; 2] = ["cluster-override.conf", "local-override.conf"];
+
+const EMQX_4: &str = "this is a configuration of EMQX 4; only those of EMQX 5 can be migrated";
+
+/// Settings that name a file, wherever they stand.
+const FILE_KEYS: [&str; 6] = [
+    "bootstrap_file",
+    "cacertfile",
+    "certfile",
+    "init_file",
+    "keyfile",
+    "xml_dir",
+];
+
+/// Variables without `__` that are settings; the last three only in EMQX 4.
+const ROOT_VARIABLES: &str = "authentication authorization listeners gateway exhook zones mqtt rewrite \
+    allow_anonymous acl_nomatch acl_file";
+
+/// EMQX's directories, to which its paths are relative.
+pub(super) struct Paths<'a> {
+    etc: PathBuf,
+    /// Its working directory.
+    root: PathBuf,
+    environment: &'a BTreeMap<String, String>,
+}
+
+impl<'a> Paths<'a> {
+    fn new(files: &[PathBuf], environment: &'a BTreeMap<String, String>) -> Self {
+        let whole = |path: &Path| absolute(path).unwrap_or_else(|_| path.to_owned());
+        let mut others = files.iter().filter(|file| !file.ends_with(CLUSTER));
+        let beside = others
+            .next()
+            .and_then(|file| Some(whole(file).parent()?.to_owned()));
+        let above_data = files.iter().find_map(|file| {
+            let file = whole(file);
+            let is_usual = file.ends_with("data/configs/cluster.hocon");
+            Some(file.ancestors().nth(3).filter(|_| is_usual)?.join("etc"))
+        });
+        let named = environment
+            .get("EMQX_ETC_DIR")
+            .map(|it| whole(Path::new(it)));
+        let etc = named.or(beside).or(above_data);
+        let etc = etc.unwrap_or_else(|| "/etc/emqx".into());
+        // An archive or a container has `etc` below the working directory.
+        let root = etc.parent().filter(|_| etc.ends_with("etc"));
+        Self {
+            root: root.unwrap_or(&etc).to_owned(),
+            etc,
+            environment,
+        }
+    }
+
+    /// The file that EMQX opens for `written`.
+    pub(super) fn resolve(&self, written: &str) -> String {
+        if written.is_empty() || is_pem(written) {
+            return written.to_owned();
+        }
+        let variable = written.strip_prefix("${").and_then(|it| it.split_once('}'));
+        let path = match variable {
+            Some(("EMQX_ETC_DIR", rest)) => format!("{}{rest}", self.etc.display()),
+            Some((name, rest)) => match self.environment.get(name) {
+                Some(value) => format!("{value}{rest}"),
+                None => return written.to_owned(),
+            },
+            None => written.to_owned(),
+        };
+        self.root.join(path).display().to_string()
+    }
+
+    fn resolve_all(&self, value: &mut Value) {
+        for item in value.as_array_mut().into_iter().flatten() {
+            self.resolve_all(item);
+        }
+        for (name, value) in value.as_object_mut().into_iter().flatten() {
+            match value.as_str() {
+                Some(path) if FILE_KEYS.contains(&name.as_str()) => {
+                    *value = self.resolve(path).into();
+                }
+                _ => self.resolve_all(value),
+            }
+        }
+    }
+}
+
+/// All settings, with the paths of files resolved.
+pub(super) fn load<'a>(
+    input: &EmqxInput<'a>,
+    draft: &mut Draft,
+) -> Result<(Section, Paths<'a>), MigrationError> {
+    let paths = Paths::new(input.files, input.environment);
+    let mut reader = Reader::new(input.environment);
+    let variables = variables(input.environment, &mut reader, draft)?;
+    let mut layers = Vec::new();
+    for file in input.files {
+        layers.push((rank(file), layer(file, &mut reader)?));
+    }
+    let main = paths.etc.join("emqx.conf");
+    if layers.iter().all(|(rank, _)| *rank != 2) && !matches!(main.try_exists(), Ok(false)) {
+        layers.push((2, layer(&main, &mut reader)?));
+        draft.note(&main.display().to_string(), "also read, as EMQX does");
+    }
+    layers.push((3, variables));
+    // EMQX reads these by itself, and the dashboard saves authenticators there.
+    let mut named = layers
+        .iter()
+        .rev()
+        .map(|(_, it)| text(&it["node"]["data_dir"]));
+    let data = named.find(|folder| !folder.is_empty());
+    let configs = Path::new(&paths.resolve(data.as_deref().unwrap_or("data"))).join("configs");
+    let implied = [CLUSTER, OVERRIDES[0], OVERRIDES[1]].map(|name| configs.join(name));
+    for file in implied.into_iter().chain([paths.etc.join(BASE)]) {
+        if input
+            .files
+            .iter()
+            .any(|it| it.file_name() == file.file_name())
+        {
+            continue;
+        }
+        let name = file.display().to_string();
+        if !matches!(file.try_exists(), Ok(false)) {
+            layers.push((rank(&file), layer(&file, &mut reader)?));
+            draft.note(&name, "also read, as EMQX does");
+        } else if file.ends_with(CLUSTER) {
+            let why = "not found. It holds what was set in the dashboard, authentication included: if it is elsewhere, name it too";
+            draft.note(&name, why);
+        }
+    }
+    layers.sort_by_key(|(rank, _)| *rank);
+    let mut tree = json!({});
+    for (_, layer) in layers {
+        merge(&mut tree, layer);
+    }
+    if [
+        "acl_file",
+        "acl_nomatch",
+        "allow_anonymous",
+        "listener",
+        "zone",
+    ]
+    .iter()
+    .any(|root| tree.get(root).is_some())
+    {
+        return Err(MigrationError::new("the input", EMQX_4));
+    }
+    paths.resolve_all(&mut tree);
+    let fields = tree.as_object().cloned().unwrap_or_default();
+    Ok((Section::new("", fields), paths))
+}
+
+/// Later ranks override earlier ones. Variables have rank 3.
+fn rank(file: &Path) -> u8 {
+    match file.file_name().and_then(|name| name.to_str()) {
+        Some(BASE) => 0,
+        Some(CLUSTER) => 1,
+        Some(name) if OVERRIDES.contains(&name) => 4,
+        _ => 2,
+    }
+}
+
+fn layer(file: &Path, reader: &mut Reader<'_>) -> Result<Value, MigrationError> {
+    let failed = |why: &str| MigrationError::new(file.display(), why);
+    reader.file(file, 0).map_err(|why| match read(file) {
+        Ok(text) if is_emqx_4(&text) => failed(EMQX_4),
+        Ok(text) if is_mosquitto(&text) => {
+            failed("this is Mosquitto's format: use `--from mosquitto`")
+        }
+        _ => failed(&why),
+    })
+}
+
+fn variables(
+    environment: &BTreeMap<String, String>,
+    reader: &mut Reader<'_>,
+    draft: &mut Draft,
+) -> Result<Value, MigrationError> {
+    let mut tree = json!({});
+    for name in emqx_variables(environment.keys().cloned()) {
+        let key = name["EMQX_".len()..].to_lowercase();
+        let path = key.split("__").filter(|part| !part.is_empty());
+        let path: Vec<_> = path.map(str::to_owned).collect();
+        if path.len() > DEPTH_MAX {
+            return Err(MigrationError::new(name, "the name has too many parts"));
+        } else if path.len() > 1 || ROOT_VARIABLES.split_whitespace().any(|root| root == key) {
+            let value = reader.variable(&environment[&name]);
+            let value = value.map_err(|why| MigrationError::new(&name, why))?;
+            merge(&mut tree, nest(&path, value));
+        } else if name != "EMQX_ETC_DIR" {
+            draft.dropped(&name, "not a key of the configuration");
+        }
+    }
+    Ok(tree)
+}

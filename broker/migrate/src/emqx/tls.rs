@@ -1,0 +1,179 @@
+//! The TLS settings of EMQX's listeners.
+
+use std::path::Path;
+
+use serde_json::Value;
+
+use super::load::Paths;
+use crate::ciphers::{TLS12_SUITES, TLS13_SUITES, supported};
+use crate::draft::Draft;
+use crate::section::{Section, flag, text, words};
+use crate::table::Action::{Drop, Keep, Off};
+use crate::table::{Row, TUNING, apply};
+
+#[rustfmt::skip]
+pub(super) const TLS: &[Row] = &[
+    ("certfile keyfile cacertfile verify fail_if_no_peer_cert depth enable_crl_check versions ciphers \
+      password_file ocsp_responder psk_file psk_format session_tickets", Keep),
+    ("partial_chain verify_peer_ext_key_usage", Off("Skein can't check client certificates in this way")),
+    ("client_renegotiation secure_renegotiate", Drop("Skein never renegotiates")),
+    ("cacerts dhfile gc_after_handshake handshake_timeout hibernate_after honor_cipher_order log_level \
+      middlebox_comp_mode ocsp reuse_sessions user_lookup_fun", TUNING),
+];
+
+/// `psk_authentication`.
+pub(super) struct Psk {
+    /// The file with the keys, if they are enabled.
+    file: Option<String>,
+    is_used: bool,
+}
+
+impl Psk {
+    pub(super) fn new(mut section: Section, draft: &mut Draft) -> Self {
+        let is_enabled = section.take_flag("enable") == Some(true);
+        let file = is_enabled.then(|| section.take_text("init_file")).flatten();
+        if is_enabled && section.take_text("separator").is_some_and(|it| it != ":") {
+            draft.error(&section.key("separator"), "Skein's key files have only `:`");
+        }
+        let why = if is_enabled {
+            "tuning that Skein does not have"
+        } else {
+            "pre-shared keys are disabled"
+        };
+        draft.drop_rest(&section, why);
+        Self {
+            file,
+            is_used: false,
+        }
+    }
+
+    pub(super) fn finish(&self, draft: &mut Draft) {
+        if self.file.is_some() && !self.is_used {
+            draft.dropped("psk_authentication", "no listener has a PSK cipher suite");
+        }
+    }
+}
+
+/// Takes the TLS settings out of `listener`, and tells whether it verifies clients. `None`: the listener is dropped.
+pub(super) fn translate(
+    kind: &str,
+    listener: &mut Section,
+    psk: &mut Psk,
+    paths: &Paths<'_>,
+    draft: &mut Draft,
+) -> Option<bool> {
+    let is_dtls = kind == "dtls";
+    let mut tls = listener.take_section(if is_dtls {
+        "dtls_options"
+    } else {
+        "ssl_options"
+    });
+    // QUIC listeners also have these beside `ssl_options`.
+    for name in ["certfile", "ciphers", "keyfile"] {
+        if let Some(value) = listener.take(name) {
+            tls.set_default(name, value);
+        }
+    }
+    let verifies = tls.get("verify") == "verify_peer";
+    let wants_psk = text(tls.get("ciphers")).contains("PSK");
+    if let Some(file) = psk.file.clone().filter(|_| wants_psk && !verifies) {
+        psk.is_used = true;
+        let why = "the listener has pre-shared keys, with Skein's cipher suites; certificates need another listener";
+        draft.drop_keys(&mut tls, "certfile ciphers keyfile", why);
+        tls.insert("psk_file", file);
+        tls.insert("psk_format", "text");
+    } else if !certificate(&mut tls, &listener.name(), paths, draft) {
+        return None;
+    }
+    if verifies {
+        tls.set_default(
+            "cacertfile",
+            paths.resolve("${EMQX_ETC_DIR}/certs/cacert.pem"),
+        );
+        tls.set_default("fail_if_no_peer_cert", false);
+    } else {
+        let names = "cacertfile depth fail_if_no_peer_cert";
+        draft.drop_keys(&mut tls, names, "client certificates are not verified");
+    }
+    if is_dtls {
+        let why = "Skein speaks DTLS 1.2 with its own cipher suites";
+        draft.drop_keys(&mut tls, "ciphers versions", why);
+    }
+    protocol(&mut tls, kind == "quic", draft);
+    let mut ocsp = tls.take_section("ocsp");
+    if ocsp.take_flag("enable_ocsp_stapling") == Some(true) {
+        let responder = ocsp.take_text("responder_url");
+        tls.insert(
+            "ocsp_responder",
+            responder.unwrap_or_else(|| "auto".to_owned()),
+        );
+        let why = "the issuer's certificate must follow the server's in `certfile`";
+        draft.drop_keys(&mut ocsp, "issuer_pem", why);
+    }
+    tls.set_default("ocsp", ocsp.fields);
+    apply(TLS, &tls, &tls.name(), draft);
+    Some(verifies)
+}
+
+/// Completes the server's certificate and key. False if it has only EMQX's default, and that is missing.
+pub(super) fn certificate(
+    tls: &mut Section,
+    listener: &str,
+    paths: &Paths<'_>,
+    draft: &mut Draft,
+) -> bool {
+    let example = paths.resolve("${EMQX_ETC_DIR}/certs/cert.pem");
+    tls.set_default("certfile", example.as_str());
+    tls.set_default("keyfile", paths.resolve("${EMQX_ETC_DIR}/certs/key.pem"));
+    if *tls.get("certfile") == example {
+        if !Path::new(&example).exists() {
+            let why = format!("its certificate is EMQX's default, {example}, which does not exist");
+            draft.dropped(listener, &why);
+            return false;
+        }
+        let why = "if this is still EMQX's example certificate, replace it: its key is public";
+        draft.note(&tls.key("certfile"), why);
+    }
+    if let Some(password) = tls.take_text("password") {
+        match password.strip_prefix("file://") {
+            Some(file) => tls.insert("password_file", paths.resolve(file)),
+            None => draft.error(
+                &tls.key("password"),
+                "Skein reads it from a file: put it into one, and write `file://` and the path here",
+            ),
+        }
+    }
+    true
+}
+
+/// Reduces `versions` and `ciphers` to those that Skein has, and that fit each other.
+fn protocol(tls: &mut Section, is_quic: bool, draft: &mut Draft) {
+    let mut list = |name: &str, known: &[&str]| {
+        let wanted = words(&tls.take(name).unwrap_or_default(), ',');
+        let is_written = !wanted.is_empty();
+        (is_written, supported(wanted, known, &tls.key(name), draft))
+    };
+    let all = ["tlsv1.3", "tlsv1.2"];
+    let (has_versions, mut versions) = list("versions", &all);
+    let (_, ciphers) = list("ciphers", &[&TLS13_SUITES[..], &TLS12_SUITES].concat());
+    if !has_versions {
+        versions = all.map(str::to_owned).into();
+    }
+    let has_suite = |version: &str| {
+        let is_new = |suite: &String| TLS13_SUITES.contains(&suite.as_str());
+        ciphers
+            .iter()
+            .any(|it| is_new(it) == (version == "tlsv1.3"))
+    };
+    if !ciphers.is_empty() && (!is_quic || has_suite("tlsv1.3")) {
+        versions.retain(|version| has_suite(version));
+        tls.insert("ciphers", Value::from(ciphers));
+    }
+    if versions.len() < all.len() {
+        tls.insert("versions", versions);
+    }
+    if flag(tls.get("reuse_sessions")) == Some(false) {
+        tls.take("reuse_sessions");
+        tls.insert("session_tickets", "disabled");
+    }
+}

@@ -1,0 +1,265 @@
+//! Mosquitto's bridges, as an MQTT connector with a rule for each topic and direction.
+
+use serde_json::{Value, json};
+
+use crate::draft::Draft;
+use crate::section::{Fields, Section, text};
+use crate::table::Action::{Drop, Off};
+use crate::table::{Row, TUNING, apply};
+
+#[rustfmt::skip]
+const BRIDGE: &[Row] = &[
+    ("bridge_identity bridge_psk", Off("Skein's bridges have no pre-shared keys")),
+    ("bridge_require_ocsp", Off("Skein's bridges do not check OCSP responses")),
+    ("bridge_capath", Off("put the CA certificates into one file, and name it in `bridge_cafile`")),
+    ("bridge_insecure", Drop("Skein always checks the host name: see `ssl.server_name_indication`")),
+    ("bridge_alpn bridge_bind_address bridge_tls_version", Drop("Skein's bridges do not have this setting")),
+    ("notification_topic notifications notifications_local_only", Drop("Skein raises an alarm while a bridge is down")),
+    ("local_cleansession local_clientid local_password local_username", Drop("a bridge is not a local client in Skein")),
+    ("bridge_attempt_unsubscribe bridge_max_packet_size idle_timeout restart_timeout round_robin start_type threshold", TUNING),
+];
+
+/// A line `topic pattern [direction [qos [local-prefix remote-prefix]]]`.
+struct Topic {
+    pattern: String,
+    is_in: bool,
+    is_out: bool,
+    qos: u8,
+    local: String,
+    remote: String,
+}
+
+impl Topic {
+    fn parse(line: &str) -> Option<Self> {
+        let mut words = line.split_whitespace().enumerate();
+        let words = words
+            .by_ref()
+            .take_while(|(at, word)| *at == 0 || !word.starts_with('#'));
+        let mut words = words.map(|(_, word)| if word == "\"\"" { "" } else { word });
+        let pattern = words.next()?.to_owned();
+        let (is_in, is_out) = match words.next().unwrap_or("out").to_lowercase().as_str() {
+            "in" => (true, false),
+            "out" => (false, true),
+            "both" => (true, true),
+            _ => return None,
+        };
+        let qos = words
+            .next()
+            .unwrap_or("0")
+            .parse()
+            .ok()
+            .filter(|qos| *qos <= 2)?;
+        let [local, remote] = [(); 2].map(|()| words.next().unwrap_or_default().to_owned());
+        // They become parts of SQL statements.
+        let is_plain = [&pattern, &local, &remote]
+            .iter()
+            .all(|it| !it.contains(['"', '\'']));
+        is_plain.then_some(Self {
+            pattern,
+            is_in,
+            is_out,
+            qos,
+            local,
+            remote,
+        })
+    }
+}
+
+/// An SQL expression for `topic` with one prefix in place of another.
+fn remapped(old: &str, new: &str) -> String {
+    match (old, new) {
+        _ if old == new => "topic".to_owned(),
+        ("", _) => format!("concat('{new}', topic)"),
+        (_, "") => format!("rm_prefix(topic, '{old}')"),
+        _ => format!("concat('{new}', rm_prefix(topic, '{old}'))"),
+    }
+}
+
+pub(super) fn translate(mut bridge: Section, draft: &mut Draft) {
+    let written = bridge.take_text("connection").unwrap_or_default();
+    let name = written.replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', "_");
+    let (key, from) = (format!("connectors.mqtt.{name}"), bridge.name());
+    if draft.has(&key) {
+        return draft.error(
+            &from,
+            &format!("another bridge is also called `{name}` in Skein"),
+        );
+    }
+    let connector = connector(&mut bridge, draft);
+    draft.set(&key, connector, &from);
+    let retains = bridge.take_flag("bridge_outgoing_retain") != Some(false);
+    let lines = bridge.take("topic").unwrap_or_default();
+    let mut topics = Vec::new();
+    for line in lines.as_array().into_iter().flatten().map(text) {
+        let from = bridge.key(&format!("topic {line}"));
+        let Some(topic) = Topic::parse(&line) else {
+            draft.error(&from, "expected `pattern [in|out|both [qos [local-prefix remote-prefix]]]`, without quotes");
+            continue;
+        };
+        if topic.is_in && topic.is_out {
+            draft.differs(
+                &from,
+                "what is sent out comes back once, so local subscribers get it twice",
+            );
+        }
+        if topic.is_out && format!("{}{}", topic.local, topic.pattern).starts_with("$SYS") {
+            draft.differs(
+                &from,
+                "rules skip `$SYS/` unless `rule_engine.ignore_sys_message` is false",
+            );
+        }
+        topics.push((from, topic));
+    }
+    rules(&name, &topics, retains, draft);
+    apply(BRIDGE, &bridge, "", draft);
+}
+
+fn connector(bridge: &mut Section, draft: &mut Draft) -> Fields {
+    for (alias, name) in [
+        ("addresses", "address"),
+        ("clientid", "remote_clientid"),
+        ("password", "remote_password"),
+        ("username", "remote_username"),
+    ] {
+        bridge.rename(alias, name);
+    }
+    let mut to = Section::default();
+    let addresses = bridge.take_text("address").unwrap_or_default();
+    let mut addresses = addresses
+        .split_whitespace()
+        .take_while(|it| !it.starts_with('#'));
+    match addresses
+        .next()
+        .map(|it| it.rsplit_once(':').unwrap_or((it, "1883")))
+    {
+        Some((host, port)) if host.contains(':') => to.insert("server", format!("[{host}]:{port}")),
+        Some((host, port)) => to.insert("server", format!("{host}:{port}")),
+        None => draft.error(&bridge.name(), "it has no `address`"),
+    }
+    if addresses.next().is_some() {
+        draft.differs(&bridge.key("address"), "only the first address is used");
+    }
+    let version = match bridge.take_text("bridge_protocol_version").as_deref() {
+        Some("mqttv31") => "v3",
+        Some("mqttv50") => "v5",
+        _ => "v4",
+    };
+    to.insert("proto_ver", version);
+    to.insert("pool_size", 1);
+    to.insert(
+        "clean_start",
+        bridge.take_flag("cleansession").unwrap_or(false),
+    );
+    to.insert(
+        "bridge_mode",
+        bridge.take_flag("try_private").unwrap_or(true) && version != "v5",
+    );
+    if let Some(seconds) = bridge.take_text("keepalive_interval") {
+        to.insert("keepalive", format!("{seconds}s"));
+    }
+    if bridge.has("remote_clientid") {
+        let how = "it is the prefix of several client IDs: one for publishing, and one for each incoming topic";
+        draft.differs(&bridge.key("remote_clientid"), how);
+    }
+    if bridge.get("start_type") == "manual" {
+        to.insert("enable", false);
+    }
+    let mut ssl = Section::default();
+    if bridge
+        .get("bridge_capath")
+        .as_str()
+        .is_some_and(|it| it.trim_end_matches('/') == "/etc/ssl/certs")
+    {
+        // The system's CAs are Skein's default.
+        bridge.take("bridge_capath");
+        ssl.insert("enable", true);
+    }
+    for (option, name) in [
+        ("bridge_cafile", "cacertfile"),
+        ("bridge_certfile", "certfile"),
+        ("bridge_keyfile", "keyfile"),
+    ] {
+        if let Some(file) = bridge.take(option) {
+            ssl.insert("enable", true);
+            ssl.insert(name, file);
+        }
+    }
+    if ssl.has("enable") {
+        to.insert("ssl", ssl.fields);
+    }
+    for (option, name) in [
+        ("remote_clientid", "clientid_prefix"),
+        ("remote_password", "password"),
+        ("remote_username", "username"),
+    ] {
+        to.fields
+            .extend(bridge.take(option).map(|value| (name.to_owned(), value)));
+    }
+    to.fields
+}
+
+fn rules(name: &str, topics: &[(String, Topic)], retains: bool, draft: &mut Draft) {
+    let numbered = || (1..).zip(topics);
+    let incoming = numbered().filter(|(_, (_, topic))| topic.is_in);
+    // A republished message has its rule's ID as `clientid`. Sending it back would make a loop.
+    let others: Vec<_> = incoming
+        .map(|(number, _)| format!("clientid <> '{name}_in_{number}'"))
+        .collect();
+    let filter = if others.is_empty() {
+        String::new()
+    } else {
+        format!(" WHERE {}", others.join(" AND "))
+    };
+    for (number, (from, topic)) in numbered() {
+        let Topic {
+            pattern,
+            qos,
+            local,
+            remote,
+            ..
+        } = topic;
+        if topic.is_in {
+            let id = format!("{name}_in_{number}");
+            let parameters = json!({"topic": format!("{remote}{pattern}"), "qos": qos});
+            draft.set(
+                &format!("sources.mqtt.{id}"),
+                json!({"connector": name, "parameters": parameters}),
+                from,
+            );
+            let target = remapped(remote, local);
+            let sql = format!(
+                "SELECT {target} AS target, payload, qos, retain FROM \"$bridges/mqtt:{id}\""
+            );
+            let action = json!({"function": "republish", "args": {"topic": "${target}"}});
+            draft.set(
+                &format!("rule_engine.rules.{id}"),
+                json!({"sql": sql, "actions": [action]}),
+                from,
+            );
+        }
+        if topic.is_out {
+            let target = remapped(local, remote);
+            let sql = format!(
+                "SELECT {target} AS target, payload, CASE WHEN qos > {qos} THEN {qos} ELSE qos END AS target_qos, \
+                 flags.retain AS retain FROM \"{local}{pattern}\"{filter}"
+            );
+            let rule = json!({"sql": sql, "actions": [format!("mqtt:{name}")]});
+            draft.set(
+                &format!("rule_engine.rules.{name}_out_{number}"),
+                rule,
+                from,
+            );
+            let retain: Value = if retains {
+                "${retain}".into()
+            } else {
+                false.into()
+            };
+            let parameters = json!({"topic": "${target}", "payload": "${payload}", "qos": "${target_qos}", "retain": retain});
+            draft.set(
+                &format!("actions.mqtt.{name}"),
+                json!({"connector": name, "parameters": parameters}),
+                from,
+            );
+        }
+    }
+}

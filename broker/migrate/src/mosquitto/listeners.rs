@@ -1,0 +1,269 @@
+//! Mosquitto's listeners.
+
+use serde_json::Value;
+
+use super::read::Options;
+use crate::ciphers::{TLS12_SUITES, TLS13_SUITES, supported};
+use crate::draft::Draft;
+use crate::section::{Section, words};
+use crate::table::Action::{Drop, KeepAs, Move, Off};
+use crate::table::{Row, TUNING, apply, unchanged, unlimited};
+
+#[rustfmt::skip]
+const LISTENER: &[Row] = &[
+    ("max_connections", KeepAs(unlimited)),
+    ("mount_point", Move("mountpoint", unchanged)),
+    ("certfile", Move("ssl_options.certfile", unchanged)),
+    ("keyfile", Move("ssl_options.keyfile", unchanged)),
+    ("bind_interface", Off("Skein binds addresses: give the interface's address after the port of `listener` instead")),
+    ("use_username_as_clientid", Off("Skein does not derive the client ID from the user name")),
+    ("tls_engine tls_engine_kpass_sha1", Off("Skein reads keys only from files")),
+    ("http_dir", Drop("Skein does not serve files")),
+    ("dhparamfile tls_keyform", TUNING),
+];
+
+#[rustfmt::skip]
+const SECURITY: &[Row] = &[
+    ("auth_plugin plugin", Off("Mosquitto's plugins can't be translated: configure Skein's authentication backends, and remove this option")),
+    ("allow_zero_length_clientid auto_id_prefix", Drop("Skein assigns an ID of its own form to a client without one")),
+    ("auth_plugin_deny_special_chars", Drop("it is for plugins")),
+];
+
+/// What authentication and the ACL must know of a listener.
+pub(super) struct Opened {
+    /// Such as `listeners.tcp.default`.
+    pub(super) key: String,
+    /// Such as `tcp:default`.
+    pub(super) id: String,
+    pub(super) allows_anonymous: bool,
+    /// Whether a certificate or a pre-shared key gives the user name.
+    pub(super) has_identity: bool,
+    pub(super) password_file: Option<String>,
+    pub(super) acl_file: Option<String>,
+}
+
+pub(super) fn translate(options: &mut Options, draft: &mut Draft) -> Vec<Opened> {
+    let mut all = core::mem::take(&mut options.listeners);
+    let mut default = core::mem::take(&mut options.default_listener);
+    let is_named = default.has("port") || default.has("bind_address");
+    // Without a listener, Mosquitto serves only its own machine, and admits anonymous clients.
+    let is_local = !is_named && all.is_empty();
+    if is_named || is_local {
+        let port = default
+            .take_text("port")
+            .unwrap_or_else(|| "1883".to_owned());
+        let host = default.take_text("bind_address");
+        let host = if is_local {
+            Some("127.0.0.1".to_owned())
+        } else {
+            host
+        };
+        default.insert("listener", format!("{port} {}", host.unwrap_or_default()));
+        all.insert(0, default);
+    } else {
+        draft.drop_rest(
+            &default,
+            "it precedes the first `listener`, and so applies to none of them",
+        );
+    }
+    if !all.iter().any(|listener| listener.has("psk_hint")) {
+        draft.drop_keys(
+            &mut options.security,
+            "psk_file",
+            "no listener has `psk_hint`",
+        );
+    }
+    let mut opened: Vec<Opened> = Vec::new();
+    for mut listener in all {
+        let mut security = options.security_of(&mut listener);
+        let kind = kind(&mut listener, draft);
+        let earlier = opened
+            .iter()
+            .filter(|it| it.id.split(':').next() == Some(kind));
+        let name = match earlier.count() {
+            0 => "default".to_owned(),
+            count => format!("listener{}", count + 1),
+        };
+        let key = format!("listeners.{kind}.{name}");
+        let from = listener.key("listener");
+        draft.set(&format!("{key}.bind"), bind(&mut listener), &from);
+        zone(&mut listener, (&key, &format!("{kind}_{name}")), draft);
+        let has_identity = tls(&mut listener, &mut security, &key, draft);
+        if listener.has("mount_point") {
+            // Mosquitto's ACL sees the whole topic.
+            draft.set("authorization.include_mountpoint", true, "mount_point");
+        }
+        apply(LISTENER, &listener, &key, draft);
+        // It applies only together with `psk_hint`.
+        security.take("psk_file");
+        let password_file = security.take_text("password_file");
+        let allows_anonymous = security.take_flag("allow_anonymous");
+        opened.push(Opened {
+            id: format!("{kind}:{name}"),
+            key,
+            allows_anonymous: allows_anonymous.unwrap_or(is_local && password_file.is_none()),
+            has_identity,
+            password_file,
+            acl_file: security.take_text("acl_file"),
+        });
+        if !security.prefix.is_empty() || opened.len() == 1 {
+            apply(SECURITY, &security, "", draft);
+        }
+    }
+    if !opened.iter().any(|it| it.id == "tcp:default") {
+        draft.set("listeners.tcp.default.enable", false, "listener");
+    }
+    opened
+}
+
+fn kind(listener: &mut Section, draft: &mut Draft) -> &'static str {
+    let is_secure = ["certfile", "keyfile", "psk_hint"]
+        .iter()
+        .any(|name| listener.has(name));
+    let from = listener.key("protocol");
+    match listener.take_text("protocol").as_deref() {
+        Some("websockets") => {
+            draft.differs(
+                &from,
+                "clients must ask for the path `/mqtt`, or for `websocket.mqtt_path`",
+            );
+            if is_secure { "wss" } else { "ws" }
+        }
+        other => {
+            if other.is_some_and(|it| it != "mqtt") {
+                draft.error(&from, "must be `mqtt` or `websockets`");
+            }
+            if is_secure { "ssl" } else { "tcp" }
+        }
+    }
+}
+
+fn bind(listener: &mut Section) -> String {
+    let written = listener.take_text("listener").unwrap_or_default();
+    let mut words = written
+        .split_whitespace()
+        .take_while(|word| !word.starts_with('#'));
+    let is_v6 = listener
+        .take("socket_domain")
+        .is_some_and(|it| it == "ipv6");
+    match (words.next().unwrap_or_default(), words.next()) {
+        ("0", Some(socket)) => socket.to_owned(),
+        (port, None) if is_v6 => format!("[::]:{port}"),
+        (port, None) => format!("0.0.0.0:{port}"),
+        (port, Some("localhost")) => format!("127.0.0.1:{port}"),
+        (port, Some(host)) if host.contains(':') => format!("[{host}]:{port}"),
+        (port, Some(host)) => format!("{host}:{port}"),
+    }
+}
+
+/// Limits that a listener has through a zone in Skein.
+fn zone(listener: &mut Section, (key, zone): (&str, &str), draft: &mut Draft) {
+    listener.rename("maximum_qos", "max_qos");
+    for (option, limit) in [
+        ("max_qos", "max_qos_allowed"),
+        ("max_topic_alias", "max_topic_alias"),
+    ] {
+        if let Some(value) = listener.take(option) {
+            let from = listener.key(option);
+            draft.set(&format!("zones.{zone}.mqtt.{limit}"), value, &from);
+            draft.set(&format!("{key}.zone"), zone, &from);
+        }
+    }
+}
+
+/// Tells whether TLS gives the user name.
+fn tls(listener: &mut Section, security: &mut Section, key: &str, draft: &mut Draft) -> bool {
+    let from = listener.name();
+    let set = |draft: &mut Draft, name: &str, value: Value| {
+        draft.set(&format!("{key}.ssl_options.{name}"), value, &from);
+    };
+    let has_psk = listener.take("psk_hint").is_some();
+    let is_secure = has_psk || listener.has("certfile") || listener.has("keyfile");
+    let verifies = listener.take_flag("require_certificate") == Some(true);
+    if verifies && !is_secure {
+        draft.error(
+            &listener.key("require_certificate"),
+            "needs `certfile` and `keyfile`",
+        );
+    } else if verifies {
+        set(draft, "verify", "verify_peer".into());
+        match (listener.take("cafile"), listener.take("capath")) {
+            (Some(file), None) => set(draft, "cacertfile", file),
+            _ => draft.error(
+                &listener.key("require_certificate"),
+                "needs `cafile` and no `capath`: put the CA certificates into one file",
+            ),
+        }
+        if let Some(file) = listener.take("crlfile") {
+            set(draft, "crlfiles", vec![file].into());
+        }
+    }
+    draft.drop_keys(
+        listener,
+        "cafile capath crlfile",
+        "client certificates are not required",
+    );
+    if has_psk {
+        match security.take("psk_file") {
+            Some(file) => set(draft, "psk_file", file),
+            None => draft.error(&listener.key("psk_hint"), "needs `psk_file`"),
+        }
+        draft.drop_keys(
+            listener,
+            "ciphers ciphers_tls1.3",
+            "Skein's cipher suites for pre-shared keys apply",
+        );
+    }
+    if !is_secure {
+        draft.drop_keys(
+            listener,
+            "ciphers ciphers_tls1.3 tls_version",
+            "the listener has no TLS",
+        );
+    }
+    // The option names the oldest version.
+    match listener.take_text("tls_version").as_deref() {
+        None | Some("tlsv1.2") => {}
+        Some("tlsv1.3") => set(draft, "versions", vec!["tlsv1.3"].into()),
+        Some("tlsv1.1" | "tlsv1") => {
+            draft.differs(&listener.key("tls_version"), "Skein needs TLS 1.2 or later")
+        }
+        Some(_) => draft.error(&listener.key("tls_version"), "is not a version of TLS"),
+    }
+    if listener.has("ciphers") || listener.has("ciphers_tls1.3") {
+        let mut suites = ciphers(listener, "ciphers_tls1.3", &TLS13_SUITES, draft);
+        suites.extend(ciphers(listener, "ciphers", &TLS12_SUITES, draft));
+        set(draft, "ciphers", suites.into());
+    }
+    let mut has_identity = false;
+    for (option, part) in [
+        ("use_subject_as_username", "dn"),
+        ("use_identity_as_username", "cn"),
+    ] {
+        if listener.take_flag(option) == Some(true) {
+            has_identity = true;
+            draft.set(
+                &format!("{key}.peer_cert_as_username"),
+                part,
+                &listener.key(option),
+            );
+            if !verifies && !has_psk {
+                draft.error(
+                    &listener.key(option),
+                    "needs `require_certificate true` or `psk_hint`",
+                );
+            }
+        }
+    }
+    has_identity
+}
+
+/// The suites of an OpenSSL list that Skein has; all of them if the list names none, as `HIGH` does.
+fn ciphers(listener: &mut Section, option: &str, all: &[&str], draft: &mut Draft) -> Vec<String> {
+    let wanted = words(&listener.take(option).unwrap_or_default(), ':');
+    let kept = supported(wanted, all, &listener.key(option), draft);
+    if kept.is_empty() {
+        return all.iter().copied().map(str::to_owned).collect();
+    }
+    kept
+}

@@ -1,0 +1,179 @@
+//! Configurations of Mosquitto.
+
+use serde_json::json;
+
+use crate::harness::{Folder, Translated, assert_fails};
+
+fn try_mosquitto(text: &str) -> Result<Translated, String> {
+    let acl = "topic read news\nuser bob\ntopic deny b/secret\npattern write c/%c\n";
+    Folder::with(&[("mosquitto.conf", text), ("acl", acl), ("empty", "")]).mosquitto()
+}
+
+fn mosquitto(text: &str) -> Translated {
+    try_mosquitto(text).unwrap()
+}
+
+#[test]
+fn only_a_broker_without_listeners_is_anonymous_by_default() {
+    for (text, bind, is_anonymous) in [
+        ("", "127.0.0.1:1883", true),
+        ("allow_anonymous false", "127.0.0.1:1883", false),
+        ("listener 1884 # all", "0.0.0.0:1884", false),
+        ("port 1885\nbind_address localhost", "127.0.0.1:1885", false),
+        (
+            "listener\t1886 ::1\nallow_anonymous true # yes",
+            "[::1]:1886",
+            true,
+        ),
+        ("listener 0 /run/m.sock", "/run/m.sock", false),
+    ] {
+        mosquitto(text).assert_has(&json!({
+            "listeners": {"tcp": {"default": {"bind": bind}}},
+            "authentication_settings.allow_anonymous": is_anonymous,
+        }));
+    }
+}
+
+#[test]
+fn included_files_limits_and_logs_are_translated() {
+    let folder = Folder::with(&[
+        (
+            "mosquitto.conf",
+            "pid_file /run/m.pid\nmax_queued_messages 5\nlog_dest file /l/m.log\ninclude_dir parts",
+        ),
+        (
+            "parts/a.conf",
+            "listener 1883\nmax_qos 1\nmax_connections -1\nmount_point m/\npassword_file pass words",
+        ),
+        (
+            "parts/B.conf",
+            "max_queued_messages 0\nmessage_size_limit 4096\npersistent_client_expiration 2m\nlog_type error\nlog_type warning",
+        ),
+        ("parts/c.conf.off", "allow_anonymous true"),
+    ]);
+    let result = folder.mosquitto().unwrap();
+    result.assert_has(&json!({
+        "listeners.tcp.default": {"bind": "0.0.0.0:1883", "zone": "tcp_default", "max_connections": "infinity", "mountpoint": "m/"},
+        "zones.tcp_default.mqtt.max_qos_allowed": 1,
+        "mqtt": {"max_mqueue_len": "infinity", "mqueue_overflow": "drop_newest", "max_packet_size": 4096, "session_expiry_interval": "60d"},
+        "authentication": [{"file": folder.name("pass words")}],
+        "authentication_settings.allow_anonymous": false,
+        "authorization.include_mountpoint": true,
+        "log": {"level": "warning", "console": {"enable": false}, "file": {"enable": true, "path": "/l/m.log"}},
+    }));
+    result.assert_notes(&["dropped: pid_file:", "differs: message_size_limit:"]);
+}
+
+#[test]
+fn tls_options_belong_to_the_listener_above_them() {
+    let result = mosquitto(
+        "psk_file /keys\nlistener 8883\ncertfile /c\nkeyfile /k\ncafile /ca\ncrlfile /crl\nrequire_certificate true
+         use_identity_as_username true\ntls_version tlsv1.3\nciphers_tls1.3 TLS_AES_256_GCM_SHA384\nciphers ECDHE-RSA-AES256-GCM-SHA384:RC4
+         listener 8884\npsk_hint h\nlistener 8084\nprotocol websockets\ncertfile /c\nkeyfile /k",
+    );
+    result.assert_has(&json!({
+        "listeners.tcp.default.enable": false,
+        "listeners.ssl.default.peer_cert_as_username": "cn",
+        "listeners.ssl.default.ssl_options": {"certfile": "/c", "keyfile": "/k", "cacertfile": "/ca", "crlfiles": ["/crl"],
+            "verify": "verify_peer", "versions": ["tlsv1.3"], "ciphers": ["TLS_AES_256_GCM_SHA384", "ECDHE-RSA-AES256-GCM-SHA384"]},
+        "listeners.ssl.listener2.ssl_options": {"psk_file": "/keys"},
+        "listeners.wss.default.ssl_options": {"certfile": "/c", "keyfile": "/k"},
+    }));
+    assert!(!result.notes.contains("psk_file"), "{}", result.notes);
+}
+
+#[test]
+fn per_listener_settings_stay_with_their_listeners() {
+    let result = mosquitto(
+        "per_listener_settings true\nlistener 1\nallow_anonymous true\nlistener 2\npassword_file /p\nacl_file acl\nlistener 3\nacl_file empty",
+    );
+    result.assert_has(&json!({
+        "listeners.tcp.default.enable_authn": false,
+        "listeners.tcp.listener3.enable_authn": null,
+        "authentication": [{"file": "/p", "listeners": ["tcp:listener2"]}],
+        "authentication_settings.allow_anonymous": false,
+        "authorization.no_match": "deny",
+        "authorization.sources.0.rules": "allow listener tcp:default\n",
+        "authorization.sources.1.rules": "deny listener tcp:listener2 user bob publish,subscribe b/secret\n\
+            allow listener tcp:listener2 anonymous subscribe news\nallow listener tcp:listener2 publish c/${clientid}\n",
+        "authorization.sources.2.rules": "deny listener tcp:listener3\n",
+    }));
+}
+
+#[test]
+fn a_bridge_becomes_a_connector_with_rules() {
+    let result = mosquitto(
+        "connection to.cloud\naddress a:8883 b\nremote_username 7\nremote_password p w#\nbridge_cafile /ca
+         bridge_protocol_version mqttv50\ntopic # out 1 up/ site/\ntopic cmd in 2 \"\" site/ # note",
+    );
+    result.assert_has(&json!({
+        "connectors.mqtt.to_cloud": {"server": "a:8883", "username": "7", "password": "p w#", "proto_ver": "v5", "pool_size": 1,
+            "clean_start": false, "bridge_mode": false, "ssl": {"enable": true, "cacertfile": "/ca"}},
+        "sources.mqtt.to_cloud_in_2.parameters": {"topic": "site/cmd", "qos": 2},
+        "rule_engine.rules.to_cloud_out_1.actions": ["mqtt:to_cloud"],
+    }));
+    let sql = result
+        .at("rule_engine.rules.to_cloud_out_1.sql")
+        .to_string();
+    assert!(
+        sql.contains("concat('site/', rm_prefix(topic, 'up/'))")
+            && sql.contains("<> 'to_cloud_in_2'"),
+        "{sql}"
+    );
+    result.assert_notes(&["differs: connection to.cloud: address:"]);
+}
+
+#[test]
+fn a_restriction_that_cannot_be_translated_is_an_error() {
+    let (tls, bridge) = (
+        "listener 1\ncertfile /c\nkeyfile /k\n",
+        "connection a\naddress h\n",
+    );
+    for (text, cause) in [
+        ("plugin /usr/lib/dynsec.so", "plugins can't be translated"),
+        (
+            "per_listener_settings true\nlistener 1\nlistener 2\nauth_plugin /a.so",
+            "listener 2: auth_plugin",
+        ),
+        ("global_plugin /a.so", "plugins can't be translated"),
+        ("clientid_prefixes secure-", "clientid_prefixes"),
+        ("listener 1\nbind_interface eth0", "bind_interface"),
+        (
+            "listener 1\nuse_username_as_clientid true",
+            "use_username_as_clientid",
+        ),
+        ("allow_anonymous no", "allow_anonymous"),
+        ("per_listener_settings yes", "per_listener_settings"),
+        ("acl_file gone", "gone: can't be read"),
+        ("acl_file mosquitto.conf", "line 1"),
+        (
+            "acl_file acl\nacl_file empty",
+            "mosquitto.conf:2: `acl_file` is given twice",
+        ),
+        ("acl_file acl\nallow_anonymous true", "denies a user name"),
+        ("include_dir gone", "gone: can't be read"),
+        ("\nacl_fiel acl", "mosquitto.conf:2: expected an option"),
+        ("password_file", "has no value"),
+        ("max_packet_size = 5", "expected an option"),
+        ("address h", "must follow a `connection`"),
+        ("listener 1\nrequire_certificate true", "needs `certfile`"),
+        (
+            &format!("{tls}require_certificate yes"),
+            "require_certificate",
+        ),
+        (
+            &format!("{tls}require_certificate true\ncapath /cas"),
+            "`capath`",
+        ),
+        (
+            &format!("{tls}use_identity_as_username true"),
+            "needs `require_certificate",
+        ),
+        (&format!("{bridge}bridge_psk 00"), "pre-shared"),
+        (&format!("{bridge}bridge_capath /cas"), "bridge_cafile"),
+        (&format!("{bridge}topic a sideways"), "topic a sideways"),
+        (&format!("{bridge}{bridge}"), "another bridge"),
+    ] {
+        assert_fails(try_mosquitto(text), cause);
+    }
+}

@@ -1,0 +1,28 @@
+//! What someone is told who starts Skein with the settings of another broker.
+
+use std::path::Path;
+
+use anyhow::anyhow;
+use tracing::warn;
+
+use crate::environment;
+
+/// Adds to the refusal of a configuration whose format `file` has, if it is another broker's.
+pub(crate) fn with_hint(error: anyhow::Error, file: Option<&Path>) -> anyhow::Error {
+    match file.and_then(broker_migrate::migration_hint) {
+        Some(hint) => anyhow!("{error}\n{hint}"),
+        None => error,
+    }
+}
+
+/// Names the variables, but not their values, which may be secrets.
+pub(crate) fn warn_of_variables() {
+    let names = broker_migrate::emqx_variables(environment().map(|(name, _)| name));
+    if !names.is_empty() {
+        warn!(
+            code = "emqx_variables_ignored",
+            variables = names.join(","),
+            "EMQX_* variables are ignored; translate them with skein config migrate --from emqx"
+        );
+    }
+}
