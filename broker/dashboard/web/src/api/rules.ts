@@ -64,7 +64,7 @@ export interface Counts {
   rate: Record<string, number>;
 }
 
-/** The counters of these rules, and their rates since the previous poll. */
+/** The counters of these rules, and their rates since the previous poll; at first, estimated from the broker's. */
 export function useRuleCounts(ids: string[]): Map<string, Counts> | undefined {
   const queryKey = ["rule counts", ids];
   return useQuery({
@@ -81,7 +81,7 @@ export function useRuleCounts(ids: string[]): Map<string, Counts> | undefined {
             before
               ? (Math.max(0, value - (before.counts.get(id)?.total[name] ?? value)) * 1000) /
                 Math.max(1, at - before.at)
-              : 0;
+              : ((total["matched.rate"] ?? 0) * value) / Math.max(1, total.matched ?? 0);
           counts.set(id, {
             total,
             rate: Object.fromEntries(Object.entries(total).map(([name, value]) => [name, rateOf(name, value)])),

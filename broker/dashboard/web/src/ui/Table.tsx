@@ -12,6 +12,8 @@ interface Layout<R> {
   rowProps?: (row: R, index: number) => HTMLAttributes<HTMLTableRowElement>;
 }
 
+const orNone = (content: ReactNode) => (content === "" ? NONE : (content ?? NONE));
+
 export function Table<R>({ rows, columns, empty, controls, rowProps }: Layout<R> & { rows: readonly R[] }) {
   if (rows.length === 0) return <Empty>{empty}</Empty>;
   return (
@@ -32,7 +34,7 @@ export function Table<R>({ rows, columns, empty, controls, rowProps }: Layout<R>
             <tr key={index} {...rowProps?.(row, index)}>
               {columns.map(([title, cell, style]) => (
                 <td key={title} className={style}>
-                  {cell(row) ?? NONE}
+                  {orNone(cell(row))}
                 </td>
               ))}
               {controls && (

@@ -16,7 +16,7 @@ function List({ title, path }: { title: string; path: "/metrics" | "/stats" }) {
             rows={Object.entries(figures as Record<string, number>).filter(([name]) => name.includes(search))}
             empty={t("Nothing matches.")}
             columns={[
-              [t("Name"), ([name]) => <Mono>{name}</Mono>],
+              [t("Name"), ([name]) => <Mono>{name}</Mono>, "wrap"],
               [t("Value"), ([, value]) => count(value), "number"],
             ]}
           />

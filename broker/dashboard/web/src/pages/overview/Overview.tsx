@@ -86,8 +86,8 @@ export function Overview() {
         <Banner key={alarm.node + alarm.name} tone="warn">
           <Link to="/alarms">
             <b>{alarm.name}</b>
-          </Link>{" "}
-          {alarm.message}
+          </Link>
+          {` · ${alarm.message}`}
         </Banner>
       ))}
       <Loaded query={current}>
