@@ -26,6 +26,7 @@ mod cluster;
 mod compare;
 mod disk;
 mod gate;
+mod gateways;
 mod generator;
 mod handshakes;
 mod interrupt;
@@ -65,6 +66,7 @@ enum Command {
     Compare(compare::CompareOptions),
     Disk(disk::DiskOptions),
     Gate(gate::GateOptions),
+    Gateways(gateways::GatewaysOptions),
     Handshakes(handshakes::HandshakesOptions),
     /// Describes this machine as reports do
     Machine,
@@ -94,6 +96,7 @@ fn run(command: &Command) -> Result<ExitCode> {
         Command::Compare(options) => compare::run(options),
         Command::Disk(options) => disk::run(options),
         Command::Gate(options) => gate::run(options),
+        Command::Gateways(options) => gateways::run(options),
         Command::Handshakes(options) => handshakes::run(options),
         Command::Machine => {
             machine::print();

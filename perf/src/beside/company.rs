@@ -74,10 +74,14 @@ pub(super) enum Company {
     Newcomers,
     /// Clients that connect over TLS, 2,000 a second, with whole handshakes
     Handshakes,
+    /// A configuration change each second
+    Changes,
+    /// The requests of the dashboard's overview page
+    Dashboard,
 }
 
 /// In the order in which they are measured; the first is what the others are compared with.
-pub(super) const COMPANIES: [Company; 8] = [
+pub(super) const COMPANIES: [Company; 10] = [
     Company::Nobody,
     Company::Operator,
     Company::Stranger,
@@ -86,6 +90,8 @@ pub(super) const COMPANIES: [Company; 8] = [
     Company::Questions,
     Company::Newcomers,
     Company::Handshakes,
+    Company::Changes,
+    Company::Dashboard,
 ];
 
 impl Company {
@@ -99,6 +105,8 @@ impl Company {
             Self::Questions => "clients that a server is asked about",
             Self::Newcomers => "as many clients over TCP",
             Self::Handshakes => "clients over TLS",
+            Self::Changes => "configuration changes",
+            Self::Dashboard => "an open dashboard",
         }
     }
 
@@ -112,7 +120,9 @@ impl Company {
             | Self::Guests
             | Self::Questions
             | Self::Newcomers
-            | Self::Handshakes => Self::Nobody,
+            | Self::Handshakes
+            | Self::Changes
+            | Self::Dashboard => Self::Nobody,
         }
     }
 
@@ -125,7 +135,9 @@ impl Company {
     ) -> (&'static str, Option<bool>) {
         match self {
             Self::Nobody | Self::Stranger | Self::Guests | Self::Newcomers => ("", None),
-            Self::Operator => ("p99 at most 1.1x", Some(p99_to_base <= 1.1)),
+            Self::Operator | Self::Changes | Self::Dashboard => {
+                ("p99 at most 1.1x", Some(p99_to_base <= 1.1))
+            }
             Self::Passwords => (
                 "p99 at most 1.2x that without passwords",
                 Some(p99_to_base <= 1.2),
@@ -209,8 +221,15 @@ impl<'a> Scene<'a> {
         let thread = match company {
             Company::Nobody => return Ok(Beside(None)),
             Company::Operator => {
-                let operator = Operator::new(api)?;
-                thread::spawn(move || operator.look(seconds))
+                let operator = Operator::new(api);
+                operator.start_trace()?;
+                thread::spawn(move || operator.repeat(seconds, Operator::look))
+            }
+            Company::Changes => {
+                thread::spawn(move || Operator::new(api).repeat(seconds, Operator::change))
+            }
+            Company::Dashboard => {
+                thread::spawn(move || Operator::new(api).repeat(seconds, Operator::poll))
             }
             Company::Stranger => thread::spawn(move || hash(seconds)),
             Company::Guests => self.crowd(&steady(GUESTS_PER_S), &[], self.broker.address, seconds),

@@ -23,27 +23,50 @@ impl Operator {
     /// The key: a name and its secret.
     pub(super) const KEY: &str = "perf:a-secret-of-this-run";
 
-    /// Has the packets of one pair of clients written down.
-    pub(super) fn new(api: SocketAddr) -> Result<Self> {
-        let operator = Self { api };
-        let trace = r#"{"name": "one", "type": "topic", "topic": "p2p/+/0"}"#;
-        operator.ask("POST", "/trace", trace)?;
-        Ok(operator)
+    pub(super) const fn new(api: SocketAddr) -> Self {
+        Self { api }
     }
 
-    /// Looks once a second, for so many seconds.
-    pub(super) fn look(&self, seconds: u32) -> Result<Done> {
-        let (start, mut looks) = (Instant::now(), 0);
-        while looks < seconds {
-            Metrics::ask(self.api)?;
-            self.ask("GET", "/clients?limit=100", "")?;
-            looks += 1;
-            thread::sleep((EACH * looks).saturating_sub(start.elapsed()));
+    /// Traces the packets of one pair of clients.
+    pub(super) fn start_trace(&self) -> Result<()> {
+        let trace = r#"{"name": "one", "type": "topic", "topic": "p2p/+/0"}"#;
+        self.ask("POST", "/trace", trace).map(drop)
+    }
+
+    /// Calls `step` once a second, with the number of that second.
+    pub(super) fn repeat(&self, seconds: u32, step: fn(&Self, u32) -> Result<()>) -> Result<Done> {
+        let start = Instant::now();
+        for second in 0..seconds {
+            step(self, second)?;
+            thread::sleep((EACH * (second + 1)).saturating_sub(start.elapsed()));
         }
         Ok(Done {
-            per_s: f64::from(looks) / start.elapsed().as_secs_f64(),
+            per_s: f64::from(seconds) / start.elapsed().as_secs_f64(),
             failed: 0,
         })
+    }
+
+    pub(super) fn look(&self, _: u32) -> Result<()> {
+        Metrics::ask(self.api)?;
+        self.ask("GET", "/clients?limit=100", "").map(drop)
+    }
+
+    /// Changes a setting that every shard must apply.
+    pub(super) fn change(&self, second: u32) -> Result<()> {
+        let change = format!(r#"{{"mqtt.max_topic_levels": {}}}"#, 100 + second % 2);
+        self.ask("PUT", "/configs", &change).map(drop)
+    }
+
+    /// What the overview page polls, each every two seconds; the page itself asks for some less often.
+    pub(super) fn poll(&self, second: u32) -> Result<()> {
+        let paths = if second.is_multiple_of(2) {
+            ["/monitor_current", "/prometheus/stats"]
+        } else {
+            ["/monitor?latest=3600", "/alarms"]
+        };
+        paths
+            .into_iter()
+            .try_for_each(|path| self.ask("GET", path, "").map(drop))
     }
 
     fn ask(&self, method: &str, path: &str, body: &str) -> Result<String> {
