@@ -77,9 +77,11 @@ pub(crate) fn describe(operation: &mut Operation) {
 /// The layer.
 pub(crate) async fn spread(State(desk): State<Desk>, mut request: Request, next: Next) -> Response {
     let path = request.extensions().get::<MatchedPath>().cloned();
-    let path = path
-        .as_ref()
-        .and_then(|path| path.as_str().strip_prefix(crate::router::BASE));
+    // Routes outside the base path are about one node: only `node=` applies to them.
+    let path = path.as_ref().map(|path| {
+        let below_base = path.as_str().strip_prefix(crate::router::BASE);
+        below_base.unwrap_or_default()
+    });
     let (Some(path), Some(_)) = (path, request.extensions().get::<Opened>()) else {
         return next.run(request).await;
     };

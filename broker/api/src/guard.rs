@@ -34,6 +34,9 @@ use crate::{cluster, router, time};
 /// What may be published with, and nothing else.
 const PUBLISHING: [&str; 2] = ["/api/v5/publish", "/api/v5/publish/bulk"];
 
+/// Not audited: it changes nothing, and an SQL editor calls it after every edit.
+const RULE_TEST: &str = "/api/v5/rule_test";
+
 /// What shows hashes of passwords, or all messages of all clients, which are nobody's business who only looks.
 const EXPORTS: [&str; 2] = [
     "/api/v5/authentication/{id}/export_users",
@@ -222,9 +225,11 @@ async fn admit(State(door): State<Door>, mut request: Request, next: Next) -> Re
     let address = address.map(|ConnectInfo(address)| address.ip());
     if STATES.contains(&path) {
         // A probe whose key has ended is answered like one without: it would take the broker out of service otherwise.
-        let opened = door.recognise(request.headers(), address).ok();
-        if opened.is_some_and(|opened| allows(opened.role, request.method(), path)) {
+        let opened = cluster::caller(&request);
+        let opened = opened.or_else(|| door.recognise(request.headers(), address).ok());
+        if let Some(opened) = opened.filter(|it| allows(it.role, request.method(), path)) {
             request.extensions_mut().insert(Insider);
+            request.extensions_mut().insert(opened);
         }
         return next.run(request).await;
     }
@@ -253,7 +258,7 @@ async fn admit(State(door): State<Door>, mut request: Request, next: Next) -> Re
         return problem.into_response();
     }
     request.extensions_mut().insert(opened.clone());
-    if request.method().is_safe() || PUBLISHING.contains(&path) {
+    if request.method().is_safe() || PUBLISHING.contains(&path) || path == RULE_TEST {
         return answer(&opened, path, request, next).await;
     }
     finish(change(door, opened, address, matched, request, next)).await

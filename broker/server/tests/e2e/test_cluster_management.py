@@ -59,6 +59,12 @@ def stream(broker, path):
     return urllib.request.urlopen(urllib.request.Request(url, headers=headers), timeout=20)
 
 
+def test_commands_about_one_node_follow_the_node_flag(nodes):
+    assert json.loads(run(nodes[0], "status", "--json", "--node", "n2"))["node"] == "n2"
+    run(nodes[0], "log", "error", "--node", "n2")
+    assert ["error" in run(node, "log") for node in nodes] == [False, False, True]
+
+
 def test_lists_span_the_cluster_by_page_and_by_cursor(nodes):
     names = []
     for number, node in enumerate(nodes):

@@ -154,6 +154,7 @@ def test_statements_are_tested_on_samples(broker):
     for event in events:
         status, answer = tested(event["sql_example"], **event["test_columns"] | {"event_type": event["event_type"]})
         assert status == 200, (event, answer)
+    assert "/api/v5/rule_test" not in [entry["http_request"] for entry in ok(broker, "GET", "/audit")["data"]]
 
 
 @pytest.mark.config({"authorization.sources": [{"type": "built_in_database"}], "authorization.no_match": "allow"})
