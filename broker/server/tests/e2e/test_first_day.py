@@ -14,9 +14,9 @@ pytestmark = pytest.mark.skein
 PAGE = transports.ROOT / "broker/docs/guide/installing.md"
 
 
-def block(heading) -> str:
+def block(heading, page=PAGE) -> str:
     """The first commands below a heading."""
-    text = PAGE.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    text = page.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
     return re.search(r"^```sh\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)[1]
 
 
@@ -66,3 +66,14 @@ def test_levels_and_limits_change_at_once(broker, paste):
 def test_a_week_is_read(paste):
     said = paste(block("Read a week of history"))
     assert "TIME (UTC)" in said
+
+
+def test_the_scheduled_backup_can_be_restored(broker, paste):
+    broker.client("p").publish("a", "kept", 1, retain=True)
+    backups = broker.folder / "backups"
+    backups.mkdir()
+    paste(block("Schedule backups", PAGE.with_name("backup.md")).replace("/var/backups", str(backups)))
+    (archive,) = backups.iterdir()
+    assert archive.name not in paste("skein data backup list")
+    imported = paste(f"skein data import --data-dir restored --from {archive}")
+    assert re.search(r"^retained +1$", imported, re.MULTILINE), imported
