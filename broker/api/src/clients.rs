@@ -77,6 +77,8 @@ struct Connection {
     proto_name: &'static str,
     #[schema(required = false)]
     proto_ver: u8,
+    #[schema(required = false)]
+    clean_start: bool,
     /// Seconds; 0: none
     #[schema(required = false)]
     keepalive: u16,
@@ -120,6 +122,7 @@ impl Client {
             proto_name: GatewayKind::of_listener(&connection.listener)
                 .map_or(connection.version.protocol_name(), |it| it.protocol_name),
             proto_ver: connection.version.level(),
+            clean_start: connection.clean_start,
             keepalive: connection.keep_alive_s,
             listener: connection.listener,
             tls_version: connection.tls.map_or("", TlsSuite::protocol),

@@ -57,6 +57,8 @@ pub(crate) struct ClientsQuery {
     /// What it speaks: 3 is MQTT 3.1, 4 is 3.1.1, 5 is 5.0
     #[param(minimum = 3, maximum = 5)]
     proto_ver: Option<u8>,
+    /// Only connected clients with this Clean Start flag
+    clean_start: Option<bool>,
     /// Those that are there and came at this time or later, such as `2026-02-28T23:59:59Z`
     gte_connected_at: Option<String>,
     /// Those that are there and came at this time or earlier
@@ -158,6 +160,7 @@ impl ClientsQuery {
             address: self.ip_address,
             listener: self.listener.as_deref().map(Box::from),
             version: self.proto_ver.map(version).transpose()?,
+            clean_start: self.clean_start,
             connected: self
                 .conn_state
                 .map(|state| state == ConnectionState::Connected),

@@ -32,6 +32,8 @@ def test_clients_and_subscriptions_are_filtered(broker):
         ("/clients?username=u1&username=u3", ["c1", "c3"]),
         ("/clients?clientid=c0&clientid=c1&username=u1&username=u3", ["c1"]),
         ("/clients_v2?clientid=c1", ["c1"]),
+        ("/clients?clean_start=true", ["c0", "c1", "c2", "c3"]),
+        ("/clients?clean_start=false", []),
         ("/subscriptions?match_topic=a/b", ["c0", "c1", "c3"]),
     ]:
         assert rows(broker, query, "clientid") == found, query

@@ -31,6 +31,8 @@ pub struct ClientFilter {
     pub listener: Option<Box<str>>,
     /// What it speaks.
     pub version: Option<Version>,
+    /// The Clean Start flag of its CONNECT.
+    pub clean_start: Option<bool>,
     /// Whether it is there.
     pub connected: Option<bool>,
     /// It is there, and came at this time or later.
@@ -48,7 +50,7 @@ impl ClientFilter {
     /// Whether connections have to be looked at.
     const fn is_about_connections(&self) -> bool {
         let is_where = self.address.is_some() || self.listener.is_some() || self.version.is_some();
-        is_where || self.since.is_some() || self.until.is_some()
+        is_where || self.clean_start.is_some() || self.since.is_some() || self.until.is_some()
     }
 }
 
@@ -96,6 +98,8 @@ pub struct ConnectionView {
     pub listener: Box<str>,
     /// What the client speaks.
     pub version: Version,
+    /// The Clean Start flag of its CONNECT.
+    pub clean_start: bool,
     /// The cipher suite, if the connection has TLS.
     pub tls: Option<TlsSuite>,
     /// The keep alive in force, seconds; 0: none.
@@ -184,6 +188,7 @@ impl Engine {
             filter.address.is_none_or(|it| it == connection.peer.ip())
                 && filter.listener.as_deref().is_none_or(names)
                 && filter.version.is_none_or(|it| it == connection.version)
+                && filter.clean_start.is_none_or(|it| it == connection.clean_start)
                 && filter.since.is_none_or(|it| it <= came)
                 && filter.until.is_none_or(|it| came <= it)
         })
@@ -198,6 +203,7 @@ impl Engine {
                 peer: connection.peer.into(),
                 listener: listener.name.clone(),
                 version: connection.version,
+                clean_start: connection.clean_start,
                 tls: connection.tls,
                 keep_alive_s: connection.keep_alive.interval_s(mqtt.keep_alive_percent),
                 since: clock.at(connection.accepted_at),
