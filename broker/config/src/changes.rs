@@ -150,8 +150,8 @@ impl Changes {
                 at: Arc::from(at.as_str()),
             };
             let segments = segments(key);
-            let segments =
-                segments.ok_or_else(|| Finding::new(&origin, format!("`{key}` names no key")))?;
+            let segments = segments
+                .ok_or_else(|| Finding::new(&origin, format!("`{key}` is not a valid key")))?;
             parse_value(value, &origin).and_then(|value| wrap(segments, value))
         }))
     }

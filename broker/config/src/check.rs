@@ -97,12 +97,13 @@ fn cluster(config: &Config, findings: &mut Findings<'_>) {
     if matches!(cluster.bind, crate::value::HostPort::Address(address) if address.ip().is_unspecified())
         && cluster.advertise.is_empty()
     {
-        let problem = "must be an address on which other nodes reach this one, unless `cluster.advertise` is set";
+        let problem =
+            "must be an address that other nodes can reach, unless `cluster.advertise` is set";
         findings.add("cluster.bind", problem);
     }
     let reference = &cluster.server_reference;
     if reference.len() > REFERENCE_BYTES_MAX || reference.contains(char::is_control) {
-        let problem = format!("must be text of {REFERENCE_BYTES_MAX} bytes at the most");
+        let problem = format!("must be a string of at most {REFERENCE_BYTES_MAX} bytes");
         findings.add("cluster.server_reference", &problem);
     }
     let tls = &cluster.tls;
@@ -112,13 +113,13 @@ fn cluster(config: &Config, findings: &mut Findings<'_>) {
         findings.add("cluster.tls", problem);
     }
     if let Some(seed) = cluster.seeds.0.iter().find(|seed| !has_port(seed)) {
-        let problem = format!("names {}, which has no port", literal(seed));
+        let problem = format!("contains {}, which has no port", literal(seed));
         findings.add("cluster.seeds", &problem);
     }
 }
 
 /// What is wrong with a promise that nobody can keep.
-const WITHOUT_STORE: &str = "can't hold while `store.enabled` is false";
+const WITHOUT_STORE: &str = "requires `store.enabled = true`";
 
 /// Whether what clients may rely on needs a store.
 fn is_stored(durability: Auto<Durability>) -> bool {
@@ -154,7 +155,7 @@ fn zones(findings: &mut Findings<'_>, config: &Config) {
             let own = format!("zones.{}.limits.attribute", segment(name));
             findings.add(
                 &own,
-                "is for `tenants`; these limits are for all clients of the zone",
+                "is valid only in `tenants`; these limits apply to all clients of the zone",
             );
         }
         if !config.store.enabled && is_stored(zone.durability) {
@@ -163,7 +164,7 @@ fn zones(findings: &mut Findings<'_>, config: &Config) {
         }
     }
     for (own, common) in differing {
-        let problem = format!("is the same for all clients; set `{common}`");
+        let problem = format!("cannot be overridden in a zone; set `{common}`");
         findings.add(&own, &problem);
     }
 }
@@ -186,7 +187,7 @@ fn listeners(config: &Config, findings: &mut Findings<'_>) {
         if TopicRef::new(&listener.mountpoint).is_err() && !listener.mountpoint.is_empty() {
             findings.add(
                 &format!("{path}.mountpoint"),
-                "must be the start of a topic, without `+` and `#`",
+                "must be a topic prefix without `+` and `#`",
             );
         }
         let rules = &listener.access_rules.0;
@@ -195,11 +196,14 @@ fn listeners(config: &Config, findings: &mut Findings<'_>) {
             findings.add(&format!("{path}.access_rules"), problem);
         }
         if listener.mqtt_versions.0.is_empty() {
-            findings.add(&format!("{path}.mqtt_versions"), "must name a version");
+            findings.add(
+                &format!("{path}.mqtt_versions"),
+                "must list at least one version",
+            );
         }
         if !listener.zone.is_empty() && !config.zones.0.contains_key(&listener.zone) {
             let problem = format!(
-                "names {}, which is none of `zones`",
+                "refers to {}, which is not defined in `zones`",
                 literal(&listener.zone)
             );
             findings.add(&format!("{path}.zone"), &problem);
@@ -216,7 +220,10 @@ fn listeners(config: &Config, findings: &mut Findings<'_>) {
             .filter(|(_, other, udp)| *other == listener.bind && *udp == over_udp)
             .find(|(_, other, _)| !is_any_port(other));
         if let Some((other, address, _)) = same {
-            findings.add(&bind, &format!("is {address}, which `{other}` has already"));
+            findings.add(
+                &bind,
+                &format!("is {address}, which is already used by `{other}`"),
+            );
         }
         taken.push((bind, listener.bind.clone(), over_udp));
     }
@@ -232,7 +239,10 @@ fn is_any_port(address: &ListenAddress) -> bool {
 fn priorities(config: &Config, findings: &mut Findings<'_>) {
     for topic in config.mqtt.mqueue_priorities.0.keys() {
         if TopicRef::new(topic).is_err() {
-            let problem = format!("names {}, which is no topic", literal(topic));
+            let problem = format!(
+                "contains {}, which is not a valid topic name",
+                literal(topic)
+            );
             findings.add("mqtt.mqueue_priorities", &problem);
         }
     }
@@ -275,7 +285,10 @@ fn rewrite(config: &Config, findings: &mut Findings<'_>) {
                 .last()
                 .unwrap_or_default()
                 .to_owned();
-            findings.add(&path("re"), &format!("is no regular expression: {reason}"));
+            findings.add(
+                &path("re"),
+                &format!("is not a valid regular expression: {reason}"),
+            );
         }
         if rule.dest_topic.is_empty() {
             findings.add(&path("dest_topic"), "is required");

@@ -22,7 +22,7 @@ pub(crate) fn overrides(environment: &BTreeMap<String, String>) -> Result<Node, 
         };
         let segments: Vec<String> = path.split("__").map(str::to_ascii_lowercase).collect();
         if segments.iter().any(String::is_empty) {
-            let text = "names no key; write `SKEIN__SECTION__KEY`";
+            let text = "is not a valid key; write `SKEIN__SECTION__KEY`";
             return Err(Finding::new(&origin, text));
         }
         parse_value(text, &origin).and_then(|value| wrap(segments, value))

@@ -72,7 +72,7 @@ fn walk_file(
     }
     walk.skip_newlines();
     if walk.kind() == TokenKind::RBrace {
-        walk.complain("this brace closes nothing");
+        walk.complain("unmatched closing brace");
     }
 }
 

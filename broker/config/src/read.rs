@@ -59,7 +59,9 @@ pub(crate) fn changes(path: &Path) -> Result<Changes, LoadError> {
     match std::fs::read_to_string(path) {
         Ok(text) => {
             let changes = Changes::parse(&text);
-            changes.ok_or_else(|| refused("is not as the broker writes it".to_owned()))
+            changes.ok_or_else(|| {
+                refused("does not have the format that the broker writes".to_owned())
+            })
         }
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Changes::default()),
         Err(error) => Err(refused(format!("the file can't be read: {error}"))),

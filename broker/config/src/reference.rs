@@ -6,16 +6,16 @@ use crate::{Applies, Key, keys};
 
 const INTRODUCTION: &str = "# Configuration
 
-Skein runs without any configuration. What you want to be different goes into a file:
+Skein runs without any configuration. To change a setting, put it into a file:
 
 ```sh
 skein run --config skein.conf
 ```
 
-The file is [HOCON](https://github.com/lightbend/config/blob/main/HOCON.md), which JSON is a part of:
+The file is [HOCON](https://github.com/lightbend/config/blob/main/HOCON.md), a superset of JSON:
 
 ```hocon
-# Open the broker to the network, for clients that `authentication` knows.
+# Accept remote clients. They must authenticate: see `authentication`.
 listeners.tcp.default.bind = \"0.0.0.0:1883\"
 
 mqtt {
@@ -26,21 +26,21 @@ mqtt {
 include \"site.conf\"
 ```
 
-An environment variable overrides the file: `SKEIN__MQTT__MAX_PACKET_SIZE=16MB` stands for
-`mqtt.max_packet_size = 16MB`. Two underscores divide the parts of a key, names are read in lower
-case, and the value is HOCON too; a value that is no HOCON, such as `skein@host`, is taken as text.
+An environment variable overrides the file: `SKEIN__MQTT__MAX_PACKET_SIZE=16MB` means
+`mqtt.max_packet_size = 16MB`. Two underscores separate the parts of a key, names are read in lower
+case, and the value is HOCON too; a value that is not valid HOCON, such as `skein@host`, is taken as a string.
 
-`skein config check FILE` names every mistake with its file and line, and the key that was probably
+`skein config check FILE` reports every error with its file and line, and the key that was probably
 meant. It then opens every file that the configuration uses and refuses what `skein run` would. Run it as
 the broker's user and in the broker's working directory; for `/etc/skein/skein.conf` it changes to `/etc/skein`.
 It does not check whether ports are free, the store (`skein data check` does), or the kernel's support for io_uring.
-`skein config show --config FILE` lists every value in force with where it came from: those of the
-running broker, or if none answers, those with which it would start.
+`skein config show --config FILE` lists every effective value with its origin: those of the
+running broker, or if none responds, those that it would start with.
 
 In a key, `<name>` or `<id>` is a name that you choose and `[]` is an item of a list. A substitution
 `${...}` sees the file, what it includes, and the environment, but not the defaults.
 A change takes effect when the broker starts, except where the description says otherwise, and except for
-[listeners](listeners.md#reload-listeners-without-a-restart), which follow a SIGHUP.
+[listeners](listeners.md#reload-listeners-without-a-restart), which are reloaded on SIGHUP.
 
 ## Configuration limits
 
@@ -97,7 +97,7 @@ fn write_row(page: &mut String, key: &Key) {
         .unwrap_or_default();
     let applies = match key.applies {
         Applies::AtStart => "",
-        Applies::AtReload => " Read again at a SIGHUP.",
+        Applies::AtReload => " Reloaded on SIGHUP.",
         Applies::AtRunTime => " Takes effect at run time.",
     };
     let Key {

@@ -39,7 +39,7 @@ fn mistakes_name_their_key() {
         ),
         (
             "{coap.listeners.udp {a {}, b {}}}",
-            "which `gateway.coap.listeners.udp.a.bind` has already",
+            "which is already used by `gateway.coap.listeners.udp.a.bind`",
         ),
         (
             "{coap {listeners.udp.a {}, authentication {file = f, listeners = \"tcp:default\"}}}",

@@ -248,7 +248,7 @@ fn what_is_no_hocon_is_refused_with_its_line() {
         ("mqtt {\n max_inflight = 3", "skein.conf:"),
         (
             "mqtt.max_inflight = 3\n}\n",
-            "skein.conf:2: this brace closes nothing",
+            "skein.conf:2: unmatched closing brace",
         ),
         (
             "node.name =\nmqtt.max_inflight = 3",
@@ -383,14 +383,14 @@ zones { kept.durability = strict, lost.durability = memory }
     let found = mistakes(read("between", text));
     let starts = [
         "skein.conf:2: `node.name` must be a word",
-        "skein.conf:3: `listeners.tcp.other.bind` is 127.0.0.1:1883, which `listeners.tcp.default.bind` has already",
-        "skein.conf:5: `listeners.tcp.third.mountpoint` must be the start of a topic",
-        "skein.conf:5: `listeners.tcp.third.bind` is 127.0.0.1:18083, which `api.bind` has already",
-        "skein.conf:10: `listeners.tcp.kept.durability` can't hold while `store.enabled` is false",
-        "skein.conf:12: `zones.kept.durability` can't hold while `store.enabled` is false",
-        "skein.conf:6: `mqtt.mqueue_priorities` names \"a/+\", which is no topic",
+        "skein.conf:3: `listeners.tcp.other.bind` is 127.0.0.1:1883, which is already used by `listeners.tcp.default.bind`",
+        "skein.conf:5: `listeners.tcp.third.mountpoint` must be a topic prefix",
+        "skein.conf:5: `listeners.tcp.third.bind` is 127.0.0.1:18083, which is already used by `api.bind`",
+        "skein.conf:10: `listeners.tcp.kept.durability` requires `store.enabled = true`",
+        "skein.conf:12: `zones.kept.durability` requires `store.enabled = true`",
+        "skein.conf:6: `mqtt.mqueue_priorities` contains \"a/+\", which is not a valid topic name",
         "skein.conf:7: `auto_subscribe.topics[1].topic` is required",
-        "skein.conf:8: `rewrite[0].re` is no regular expression",
+        "skein.conf:8: `rewrite[0].re` is not a valid regular expression",
         "skein.conf:8: `rewrite[1].source_topic` is required",
         "skein.conf:8: `rewrite[1].dest_topic` is required",
     ];
@@ -427,15 +427,15 @@ authorization.sources = [{}, {path = acl}, {enable = false}, {type = redis, data
     let found = mistakes(read("access", text));
     let expected = [
         "`authentication[0].file` is required",
-        "skein.conf:2: `authentication[1].secret_file` or `public_key_file` or `endpoint` is required, and not several",
-        "skein.conf:2: `authentication[2].secret_file` or `public_key_file` or `endpoint` is required, and not several",
-        "skein.conf:2: `authentication[3].verify_claims` can't name `${username}`, which is the token itself",
-        "skein.conf:2: `authentication[6].listeners` names `ssl:x`, and there is no such listener",
-        "skein.conf:2: `authentication[7].verify_claims` names `${user}`, and there are only `${clientid}` and `${username}`",
-        "skein.conf:2: `authentication[8].verify_claims` names `${username`, and there are only `${clientid}` and `${username}`",
+        "skein.conf:2: `authentication[1].secret_file` or `public_key_file` or `endpoint` is required, and only one of them",
+        "skein.conf:2: `authentication[2].secret_file` or `public_key_file` or `endpoint` is required, and only one of them",
+        "skein.conf:2: `authentication[3].verify_claims` can't use `${username}`, because the user name is the token itself",
+        "skein.conf:2: `authentication[6].listeners` refers to `ssl:x`, but there is no such listener",
+        "skein.conf:2: `authentication[7].verify_claims` uses the unknown placeholder `${user}`; supported are `${clientid}` and `${username}`",
+        "skein.conf:2: `authentication[8].verify_claims` uses the unknown placeholder `${username`; supported are `${clientid}` and `${username}`",
         "skein.conf:2: `authentication[9].bootstrap_file` is for `backend = built_in_database` only",
         "`authentication[11].http.url` is required",
-        "skein.conf:2: `authentication[12].backend` must be `file`, `built_in_database` or `http`: others can't tell what SCRAM needs",
+        "skein.conf:2: `authentication[12].backend` must be `file`, `built_in_database` or `http`: other backends do not support SCRAM",
         "skein.conf:2: `authentication[13].http.keyfile` is required",
         "`authorization.sources[0].path` is required",
         "skein.conf:18: `authorization.sources[3].database.certfile` is required",
@@ -465,7 +465,10 @@ fn shared_keys_stand_in_for_certificates_and_exclude_them() {
     let text = "listeners.ssl.both { bind = \"127.0.0.1:0\", ssl_options { psk_file = keys, certfile = c, keyfile = k } }";
     let found = mistakes(read("certificates", text));
     assert_eq!(found.len(), 1, "{found:#?}");
-    assert!(found[0].contains("excludes certificates"), "{found:#?}");
+    assert!(
+        found[0].contains("can't be combined with certificates"),
+        "{found:#?}"
+    );
 }
 
 #[test]
@@ -494,9 +497,9 @@ fn listeners_say_who_may_connect_and_mistakes_in_that_are_named() {
         mistakes(read("access", text)),
         [
             "skein.conf:2: `listeners.tcp.default.access_rules` must end with `allow all` or `deny all`",
-            "skein.conf:3: `listeners.tcp.default.mqtt_versions` must name a version",
-            "skein.conf:4: `listeners.tcp.default.zone` names x, which is none of `zones`",
-            "skein.conf:6: `zones.a.mqtt.upgrade_qos` is the same for all clients; set `mqtt.upgrade_qos`",
+            "skein.conf:3: `listeners.tcp.default.mqtt_versions` must list at least one version",
+            "skein.conf:4: `listeners.tcp.default.zone` refers to x, which is not defined in `zones`",
+            "skein.conf:6: `zones.a.mqtt.upgrade_qos` cannot be overridden in a zone; set `mqtt.upgrade_qos`",
         ]
     );
     let text = "listeners.tcp.default {\n  access_rules = [\"allow ::1\", \"deny all\"]\n  mqtt_versions = [3.1.1, 5.0]\n  bind = /run/skein/mqtt.sock\n}\n";
@@ -580,7 +583,7 @@ fn ocsp_responses_come_from_a_file_or_from_a_responder() {
     assert_eq!(
         mistakes(read("ocsp", &both)),
         [
-            "skein.conf:1: `listeners.ssl.a.ssl_options.ocsp_responder` excludes `ocsp_file`",
+            "skein.conf:1: `listeners.ssl.a.ssl_options.ocsp_responder` can't be combined with `ocsp_file`",
             "skein.conf:1: `listeners.ssl.a.ssl_options.sni[0].ocsp_responder` must be `auto` or begin with `http://`",
         ]
     );

@@ -34,7 +34,7 @@ fn a_mask_is_no_secret_and_a_password_has_one_source() {
         ),
         (
             json!({"mechanism": "jwt", "secret": "a", "secret_file": "b"}),
-            "not several",
+            "only one of them",
         ),
         (
             json!({"backend": "mysql", "database": {"password": "a", "password_file": "b"}}),

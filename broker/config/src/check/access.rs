@@ -31,14 +31,14 @@ pub(super) fn check(config: &Config, findings: &mut Findings<'_>) {
                 all.any(|it| it.to_string() == *name && it.path().starts_with(gateway))
             };
             if let Some(unknown) = listeners.find(|name| !is_known(name)) {
-                let problem = format!("names `{unknown}`, and there is no such listener");
+                let problem = format!("refers to `{unknown}`, but there is no such listener");
                 findings.add(&format!("{path}.listeners"), &problem);
             }
         }
     }
     let mut excluded = config.authorization.cache.excludes.0.iter();
     if let Some(wrong) = excluded.find(|filter| FilterRef::new(filter).is_err()) {
-        let problem = format!("has `{wrong}`, which is no topic filter");
+        let problem = format!("contains `{wrong}`, which is not a valid topic filter");
         findings.add("authorization.cache.excludes", &problem);
     }
     for (index, source) in config.authorization.sources.iter().enumerate() {
@@ -163,7 +163,7 @@ fn authenticator(path: &str, config: &AuthenticationConfig, findings: &mut Findi
                 PasswordBackend::Http,
             ];
             if !able.contains(&config.backend) {
-                let problem = "must be `file`, `built_in_database` or `http`: others can't tell what SCRAM needs";
+                let problem = "must be `file`, `built_in_database` or `http`: other backends do not support SCRAM";
                 findings.add(&format!("{path}.backend"), problem);
             }
         }
@@ -190,16 +190,16 @@ fn tokens(path: &str, config: &AuthenticationConfig, findings: &mut Findings<'_>
         &config.public_key,
     ];
     if keys.into_iter().filter(|key| !key.is_empty()).count() != 1 {
-        let problem = "or `public_key_file` or `endpoint` is required, and not several";
+        let problem = "or `public_key_file` or `endpoint` is required, and only one of them";
         findings.add(&format!("{path}.secret_file"), problem);
     } else if config.from == TokenPlace::Username && claims_username(config) {
-        let problem = "can't name `${username}`, which is the token itself";
+        let problem = "can't use `${username}`, because the user name is the token itself";
         findings.add(&format!("{path}.verify_claims"), problem);
     }
     let mut texts = config.verify_claims.0.values();
     if let Some(unknown) = texts.find_map(|text| unknown(text)) {
         let known = FOR_CLIENTS.map(|known| format!("`{known}`")).join(" and ");
-        let problem = format!("names `{unknown}`, and there are only {known}");
+        let problem = format!("uses the unknown placeholder `{unknown}`; supported are {known}");
         findings.add(&format!("{path}.verify_claims"), &problem);
     }
 }

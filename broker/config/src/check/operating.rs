@@ -13,12 +13,16 @@ pub(super) fn check(config: &Config, findings: &mut Findings<'_>) {
     let mut origins = config.api.allowed_origins.0.iter();
     if let Some(origin) = origins.find(|origin| !is_origin(origin)) {
         let origin = literal(origin);
-        let problem =
-            format!("names {origin}, which is no origin such as `https://dashboard.example.org`");
+        let problem = format!(
+            "contains {origin}, which is not an origin such as `https://dashboard.example.org`"
+        );
         findings.add("api.allowed_origins", &problem);
     }
     if !has_port(&config.statsd.server) {
-        findings.add("statsd.server", "must be a name or an address, and a port");
+        findings.add(
+            "statsd.server",
+            "must be a host name or an address, with a port",
+        );
     }
     let topics = &config.opentelemetry.trace_topics.0;
     if topics.len() > TRACE_TOPICS_MAX {
@@ -26,7 +30,10 @@ pub(super) fn check(config: &Config, findings: &mut Findings<'_>) {
         findings.add("opentelemetry.trace_topics", &problem);
     }
     if let Some(text) = topics.iter().find(|text| FilterRef::new(text).is_err()) {
-        let problem = format!("names {}, which is no topic filter", literal(text));
+        let problem = format!(
+            "contains {}, which is not a valid topic filter",
+            literal(text)
+        );
         findings.add("opentelemetry.trace_topics", &problem);
     }
     let endpoint = &config.opentelemetry.endpoint;

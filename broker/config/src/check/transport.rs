@@ -9,7 +9,10 @@ pub(super) fn check(listener: &Listener, findings: &mut Findings<'_>) {
     let path = listener.path();
     if listener.config.proxy_protocol && listener.config.trusted_proxies.0.is_empty() {
         let trusted = format!("{path}.trusted_proxies");
-        findings.add(&trusted, "must name who may send a PROXY header");
+        findings.add(
+            &trusted,
+            "must list the proxies that may send a PROXY header",
+        );
     }
     if let Some(web_socket) = &listener.websocket
         && !web_socket.mqtt_path.starts_with('/')
@@ -77,11 +80,14 @@ fn tls_options(listener: &Listener, tls: &SslOptionsConfig, findings: &mut Findi
             || tls.verify == Verify::Peer)
     {
         let shared = format!("{place}.psk_file");
-        findings.add(&shared, "excludes certificates: they need another listener");
+        findings.add(
+            &shared,
+            "can't be combined with certificates: use a separate listener for them",
+        );
     }
     if tls.versions.0.is_empty() {
         let versions = format!("{place}.versions");
-        findings.add(&versions, "must name a version");
+        findings.add(&versions, "must list at least one version");
     }
 }
 
@@ -99,7 +105,7 @@ fn staples(tls: &SslOptionsConfig, path: &str, findings: &mut Findings<'_>) {
             continue;
         }
         if !file.is_empty() {
-            findings.add(&key, "excludes `ocsp_file`");
+            findings.add(&key, "can't be combined with `ocsp_file`");
         }
         if responder != "auto" && !responder.starts_with("http://") {
             findings.add(&key, "must be `auto` or begin with `http://`");
@@ -119,24 +125,24 @@ fn quic(listener: &Listener, findings: &mut Findings<'_>) {
     refuse(
         config.proxy_protocol,
         "proxy_protocol",
-        "has no meaning for QUIC, which no such proxy passes on",
+        "is not supported for QUIC",
     );
     refuse(
         config.bind.internet().is_none(),
         "bind",
-        "must be an address with a port, because QUIC is over UDP",
+        "must be an address with a port, because QUIC runs over UDP",
     );
     if let Some(tls) = &listener.ssl_options {
         refuse(tls.has_sm(), "ssl_options.sm", "is not supported for QUIC");
         refuse(
             !tls.psk_file.is_empty(),
             "ssl_options.psk_file",
-            "has no meaning for QUIC, which needs certificates",
+            "is not supported for QUIC, which requires certificates",
         );
         refuse(
             !tls.versions.0.is_empty() && !tls.versions.0.contains(&TlsVersion::Tls13),
             "ssl_options.versions",
-            "must have `tlsv1.3`, the only one for QUIC",
+            "must include `tlsv1.3`, which QUIC requires",
         );
     }
 }

@@ -6,18 +6,20 @@ use crate::value::Interval;
 section! {
     /// From when on there is an alarm. Shares are in percent, and an alarm about one is over at ten less.
     pub struct AlarmsConfig {
-        /// Processor time of the machine that is in use, for half a minute.
+        /// Host CPU usage, in percent, that raises an alarm when it lasts for 30 seconds. The alarm clears 10 points lower.
         cpu: u8 = "90"; in "1..100",
-        /// Memory of the machine that is in use, and memory that the broker has of what it may have.
+        /// Memory usage, in percent, that raises an alarm: of the host, or of the broker relative to its limit. The alarm clears 10 points
+        /// lower.
         memory: u8 = "85"; in "1..100",
-        /// Open files that the broker has of those that it may have. Each connection is one.
+        /// Open files, in percent of the broker's limit, that raise an alarm. Each TCP connection uses one. The alarm clears 10 points
+        /// lower.
         open_files: u8 = "85"; in "1..100",
-        /// Time in which 99 of 100 groups of changes are on the disk.
+        /// Group commit latency of the store, at the 99th percentile, that raises an alarm.
         store_latency: Interval = "1s"; in "1ms..1m",
-        /// Time for which a client has taken less than it is sent, with more than `tcp_options.high_watermark` unsent. One that takes nothing at all
-        /// is cut off after `tcp_options.send_timeout`.
+        /// How long a client may have more than `tcp_options.high_watermark` unsent before an alarm is raised. A client that reads nothing
+        /// at all is disconnected after `tcp_options.send_timeout`.
         client_congestion: Interval = "1m"; in "1s..1d",
-        /// Time before the end of a listener's certificate.
+        /// How long before a certificate expires an alarm is raised.
         certificate_expiry: Interval = "14d"; in "1h..365d",
     }
 }

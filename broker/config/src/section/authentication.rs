@@ -10,62 +10,58 @@ use crate::value::{
 section! {
     /// One way to prove who one is. The first that knows a client decides about it.
     pub struct AuthenticationConfig {
-        /// Whether clients may use it.
+        /// Enable this authenticator.
         enable: bool = "true" => AtReload,
-        /// What has to be true of a client, or it is passed on to the next: `"clientid ~ 'gw-.*' and peerhost in ('10.0.0.0/8')"`.
-        /// There are `clientid`, `username`, `peerhost`, `listener`, `protocol`, `cert_common_name`, `cert_subject`, `cert_san`,
-        /// `cert_fingerprint` and `client_attrs.<name>`. Empty: nothing.
+        /// Condition that a client must meet for this authenticator to apply; other clients go to the next one. Example: `"clientid ~
+        /// 'gw-.*' and peerhost in ('10.0.0.0/8')"`. Variables: `clientid`, `username`, `peerhost`, `listener`, `protocol`,
+        /// `cert_common_name`, `cert_subject`, `cert_san`, `cert_fingerprint` and `client_attrs.<name>`. Empty: no condition.
         precondition: String = "" => AtReload,
-        /// Listeners for whose clients it is there, such as `ssl:default`. They have no others then than those that name them. Empty: it is
-        /// for all listeners that none names.
+        /// Listeners that use this authenticator, such as `ssl:default`. A listener that is named here uses only the authenticators that
+        /// name it. Empty: all listeners that no authenticator names.
         listeners: List<String> = "" => AtReload,
-        /// `password_based`: the client has a password that `backend` knows; `scram`: the same, and it never sends it, but proves that
-        /// it knows it (MQTT 5.0; `backend` is `file`, `built_in_database` or `http`); `jwt`: the client brings a signed JSON Web Token; `cinfo`: it has to prove nothing, and `checks` decide by what
-        /// is true of it.
+        /// Authentication mechanism. `password_based`: a password, checked against `backend`. `scram`: SCRAM challenge-response (MQTT 5.0;
+        /// `backend` must be `file`, `built_in_database` or `http`). `jwt`: a signed JSON Web Token. `cinfo`: no credentials; `checks`
+        /// decide from client information.
         mechanism: Mechanism = "password_based" => AtReload,
-        /// For `mechanism = cinfo`: what has to be true of a client, and what follows. The first check that matches decides; if none does, the
-        /// next entry is asked.
+        /// Checks for `mechanism = cinfo`. The first matching check decides; if none matches, the next authenticator is tried.
         checks: Vec<CheckConfig>,
-        /// Who knows passwords: a list of users in `file`; users that come and go while the broker runs, with `skein users add` and through
-        /// the API (`built_in_database`); a server that is asked over HTTP; a database; or a directory (`ldap`).
+        /// Where credentials are looked up: a user `file`, the `built_in_database` (managed with `skein users` and the API), an `http`
+        /// service, a database, or an `ldap` directory.
         backend: PasswordBackend = "file" => AtReload,
-        /// Users, one a line, as `skein users hash` writes them. Required for `backend = file`.
+        /// User file with one user per line, as printed by `skein users hash`. Required for `backend = file`.
         file: String = "" => AtReload,
-        /// Users who are in the built-in database from the first start on: a list as `skein users import` takes it. Nobody looks at it again
-        /// once there are users, or have been.
+        /// File of users to load into the built-in database at the first start, in a format that `skein users import` accepts. Ignored once
+        /// the database has, or has had, users.
         bootstrap_file: String = "" => AtReload,
-        /// What users are known by, in `file` or in the built-in database.
+        /// Whether users in `file` or the built-in database are identified by user name or client ID.
         user_id_type: UserIdType = "username" => AtReload,
-        /// Where the client puts its token. If that is the user name, the claim `sub` stands in its place from
-        /// then on.
+        /// CONNECT field that carries the JWT. With `username`, the claim `sub` becomes the client's user name.
         from: TokenPlace = "password" => AtReload,
-        /// Holds the secret, 32 bytes at the least, that signs tokens with HMAC. A `jwt` needs this, `public_key_file` or
+        /// File with the HMAC secret that verifies tokens, at least 32 bytes. `mechanism = jwt` requires this, `public_key_file` or
         /// `endpoint`.
         secret_file: String = "" => AtReload,
         /// The HMAC secret itself, in place of `secret_file`.
         secret: Secret => AtReload,
-        /// Whether the secret is written in base64.
+        /// Whether the secret is base64-encoded.
         secret_base64_encoded: bool = "false" => AtReload,
-        /// Holds the public key (PEM) of who signs tokens with RSA, ECDSA (P-256, P-384) or Ed25519.
+        /// File with the public key (PEM) that verifies tokens: RSA, ECDSA (P-256, P-384) or Ed25519.
         public_key_file: String = "" => AtReload,
         /// The public key (PEM) itself, in place of `public_key_file`.
         public_key: String = "" => AtReload,
-        /// Where those who sign tokens publish their public keys (JWKS): `https://id.example.org/keys`. It is asked with what `http` says
-        /// of headers and certificates.
+        /// JWKS URL, such as `https://id.example.org/keys`. Requests use the headers and certificates of `http`.
         endpoint: String = "" => AtReload,
-        /// How old these keys may become. They are fetched earlier if a token names one that is not among them.
+        /// JWKS refresh interval. A token with an unknown key ID triggers an earlier refresh.
         refresh_interval: Interval = "5m" => AtReload; in "10s..1d",
-        /// What becomes of a client that brings no token: the next entry is asked (`ignore`), or it may not connect (`deny`).
+        /// What to do with a client that sends no token: try the next authenticator (`ignore`), or refuse it (`deny`).
         on_missing_jwt: Silence = "ignore" => AtReload,
-        /// Claims that a token must have, and their values, in which `${clientid}` and `${username}` stand
-        /// for the client's, and nothing else stands for anything: `{sub = "${username}", aud = mqtt}`. If a token's `aud` is a list, one
-        /// member must match. Without `aud` here, tokens for any audience are accepted.
+        /// Required claims and their values, such as `{sub = "${username}", aud = mqtt}`. The only placeholders are `${clientid}` and
+        /// `${username}`. If a token's `aud` is a list, one member must match. Without `aud` here, tokens for any audience are accepted.
         verify_claims: Pairs = "" => AtReload,
         /// How far a token's `nbf` may be in the future, to allow for clock skew.
         nbf_leeway: Interval = "30s" => AtReload; in "0s..10m",
-        /// The claim that holds rules for the client.
+        /// Name of the claim that contains the client's ACL rules.
         acl_claim_name: String = "acl" => AtReload,
-        /// Whether a client has to go when its token expires.
+        /// Disconnect a client when its token expires.
         disconnect_after_expire: bool = "true" => AtReload,
         /// The server, for `backend = http`.
         http: HttpConfig,
@@ -83,9 +79,9 @@ section! {
 section! {
     /// One check.
     pub struct CheckConfig {
-        /// What has to be true, in the words of `precondition`: `"clientid ~ 'gw-.*' and cert_common_name == clientid"`. Required.
+        /// Condition in the syntax of `precondition`, such as `"clientid ~ 'gw-.*' and cert_common_name == clientid"`. Required.
         is_match: String = "" => AtReload,
-        /// What follows: the client may connect (`allow`), it may not (`deny`), or the next entry is asked (`ignore`).
+        /// Result if the condition matches: accept the client (`allow`), refuse it (`deny`), or try the next authenticator (`ignore`).
         result: Verdict = "ignore" => AtReload,
     }
 }
@@ -93,14 +89,13 @@ section! {
 section! {
     /// What holds for all authentication.
     pub struct AuthenticationSettingsConfig {
-        /// Whether clients may connect that bring neither user name nor password, or any client while
-        /// `authentication` is empty: `true`, `false`, only those on the same machine (`loopback`), or
-        /// `auto`: `loopback` while `authentication` is empty, then `false`.
+        /// Allow anonymous clients: those with neither user name nor password, and all clients while `authentication` is empty. `loopback`
+        /// allows only local clients. `auto`: `loopback` while `authentication` is empty, otherwise `false`.
         allow_anonymous: AnonymousClients = "auto" => AtReload,
-        /// Threads that hash passwords; each takes one of them some 20 ms. As many check what takes less, such as tokens, and
-        /// don't wait for those.
+        /// Number of password hashing threads; one check takes about 20 ms. A second pool of the same size runs fast checks, such as JWT
+        /// verification.
         threads: u8 = "1"; in "1..64",
-        /// Time in which a client gets an answer; then it is told that the server is busy.
+        /// Authentication timeout. When it expires, the client is refused with 0x89, Server busy.
         timeout: Interval = "5s"; in "100ms..1m",
         /// What wrong passwords cost.
         wrong_passwords: WrongPasswordsConfig,
@@ -111,14 +106,15 @@ section! {
     /// Who guesses at passwords has to wait. Counted for each user, and for each address, which may have 20 times as
     /// many. A user has a count of his own at an address from which he was let in before.
     pub struct WrongPasswordsConfig {
-        /// Wrong passwords that cost nothing.
+        /// Brute-force protection: failed logins per user before backoff starts. An address is allowed 20 times as many. A user has a
+        /// separate count for an address from which it has logged in before.
         free: u16 = "10"; in "0..1000",
-        /// Time after the first further one in which no other is looked at: the client is refused with 0x9F, Connection
-        /// rate exceeded. Doubled by each that follows. `0s`: passwords may be guessed as fast as they can be checked.
+        /// Initial backoff, doubled by each further failure. Attempts during the backoff are refused with 0x9F, Connection rate exceeded,
+        /// without a password check. `0s` disables brute-force protection.
         delay: Interval = "1s"; in "0s..1h",
-        /// The longest such time. One wrong password is forgiven in it.
+        /// Maximum backoff. The failure count also drops by one per this interval.
         delay_max: Interval = "1m"; in "1s..1d",
-        /// Addresses that many clients have in common, as those of proxies: nothing is counted for them, only for users.
+        /// Addresses or networks that many clients share, such as proxies and NAT gateways. Failures from them are counted per user only.
         shared_networks: List<Network> = "127.0.0.0/8,::1",
     }
 }

@@ -7,17 +7,16 @@ use crate::value::{DenyAction, Interval, List, Permission, SourceType};
 section! {
     /// What clients may publish and subscribe to. Without `sources` that is everything.
     pub struct AuthorizationConfig {
-        /// What holds if no rule fits.
+        /// Decision when no ACL rule matches. Without `sources`, everything is allowed.
         no_match: Permission = "deny" => AtReload,
-        /// What happens to a client that tries what it may not: it is told (`ignore`), or has to go
-        /// (`disconnect`).
+        /// What to do when a publish or subscribe is denied: refuse only that operation (`ignore`), or `disconnect` the client.
         deny_action: DenyAction = "ignore" => AtReload,
-        /// Whether rules, and servers and databases that are asked, see topics with the `mountpoint` of the client's listener in front, as the
-        /// broker calls them. Otherwise they see what the client wrote.
+        /// Include the listener's `mountpoint` in the topics that ACL rules and backends see. Otherwise they see topics as the client sent
+        /// them.
         include_mountpoint: bool = "false",
         /// What is remembered of what servers and databases have said.
         cache: AuthorizationCacheConfig,
-        /// Where rules come from. They are asked in order, the first that fits decides.
+        /// ACL sources, checked in order. The first match decides.
         sources: Vec<AuthorizationSourceConfig>,
     }
 }
@@ -26,13 +25,13 @@ section! {
     /// What a server or a database has said about a client holds for the same connection, action, topic and quality of service, so that it
     /// is not asked for each message. Rules that are with the broker need none of that.
     pub struct AuthorizationCacheConfig {
-        /// Whether anything is remembered.
+        /// Cache the decisions of authorization backends per connection, action, topic and QoS. Local ACL rules need no cache.
         enable: bool = "true" => AtReload,
-        /// Answers about one client at the most. What it does beyond that is asked each time.
+        /// Maximum number of cached decisions per client. Beyond that, the backend is queried each time.
         max_size: u32 = "8192" => AtReload; in "1..8192",
-        /// For how long they hold.
+        /// Time to live of a cached decision.
         ttl: Interval = "1m" => AtReload; in "1s..1d",
-        /// Topic filters about which is asked each time: `"payments/#"`.
+        /// Topic filters whose decisions are never cached, such as `"payments/#"`.
         excludes: List<String> = "" => AtReload,
     }
 }
@@ -40,15 +39,14 @@ section! {
 section! {
     /// One source of rules.
     pub struct AuthorizationSourceConfig {
-        /// Whether its rules hold.
+        /// Enable this ACL source.
         enable: bool = "true" => AtReload,
-        /// What it is: a file with rules; rules that come and go while the broker runs, with `skein rules add` and through the API
-        /// (`built_in_database`); a server that is asked over HTTP about what they leave open; or a database or directory (`ldap`) with
-        /// rules for each user.
+        /// Type of the ACL source: an ACL `file`, the `built_in_database` (managed with `skein rules` and the API), an `http` service, a
+        /// database, or an `ldap` directory.
         r#type: SourceType = "file" => AtReload,
-        /// The file with the rules. `type = file` needs this or `rules`.
+        /// Path of the ACL file. `type = file` requires this or `rules`.
         path: String = "" => AtReload,
-        /// The text of such a file, in place of `path`.
+        /// Content of an ACL file, in place of `path`.
         rules: String = "" => AtReload,
         /// The server, for `type = http`.
         http: HttpConfig,
@@ -64,7 +62,7 @@ section! {
 section! {
     /// Who may not connect.
     pub struct BannedConfig {
-        /// A list of clients, users and networks. Empty: nobody is banned.
+        /// File of banned clients, users and networks. Empty: none.
         file: String = "" => AtReload,
     }
 }

@@ -8,11 +8,11 @@ use crate::value::SharedStrategy;
 section! {
     /// Routing and shared subscriptions.
     pub struct BrokerConfig {
-        /// How `$share` groups choose a member.
+        /// Load balancing strategy of shared subscriptions.
         shared_subscription_strategy: SharedStrategy = "round_robin",
         /// Groups with a strategy of their own.
         shared_subscription_group: BTreeMap<String, SharedGroupConfig>,
-        /// Topics whose routes each shard remembers.
+        /// Number of topics in each shard's route cache.
         route_cache_size: u32 = "65536"; in "1024..16777216",
     }
 }
@@ -20,7 +20,7 @@ section! {
 section! {
     /// One group of shared subscribers.
     pub struct SharedGroupConfig {
-        /// How this group chooses a member.
+        /// Load balancing strategy of this shared subscription group.
         strategy: SharedStrategy = "round_robin",
     }
 }

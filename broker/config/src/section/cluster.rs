@@ -6,35 +6,36 @@ use crate::value::{ByteCount, HostPort, Interval, List};
 section! {
     /// Several machines as one broker.
     pub struct ClusterConfig {
-        /// The file with the cluster's secret, the same on each node: `skein cluster keygen` makes one. Empty: this
-        /// broker is alone, and all other keys of this section mean nothing.
+        /// File with the cluster key, identical on all nodes; create it with `skein cluster keygen`. Empty: the broker is standalone, and
+        /// the other keys of this section are ignored.
         key_file: String = "",
-        /// The cluster's name. Nodes of clusters with other names are ignored, also with the same key.
+        /// Cluster name. Nodes with another cluster name are ignored, even if they have the same key.
         name: String = "skein",
-        /// Address on which this node listens for the others: one port for UDP and TCP. A host name is resolved at the start.
+        /// Listen address for cluster traffic; the port is used for both UDP and TCP. A host name is resolved at startup.
         bind: HostPort = "127.0.0.1:7946",
-        /// Address or host name, with or without a port, at which the others reach this node; resolved at the start. Empty: that of
-        /// `bind`, which must not be `0.0.0.0` then.
+        /// Address or host name, with an optional port, at which other nodes reach this one; resolved at startup. Empty: `bind`, which then
+        /// must not be `0.0.0.0`.
         advertise: String = "",
-        /// Other nodes to begin with, such as `["10.0.0.1:7946", "skein.example.org:7946"]`; not all need be there,
-        /// and this one may be among them. A name may have several addresses.
+        /// Seed nodes for discovery, such as `["10.0.0.1:7946", "skein.example.org:7946"]`. The list may include this node and nodes that
+        /// are down. A name may resolve to several addresses.
         seeds: List<String> = "" => AtReload,
-        /// Names of SRV records that tell where other nodes are, such as `_skein._tcp.example.org`. They are asked for every 30
-        /// seconds, as are the addresses of names in `seeds`.
+        /// DNS SRV records for node discovery, such as `_skein._tcp.example.org`. They are resolved every 30 seconds, like the names in
+        /// `seeds`.
         seeds_srv: List<String> = "" => AtReload,
-        /// A file that tells where other nodes are: on each line a name or address with its port, and behind a `#` whatever you
-        /// like. It is read again when it changes; as long as it is missing or has a mistake, what it said before holds.
+        /// File of seed nodes: one host name or address with its port per line; `#` starts a comment. Reloaded when it changes. While it is
+        /// missing or invalid, its last valid content applies.
         seeds_file: String = "" => AtReload,
-        /// Whether what this node sends to others is compressed (LZ4): fewer bytes, for more processor time on both. Nodes may differ.
+        /// Compress traffic to other nodes with LZ4, which saves bandwidth and costs CPU time on both ends. Nodes may differ in this
+        /// setting.
         compress: bool = "false",
-        /// How long a client waits for its session on a node that does not answer. Then it gets a new one, and what
-        /// waited for it there when that node is back.
+        /// How long a connecting client waits for its session on an unreachable node. It then gets a new session, and the old session's
+        /// messages when that node returns.
         session_wait: Interval = "5s"; in "3s..10m",
-        /// Bytes of messages of QoS 1 and 2 that wait on the disk of this node for nodes that are out of reach. When there are
-        /// more, those who publish to such a node are held back until it is there again or forgotten.
+        /// Maximum bytes of QoS 1 and 2 messages spooled on this node's disk for unreachable nodes. Beyond that, publishers to such a node
+        /// are paused until it returns or is removed from the cluster.
         max_kept_bytes: ByteCount = "1GB"; in "1MB..1024GB",
-        /// Where MQTT 5.0 clients are told to go when this node gives them away (`skein cluster evacuate`), such as
-        /// `north-2.example.org:8883`; several are separated by spaces. Empty: they have to know.
+        /// Server Reference sent to MQTT 5.0 clients when this node is drained (`skein cluster evacuate`), such as
+        /// `north-2.example.org:8883`. Separate several with spaces. Empty: none is sent.
         server_reference: String = "",
         /// TLS between nodes.
         tls: ClusterTlsConfig,
@@ -45,16 +46,17 @@ section! {
     /// With a certificate this node speaks TLS 1.3 with others, and both ends show theirs. Datagrams stay sealed with the
     /// cluster's key, which every node needs all the same. Files are PEM, and read again when they change, for new connections.
     pub struct ClusterTlsConfig {
-        /// This node's certificate, then those that lead from it to a root. It must be one for servers, whatever its names.
+        /// This node's certificate (PEM), followed by its intermediate CAs. Enables mutual TLS 1.3 between nodes, in addition to the
+        /// cluster key. It must be valid for server authentication; its names are not checked.
         certfile: String = "" => AtReload,
-        /// Its private key, not encrypted.
+        /// Private key (PEM) of the certificate, unencrypted.
         keyfile: String = "" => AtReload,
-        /// Certificates of the authorities that sign those of all nodes.
+        /// CA bundle (PEM) used to verify other nodes.
         cacertfile: String = "" => AtReload,
-        /// Revoked certificates (CRLs) of all authorities; with any, a node whose certificate none of them covers is refused.
+        /// Certificate revocation lists (CRLs) of all CAs. If any is set, a node whose certificate no CRL covers is refused.
         crlfiles: List<String> = "" => AtReload,
-        /// Whether there are no connections without TLS. `false` while a running cluster is moved to TLS: with nodes that have
-        /// none yet, or whose certificate is no good, connections are sealed with the cluster's key.
+        /// Require TLS on all links between nodes. Set it to `false` while you enable TLS on a running cluster: links to nodes without a
+        /// valid certificate are then encrypted with the cluster key.
         required: bool = "true" => AtReload,
     }
 }

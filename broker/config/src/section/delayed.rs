@@ -6,10 +6,10 @@ use crate::value::Limit;
 section! {
     /// `$delayed/<seconds>/<topic>`.
     pub struct DelayedConfig {
-        /// Whether the prefix means anything; if not, such a topic is an ordinary one.
+        /// Enable delayed publishing with `$delayed/<seconds>/<topic>`. If disabled, such topics are ordinary topics.
         enable: bool = "true",
-        /// Messages waiting at the most, in the whole process, shared out evenly over the shards;
-        /// `0` means no limit too. More are refused with 0x97, Quota exceeded.
+        /// Maximum number of pending delayed messages per node, divided evenly among the shards; `0` also means unlimited. Further messages
+        /// are refused with 0x97, Quota exceeded.
         max_delayed_messages: Limit<u32> = "infinity",
     }
 }

@@ -6,13 +6,14 @@ use crate::value::Interval;
 section! {
     /// Clients that come and go too often stay outside for a while, told 0x8A, Banned. Who is connected stays.
     pub struct FlappingDetectConfig {
-        /// Whether that is watched.
+        /// Enable flapping detection: a client that disconnects too often is temporarily refused with 0x8A, Banned. Existing connections
+        /// stay.
         enable: bool = "false",
-        /// Connections of one user with one client id that may end within `window_time`; with the last of them the client stays outside.
+        /// Number of disconnects within `window_time`, per user and client ID, at which the client is banned.
         max_count: u32 = "15"; in "1..1000000",
-        /// The time in which they are counted.
+        /// Time window in which disconnects are counted.
         window_time: Interval = "1m"; in "1s..1d",
-        /// For how long it stays outside.
+        /// Duration of the ban.
         ban_time: Interval = "5m"; in "1s..1d",
     }
 }

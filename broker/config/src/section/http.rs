@@ -8,22 +8,23 @@ section! {
     /// stand for the client's; `${password}` as well if it connects; `${action}`, `${topic}`, `${qos}` and `${retain}` if it wants to
     /// publish or subscribe.
     pub struct HttpConfig {
-        /// Where it is asked: `https://auth.example.org/mqtt`. Required. The path may hold `${username}` and the like, the host
-        /// may not.
+        /// URL of the HTTP service, such as `https://auth.example.org/mqtt`. Required. The path may contain the placeholders of `body`; the
+        /// host may not.
         url: String = "" => AtReload,
-        /// How it is asked. With `get`, `body` stands behind the URL.
+        /// HTTP method. With `get`, `body` is sent as the query string.
         method: HttpMethod = "post" => AtReload,
-        /// What is sent with it: `{authorization = "Bearer abc"}`.
+        /// HTTP request headers, such as `{authorization = "Bearer abc"}`.
         headers: Pairs = "" => AtReload,
-        /// What it is told: `{user = "${username}"}` is sent as a JSON object, or as a form if `headers` say so
-        /// (`content-type`). Empty: its names and address, and its password or what it wants, under the names that stand in the
-        /// braces.
+        /// Request body, such as `{user = "${username}"}`: sent as JSON, or as a form if the `content-type` header says so. Placeholders:
+        /// `${clientid}`, `${username}`, `${peerhost}` and `${peerport}`; `${password}` for authentication; `${action}`, `${topic}`,
+        /// `${qos}` and `${retain}` for authorization. Empty: the client's identity and address, with its password or the requested
+        /// operation, named like the placeholders.
         body: Pairs = "" => AtReload,
-        /// Certificates (PEM) of those who may certify the server. Empty: those that the machine trusts.
+        /// CA bundle (PEM) used to verify the server. Empty: the system's CAs.
         cacertfile: String = "" => AtReload,
-        /// The broker's certificate (PEM), for servers that want to know who asks. Empty: it has none.
+        /// Client certificate (PEM) for mutual TLS. Empty: none.
         certfile: String = "" => AtReload,
-        /// Its private key (PEM). Required with `certfile`.
+        /// Private key (PEM) of the client certificate. Required with `certfile`.
         keyfile: String = "" => AtReload,
     }
 }

@@ -6,43 +6,42 @@ use crate::value::{LdapMethod, Secret};
 section! {
     /// A directory that is asked over LDAP.
     pub struct LdapConfig {
-        /// Where it is: `ldap://host:389`, or `ldaps://host:636` with TLS.
+        /// URL of the LDAP server: `ldap://host:389`, or `ldaps://host:636` for TLS.
         url: String = "ldap://127.0.0.1:389" => AtReload,
-        /// Whether to go over to TLS before anything is said, at an `ldap://`.
+        /// Upgrade an `ldap://` connection with STARTTLS before sending any request.
         starttls: bool = "false" => AtReload,
-        /// Certificates (PEM) of those who may certify it. Empty: those that the machine trusts.
+        /// CA bundle (PEM) used to verify the server. Empty: the system's CAs.
         cacertfile: String = "" => AtReload,
-        /// The broker's certificate (PEM), for directories that want to know who asks. Empty: it has none.
+        /// Client certificate (PEM) for mutual TLS. Empty: none.
         certfile: String = "" => AtReload,
-        /// Its private key (PEM). Required with `certfile`.
+        /// Private key (PEM) of the client certificate. Required with `certfile`.
         keyfile: String = "" => AtReload,
-        /// The entry as which to search: `"cn=skein,dc=example,dc=org"`. Empty: as nobody.
+        /// Bind DN for searches, such as `"cn=skein,dc=example,dc=org"`. Empty: anonymous.
         username: String = "" => AtReload,
-        /// Holds the password of that.
+        /// File with the password of the bind DN.
         password_file: String = "" => AtReload,
         /// The password itself, in place of `password_file`.
         password: Secret => AtReload,
-        /// Below which entry clients are searched: `"ou=devices,dc=example,dc=org"`. Required.
+        /// Base DN of the search, such as `"ou=devices,dc=example,dc=org"`. Required.
         base_dn: String = "" => AtReload,
-        /// Which entry is the client's. `${username}`, `${clientid}` and `${peerhost}` stand for the client's, as values that can't be
-        /// anything else.
+        /// Search filter that selects the client's entry. The placeholders `${username}`, `${clientid}` and `${peerhost}` are escaped,
+        /// which prevents injection.
         filter: String = "(uid=${username})" => AtReload,
-        /// Who checks the password: the directory, by letting the client's entry log in with it (`bind`), or the broker, by the hash
-        /// in `password_attribute` (`hash`).
+        /// How the password is checked: by binding as the client's entry (`bind`), or against the hash in `password_attribute` (`hash`).
         method: LdapMethod = "bind" => AtReload,
-        /// The attribute with the user's name. It has to be the client's to the letter, since directories take `ALICE` for `alice`.
+        /// Attribute with the user name. It must equal the client's exactly, because directories search case-insensitively.
         username_attribute: String = "uid" => AtReload,
-        /// The attribute with the hash of the password.
+        /// Attribute with the password hash.
         password_attribute: String = "userPassword" => AtReload,
-        /// The attribute that is `TRUE` if no rule holds for the client.
+        /// Attribute that is `TRUE` for a superuser, which bypasses the ACL.
         is_superuser_attribute: String = "isSuperuser" => AtReload,
-        /// The attribute with topics to which the client may publish.
+        /// Attribute with the topics that the client may publish to.
         publish_attribute: String = "mqttPublishTopic" => AtReload,
-        /// The attribute with topic filters to which it may subscribe.
+        /// Attribute with the topic filters that the client may subscribe to.
         subscribe_attribute: String = "mqttSubscriptionTopic" => AtReload,
-        /// The attribute with those to which it may do both.
+        /// Attribute with the topic filters that the client may both publish and subscribe to.
         all_attribute: String = "mqttPubSubTopic" => AtReload,
-        /// The attribute with rules as JSON, as in the claim `acl` of tokens.
+        /// Attribute with ACL rules in JSON, in the format of the JWT claim `acl`.
         acl_rule_attribute: String = "mqttAclRule" => AtReload,
     }
 }

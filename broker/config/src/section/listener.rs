@@ -10,100 +10,95 @@ use crate::value::{
 section! {
     /// One listener.
     pub struct ListenerConfig {
-        /// Whether the listener is opened.
+        /// Enable the listener.
         enable: bool = "true",
-        /// Where it listens; port 0 lets the kernel choose. `"0.0.0.0:1883"` opens it to the network, for
-        /// clients that `authentication` knows. The usual port is 1883 for `tcp`,
-        /// 8883 for `ssl`, 8083 for `ws`, 8084 for `wss` and 14567 for `quic`.
+        /// Listen address; port 0 picks a free port. `"0.0.0.0:1883"` accepts remote clients, which must authenticate by default. The usual
+        /// port is 1883 for `tcp`, 8883 for `ssl`, 8083 for `ws`, 8084 for `wss` and 14567 for `quic`.
         bind: ListenAddress = "127.0.0.1:1883",
-        /// Who may connect, by address; the first rule that fits decides, and the last one must be for `all`. Others are
-        /// closed before a byte is read. If a proxy tells the client's address, that one counts. Clients
-        /// of a Unix socket are `127.0.0.1`.
+        /// IP access rules. The first match decides, and the last rule must be for `all`. Denied connections are closed before any data is
+        /// read. Behind a trusted proxy, the address that it reports counts. Unix socket clients count as `127.0.0.1`.
         access_rules: List<AccessRule> = "allow all",
-        /// Whether clients have to prove who they are; without, anybody who reaches the listener may connect.
+        /// Require authentication. If `false`, any client that reaches the listener may connect.
         enable_authn: bool = "true" => AtReload,
-        /// What clients may speak. Others are refused with 0x84, Unsupported Protocol Version, or return code 1
-        /// before 5.0.
+        /// Accepted MQTT versions. Other clients are refused with 0x84, Unsupported Protocol Version, or return code 1 before MQTT 5.0.
         mqtt_versions: List<MqttVersion> = "3.1, 3.1.1, 5.0",
-        /// Connections at the most. More are closed right after accept.
+        /// Maximum number of concurrent connections. Excess connections are closed immediately.
         max_connections: Limit<u32> = "infinity"; in "1..infinity",
-        /// New connections. More are closed right after accept.
+        /// Connection rate limit. Excess connections are closed immediately.
         max_conn_rate: Limit<Rate> = "infinity",
-        /// Connections that may come at once after a pause; `auto`: what `max_conn_rate` allows in
-        /// its time, one at the least.
+        /// Burst size for `max_conn_rate`. `auto`: the amount of one period of that rate, at least 1.
         max_conn_burst: Auto<u32> = "auto"; in "1..4294967295",
-        /// How often one client may connect: a client id from one address. More: 0x9F, Connection rate exceeded. Nobody is banned
-        /// for it.
+        /// Connection rate limit per client ID and address. Excess attempts get 0x9F, Connection rate exceeded; the client is not banned.
         max_conn_rate_per_client: Limit<Rate> = "infinity",
-        /// How often clients of one address may, or of one network in IPv6. More: the same. Behind a proxy that does not tell their
-        /// addresses, or a NAT, that is all of them.
+        /// Connection rate limit per IPv4 address or IPv6 /64 network. Excess attempts get 0x9F. Clients behind a NAT, or behind a proxy
+        /// that does not report their addresses, share one limit.
         max_conn_rate_per_address: Limit<Rate> = "infinity",
-        /// Messages that each client may publish. More: the client is not read for a while.
+        /// Publish rate limit per client, in messages. Above it, the broker pauses reading from the client.
         messages_rate: Limit<Rate> = "infinity",
-        /// Messages that may come at once after a pause; `auto`: what `messages_rate` allows in its
-        /// time.
+        /// Burst size for `messages_rate`. `auto`: the amount of one period of that rate.
         messages_burst: Auto<u32> = "auto"; in "1..4294967295",
-        /// Bytes that each client may send. More: the client is not read for a while.
+        /// Inbound rate limit per client, in bytes. Above it, the broker pauses reading from the client.
         bytes_rate: Limit<ByteRate> = "infinity",
-        /// Bytes that may come at once after a pause; `auto`: what `bytes_rate` allows in its time.
+        /// Burst size for `bytes_rate`. `auto`: the amount of one period of that rate.
         bytes_burst: Auto<ByteCount> = "auto"; in "1B..1024GB",
-        /// Subscriptions that each client may ask for: filters, not packets. More: the client is not read for a while.
+        /// Subscribe rate limit per client; counts topic filters, not packets. Above it, the broker pauses reading from the client.
         subscribes_rate: Limit<Rate> = "infinity",
-        /// Subscriptions that may come at once after a pause; `auto`: what `subscribes_rate` allows in its time.
+        /// Burst size for `subscribes_rate`. `auto`: the amount of one period of that rate.
         subscribes_burst: Auto<u32> = "auto"; in "1..4294967295",
-        /// Messages that each client may get. More: they wait in its queue, under the bounds of `mqtt.max_mqueue_len` and
+        /// Delivery rate limit per client, in messages. Excess messages are queued, up to `mqtt.max_mqueue_len` and
         /// `mqtt.max_mqueue_bytes`.
         delivery_messages_rate: Limit<Rate> = "infinity",
-        /// Messages that may go at once after a pause; `auto`: what `delivery_messages_rate` allows in its time.
+        /// Burst size for `delivery_messages_rate`. `auto`: the amount of one period of that rate.
         delivery_messages_burst: Auto<u32> = "auto"; in "1..4294967295",
-        /// Bytes of messages that each client may get, with topics and properties. More: the same.
+        /// Delivery rate limit per client, in bytes, including topics and properties. Excess messages are queued.
         delivery_bytes_rate: Limit<ByteRate> = "infinity",
-        /// Bytes that may go at once after a pause; `auto`: what `delivery_bytes_rate` allows in its time.
+        /// Burst size for `delivery_bytes_rate`. `auto`: the amount of one period of that rate.
         delivery_bytes_burst: Auto<ByteCount> = "auto"; in "1B..1024GB",
-        /// Messages that all clients of the listener may publish together. More: they are not read for a while, each in his turn.
+        /// Publish rate limit for all clients of the listener together, in messages. Above it, the broker pauses reading and serves clients
+        /// in turn.
         total_messages_rate: Limit<Rate> = "infinity",
-        /// Messages that may come at once after a pause; `auto`: what `total_messages_rate` allows in its time.
+        /// Burst size for `total_messages_rate`. `auto`: the amount of one period of that rate.
         total_messages_burst: Auto<u32> = "auto"; in "1..4294967295",
-        /// Bytes that all clients of the listener may publish together, with topics and properties. More: they are not read for a while, each in
-        /// his turn.
+        /// Publish rate limit for all clients of the listener together, in bytes, including topics and properties. Above it, the broker
+        /// pauses reading and serves clients in turn.
         total_bytes_rate: Limit<ByteRate> = "infinity",
-        /// Bytes that may come at once after a pause; `auto`: what `total_bytes_rate` allows in its time.
+        /// Burst size for `total_bytes_rate`. `auto`: the amount of one period of that rate.
         total_bytes_burst: Auto<ByteCount> = "auto"; in "1B..1024GB",
-        /// Subscriptions that all clients of the listener may ask for together. More: they are not read for a while, each in his turn.
+        /// Subscribe rate limit for all clients of the listener together. Above it, the broker pauses reading and serves clients in turn.
         total_subscribes_rate: Limit<Rate> = "infinity",
-        /// Subscriptions that may come at once after a pause; `auto`: what `total_subscribes_rate` allows in its time.
+        /// Burst size for `total_subscribes_rate`. `auto`: the amount of one period of that rate.
         total_subscribes_burst: Auto<u32> = "auto"; in "1..4294967295",
-        /// Messages that all clients of the listener may get together. More: they wait in the clients' queues, each in his turn.
+        /// Delivery rate limit for all clients of the listener together, in messages. Excess messages are queued, and clients are served in
+        /// turn.
         total_delivery_messages_rate: Limit<Rate> = "infinity",
-        /// Messages that may go at once after a pause; `auto`: what `total_delivery_messages_rate` allows in its time.
+        /// Burst size for `total_delivery_messages_rate`. `auto`: the amount of one period of that rate.
         total_delivery_messages_burst: Auto<u32> = "auto"; in "1..4294967295",
-        /// Bytes of messages that all clients of the listener may get together, with topics and properties. More: the same.
+        /// Delivery rate limit for all clients of the listener together, in bytes, including topics and properties. Excess messages are
+        /// queued.
         total_delivery_bytes_rate: Limit<ByteRate> = "infinity",
-        /// Bytes that may go at once after a pause; `auto`: what `total_delivery_bytes_rate` allows in its time.
+        /// Burst size for `total_delivery_bytes_rate`. `auto`: the amount of one period of that rate.
         total_delivery_bytes_burst: Auto<ByteCount> = "auto"; in "1B..1024GB",
-        /// Whose limits hold for the listener's clients: with `zone = a`, `zones.a.mqtt.max_packet_size` and others stand in place
-        /// of those of `mqtt`. Empty: none but those.
+        /// Zone of the listener's clients. With `zone = a`, keys such as `zones.a.mqtt.max_packet_size` override those of `mqtt`. Empty:
+        /// the global settings apply.
         zone: String = "",
-        /// Put before every topic of the listener's clients and taken off what they receive;
-        /// `${clientid}`, `${username}`, `${host}` and `${client_attrs.<name>}` are replaced; who lacks the attribute may not connect. Empty: none.
+        /// Mount point: a prefix added to the topics that clients send and removed from those they receive. Placeholders: `${clientid}`,
+        /// `${username}`, `${host}` and `${client_attrs.<name>}`; a client that lacks the attribute is refused. Empty: none.
         mountpoint: String = "",
-        /// What the listener's clients may rely on; `auto`: what `durability` of its zone says, otherwise `store.durability`.
+        /// Durability for the listener's clients. `auto`: the zone's `durability`, or else `store.durability`.
         durability: Auto<Durability> = "auto",
-        /// Whether connections from `trusted_proxies` begin with a header of the PROXY protocol, version 1 or
-        /// 2, which tells the client's address. Others may not send one.
+        /// Enable the PROXY protocol, version 1 or 2. Connections from `trusted_proxies` must then start with a PROXY header, and others
+        /// must not.
         proxy_protocol: bool = "false",
-        /// Load balancers and proxies that may say whom they speak for.
+        /// Addresses or networks of the load balancers and proxies that may report a client's address.
         trusted_proxies: List<Network> = "",
-        /// What of a client's certificate stands in place of its user name; `cn` is the identity of a client
-        /// with a shared key.
+        /// Field of the client certificate to use as the user name. With TLS-PSK, `cn` is the PSK identity.
         peer_cert_as_username: CertificateName = "disabled",
-        /// The same for its client id.
+        /// Field of the client certificate to use as the client ID. With TLS-PSK, `cn` is the PSK identity.
         peer_cert_as_clientid: CertificateName = "disabled",
-        /// Whether the number of the user that runs a client stands in place of its user name, for listeners
-        /// on Unix sockets.
+        /// On a Unix socket, use the numeric user ID of the client's process as its user name.
         peer_uid_as_username: bool = "false",
-        /// What becomes of connected clients when the listener is disabled or taken out of the configuration
-        /// while the broker runs: they stay, or are disconnected with 0x98, Administrative action.
+        /// What happens to connected clients when the listener is disabled or removed at run time: they stay connected (`keep`), or get
+        /// 0x98, Administrative action (`disconnect`).
         when_stopped: WhenStopped = "keep",
         /// The file of a Unix socket.
         unix_options: UnixOptionsConfig,

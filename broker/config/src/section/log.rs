@@ -6,10 +6,9 @@ use crate::value::{ByteCount, Limit, LogFormat, LogLevel};
 section! {
     /// The log.
     pub struct LogConfig {
-        /// The least important records that are written. `PUT /log/level` changes it while the
-        /// broker runs.
+        /// Minimum log level. `PUT /log/level` changes it at run time.
         level: LogLevel = "info" => AtRunTime,
-        /// For people or for machines.
+        /// Log format: `text`, or `json` with one object per line.
         format: LogFormat = "text",
         /// Standard error.
         console: LogConsoleConfig,
@@ -21,7 +20,7 @@ section! {
 section! {
     /// The log on standard error.
     pub struct LogConsoleConfig {
-        /// Whether records go to standard error.
+        /// Log to standard error.
         enable: bool = "true",
     }
 }
@@ -29,14 +28,14 @@ section! {
 section! {
     /// The log in files.
     pub struct LogFileConfig {
-        /// Whether records go to files.
+        /// Log to files.
         enable: bool = "false",
-        /// The newest file. Its folder is made if it is missing. Empty: `log/skein.log` in `node.data_dir`.
+        /// Path of the current log file; its directory is created if missing. Empty: `log/skein.log` in `node.data_dir`.
         path: String = "",
-        /// Size at which a file gets a number behind its name, 1 for the newest, and a new one begins. `infinity`:
-        /// somebody else, such as logrotate, sees to that.
+        /// Size at which the log file is rotated. Rotated files get a numeric suffix, 1 for the newest. `infinity`: leave rotation to an
+        /// external tool such as logrotate.
         rotation_size: Limit<ByteCount> = "50MB"; in "64KB..infinity",
-        /// Files that there are at the most, the newest included; then the oldest goes.
+        /// Maximum number of log files, including the current one. The oldest is deleted.
         rotation_count: u16 = "10"; in "1..128",
     }
 }

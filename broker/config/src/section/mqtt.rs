@@ -9,89 +9,89 @@ use crate::value::{
 section! {
     /// Protocol limits and defaults, for all listeners.
     pub struct MqttConfig {
-        /// Largest packet from a client. Larger: 0x95, Packet too large.
+        /// Maximum size of a packet from a client. A larger one gets 0x95, Packet too large.
         max_packet_size: ByteCount = "1MB"; in "1KB..268435455B",
-        /// Longest client id, in bytes. Longer: 0x85, Client Identifier not valid.
+        /// Maximum length of a client ID, in bytes. A longer one gets 0x85, Client Identifier not valid.
         max_clientid_len: u16 = "65535"; in "23..65535",
-        /// Most levels of a topic or filter.
+        /// Maximum number of levels in a topic name or filter.
         max_topic_levels: u16 = "128"; in "1..128",
-        /// Longest topic or filter, in bytes.
+        /// Maximum length of a topic name or filter, in bytes.
         max_topic_length: u16 = "65535"; in "1..65535",
-        /// Highest quality of service. Above: 0x9B, QoS not supported.
+        /// Maximum QoS. A publish above it gets 0x9B, QoS not supported.
         max_qos_allowed: u8 = "2"; in "0..2",
-        /// Highest topic alias that a client may use; 0: none. Above: 0x94, Topic Alias invalid.
+        /// Topic Alias Maximum for packets from a client; 0 disables aliases. A higher alias gets 0x94, Topic Alias invalid.
         max_topic_alias: u16 = "65535"; in "0..65535",
-        /// Highest topic alias that the broker uses towards a client that allows it. Each takes
-        /// memory of the connection; the least recently used is reused.
+        /// Maximum number of topic aliases that the broker uses towards a client that allows them. Each costs memory per connection; the
+        /// least recently used is reassigned.
         max_topic_alias_out: u16 = "64"; in "0..65535",
-        /// Whether retained messages are accepted. If not: 0x9A, Retain not supported.
+        /// Accept retained messages. If `false`, they get 0x9A, Retain not supported.
         retain_available: bool = "true",
-        /// Whether wildcard subscriptions are accepted. If not: 0xA2.
+        /// Accept wildcard subscriptions. If `false`, they get 0xA2, Wildcard Subscriptions not supported.
         wildcard_subscription: bool = "true",
-        /// Whether `$share/` subscriptions are accepted. If not: 0x9E.
+        /// Accept shared subscriptions (`$share/`). If `false`, they get 0x9E, Shared Subscriptions not supported.
         shared_subscription: bool = "true",
-        /// Whether `$exclusive/` subscriptions are accepted. If not: 0x8F, Topic Filter invalid.
+        /// Accept exclusive subscriptions (`$exclusive/`). If `false`, they get 0x8F, Topic Filter invalid.
         exclusive_subscription: bool = "false",
-        /// Subscriptions of one client. More: 0x97, Quota exceeded.
+        /// Maximum number of subscriptions per client. Further ones get 0x97, Quota exceeded.
         max_subscriptions: Limit<u32> = "infinity"; in "1..infinity",
-        /// Unacknowledged QoS 1 and 2 messages towards one client, whatever larger window it allows. In a cluster: 4,000 at most.
+        /// In-flight window: the maximum number of unacknowledged QoS 1 and 2 messages to one client, even if its Receive Maximum is
+        /// higher. At most 4,000 in a cluster.
         max_inflight: u16 = "1024"; in "1..65535",
-        /// Unacknowledged QoS 1 and 2 messages from one client, told it as Receive Maximum. More:
-        /// 0x93, Receive Maximum exceeded.
+        /// The broker's Receive Maximum: the maximum number of unacknowledged QoS 1 and 2 messages from one client. Exceeding it gets 0x93,
+        /// Receive Maximum exceeded.
         max_receive: u16 = "1024"; in "1..65535",
-        /// QoS 2 messages from one MQTT 5.0 client whose PUBREL is awaited. More: 0x97, Quota exceeded.
-        /// A 3.1 or 3.1.1 client may use all 65,535 packet identifiers.
+        /// Maximum number of QoS 2 messages from one MQTT 5.0 client that await PUBREL. Further ones get 0x97, Quota exceeded. A 3.1 or
+        /// 3.1.1 client may use all 65,535 packet identifiers.
         max_awaiting_rel: Limit<u32> = "1024"; in "1..infinity",
-        /// Time after which an awaited PUBREL is given up. It begins anew when the client comes back.
+        /// Timeout for an awaited PUBREL. It restarts when the client reconnects.
         await_rel_timeout: Interval = "300s"; in "1s..30d",
-        /// Maximum number of messages in one session's queue. More: see `mqueue_overflow`.
+        /// Maximum number of messages in one session's queue. Beyond that, `mqueue_overflow` applies.
         max_mqueue_len: Limit<u32> = "infinity"; in "1..infinity",
-        /// Maximum bytes in one session's queue. More: see `mqueue_overflow`. `auto`: 1GB, of which 16MB may be held in memory
+        /// Maximum bytes in one session's queue. Beyond that, `mqueue_overflow` applies. `auto`: 1GB, of which 16MB may be held in memory
         /// only, by a session that is not stored or by QoS 0 messages.
         max_mqueue_bytes: Auto<Limit<ByteCount>> = "auto"; in "1KB..infinity",
         /// What happens to a message for a session whose queue is full. `auto`: `drop_oldest`, except that a session that is not
         /// stored pauses its publishers at 16MB and is then disconnected as a slow consumer, unless `max_mqueue_bytes` is set.
         mqueue_overflow: Auto<QueueOverflow> = "auto",
-        /// How long a slow consumer may pause its publishers at a time. Longer: it is disconnected with 0x97, Quota exceeded.
+        /// How long a slow consumer may pause its publishers at a time before it is disconnected with 0x97, Quota exceeded.
         slow_consumer_timeout: Interval = "5s"; in "100ms..1h",
-        /// Whether QoS 0 messages too wait while the client is away.
+        /// Queue QoS 0 messages for offline clients.
         mqueue_store_qos0: bool = "true",
-        /// Topics whose messages leave the queue before others, higher numbers first.
+        /// Queue priorities by topic. Messages with a higher number are delivered first.
         mqueue_priorities: Priorities = "disabled",
-        /// Where topics without a priority stand.
+        /// Queue priority of topics that are not in `mqueue_priorities`.
         mqueue_default_priority: DefaultPriority = "lowest",
-        /// Silence allowed to a client, as a multiple of its keep alive; the standard says 1.5.
+        /// Keep-alive timeout, as a multiple of the client's Keep Alive. The MQTT standard specifies 1.5.
         keepalive_multiplier: f64 = "1.5"; in "1.0..10.0",
-        /// Replaces the keep alive that 5.0 clients ask for; older clients can't be told.
+        /// Server Keep Alive, which overrides the Keep Alive of MQTT 5.0 clients. Older versions do not support it.
         server_keepalive: ServerKeepAlive = "disabled",
-        /// Time from accept to a whole CONNECT, and longest pause in the middle of a later packet.
+        /// Timeout from accepting a connection to a complete CONNECT. Also the longest allowed pause within a later packet.
         idle_timeout: Interval = "15s"; in "1s..1h",
-        /// How long the session of a 3.x client without clean session outlives its connection.
+        /// Session expiry interval for MQTT 3.x clients with Clean Session 0.
         session_expiry_interval: Limit<Interval> = "2h"; in "0s..infinity",
-        /// Cap on the session expiry that a 5.0 client asks for.
+        /// Upper limit for the Session Expiry Interval of MQTT 5.0 clients.
         max_session_expiry_interval: Limit<Interval> = "infinity"; in "0s..infinity",
-        /// Cap on the life of every message.
+        /// Upper limit for the expiry interval of every message.
         message_expiry_interval: Limit<Interval> = "infinity"; in "1s..infinity",
-        /// Time after which an unacknowledged message is sent again to a connected 3.x client; 5.0
-        /// forbids that, so `infinity` is best. Clean sessions learn of a change when they connect again.
+        /// Interval for resending unacknowledged messages to a connected MQTT 3.x client; MQTT 5.0 forbids this. `infinity` is recommended.
+        /// A change applies to clean sessions when they reconnect.
         retry_interval: Limit<Interval> = "infinity"; in "1s..infinity",
-        /// Whether messages are delivered at the subscription's quality of service even if they were
-        /// published with a lower one.
+        /// Deliver messages at the subscription's QoS even if they were published with a lower one.
         upgrade_qos: bool = "false",
-        /// Told to 5.0 clients that ask for Response Information; empty: nothing.
+        /// Response Information for MQTT 5.0 clients that request it. Empty: none.
         response_information: String = "",
-        /// Whether a payload that claims to be UTF-8 is checked. If it is not: 0x99, Payload format
-        /// invalid.
+        /// Validate payloads whose Payload Format Indicator says UTF-8. An invalid one gets 0x99, Payload format invalid.
         validate_payload_format: bool = "false",
-        /// What a client gets if several of its subscriptions match a message.
+        /// Delivery when several subscriptions of a client match a message: `one` copy with all subscription identifiers, or a copy for
+        /// `each` subscription.
         overlapping_subscriptions: Overlapping = "one",
-        /// Whether 3.x clients never get their own messages back.
+        /// Do not deliver messages back to the MQTT 3.x client that published them, like No Local in MQTT 5.0.
         ignore_loop_deliver: bool = "false",
-        /// Who knows a subscription when SUBACK is sent: the `node` that the client is connected to, or all nodes of the
-        /// `cluster`, which takes some milliseconds, and up to two seconds while one of them does not answer.
+        /// When SUBACK is sent: once the client's `node` has the subscription, or once all nodes of the `cluster` have it. The latter takes
+        /// a few milliseconds, and up to two seconds while a node does not respond.
         subscribe_wait: SubscribeWait = "node",
-        /// What else is known of clients, from when they connect until they go: 16 texts at the most. It can be used in rules, in
-        /// questions to servers, in mount points and for `tenants`.
+        /// Client attributes, computed at connect and kept for the connection; at most 16. They can be used in ACL rules, backend requests,
+        /// mount points and `tenants`.
         client_attrs_init: Vec<ClientAttributeConfig>,
     }
 }
@@ -99,10 +99,10 @@ section! {
 section! {
     /// One attribute of clients.
     pub struct ClientAttributeConfig {
-        /// How its text is made: `"nth(1, tokens(username, '-'))"`. What lacks something that it needs is none, and so is what has more
-        /// than 256 bytes. Required.
+        /// Expression that computes the value, such as `"nth(1, tokens(username, '-'))"`. The attribute stays unset if an input is missing
+        /// or the value exceeds 256 bytes. Required.
         expression: String = "" => AtReload,
-        /// Its name: letters, digits, `_` and `-`. Required.
+        /// Name of the attribute: letters, digits, `_` and `-`. Required.
         set_as_attr: String = "" => AtReload,
     }
 }

@@ -6,24 +6,22 @@ use crate::value::{Auto, ByteCount, CpuList, Limit, NodeRole};
 section! {
     /// This process.
     pub struct NodeConfig {
-        /// Name of the node, as it stands in `$SYS` topics and in `/status`.
+        /// Node name, as shown in `$SYS` topics and `/status`.
         name: String = "skein@127.0.0.1",
-        /// Folder for what the broker keeps; made if it is missing, and then for the broker's user only.
+        /// Data directory. If missing, it is created with access for the broker's user only.
         data_dir: String = "data",
-        /// Share of the clients of a cluster that this node takes, relative to other nodes: one with 3 is to have three times as many
-        /// sessions as one with 1. It decides about the home of sessions that are given away (`skein cluster rebalance`), and about who
-        /// keeps the register of clients, and not where clients connect.
+        /// This node's share of a cluster's sessions, relative to other nodes: weight 3 means three times as many as weight 1. It
+        /// determines where sessions move (`skein cluster rebalance`) and which node coordinates a client ID, but not where clients
+        /// connect.
         weight: u16 = "1" => AtReload; in "1..100",
         /// Up to five `core` nodes vote on changes of the [cluster's configuration](cluster-management.md); a `replicant` only follows.
         /// Both serve clients alike.
         role: NodeRole = "core",
-        /// Shards, which is threads that serve clients; `auto`: one for each processor of `cpus` if
-        /// those are named, otherwise one for each but one of sixteen, and at least one, which are
-        /// left to the kernel, the store and the control side.
+        /// Number of shards, the threads that serve clients. `auto`: one per CPU in `cpus` if that is set. Otherwise one per available CPU,
+        /// except that one CPU in sixteen, and at least one, is left for the kernel, the store and the control plane.
         shards: Auto<u16> = "auto"; in "1..256",
-        /// Processors that shards are pinned to, in turn; `auto`: the last of those that the process may
-        /// use, so that the first stay free for interrupts unless there are as many shards as
-        /// processors. With `auto`, a shard with little to do may run where its packets arrive.
+        /// CPUs that shards are pinned to, in order. `auto`: the last CPUs of the process's affinity mask, which leaves the first for
+        /// interrupts unless every CPU has a shard. With `auto`, a lightly loaded shard may run on the CPU that receives its packets.
         cpus: Auto<CpuList> = "auto",
         /// Memory budget of the process. From 80 % on it refuses new sessions, subscriptions, retained and delayed messages, and
         /// disconnects the clients that hold most; from 90 % on it refuses all connections and publishes. `auto`: three quarters

@@ -6,19 +6,18 @@ use crate::value::{Interval, List, LogLevel, Pairs};
 section! {
     /// What a collector is told by OTLP over HTTP, in JSON.
     pub struct OpentelemetryConfig {
-        /// Where it is reached. `/v1/metrics` and `/v1/logs` are put behind.
+        /// Base URL of the collector, for OTLP over HTTP in JSON. `/v1/metrics` and `/v1/logs` are appended.
         endpoint: String = "http://127.0.0.1:4318" => AtReload,
-        /// What is sent with it: `{authorization = "Bearer abc"}`.
+        /// HTTP request headers, such as `{authorization = "Bearer abc"}`.
         headers: Pairs = "" => AtReload,
-        /// Certificates (PEM) of those who may certify the collector. Empty: those that the machine trusts.
+        /// CA bundle (PEM) used to verify the collector. Empty: the system's CAs.
         cacertfile: String = "" => AtReload,
         /// Figures.
         metrics: OpentelemetryMetricsConfig,
         /// Log records.
         logs: OpentelemetryLogsConfig,
-        /// Topic filters, four at the most. If a message of theirs has the user property `traceparent`, the collector is told when it
-        /// came and when it was sent to each subscriber. While there are any, the packets of all clients are looked at, which takes more
-        /// processor time.
+        /// Topic filters for distributed tracing; at most four. A matching message with the user property `traceparent` gets one span for
+        /// its arrival and one per delivery. Tracing inspects the packets of all clients, which costs CPU time.
         trace_topics: List<String> = "" => AtReload,
     }
 }
@@ -26,9 +25,9 @@ section! {
 section! {
     /// Figures for the collector.
     pub struct OpentelemetryMetricsConfig {
-        /// Whether they are sent.
+        /// Export metrics.
         enable: bool = "false" => AtReload,
-        /// Time from one sending to the next.
+        /// Export interval.
         interval: Interval = "10s" => AtReload; in "1s..1h",
     }
 }
@@ -36,9 +35,9 @@ section! {
 section! {
     /// Log records for the collector.
     pub struct OpentelemetryLogsConfig {
-        /// Whether they are sent, beside being written.
+        /// Export log records, in addition to writing them locally.
         enable: bool = "false",
-        /// The least important records that are sent, of those that `log.level` lets through.
+        /// Minimum level of exported log records. `log.level` applies first.
         level: LogLevel = "info",
     }
 }

@@ -6,12 +6,12 @@ use crate::value::Interval;
 section! {
     /// A shard that can't keep up refuses new clients, told 0x89, Server Busy, until it does. Who is connected stays and is served.
     pub struct OverloadProtectionConfig {
-        /// Whether shards do that.
+        /// Enable overload protection: an overloaded shard refuses new clients with 0x89, Server busy. Connected clients are still served.
         enable: bool = "true",
-        /// Time that a turn of a shard's loop may take, which is how long its clients wait for it.
+        /// Event-loop lag threshold: the longest that one iteration of a shard's event loop should take.
         max_delay: Interval = "50ms"; in "1ms..1m",
-        /// So much more time in turns that take longer than other time makes a shard refuse clients, and eight times as much the other
-        /// way ends it. In the first half minute after a start it takes eight times as long to begin, too.
+        /// How long event-loop lag must stay above `max_delay`, net of the time below it, before a shard refuses new clients. Recovery
+        /// takes eight times as long, and so does triggering in the first 30 seconds after startup.
         patience: Interval = "500ms"; in "100ms..10m",
     }
 }

@@ -6,16 +6,16 @@ use crate::value::{Interval, Silence};
 section! {
     /// Questions to a server that knows clients.
     pub struct QuestionsConfig {
-        /// Time in which it has to answer.
+        /// Request timeout of the backend.
         timeout: Interval = "2s" => AtReload; in "10ms..1m",
-        /// Questions that may be out at once; each has a thread. Others wait.
+        /// Connection pool size: the maximum number of concurrent requests to the backend, each on its own thread. Further requests wait.
         pool_size: u16 = "8" => AtReload; in "1..256",
-        /// What no answer means: no (`deny`), or that the next entry is asked (`ignore`).
+        /// What to do when the backend fails or times out: `deny` the request, or try the next authenticator or ACL source (`ignore`).
         no_answer: Silence = "deny" => AtReload,
-        /// For how long an answer holds for the same question, password included; what a database knows of a user holds for every
-        /// password. That a client may not connect is never remembered. `0s`: nothing is.
+        /// Time to live of cached backend responses. The cache key includes the password, except for user records from a database. Refused
+        /// logins are never cached. `0s` disables the cache.
         cache_ttl: Interval = "0s" => AtReload; in "0s..1d",
-        /// Answers that are remembered at the most.
+        /// Maximum number of cached backend responses.
         cache_max: u32 = "10000" => AtReload; in "1..10000000",
     }
 }

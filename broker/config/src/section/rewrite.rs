@@ -6,13 +6,13 @@ use crate::value::RewriteAction;
 section! {
     /// One rule.
     pub struct RewriteConfig {
-        /// What the rule applies to.
+        /// Operations that the rewrite rule applies to. `subscribe` includes unsubscribing.
         action: RewriteAction = "all",
         /// Topic filter that a topic must match. Required.
         source_topic: String = "",
-        /// Regular expression that the topic must match; its groups are `$1` and on. Required.
+        /// Regular expression that the topic must match; its capture groups are `$1`, `$2` and so on. Required.
         re: String = "",
-        /// The new topic, with `$1` and on, `${clientid}` and `${username}`. Required.
+        /// Rewritten topic; may contain capture groups, `${clientid}` and `${username}`. Required.
         dest_topic: String = "",
     }
 }

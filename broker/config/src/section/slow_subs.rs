@@ -8,16 +8,16 @@ use crate::value::{Interval, SlowTime};
 section! {
     /// Subscribers that took long for a message, kept for a while. `skein slow` shows them beside those that keep one waiting now.
     pub struct SlowSubsConfig {
-        /// Whether they are kept.
+        /// Record slow deliveries. `skein slow` lists them together with the subscribers that are slow right now.
         enable: bool = "false" => AtReload,
-        /// From which time on.
+        /// Latency above which a subscriber counts as slow.
         threshold: Interval = "500ms" => AtReload; in "100ms..1d",
-        /// For how long.
+        /// How long a record is kept.
         expire_interval: Interval = "5m" => AtReload; in "1s..1d",
-        /// How many, each with one topic. More: those that took longest.
+        /// Maximum number of records, each for one client and topic. The slowest are kept.
         top_k_num: u16 = "10" => AtReload; in "1..1000",
-        /// Which time counts: until the client was sent the message (`internal`), from then on until it has acknowledged it (`response`), or
-        /// both.
+        /// Which latency is measured: until the message is sent (`internal`), from sending to its acknowledgement (`response`), or both
+        /// (`whole`).
         stats_type: SlowTime = "whole" => AtReload,
     }
 }

@@ -7,55 +7,53 @@ section! {
     /// TLS, for listeners of the kinds `ssl`, `wss` and `quic`. Files are PEM, and read again when they change, for
     /// new connections.
     pub struct SslOptionsConfig {
-        /// The server's certificate, then those that lead from it to a root.
+        /// Server certificate (PEM), followed by its intermediate CAs. Changed files are reloaded and apply to new connections.
         certfile: String = "",
-        /// Its private key.
+        /// Private key (PEM) of the certificate.
         keyfile: String = "",
-        /// Holds the passwords of private keys that have any, those in `sni` included: one in a line, tried in turn.
+        /// File with the passwords of encrypted private keys, including those in `sni`: one per line, tried in order.
         password_file: String = "",
-        /// A response of the issuer's OCSP responder (DER), given to clients with the certificate.
+        /// OCSP response (DER) to staple to the certificate.
         ocsp_file: String = "",
-        /// Where the broker fetches such responses by itself, before each ends: `auto` for the responder that the
-        /// certificate names, or its address (`http://...`). The issuer's certificate must follow in `certfile`.
+        /// OCSP responder from which the broker fetches and renews the stapled response: an `http://` URL, or `auto` for the one named in
+        /// the certificate. `certfile` must include the issuer's certificate.
         ocsp_responder: String = "",
-        /// Further certificates for clients that ask for other host names. A client gets the first whose
-        /// names match, or the listener's own.
+        /// Additional certificates, selected by SNI. A client gets the first whose names match, or else the listener's own.
         sni: Vec<SniConfig>,
-        /// Keys that clients have in common with the server, instead of all certificates (PSK): a file of
-        /// `identity:key` lines.
+        /// File of `identity:key` lines for TLS with pre-shared keys (TLS-PSK). A PSK listener uses no certificates.
         psk_file: String = "",
         /// How the keys in `psk_file` are written: `hex` as in Mosquitto, or `text` as in EMQX, where the
         /// characters themselves are the key.
         psk_format: PskFormat = "hex",
-        /// Certificates of the authorities that sign clients' certificates.
+        /// CA bundle (PEM) used to verify client certificates.
         cacertfile: String = "",
-        /// Whether clients' certificates are looked at: `verify_peer` needs `cacertfile`.
+        /// Client certificate verification. `verify_peer` enables mutual TLS (`mTLS`) and requires `cacertfile`.
         verify: Verify = "verify_none",
-        /// Whether a client without a certificate is refused, if certificates are looked at.
+        /// With `verify = verify_peer`, refuse clients that present no certificate.
         fail_if_no_peer_cert: bool = "true",
-        /// Certificates at the most between a client's own and an authority.
+        /// Maximum number of intermediate CAs in a client's certificate chain.
         depth: u8 = "10"; in "0..100",
-        /// Revoked certificates (CRLs) of all authorities; with any, a client whose certificate none of them
-        /// covers is refused.
+        /// Certificate revocation lists (CRLs) of all CAs. If any is set, a client whose certificate no CRL covers is refused.
         crlfiles: List<String> = "",
-        /// Whether such lists are fetched from where clients' certificates name them, beside those in `crlfiles`. A client whose list is
-        /// not there yet is refused, and can come in once it is. Needs `verify = verify_peer`.
+        /// Download CRLs from the distribution points in client certificates, in addition to `crlfiles`. A client is refused until its CRL
+        /// is available. Requires `verify = verify_peer`.
         enable_crl_check: bool = "false",
         /// Lists that were fetched.
         crl_cache: CrlCacheConfig,
-        /// For a look at recorded traffic with Wireshark: a file that the secrets of all connections are appended to. Whoever has it can
-        /// read what clients send. Empty: there is none.
+        /// Key log file for decrypting captured traffic with Wireshark. The secrets of all connections are appended to it, so anyone who
+        /// can read it can decrypt their traffic. Empty: disabled.
         sslkeylogfile: String = "",
-        /// Versions that are spoken.
+        /// Enabled TLS versions.
         versions: List<TlsVersion> = "tlsv1.3, tlsv1.2",
-        /// Cipher suites by their IANA names, the most wanted first; empty: all that are secure.
+        /// Cipher suites by IANA name, in order of preference. Empty: all secure suites.
         ciphers: List<String> = "",
-        /// Whether clients may come back without a whole handshake.
+        /// TLS session resumption with tickets: `disabled`, with keys private to this process (`own_keys`), or with the keys in
+        /// `ticket_keyfile` (`key_file`).
         session_tickets: TicketKeys = "own_keys",
-        /// Time within which they may.
+        /// Lifetime of a session ticket.
         ticket_lifetime: Interval = "6h"; in "1m..7d",
-        /// The secrets of tickets, for several machines that take each other's: one of 32 bytes or more in a
-        /// line, in hexadecimal; the first makes tickets. For `session_tickets = key_file`.
+        /// File of session ticket keys for `session_tickets = key_file`, shared by brokers that accept each other's tickets: one
+        /// hexadecimal key of at least 32 bytes per line. The first key encrypts new tickets.
         ticket_keyfile: String = "",
         /// Chinese national cryptography (SM2, SM3, SM4), for `ssl` and `wss` listeners.
         sm: SmConfig,
@@ -107,9 +105,10 @@ impl SslOptionsConfig {
 section! {
     /// Revocation lists that were fetched. They are in `node.data_dir`, and count until they end, whether their authority can be reached or not.
     pub struct CrlCacheConfig {
-        /// How often each is fetched again. What an authority revokes counts that much later at the most.
+        /// Refresh interval of downloaded CRLs, and so the longest delay until a revocation applies. While its distribution point is
+        /// unreachable, a CRL is used until it expires.
         refresh_interval: Interval = "15m"; in "1m..7d",
-        /// Lists at the most. Clients whose certificates name others are refused.
+        /// Maximum number of downloaded CRLs. Clients whose certificates need further ones are refused.
         capacity: u32 = "100"; in "1..10000",
     }
 }
@@ -117,13 +116,13 @@ section! {
 section! {
     /// A certificate for clients that ask for its host names.
     pub struct SniConfig {
-        /// The certificate, then those that lead from it to a root.
+        /// Certificate (PEM), followed by its intermediate CAs.
         certfile: String = "",
-        /// Its private key.
+        /// Private key (PEM) of the certificate.
         keyfile: String = "",
-        /// A response of the issuer's OCSP responder (DER), given to clients with the certificate.
+        /// OCSP response (DER) to staple to the certificate.
         ocsp_file: String = "",
-        /// Where such responses are fetched, as `ssl_options.ocsp_responder` says it.
+        /// OCSP responder for this certificate; see `ssl_options.ocsp_responder`.
         ocsp_responder: String = "",
     }
 }

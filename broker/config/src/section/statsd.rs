@@ -6,17 +6,17 @@ use crate::value::{Interval, Pairs, StatsdForm};
 section! {
     /// Figures sent by UDP, in the form of `StatsD`.
     pub struct StatsdConfig {
-        /// Whether they are sent.
+        /// Export metrics to a `StatsD` server over UDP.
         enable: bool = "false" => AtReload,
-        /// Where to: a name or an address, and a port.
+        /// Host name or address of the server, with its port.
         server: String = "127.0.0.1:8125" => AtReload,
-        /// Time from one sending to the next.
+        /// Export interval.
         interval: Interval = "10s" => AtReload; in "1s..1h",
-        /// How labels such as `shard` are written: `datadog` as tags, `plain` as parts of the name.
+        /// How labels such as `shard` are encoded: as tags (`datadog`), or as parts of the metric name (`plain`).
         form: StatsdForm = "datadog" => AtReload,
-        /// What stands before each name.
+        /// Prefix of all metric names.
         prefix: String = "" => AtReload,
-        /// Tags of all figures, with `form = datadog`: `{env = production}`.
+        /// Tags added to all metrics with `form = datadog`, such as `{env = production}`.
         tags: Pairs = "" => AtReload,
     }
 }

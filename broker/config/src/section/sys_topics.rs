@@ -6,9 +6,9 @@ use crate::value::{Interval, Limit};
 section! {
     /// What the broker publishes below `$SYS/brokers`.
     pub struct SysTopicsConfig {
-        /// Time between two publications of version, description, statistics and metrics.
+        /// Interval for publishing version, description, statistics and metrics below `$SYS/brokers`.
         sys_msg_interval: Limit<Interval> = "1m"; in "1s..infinity",
-        /// Time between two publications of uptime and date.
+        /// Interval for publishing uptime and date below `$SYS/brokers`.
         sys_heartbeat_interval: Limit<Interval> = "30s"; in "1s..infinity",
         /// Which events of clients are published.
         sys_event_messages: SysEventsConfig,
@@ -18,15 +18,15 @@ section! {
 section! {
     /// Which events of clients are published below `$SYS/brokers/<node>/clients/<clientid>/`.
     pub struct SysEventsConfig {
-        /// `connected`.
+        /// Publish `$SYS/brokers/<node>/clients/<clientid>/connected` when a client connects.
         client_connected: bool = "true",
-        /// `disconnected`.
+        /// Publish `.../disconnected` when a client disconnects.
         client_disconnected: bool = "true",
-        /// `moved`: a client of a QUIC listener has another address, on the same connection.
+        /// Publish `.../moved` when a QUIC connection migrates to another address.
         client_moved: bool = "true",
-        /// `subscribed`.
+        /// Publish `.../subscribed` when a client subscribes.
         client_subscribed: bool = "false",
-        /// `unsubscribed`.
+        /// Publish `.../unsubscribed` when a client unsubscribes.
         client_unsubscribed: bool = "false",
     }
 }

@@ -6,37 +6,38 @@ use crate::value::{Auto, ByteCount, ByteRate, Limit, Rate};
 section! {
     /// Limits for all clients together of which an attribute says the same. Each node of a cluster counts by itself.
     pub struct TenantsConfig {
-        /// The attribute that says whose client one is, such as `tenant`: see `mqtt.client_attrs_init`. Clients without it are not limited
-        /// here. Empty: nobody is.
+        /// Client attribute that identifies the tenant, such as `tenant`; see `mqtt.client_attrs_init`. The limits of this section apply to
+        /// all clients of a tenant together, per node. Clients without the attribute are not limited. Empty: no tenants.
         attribute: String = "",
-        /// Clients of a tenant that are connected at the most. More: 0x97, Quota exceeded.
+        /// Maximum number of concurrent connections per tenant. Further ones get 0x97, Quota exceeded.
         max_connections: Limit<u32> = "infinity"; in "1..infinity",
-        /// New connections of a tenant's clients. More: 0x9F, Connection rate exceeded.
+        /// Connection rate limit per tenant. Excess attempts get 0x9F, Connection rate exceeded.
         max_conn_rate: Limit<Rate> = "infinity",
-        /// Connections that may come at once after a pause; `auto`: what `max_conn_rate` allows in its time, one at the least.
+        /// Burst size for `max_conn_rate`. `auto`: the amount of one period of that rate, at least 1.
         max_conn_burst: Auto<u32> = "auto"; in "1..4294967295",
-        /// Subscriptions that the clients of a tenant have together while they are connected. More: 0x97, Quota exceeded. Those of a
-        /// session that a client comes back to stay.
+        /// Maximum number of subscriptions of a tenant's connected clients. Further ones get 0x97, Quota exceeded. A resumed session keeps
+        /// its subscriptions.
         max_subscriptions: Limit<u32> = "infinity"; in "1..infinity",
-        /// Messages that the clients of a tenant may publish. More: they are not read for a while.
+        /// Publish rate limit per tenant, in messages. Above it, the broker pauses reading from the tenant's clients.
         messages_rate: Limit<Rate> = "infinity",
-        /// Messages that may come at once after a pause; `auto`: what `messages_rate` allows in its time.
+        /// Burst size for `messages_rate`. `auto`: the amount of one period of that rate.
         messages_burst: Auto<u32> = "auto"; in "1..4294967295",
-        /// Bytes that the clients of a tenant may publish, with topics and properties. More: they are not read for a while.
+        /// Publish rate limit per tenant, in bytes, including topics and properties. Above it, the broker pauses reading from the tenant's
+        /// clients.
         bytes_rate: Limit<ByteRate> = "infinity",
-        /// Bytes that may come at once after a pause; `auto`: what `bytes_rate` allows in its time.
+        /// Burst size for `bytes_rate`. `auto`: the amount of one period of that rate.
         bytes_burst: Auto<ByteCount> = "auto"; in "1B..1024GB",
-        /// Subscriptions that the clients of a tenant may ask for. More: they are not read for a while.
+        /// Subscribe rate limit per tenant. Above it, the broker pauses reading from the tenant's clients.
         subscribes_rate: Limit<Rate> = "infinity",
-        /// Subscriptions that may come at once after a pause; `auto`: what `subscribes_rate` allows in its time.
+        /// Burst size for `subscribes_rate`. `auto`: the amount of one period of that rate.
         subscribes_burst: Auto<u32> = "auto"; in "1..4294967295",
-        /// Messages that the clients of a tenant may get. More: they wait in the clients' queues, each in his turn.
+        /// Delivery rate limit per tenant, in messages. Excess messages are queued, and clients are served in turn.
         delivery_messages_rate: Limit<Rate> = "infinity",
-        /// Messages that may go at once after a pause; `auto`: what `delivery_messages_rate` allows in its time.
+        /// Burst size for `delivery_messages_rate`. `auto`: the amount of one period of that rate.
         delivery_messages_burst: Auto<u32> = "auto"; in "1..4294967295",
-        /// Bytes of messages that the clients of a tenant may get, with topics and properties. More: the same.
+        /// Delivery rate limit per tenant, in bytes, including topics and properties. Excess messages are queued.
         delivery_bytes_rate: Limit<ByteRate> = "infinity",
-        /// Bytes that may go at once after a pause; `auto`: what `delivery_bytes_rate` allows in its time.
+        /// Burst size for `delivery_bytes_rate`. `auto`: the amount of one period of that rate.
         delivery_bytes_burst: Auto<ByteCount> = "auto"; in "1B..1024GB",
     }
 }

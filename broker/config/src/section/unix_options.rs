@@ -6,9 +6,9 @@ use crate::value::FileMode;
 section! {
     /// The file of a listener on a Unix socket.
     pub struct UnixOptionsConfig {
-        /// Who may connect: whoever may write to the file.
+        /// Permissions of the socket file. Clients need write permission to connect.
         mode: FileMode = "0660",
-        /// The group that the file belongs to, by its name or number; empty: the broker's own.
+        /// Group of the socket file, by name or ID. Empty: the broker's group.
         group: String = "",
     }
 }

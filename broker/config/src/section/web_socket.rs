@@ -6,29 +6,28 @@ use crate::value::{ByteCount, Limit, List};
 section! {
     /// WebSocket, for listeners of the kinds `ws` and `wss`.
     pub struct WebSocketConfig {
-        /// The path that clients ask for; anything else gets 404.
+        /// URL path of the WebSocket endpoint. Other paths get status 404.
         mqtt_path: String = "/mqtt",
-        /// Sub-protocols that are taken, the first of the client's that is among them.
+        /// Accepted WebSocket subprotocols. The first one in the client's list that is also here is selected.
         supported_subprotocols: List<String> = "mqtt, mqttv3.1, mqtt-v3, mqtt-v3.1.1, mqtt-v5",
-        /// Whether a client that names none of them is refused with 400.
+        /// Refuse clients that offer no accepted subprotocol, with status 400.
         fail_if_no_subprotocol: bool = "true",
-        /// Largest frame, and largest message made of frames. More: closed with 1009.
+        /// Maximum size of a WebSocket frame or fragmented message. A larger one closes the connection with code 1009.
         max_frame_size: Limit<ByteCount> = "infinity"; in "125B..infinity",
-        /// Whether clients may compress what they send (permessage-deflate): fewer bytes to transmit, for more work. What the
-        /// broker sends is never compressed, which RFC 7692 leaves to each side.
+        /// Accept compressed messages from clients (permessage-deflate), which saves bandwidth and costs CPU time. The broker never
+        /// compresses what it sends, as RFC 7692 permits.
         compress: bool = "false",
-        /// Whether only pages of `check_origins` may connect. Programs that are no browser send no
-        /// origin.
+        /// Accept only the origins in `check_origins`. Clients other than browsers usually send no `Origin` header.
         check_origin_enable: bool = "false",
-        /// Whether a client without an origin may connect though origins are checked.
+        /// Accept clients without an `Origin` header even if `check_origin_enable` is set.
         allow_origin_absence: bool = "true",
-        /// Origins of pages that may connect: `https://example.org`. A page on the broker's own machine whose origin is neither
-        /// here nor on that machine does not count as a client from there, whether or not others may connect.
+        /// Allowed origins, such as `https://example.org`. Even without `check_origin_enable`, a web page counts as a local client only if
+        /// its origin is listed here or is a loopback origin.
         check_origins: List<String> = "",
-        /// Proxies between clients and the broker of which each adds the address that it serves to
-        /// `proxy_address_header`. The headers count on connections from the listener's `trusted_proxies`.
+        /// Number of proxies in front of the broker that each append to `proxy_address_header`. The proxy headers are used only on
+        /// connections from the listener's `trusted_proxies`.
         proxy_hops: u8 = "1"; in "1..16",
-        /// The header with the client's address.
+        /// Header in which proxies send the client's address.
         proxy_address_header: String = "x-forwarded-for",
         /// Header in which the proxy sends the client's source port. Empty: none. Most proxies put their own
         /// listening port into `X-Forwarded-Port`.

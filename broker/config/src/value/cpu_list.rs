@@ -12,7 +12,7 @@ pub struct CpuList(pub BTreeSet<u16>);
 
 impl Value for CpuList {
     fn kind() -> String {
-        "a list of processors such as `\"0-3,8\"`".to_owned()
+        "a list of CPUs such as `\"0-3,8\"`".to_owned()
     }
 
     fn parse(scalar: &Scalar) -> Option<Self> {

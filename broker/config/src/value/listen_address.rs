@@ -32,7 +32,7 @@ impl ListenAddress {
 impl Value for ListenAddress {
     fn kind() -> String {
         format!(
-            "{}, or the path of a Unix socket, such as `/run/skein/mqtt.sock`, of {PATH_BYTES_MAX} bytes at the most",
+            "{}, or the path of a Unix socket, such as `/run/skein/mqtt.sock`, of at most {PATH_BYTES_MAX} bytes",
             Bind::kind()
         )
     }

@@ -15,7 +15,7 @@ use crate::reading::Reading;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pairs(pub BTreeMap<String, String>);
 
-const KIND: &str = "an object of texts, `{name = text}`";
+const KIND: &str = "an object of strings, `{name = text}`";
 
 fn parse(content: &Content) -> Option<BTreeMap<String, String>> {
     let Content::Object(fields) = content else {
