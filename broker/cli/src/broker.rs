@@ -117,7 +117,7 @@ impl Broker {
             // Somebody may be writing it, while the broker runs with what it was.
             Err(error) => broker_config::load_roughly(place, environment)
                 .filter(|config| started(Path::new(&config.node.data_dir)).is_some())
-                .ok_or_else(|| format!("the configuration is refused\n{error}"))?,
+                .ok_or_else(|| format!("the configuration is invalid\n{error}"))?,
         };
         let data_dir = Path::new(&config.node.data_dir);
         let own = data_dir.join(API_KEY_FILE);
@@ -125,7 +125,7 @@ impl Broker {
         // It is where it was started, wherever it is to be from the next start on.
         let started = started(data_dir);
         if started.is_none() && !config.api.enable {
-            return Err("`api.enable` is false: the broker can't be asked".to_owned());
+            return Err("`api.enable` is false, so the broker's API is not available".to_owned());
         }
         let chain = &config.api.ssl_options.certfile;
         let (scheme, at) = started.unwrap_or_else(|| {
@@ -135,7 +135,7 @@ impl Broker {
         let address = format!("{scheme}://{at}");
         let key = broker_config::read_text(file).map_err(|error| {
             let file = file.display();
-            format!("ask the broker at {address}: read its API key in {file}: {error}")
+            format!("query the broker at {address}: read its API key in {file}: {error}")
         })?;
         let known = if at.ip().is_loopback() || at.ip().is_unspecified() {
             Known::Any
@@ -224,15 +224,14 @@ impl Broker {
     }
 
     fn failed(&self, error: &dyn Display) -> Undone {
-        Undone::Unable(format!("ask the broker at {}: {error}", self.address))
+        Undone::Unable(format!("query the broker at {}: {error}", self.address))
     }
 
     /// The answer as JSON.
     pub(crate) fn read(&self, path: &str) -> Result<Value, Undone> {
         let said = self.ask("GET", path, "")?;
         let value = serde_json::from_str(&said);
-        value
-            .map_err(|error| Undone::Unable(format!("the broker's answer makes no sense: {error}")))
+        value.map_err(|error| Undone::Unable(format!("invalid response from the broker: {error}")))
     }
 
     /// Gives `each` row of a list that comes in pages, at most `limit` of them.

@@ -36,7 +36,7 @@ pub use running::{
 };
 pub use users::{PasswordHash, UsersCommand};
 
-/// An MQTT broker for Linux machines that carry very many devices.
+/// An MQTT broker for Linux, built for very large numbers of devices.
 #[derive(Debug, Parser)]
 #[command(name = "skein", version, args_conflicts_with_subcommands = true)]
 pub struct Cli {
@@ -51,22 +51,22 @@ pub struct Cli {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Say who may not connect to a running broker
+    /// Manage the bans of a running broker
     #[command(subcommand)]
     Bans(BansCommand),
     /// Manage data bridges.
     #[command(flatten)]
     Bridges(BridgesCommand),
-    /// Ask a running broker for its clients, or end one's session
+    /// List, inspect or disconnect the clients of a running broker
     #[command(subcommand)]
     Clients(ClientsCommand),
-    /// Make a cluster's key, see who belongs to the cluster, or have a node give its clients away
+    /// Manage a cluster: create its key, show its nodes, join, drain or remove a node
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Look at a configuration without running it, or change that of a running broker
+    /// Check a configuration file, or show and change the configuration of a running broker
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Copy, check, export or import what a broker has stored
+    /// Back up, restore, check or repair a broker's data
     #[command(subcommand)]
     Data(DataCommand),
     /// Describe this command line.
@@ -74,41 +74,41 @@ pub enum Command {
     Describe(DescribeCommand),
     /// List the gateways of a running broker, or manage one
     Gateways(GatewaysArguments),
-    /// Make keys for the file that `api.key_file` names
+    /// Create API keys for the file in `api.key_file`
     #[command(subcommand)]
     Keys(KeysCommand),
-    /// List the listeners of a running broker, or open and close them
+    /// List, start or stop the listeners of a running broker
     Listeners(ListenersArguments),
     /// Ask how a running broker is and was.
     #[command(flatten)]
     Operate(OperateCommand),
-    /// Have a running broker publish a message
+    /// Publish a message through a running broker
     Publish(PublishArguments),
-    /// Ask a running broker for retained messages, or have it forget one
+    /// List, show or delete the retained messages of a running broker
     #[command(subcommand)]
     Retained(RetainedCommand),
     /// List, create, delete and test the SQL rules of a running broker
     #[command(subcommand)]
     RuleEngine(RuleEngineCommand),
-    /// Change the ACL rules of a running broker, or translate those of other brokers
+    /// Manage the ACL rules of a running broker, or translate those of other brokers
     #[command(subcommand, visible_alias = "acl")]
     Rules(RulesCommand),
     /// Run the broker until SIGTERM or SIGINT
     Run(RunArguments),
-    /// Ask a running broker for subscriptions
+    /// List the subscriptions of a running broker
     #[command(subcommand)]
     Subscriptions(SubscriptionsCommand),
-    /// Make users for the file that `authentication` names, or change those of a running broker
+    /// Manage the users of a running broker, or hash passwords for a user file
     #[command(subcommand)]
     Users(UsersCommand),
-    /// Show a client's packets as they come and go
+    /// Show a client's packets live
     Watch(WatchArguments),
 }
 
 /// What the broker runs with.
 #[derive(Args, Clone, Debug)]
 pub struct RunArguments {
-    /// Configuration file; without one the defaults hold
+    /// Configuration file; without one, the defaults apply
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
 }
@@ -116,15 +116,15 @@ pub struct RunArguments {
 /// Describes this command line.
 #[derive(Debug, Subcommand)]
 pub enum DescribeCommand {
-    /// Write a script with which a shell completes these commands
+    /// Print a shell completion script
     Completions {
-        /// Which shell
+        /// Target shell
         #[arg(value_enum)]
         shell: Shell,
     },
-    /// Write a page for `man` about each command; exit code 2 if they can't be written
+    /// Write a man page for each command; exit code 2 on failure
     Manual {
-        /// The folder, which is made if it is not there
+        /// Output directory, created if missing
         folder: PathBuf,
     },
 }
@@ -132,17 +132,17 @@ pub enum DescribeCommand {
 /// Makes API keys.
 #[derive(Debug, Subcommand)]
 pub enum KeysCommand {
-    /// Write the line of a new key, and its secret to standard error
+    /// Create an API key: print its line for the key file, and its secret to standard error
     Make {
-        /// What the key will be called
+        /// Name of the key
         name: String,
-        /// What it is good for
+        /// Role of the key
         #[arg(long, value_enum, default_value = "administrator")]
         role: KeyRole,
-        /// The parts of the API that it is for, with commas between them; without this all
+        /// Comma-separated API scopes; default: all
         #[arg(long, value_delimiter = ',', value_parser = scope())]
         scopes: Vec<Scope>,
-        /// When it ends, such as 2027-01-31T12:00:00Z
+        /// Expiry time, such as 2027-01-31T12:00:00Z
         #[arg(long, value_name = "TIME")]
         until: Option<String>,
     },
@@ -151,11 +151,11 @@ pub enum KeysCommand {
 /// What an API key is good for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum KeyRole {
-    /// Everything
+    /// Full access
     Administrator,
-    /// Publishing messages, and nothing else
+    /// Publishing only
     Publisher,
-    /// Looking at everything
+    /// Read-only access
     Viewer,
 }
 
@@ -177,30 +177,29 @@ impl From<KeyRole> for broker_api::Role {
 /// Several machines as one broker.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Have a running broker give all its clients and their sessions to the other nodes, so that it can be taken out of the
-    /// cluster
+    /// Drain a node: move all its clients and sessions to other nodes, so that it can be taken out of the cluster
     Evacuate(EvacuationArguments),
-    /// Have a running broker join another node of its cluster, and all that this one knows. Both need the same key
+    /// Join a running broker to another node and its cluster. Both need the same cluster key
     Join {
-        /// Where the other node is: the name or address and the port of its `cluster.bind`
+        /// Host name or address of the other node, with the port of its `cluster.bind`
         #[arg(value_name = "HOST:PORT")]
         address: String,
         /// Which broker joins it.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Make the secret that all nodes of a cluster share; exit code 2 if there is no file then
+    /// Generate the cluster key that all nodes share; exit code 2 on failure
     Keygen {
-        /// The file, which must not be there yet
+        /// Output file, which must not exist yet
         file: PathBuf,
     },
-    /// Have a running broker leave its cluster and go on alone, until it is started again
+    /// Leave the cluster and run standalone until the next restart
     Leave {
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Have a running broker give as many sessions to the other nodes as it has above its share
+    /// Move the sessions that exceed this node's share to other nodes
     Rebalance(EvacuationArguments),
     /// Restore a majority for the configuration after core nodes are lost for good. Run it on one remaining core node
     Recover {
@@ -208,63 +207,63 @@ pub enum ClusterCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Have all nodes forget one that is down and won't come back. Any of the others can be asked
+    /// Remove a dead node from the cluster. Run it on any live node
     Remove {
-        /// The name or id of the node that is down
+        /// Name or ID of the dead node
         node: String,
         /// Which broker is asked.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Ask a running broker for the nodes of its cluster; exit code 2 if it does not say
+    /// Show the nodes of the cluster; exit code 2 if the query fails
     Status {
-        /// Configuration file of the broker, which says where it is asked; without one /etc/skein/skein.conf if it is there
+        /// The broker's configuration file, used to find its API; default: /etc/skein/skein.conf if it exists
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
-        /// One JSON object instead of lines
+        /// Print one JSON object
         #[arg(long)]
         json: bool,
     },
 }
 
-/// Does something with what is stored. All but `backup` and `checkpoint` need the broker to be stopped, or a copy.
+/// Manages stored data. All commands but `backup` and `checkpoint` need a stopped broker, or a checkpoint.
 #[derive(Debug, Subcommand)]
 pub enum DataCommand {
-    /// Have a running broker write archives of its store, and read one in at its next start
+    /// Manage the backup archives of a running broker, and restore one at its next start
     #[command(subcommand)]
     Backup(BackupCommand),
-    /// Have a running broker copy its store; exit code 2 if there is no copy
+    /// Create a checkpoint of a running broker's data; exit code 2 on failure
     Checkpoint {
-        /// Name of the copy, which becomes a folder in `checkpoints` of `node.data_dir`
+        /// Name of the checkpoint, which becomes a directory in `checkpoints` of `node.data_dir`
         name: String,
-        /// Configuration file of the broker, which says where it is asked; without one /etc/skein/skein.conf if it is there
+        /// The broker's configuration file, used to find its API; default: /etc/skein/skein.conf if it exists
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
-        /// One JSON object instead of a line
+        /// Print one JSON object
         #[arg(long)]
         json: bool,
     },
-    /// Read everything and see whether it fits together; exit code 1 if not, 2 if that can't be told
+    /// Check the integrity of a data directory; exit code 1 if it is damaged, 2 if the check can't run
     Check {
         /// Where.
         #[command(flatten)]
         folder: DataFolder,
     },
-    /// Write everything to one file; exit code 1 if damage had to be left out, 2 if there is no file
+    /// Export all data to an archive; exit code 1 if damaged data was skipped, 2 if no archive was written
     Export {
         /// Where.
         #[command(flatten)]
         folder: DataFolder,
-        /// The archive, which must not be there yet
+        /// Archive to write, which must not exist yet
         #[arg(long, value_name = "FILE")]
         to: PathBuf,
     },
-    /// Read an archive in, all of it or nothing; exit code 2 if nothing was
+    /// Import an archive atomically; exit code 2 if nothing was imported
     Import {
         /// Where.
         #[command(flatten)]
         folder: DataFolder,
-        /// The archive
+        /// Archive to read
         #[arg(long, value_name = "FILE")]
         from: PathBuf,
         /// Replace sessions, retained messages, users, rules, bans and files with those of the archive. Without
@@ -287,10 +286,10 @@ pub enum DataCommand {
 /// Which folder, and how to speak of it.
 #[derive(Args, Clone, Debug)]
 pub struct DataFolder {
-    /// `node.data_dir` of the broker, or a copy of its store
+    /// The broker's `node.data_dir`, or a checkpoint
     #[arg(long, value_name = "FOLDER")]
     pub data_dir: PathBuf,
-    /// One JSON object instead of lines
+    /// Print one JSON object
     #[arg(long)]
     pub json: bool,
 }

@@ -70,7 +70,8 @@ pub fn config(
 fn written(text: &str) -> Result<Value, Undone> {
     if text.trim_start().starts_with(['[', '{', '"']) {
         let value = broker_config::json_of(text);
-        return value.map_err(|error| Undone::Refused(format!("the value is no HOCON: {error}")));
+        return value
+            .map_err(|error| Undone::Refused(format!("the value is not valid HOCON: {error}")));
     }
     Ok(serde_json::from_str(text).unwrap_or_else(|_| text.into()))
 }

@@ -21,7 +21,7 @@ pub(crate) fn config_diff(
     let file = arguments.config.as_deref().or_else(installed);
     let loaded = broker_config::load_in_force(file, environment);
     let loaded = loaded
-        .map_err(|error| Undone::Refused(format!("the configuration would be refused\n{error}")))?;
+        .map_err(|error| Undone::Refused(format!("the configuration is invalid\n{error}")))?;
     let written = loaded.values.iter().map(ConfigValue::from);
     let written: Vec<_> = written.map(|value| json!(value)).collect();
     let differences = differences(held.as_array().map_or(&[], Vec::as_slice), &written);

@@ -40,8 +40,9 @@ pub(crate) fn config_reset(
         return asked;
     };
     let file = file.display();
-    let message =
-        format!("no broker can be asked; the change is taken back in {file}, for its next start");
+    let message = format!(
+        "no broker is reachable; the change is removed from {file}, effective at the next start"
+    );
     Ok(report(
         &json!({ "message": message }).to_string(),
         broker.json,

@@ -37,7 +37,7 @@ pub(crate) fn show(
         Err(Undone::Unable(why)) => {
             writeln!(
                 errors,
-                "skein: {why}\nskein: as no broker answers, this is what files and the environment of this command say"
+                "skein: {why}\nskein: no broker responds, so these values come from the files and this command's environment"
             )?;
             config_show(config.or_else(installed), environment, json, out)
         }

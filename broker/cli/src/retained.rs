@@ -82,6 +82,6 @@ fn show(broker: &Broker, path: &str, json: bool, out: &mut dyn Write) -> Result<
     let payload = message["payload"].as_str().unwrap_or_default();
     let payload = STANDARD.decode(payload);
     let payload = payload
-        .map_err(|error| Undone::Unable(format!("the broker's answer makes no sense: {error}")))?;
+        .map_err(|error| Undone::Unable(format!("invalid response from the broker: {error}")))?;
     Ok(out.write_all(&payload)?)
 }

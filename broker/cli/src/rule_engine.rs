@@ -133,7 +133,7 @@ fn show(broker: &Broker, path: &str, json: bool, out: &mut dyn Write) -> Result<
 fn test(broker: &Broker, sample: &RuleSample, out: &mut dyn Write) -> Result<(), Undone> {
     let context = serde_json::from_str::<Map<_, _>>(&sample.columns);
     let mut context = context
-        .map_err(|error| Undone::Refused(format!("--columns is no JSON object: {error}")))?;
+        .map_err(|error| Undone::Refused(format!("--columns is not a JSON object: {error}")))?;
     for (name, value) in [
         ("event_type", Some(&sample.event)),
         ("topic", sample.topic.as_ref()),

@@ -40,7 +40,7 @@ pub fn users(
     }
     let password = password(input)?;
     if password.is_empty() {
-        writeln!(complaints, "skein: no password came on standard input")?;
+        writeln!(complaints, "skein: no password on standard input")?;
         return Ok(Outcome::Refused);
     }
     let hash = match hash {

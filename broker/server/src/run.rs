@@ -48,7 +48,7 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
     let file = arguments.config.as_deref();
     let load = || {
         let loaded = broker_config::load_in_force(file, environment());
-        loaded.map_err(|error| anyhow!("the configuration is refused\n{error}"))
+        loaded.map_err(|error| anyhow!("the configuration is invalid\n{error}"))
     };
     let loaded = load()?;
     let config = &loaded.config;

@@ -142,8 +142,8 @@ impl ServerCertVerifier for Verifier {
             Known::Only(Some(known)) if known == certificate => {
                 return Ok(ServerCertVerified::assertion());
             }
-            Known::Only(Some(_)) => "shows another certificate than that of",
-            Known::Only(None) => "can't be known without the certificate in",
+            Known::Only(Some(_)) => "presents a certificate that differs from",
+            Known::Only(None) => "can't be verified without the certificate in",
         };
         let why = format!("the broker {why} `api.ssl_options.certfile`");
         Err(Error::General(why))
@@ -243,8 +243,8 @@ mod tests {
         assert_eq!(ask(Known::Any).as_deref(), Ok("hi"));
         assert_eq!(ask(Known::first_of(&chain)).as_deref(), Ok("hi"));
         let refused = ask(Known::first_of(&wrong)).unwrap_err();
-        assert!(refused.contains("another certificate"), "{refused}");
+        assert!(refused.contains("a certificate that differs"), "{refused}");
         let refused = ask(Known::first_of(&folder.path().join("none")));
-        assert!(refused.unwrap_err().contains("can't be known"));
+        assert!(refused.unwrap_err().contains("can't be verified"));
     }
 }

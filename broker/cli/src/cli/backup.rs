@@ -11,7 +11,7 @@ use crate::BrokerArguments;
 pub enum BackupCommand {
     /// Delete an archive
     Delete {
-        /// Its name
+        /// Name of the archive
         name: String,
         /// Which broker.
         #[command(flatten)]
@@ -23,29 +23,29 @@ pub enum BackupCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Write all that is stored into one file of the broker's data folder
+    /// Write a backup archive into the broker's data directory
     Make {
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Have the next start of the broker read an archive in; sessions and retained messages that are there make place
+    /// Restore an archive at the broker's next start; it replaces sessions and retained messages of the same name
     Restore {
-        /// Its name
+        /// Name of the archive
         #[arg(required_unless_present = "cancel")]
         name: Option<String>,
-        /// Have it read nothing in
+        /// Cancel a scheduled restore
         #[arg(long, conflicts_with = "name")]
         cancel: bool,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Write an archive to a file here
+    /// Download an archive to a local file
     Save {
-        /// Its name
+        /// Name of the archive
         name: String,
-        /// The file, which must not be there yet
+        /// Output file, which must not exist yet
         #[arg(long, value_name = "FILE")]
         to: PathBuf,
         /// Which broker.

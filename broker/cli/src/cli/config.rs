@@ -9,19 +9,19 @@ use super::BrokerArguments;
 /// Looks at a configuration, or changes that of a running broker.
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// Check FILE and every file that it names, as `skein run` would; exit code 1 if there is a mistake
+    /// Check FILE and every file that it names, as `skein run` would; exit code 1 if there is an error
     Check {
         /// Configuration file
         file: PathBuf,
     },
-    /// Show which values a running broker has other ones of than its configuration now says: those that a reload or its next
-    /// start would change; exit code 1 if there are any
+    /// Compare a running broker's values with its configuration file, to show what a reload or restart would change; exit code 1 if they
+    /// differ
     Diff {
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Write a file to begin with, in which every line is a commented example
+    /// Print an example configuration file, with every setting commented out
     Example,
     /// List the last changes of a running broker's configuration, with their versions and authors
     History {
@@ -29,12 +29,12 @@ pub enum ConfigCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Have a running broker take back a change, so that the configuration file holds again
+    /// Undo a run-time change, so that the configuration file applies again
     Reset {
         /// The key, such as log.level
         #[arg(value_name = "KEY")]
         name: String,
-        /// Change nothing, and say what would follow
+        /// Show the result without changing anything
         #[arg(long)]
         dry_run: bool,
         /// Which broker.
@@ -46,39 +46,39 @@ pub enum ConfigCommand {
         /// A version that `skein config history` lists, or the one before its oldest
         #[arg(value_name = "VERSION")]
         to: u64,
-        /// Change nothing, and say what would follow
+        /// Show the result without changing anything
         #[arg(long)]
         dry_run: bool,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Have a running broker change a value, now and after each start
+    /// Change a value at run time; the change persists across restarts
     Set {
         /// The key, such as log.level
         #[arg(value_name = "KEY")]
         name: String,
         /// The value, as in a configuration file
         value: String,
-        /// Change nothing, and say what would follow
+        /// Show the result without changing anything
         #[arg(long)]
         dry_run: bool,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// List every value in force and where it came from, of a running broker; if none answers, those with which it would start
+    /// List a running broker's effective values and their origins; if none responds, the values that it would start with
     Show {
-        /// Configuration file of the broker, which says where it is asked; without one /etc/skein/skein.conf if it is there
+        /// The broker's configuration file, used to find its API; default: /etc/skein/skein.conf if it exists
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
-        /// File with an API key, `name:secret`; without one `api.key` in the broker's data folder
+        /// File with an API key, `name:secret`; default: `api.key` in the broker's data directory
         #[arg(long, value_name = "FILE")]
         key: Option<PathBuf>,
-        /// Changes nothing: origins are always shown
+        /// No effect: origins are always shown
         #[arg(long)]
         origin: bool,
-        /// One JSON array instead of lines
+        /// Print one JSON array
         #[arg(long)]
         json: bool,
     },

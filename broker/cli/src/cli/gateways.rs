@@ -25,9 +25,9 @@ pub enum GatewayCommand {
     Metrics(OneGateway),
     /// Show a gateway's state and settings as JSON
     Show(OneGateway),
-    /// Start a configured gateway, now and after each start
+    /// Start a configured gateway; this persists across restarts
     Start(OneGateway),
-    /// Stop a gateway and disconnect its clients, now and after each start
+    /// Stop a gateway and disconnect its clients; this persists across restarts
     Stop(OneGateway),
 }
 

@@ -10,25 +10,25 @@ use crate::{BrokerArguments, DashboardCommand};
 /// Asks how a running broker is and was.
 #[derive(Debug, Subcommand)]
 pub enum OperateCommand {
-    /// Show what is the matter with a running broker; exit code 1 if anything is
+    /// List active alarms; exit code 1 if there are any
     Alarms {
-        /// What was the matter and is over, the newest first
+        /// List cleared alarms instead, the newest first
         #[arg(long)]
         past: bool,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Show who wanted which change of a running broker, the newest first
+    /// Show the audit log of changes and denials, the newest first
     Audit {
-        /// Show so many at the most
+        /// Maximum number of rows
         #[arg(long, default_value_t = 100)]
         limit: usize,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Show who is asked about clients of a running broker, in this order, and what they have said
+    /// Show the authenticator chain and the ACL sources, with their health and counts
     Authenticators {
         /// Which broker.
         #[command(flatten)]
@@ -37,27 +37,27 @@ pub enum OperateCommand {
     /// Get access to the web dashboard of a running broker
     #[command(subcommand)]
     Dashboard(DashboardCommand),
-    /// Show what a running broker did lately, at the most in the last seven days
+    /// Show the metric history of a running broker, for up to seven days
     History {
-        /// How far back, such as 30m, 12h or 7d
+        /// Time range, such as 30m, 12h or 7d
         #[arg(long, value_name = "TIME", default_value = "1h")]
         last: Interval,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Show how much a running broker writes to its log, or have it write more or less until its next start
+    /// Show the log level of a running broker, or change it until the next restart
     Log {
-        /// The level from now on: off, error, warning, info, debug or trace; with others for parts of the broker behind it, such
-        /// as `info,shard_engine::connect=debug`
+        /// New level: off, error, warning, info, debug or trace, optionally followed by levels per module, such as
+        /// `info,shard_runtime=debug`
         level: Option<String>,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Show all counters of a running broker, and how much there is of what
+    /// Show the counters and gauges of a running broker
     Metrics {
-        /// Only those with this in their name
+        /// Only metrics whose name contains this text
         part: Option<String>,
         /// Which broker.
         #[command(flatten)]
@@ -65,34 +65,34 @@ pub enum OperateCommand {
     },
     /// Show the slowest subscribers of a running broker
     Slow {
-        /// Only those that took so long for a message; usually 500ms, or what `slow_subs.threshold` says
+        /// Minimum latency; default: `slow_subs.threshold`, usually 500ms
         #[arg(long, value_name = "TIME")]
         longer_than: Option<Interval>,
-        /// Show so many at the most
+        /// Maximum number of rows
         #[arg(long, default_value_t = 10)]
         limit: usize,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Show the state of a running broker; exit code 1 if it takes no clients
+    /// Show the status of a running broker; exit code 1 if it is not ready
     Status {
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Show what a running broker does, anew each second, until q is pressed
+    /// Show live statistics, refreshed every second; press q to quit
     Top(TopArguments),
-    /// List topic filters that somebody wants, or have a running broker count messages by topic
+    /// List subscribed topic filters, or manage topic metrics
     Topics(TopicsArguments),
-    /// Have a running broker write packets down, to be read later
+    /// Record packet traces on a running broker
     #[command(subcommand)]
     Trace(TraceCommand),
-    /// Find out why a client did not get or send something, or is not there
+    /// Diagnose a client: show its state and its recent drops, denials and disconnects
     Why {
-        /// Its client id
+        /// Client ID
         client: String,
-        /// Only what concerns this topic, as the client names it
+        /// Only what concerns this topic, without the listener's mount point
         topic: Option<String>,
         /// Which broker.
         #[command(flatten)]
@@ -103,10 +103,10 @@ pub enum OperateCommand {
 /// What is shown of a running broker.
 #[derive(Args, Clone, Debug)]
 pub struct TopArguments {
-    /// Write what there is after two seconds as text, and end
+    /// Print one snapshot after two seconds, and exit
     #[arg(long)]
     pub once: bool,
-    /// Don't look at packets: the busiest clients and topics are not shown, and messages cost no more than otherwise
+    /// Disable packet inspection, which saves CPU time but hides the busiest clients and topics
     #[arg(long)]
     pub no_packets: bool,
     /// Which broker.
@@ -121,10 +121,10 @@ pub struct TopicsArguments {
     /// What to count; nothing means to list topic filters.
     #[command(subcommand)]
     pub count: Option<TopicsCommand>,
-    /// Only this filter, as it is listed
+    /// Only this exact topic filter
     #[arg(long)]
     pub topic: Option<String>,
-    /// Show so many at the most
+    /// Maximum number of rows
     #[arg(long, default_value_t = usize::MAX, hide_default_value = true)]
     pub limit: usize,
     /// Which broker is to list them.
@@ -137,21 +137,21 @@ pub struct TopicsArguments {
 pub enum TopicsCommand {
     /// Count messages that match a topic filter
     Count {
-        /// The filter
+        /// Topic filter
         filter: String,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Stop counting them
+    /// Stop counting messages for a topic filter
     Forget {
-        /// The filter
+        /// Topic filter
         filter: String,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// List how many messages there were
+    /// List the counted topic filters with their message counts
     List {
         /// Which broker.
         #[command(flatten)]
@@ -162,9 +162,9 @@ pub enum TopicsCommand {
 /// Has packets written down.
 #[derive(Debug, Subcommand)]
 pub enum TraceCommand {
-    /// End a trace and remove what it has
+    /// Stop a trace and delete its log
     Delete {
-        /// Its name
+        /// Name of the trace
         name: String,
         /// Which broker.
         #[command(flatten)]
@@ -176,19 +176,19 @@ pub enum TraceCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Write what a trace has, the oldest packet first
+    /// Print a trace's log, the oldest packet first
     Show {
-        /// Its name
+        /// Name of the trace
         name: String,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Begin a trace
+    /// Start a trace
     Start(TraceArguments),
-    /// End a trace; what it has stays
+    /// Stop a trace and keep its log
     Stop {
-        /// Its name
+        /// Name of the trace
         name: String,
         /// Which broker.
         #[command(flatten)]
@@ -200,24 +200,24 @@ pub enum TraceCommand {
 #[derive(Args, Clone, Debug)]
 #[group(id = "whose", required = true, multiple = false, args = ["client", "address", "rule", "topic"])]
 pub struct TraceArguments {
-    /// Its name
+    /// Name of the trace
     pub name: String,
-    /// The packets of the client with this id
+    /// Trace the client with this ID
     #[arg(long)]
     pub client: Option<String>,
-    /// Those of everybody at this address
+    /// Trace all clients at this IP address
     #[arg(long)]
     pub address: Option<IpAddr>,
-    /// What this rule allows or denies: its text, its file and line such as `acl:3`, or `no_match`
+    /// Trace the decisions of this ACL rule: its text, its file and line such as `acl:3`, or `no_match`
     #[arg(long)]
     pub rule: Option<String>,
-    /// Publishes that match this filter, whoever sends or gets them
+    /// Trace PUBLISH packets that match this topic filter, in both directions
     #[arg(long)]
     pub topic: Option<String>,
-    /// When it ends, such as 2027-01-31T12:00:00Z; without this after a day
+    /// End time, such as 2027-01-31T12:00:00Z; default: after one day
     #[arg(long, value_name = "TIME")]
     pub until: Option<String>,
-    /// How payloads are written
+    /// Payload encoding
     #[arg(long, value_enum, default_value = "hidden")]
     pub payload: TracePayload,
     /// Write each packet as a JSON object
@@ -231,11 +231,11 @@ pub struct TraceArguments {
 /// How payloads are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum TracePayload {
-    /// As hexadecimal digits
+    /// Hexadecimal
     Hex,
-    /// Not at all
+    /// Omit payloads
     Hidden,
-    /// As text
+    /// UTF-8 text
     Text,
 }
 

@@ -9,62 +9,62 @@ use super::BrokerArguments;
 /// Translates rules, or changes those of a running broker that has `type = built_in_database`.
 #[derive(Debug, Subcommand)]
 pub enum RulesCommand {
-    /// Give clients and users of a running broker rules, behind those that they have
+    /// Append ACL rules to the built-in database
     Add {
-        /// A rule as in a file: 'allow user alice publish,subscribe home/#'. It is for users, for clients, or for all
+        /// A rule in ACL file syntax, for users, clients or all: 'allow user alice publish,subscribe home/#'
         #[arg(required = true, value_name = "RULE")]
         rules: Vec<String>,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Have servers and databases asked again about what clients may do, in place of what they have said lately
+    /// Clear the authorization cache, so that backends are queried again
     ClearCache {
-        /// Only about this client
+        /// Only for this client ID
         client: Option<String>,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Take all rules away from a client or a user of a running broker
+    /// Delete all ACL rules of a client or a user
     Delete {
-        /// Whose
+        /// Whose rules to delete
         #[arg(value_enum)]
         whose: RulesOf,
-        /// The client id or user name
+        /// Client ID or user name
         #[arg(required_if_eq_any = [("whose", "client"), ("whose", "user")])]
         name: Option<String>,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Write the rules of a running broker as lines, as `import` and `authorization.sources` read them
+    /// Print the rules of the built-in database in ACL file syntax, which `import` also reads
     Export {
-        /// As a table with a rule in each line
+        /// Print CSV, with one rule per row
         #[arg(long, conflicts_with = "json")]
         csv: bool,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Have a running broker take over rules as `list` and `export` write them, all or none: whoever is named there has these and
-    /// no others from then on. Or translate those of another broker (`--from`)
+    /// Atomically import rules as `list` and `export` print them, replacing the rules of each client or user in the file. Or translate
+    /// those of another broker (`--from`)
     Import {
-        /// The file
+        /// File to import
         #[arg(required_unless_present = "from", conflicts_with = "from")]
         file: Option<PathBuf>,
         /// Translate the ACL file of another broker from standard input, with a warning for each rule whose meaning differs; exit
         /// code 1 if one is not understood
         #[arg(long, value_enum)]
         from: Option<RulesOrigin>,
-        /// Change nothing, and say how many rules would be others
+        /// Show how many rules would change, without changing them
         #[arg(long, conflicts_with = "from")]
         dry_run: bool,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// List the rules of a running broker, but for those of files
+    /// List the rules of the built-in database; ACL files are not included
     List {
         /// Which broker.
         #[command(flatten)]
@@ -75,21 +75,21 @@ pub enum RulesCommand {
 /// Whose rules go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum RulesOf {
-    /// Those of all, which come behind the others
+    /// The rules for all clients, which are evaluated last
     All,
-    /// Those of a client
+    /// The rules of one client
     Client,
-    /// Everybody's
+    /// Every rule in the database
     Everybody,
-    /// Those of a user
+    /// The rules of one user
     User,
 }
 
 /// Brokers whose rules can be translated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum RulesOrigin {
-    /// The file that `authorization.sources` names there, `acl.conf`
+    /// EMQX's `acl.conf`
     Emqx,
-    /// The file that `acl_file` names there
+    /// Mosquitto's `acl_file`
     Mosquitto,
 }

@@ -5,19 +5,19 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-/// Which running broker is asked, and how its answer is shown. Exit code 1 if it refuses, 2 if it can't be asked.
+/// Selects a running broker and the output format. Exit code 1 if it refuses the request, 2 if it can't be reached.
 #[derive(Args, Clone, Debug)]
 pub struct BrokerArguments {
-    /// Configuration file of the broker, which says where it is asked; without one /etc/skein/skein.conf if it is there
+    /// The broker's configuration file, used to find its API; default: /etc/skein/skein.conf if it exists
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// File with an API key, `name:secret`; without one `api.key` in the broker's data folder
+    /// File with an API key, `name:secret`; default: `api.key` in the broker's data directory
     #[arg(long, value_name = "FILE")]
     pub key: Option<PathBuf>,
-    /// JSON; lists have one object a line
+    /// Print JSON; lists have one object per line
     #[arg(long)]
     pub json: bool,
-    /// Ask or change only this node of a cluster
+    /// Query or change only this node of a cluster
     #[arg(long = "node", value_name = "NAME")]
     pub only_node: Option<String>,
 }
@@ -25,20 +25,19 @@ pub struct BrokerArguments {
 /// How clients leave a node.
 #[derive(Args, Clone, Debug)]
 pub struct EvacuationArguments {
-    /// Sessions that leave in a second, with and without a client
+    /// Sessions to move per second, connected or offline
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..))]
     pub rate: u32,
-    /// Seconds for which the node is not ready before the first client is told to go, so that load balancers see it
+    /// Seconds for which the health check fails before the first client is disconnected, so that load balancers notice
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(..=3600))]
     pub wait: u32,
-    /// Where MQTT 5.0 clients are told to go, such as north-2.example.org:8883; without this what `cluster.server_reference`
-    /// says
+    /// Server Reference for MQTT 5.0 clients, such as north-2.example.org:8883; default: `cluster.server_reference`
     #[arg(long, value_name = "SERVER")]
     pub to: Option<String>,
-    /// Tell clients that the node will not be back
+    /// Tell clients that the move is permanent (0x9D, Server moved)
     #[arg(long)]
     pub for_good: bool,
-    /// Have the node keep the clients that it has, and take others again
+    /// Cancel: keep the remaining clients and accept new ones again
     #[arg(long, conflicts_with_all = ["rate", "wait", "to", "for_good"])]
     pub stop: bool,
     /// Which broker.
@@ -49,40 +48,40 @@ pub struct EvacuationArguments {
 /// Asks for clients.
 #[derive(Debug, Subcommand)]
 pub enum ClientsCommand {
-    /// Disconnect a client and end its session; what waits for it is lost
+    /// Disconnect a client and end its session; its queued messages are lost
     Kick {
-        /// Its client id
+        /// Client ID
         client: String,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// List clients, and sessions whose clients are away
+    /// List connected clients and offline sessions
     List {
-        /// Only those with this in their client id
+        /// Only client IDs that contain this text
         part: Option<String>,
-        /// Only those with this user name
+        /// Only clients with this user name
         #[arg(long)]
         user: Option<String>,
-        /// Only those at this address
+        /// Only clients at this IP address
         #[arg(long)]
         address: Option<IpAddr>,
-        /// Only those that came through this listener, such as `tcp:default`
+        /// Only clients of this listener, such as `tcp:default`
         #[arg(long)]
         listener: Option<String>,
-        /// Only those that are there, or only those that are not
+        /// Only connected or only disconnected clients
         #[arg(long, value_enum)]
         state: Option<ClientState>,
-        /// Show so many at the most
+        /// Maximum number of rows
         #[arg(long, default_value_t = usize::MAX, hide_default_value = true)]
         limit: usize,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Show all that is known of a client
+    /// Show the details of a client
     Show {
-        /// Its client id
+        /// Client ID
         client: String,
         /// Which broker.
         #[command(flatten)]
@@ -105,25 +104,25 @@ pub struct ListenersArguments {
 /// Opens or closes a listener, now and after each start.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ListenerChange {
-    /// Close a listener and open it again
+    /// Restart a listener
     Restart {
-        /// Such as tcp:default
+        /// Listener ID, such as tcp:default
         id: String,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Open a listener, now and after each start
+    /// Start a listener; this persists across restarts
     Start {
-        /// Such as tcp:default
+        /// Listener ID, such as tcp:default
         id: String,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Close a listener, now and after each start
+    /// Stop a listener; this persists across restarts
     Stop {
-        /// Such as tcp:default
+        /// Listener ID, such as tcp:default
         id: String,
         /// Which broker.
         #[command(flatten)]
@@ -134,44 +133,44 @@ pub enum ListenerChange {
 /// Changes who may not connect.
 #[derive(Debug, Subcommand)]
 pub enum BansCommand {
-    /// Ban somebody, who is disconnected if he is there
+    /// Add a ban, and disconnect the clients that match it
     Add {
-        /// By what
+        /// Type of the ban
         #[arg(value_enum)]
         kind: BanKind,
-        /// Who
+        /// Client ID, user name, address, network or regular expression
         who: String,
-        /// When it ends, such as 2027-01-31T12:00:00Z
+        /// Expiry time, such as 2027-01-31T12:00:00Z
         #[arg(long, value_name = "TIME")]
         until: Option<String>,
-        /// Why, for those who read the list
+        /// Reason, shown in the list of bans
         #[arg(long, default_value = "", hide_default_value = true)]
         reason: String,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// End a ban
+    /// Delete a ban
     Delete {
-        /// By what
+        /// Type of the ban
         #[arg(value_enum)]
         kind: BanKind,
-        /// Who
+        /// Client ID, user name, address, network or regular expression
         who: String,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Ban all who stand in a file, or nobody if there is a mistake in it: a table whose first line names `as`, `who` and, if you like,
-    /// `until`, `reason`, `by` and `at`, or what `list --json` writes
+    /// Atomically import bans: the output of `list --json`, or CSV with the columns `as`, `who` and optionally `until`, `reason`, `by` and
+    /// `at`
     Import {
-        /// The file
+        /// File to import
         file: PathBuf,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// List bans, but for those of the file that `banned.file` names
+    /// List bans, except those in `banned.file`
     List {
         /// Which broker.
         #[command(flatten)]
@@ -182,15 +181,15 @@ pub enum BansCommand {
 /// By what somebody is banned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum BanKind {
-    /// A client id
+    /// A client ID
     Client,
-    /// A regular expression for whole client ids
+    /// A regular expression for whole client IDs
     Clients,
     /// A user name
     User,
     /// A regular expression for whole user names
     Users,
-    /// An address
+    /// An IP address
     Address,
     /// A network, such as 198.51.100.0/24
     Network,
@@ -213,9 +212,9 @@ impl BanKind {
 /// Whether a client is there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ClientState {
-    /// It is
+    /// Connected clients
     Connected,
-    /// It is away, and its session waits
+    /// Offline sessions
     Disconnected,
 }
 
@@ -234,13 +233,13 @@ impl ClientState {
 pub enum SubscriptionsCommand {
     /// List subscriptions
     List {
-        /// Only those of this client
+        /// Only subscriptions of this client
         #[arg(long)]
         client: Option<String>,
-        /// Only those with this topic filter, as it is listed
+        /// Only subscriptions with this exact topic filter
         #[arg(long)]
         topic: Option<String>,
-        /// Show so many at the most
+        /// Maximum number of rows
         #[arg(long, default_value_t = usize::MAX, hide_default_value = true)]
         limit: usize,
         /// Which broker.
@@ -252,7 +251,7 @@ pub enum SubscriptionsCommand {
 /// Asks for retained messages.
 #[derive(Debug, Subcommand)]
 pub enum RetainedCommand {
-    /// Forget a topic's message, or all that match a filter; subscribers are not told
+    /// Delete the retained message of a topic, or all that match a filter; subscribers are not notified
     Forget {
         /// The topic, or a filter such as `plant/#`
         topic: String,
@@ -262,16 +261,16 @@ pub enum RetainedCommand {
     },
     /// List retained messages
     List {
-        /// Only those whose topics match this filter
+        /// Only topics that match this filter
         filter: Option<String>,
-        /// Show so many at the most
+        /// Maximum number of rows
         #[arg(long, default_value_t = usize::MAX, hide_default_value = true)]
         limit: usize,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Write a topic's message as it is
+    /// Print the raw payload of a retained message
     Show {
         /// The topic
         topic: String,
@@ -284,14 +283,14 @@ pub enum RetainedCommand {
 /// A message.
 #[derive(Args, Clone, Debug)]
 pub struct PublishArguments {
-    /// Its topic
+    /// Topic name
     pub topic: String,
-    /// What it says; without this, what comes from standard input
+    /// Payload; default: read from standard input
     pub payload: Option<String>,
     /// Quality of service
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=2))]
     pub qos: u8,
-    /// Keep it for who subscribes later
+    /// Publish as a retained message
     #[arg(long)]
     pub retain: bool,
     /// Which broker.
@@ -302,19 +301,19 @@ pub struct PublishArguments {
 /// Whom to watch.
 #[derive(Args, Clone, Debug)]
 pub struct WatchArguments {
-    /// The client id
+    /// Client ID
     #[arg(required_unless_present_any = ["address", "topic"], conflicts_with = "address")]
     pub client: Option<String>,
-    /// Everybody at this address
+    /// Watch all clients at this IP address
     #[arg(long)]
     pub address: Option<IpAddr>,
-    /// Publishes that match this filter, whoever sends or gets them
+    /// Watch PUBLISH packets that match this topic filter, in both directions
     #[arg(long, conflicts_with_all = ["client", "address"])]
     pub topic: Option<String>,
-    /// Show the start of payloads, too
+    /// Also show the beginning of each payload
     #[arg(long)]
     pub payload: bool,
-    /// End after so many seconds; without this after an hour
+    /// Stop after this many seconds; default: one hour
     #[arg(long)]
     pub seconds: Option<u32>,
     /// Which broker.

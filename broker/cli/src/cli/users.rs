@@ -11,50 +11,50 @@ use super::BrokerArguments;
 pub enum UsersCommand {
     /// Add a user to a running broker; the password is read from standard input
     Add {
-        /// What the client will call itself
+        /// User name
         name: String,
-        /// Let the user publish and subscribe to everything, whatever the rules say
+        /// Make the user a superuser, which bypasses the ACL
         #[arg(long)]
         superuser: bool,
-        /// How the password is kept; without this as the broker's configuration says, usually argon2id
+        /// Password hash algorithm; default: the broker's setting, usually argon2id
         #[arg(long, value_enum)]
         hash: Option<PasswordHash>,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Delete a user of a running broker; whoever is connected stays
+    /// Delete a user of a running broker; its connected clients stay connected
     Delete {
-        /// The user
+        /// User name
         name: String,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Write the users of a running broker with their hashes, as `import` and `authentication` read them
+    /// Print the users of a running broker with their password hashes, in the format of a user file, which `import` also reads
     Export {
-        /// As a table: `user_id,password_hash,salt,is_superuser`
+        /// Print CSV: `user_id,password_hash,salt,is_superuser`
         #[arg(long)]
         csv: bool,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Write the line of a user, `name:hash`, for a password that is read from standard input
+    /// Hash a password from standard input, and print the line `name:hash` for a user file
     Hash {
-        /// What the client will call itself
+        /// User name
         name: String,
-        /// Let the user publish and subscribe to everything, whatever the rules say
+        /// Make the user a superuser, which bypasses the ACL
         #[arg(long)]
         superuser: bool,
-        /// How the password is kept
+        /// Password hash algorithm
         #[arg(long, value_enum, default_value = "argon2id")]
         hash: PasswordHash,
     },
     /// Import users into a running broker: lines as `hash` writes them, a CSV table with the columns
     /// `user_id,password_hash,salt,is_superuser` or `user_id,password,is_superuser`, or JSON objects with these fields
     Import {
-        /// The file
+        /// File to import
         file: PathBuf,
         /// Hash function of bare digests; default: the broker's `password_hash_algorithm`, or sha256
         #[arg(long, value_parser = ["md5", "sha1", "sha256", "sha512", "sm3"])]
@@ -77,11 +77,11 @@ pub enum UsersCommand {
 /// How a password is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum PasswordHash {
-    /// For those who send it
+    /// Password authentication only
     Argon2id,
-    /// For those who may use SCRAM-SHA-256, too
+    /// Password authentication and SCRAM-SHA-256
     ScramSha256,
-    /// For those who may use SCRAM-SHA-512, too
+    /// Password authentication and SCRAM-SHA-512
     ScramSha512,
 }
 

@@ -10,7 +10,7 @@ pub(super) fn leave(
 ) -> Result<String, Undone> {
     let broker = Broker::of(broker, environment)?;
     broker.ask("POST", "/api/v5/cluster/leave", "")?;
-    Ok("the node is alone from now on; started again, it is a member as before\n".to_owned())
+    Ok("the node has left the cluster; it rejoins when it is restarted\n".to_owned())
 }
 
 /// Has all nodes forget one that won't come back.
@@ -22,7 +22,9 @@ pub(super) fn remove(
     let broker = Broker::of(broker, environment)?;
     let path = format!("/api/v5/cluster/{}/force_leave", encoded(node));
     broker.ask("DELETE", &path, "")?;
-    Ok(format!("nothing is kept for {node} any more\n"))
+    Ok(format!(
+        "{node} is removed, and its spooled messages are dropped\n"
+    ))
 }
 
 /// Restores a majority for the configuration.

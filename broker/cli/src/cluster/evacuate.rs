@@ -18,7 +18,7 @@ pub(super) fn evacuate(
     let path = format!("/api/v5/load_rebalance/{}{process}", encoded(name));
     if arguments.stop {
         broker.ask("POST", &format!("{path}/stop"), "{}")?;
-        return Ok(format!("{name} takes clients\n"));
+        return Ok(format!("{name} accepts clients\n"));
     }
     let wanted = json!({
         "conn_evict_rate": arguments.rate,
@@ -28,7 +28,7 @@ pub(super) fn evacuate(
     });
     broker.ask("POST", &format!("{path}/start"), &wanted.to_string())?;
     Ok(format!(
-        "{name} is not ready from now on, and tells clients to go in {} seconds; `skein cluster status` shows how many are left\n",
+        "{name} now reports not ready, and starts to disconnect clients in {} seconds; `skein cluster status` shows the progress\n",
         arguments.wait
     ))
 }

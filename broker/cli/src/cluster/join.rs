@@ -15,6 +15,6 @@ pub(super) fn join(
     let wanted = json!({ "address": address });
     broker.ask("POST", "/api/v5/cluster/join", &wanted.to_string())?;
     Ok(format!(
-        "the node at {address} is up; name it in `cluster.seeds` to have it looked for after every start\n"
+        "the node at {address} is up; add it to `cluster.seeds` so that it is found after every restart\n"
     ))
 }

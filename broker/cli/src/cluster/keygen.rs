@@ -9,12 +9,12 @@ use crate::private::new_file;
 
 /// Makes a file that only its owner may read.
 pub(super) fn keygen(path: &Path, chance: &[u8; 40]) -> Result<String, String> {
-    let failed = |error: io::Error| format!("make {}: {error}", path.display());
+    let failed = |error: io::Error| format!("create {}: {error}", path.display());
     let mut file = new_file(path).map_err(failed)?;
     let written = file.write_all(KeyFile::write(chance).as_bytes());
     written.and_then(|()| file.sync_all()).map_err(failed)?;
     Ok(format!(
-        "{}: copy it to every node, and name it there as `cluster.key_file`\n",
+        "{}: copy it to every node, and set `cluster.key_file` to its path\n",
         path.display()
     ))
 }

@@ -46,7 +46,10 @@ pub(super) fn backup(
             };
             let chosen = json!({ "filename": name }).to_string();
             broker.ask("POST", IMPORT, &chosen)?;
-            writeln!(out, "The next start of the broker reads it in.")?;
+            writeln!(
+                out,
+                "The archive will be restored at the broker's next start."
+            )?;
             Ok(())
         }
         BackupCommand::Save { name, to, broker } => {

@@ -62,7 +62,7 @@ fn write_lines(checked: &Checked, out: &mut dyn Write) -> Result<(), Undone> {
     }
     if checked.damaged_blocks > 0 {
         let count = checked.damaged_blocks;
-        writeln!(out, "{count} reads met a damaged block of a table")?;
+        writeln!(out, "{count} reads hit a damaged table block")?;
     }
     for damage in &checked.damaged_files {
         writeln!(out, "{damage}")?;

@@ -26,7 +26,7 @@ pub(super) fn data_checkpoint(
         return Ok(Outcome::Done);
     }
     let copy: Value = serde_json::from_str(&said)
-        .map_err(|error| Undone::Unable(format!("the broker's answer makes no sense: {error}")))?;
+        .map_err(|error| Undone::Unable(format!("invalid response from the broker: {error}")))?;
     let (path, bytes, records) = (&copy["path"], &copy["bytes"], &copy["records"]);
     let path = path.as_str().unwrap_or_default();
     writeln!(out, "{path}: {bytes} bytes, about {records} records")?;

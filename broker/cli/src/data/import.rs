@@ -56,7 +56,7 @@ pub(super) fn data_import(
         }
         writeln!(
             out,
-            "{}: {} made place, {} receipts left out",
+            "{}: {} replaced, {} QoS 2 deduplication records left out",
             store.display(),
             imported.replaced,
             imported.receipts_left_out

@@ -11,7 +11,9 @@ pub(super) fn login(broker: &Broker, is_json: bool, out: &mut dyn Write) -> Resu
     let answer = broker.ask("POST", "/api/v5/setup_links", "")?;
     let link: Value = serde_json::from_str(&answer).unwrap_or_default();
     let Some(path) = link["path"].as_str() else {
-        return Err(Undone::Unable("the broker's answer has no link".to_owned()));
+        return Err(Undone::Unable(
+            "the broker's response has no link".to_owned(),
+        ));
     };
     let address = broker.address().replace("//0.0.0.0:", "//127.0.0.1:");
     let url = address.replace("//[::]:", "//[::1]:") + path;

@@ -26,7 +26,7 @@ pub(super) fn why(
     }
     let troubles = why["troubles"].as_array().map_or(&[][..], Vec::as_slice);
     if troubles.is_empty() {
-        writeln!(out, "\nNothing is known to have gone wrong for it lately.")?;
+        writeln!(out, "\nNo recent problems are recorded for this client.")?;
     } else {
         writeln!(
             out,

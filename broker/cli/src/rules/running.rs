@@ -54,7 +54,11 @@ pub(super) fn rules(
                 (RulesOf::User, Some(name)) => format!("{PATH}/users/{}", encoded(name)),
                 (RulesOf::All, None) => format!("{PATH}/all"),
                 (RulesOf::Everybody, None) => PATH.to_owned(),
-                _ => return Err(refused("a name goes with `client` and with `user`")),
+                _ => {
+                    return Err(refused(
+                        "a name is required with `client` and `user`, and not allowed otherwise",
+                    ));
+                }
             };
             let broker = Broker::of(broker, environment)?;
             broker.ask("DELETE", &path, "").map(drop)
@@ -125,7 +129,7 @@ fn list(broker: &Broker, json: bool, out: &mut impl Write) -> Result<(), Undone>
     }
     match unknown {
         Some(why) => Err(Undone::Unable(format!(
-            "the broker's answer makes no sense: {why}"
+            "invalid response from the broker: {why}"
         ))),
         None => Ok(()),
     }
@@ -228,7 +232,7 @@ fn of_lines(text: &str) -> Result<(Lists, Vec<String>), Undone> {
             };
             if rules.iter().any(is_strange) {
                 return Err(refused(format!(
-                    "line {line}: topics that begin with `eq ` belong into a file"
+                    "line {line}: topics that begin with `eq ` are supported only in an ACL file"
                 )));
             }
             lists.entry((whose, name)).or_default().extend(rules);

@@ -41,7 +41,7 @@ pub(super) fn users(
             broker,
         } => {
             let password = String::from_utf8(password(input)?);
-            let password = password.map_err(|_| refused("the password is no text"))?;
+            let password = password.map_err(|_| refused("the password is not valid UTF-8"))?;
             let user = json!({
                 "user_id": name, "password": password, "is_superuser": superuser,
                 "algorithm": hash.map(PasswordHash::name),

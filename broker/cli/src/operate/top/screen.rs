@@ -24,8 +24,8 @@ pub(super) struct Panel {
 const TIMES: [(&str, &str); 4] = [
     ("message to subscriber", "skein_delivery_seconds"),
     ("message to other shard", "skein_ring_seconds"),
-    ("client let in", "skein_connect_seconds"),
-    ("changes on the disk", "skein_store_group_latency_seconds"),
+    ("client connect", "skein_connect_seconds"),
+    ("store commit", "skein_store_group_latency_seconds"),
 ];
 
 impl Screen {

@@ -133,7 +133,7 @@ mod tests {
         for word in [
             "0 clients",
             "TO OTHERS/S",
-            "client let in",
+            "client connect",
             "SLOW SUBSCRIBER",
             "BUSIEST TOPIC",
         ] {
