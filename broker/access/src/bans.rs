@@ -272,7 +272,8 @@ fn ban(line: &str) -> Result<Ban, String> {
     let (who, until) = parse_conditions(line, "until")?;
     let until = until.map(|text| {
         let time = text.parse::<DateTime>();
-        let time = time.map_err(|_| format!("`{text}` is no time such as 2027-01-31T12:00:00Z"))?;
+        let time =
+            time.map_err(|_| format!("`{text}` is not a time such as 2027-01-31T12:00:00Z"))?;
         let millis = u64::try_from(time.unix_duration().as_millis());
         Ok::<_, String>(UnixMillis(millis.unwrap_or(u64::MAX)))
     });

@@ -60,7 +60,7 @@ pub fn rules_of_mosquitto(text: &str) -> Result<Translation, Vec<RuleError>> {
     for (line, text) in wire_text::lines(text) {
         let (word, rest) = split(text);
         let rule = match word {
-            "user" if rest.is_empty() => Err("names nobody"),
+            "user" if rest.is_empty() => Err("has no user name"),
             "user" => {
                 whom = format!("user {}", quote(rest));
                 continue;
@@ -107,13 +107,13 @@ fn split(text: &str) -> (&str, &str) {
 fn translate(whom: &str, rest: &str) -> Result<String, &'static str> {
     let (first, after) = split(rest);
     let (effect, actions, topic) = match (first, after) {
-        ("", _) => return Err("names no topic"),
+        ("", _) => return Err("has no topic"),
         // Without a word for what it is for, it is for both.
         (topic, "") | ("readwrite", topic) => ("allow", "publish,subscribe", topic),
         ("deny", topic) => ("deny", "publish,subscribe", topic),
         ("read", topic) => ("allow", "subscribe", topic),
         ("write", topic) => ("allow", "publish", topic),
-        _ => return Err("is for something else than read, write, readwrite or deny"),
+        _ => return Err("has an access type other than read, write, readwrite or deny"),
     };
     Ok(format!("{effect} {whom} {actions} {}\n", quote(topic)))
 }
@@ -186,9 +186,9 @@ mod tests {
             errors,
             [
                 "line 3: `write a` is neither `user`, `topic` nor `pattern`",
-                "line 4: `topic` names no topic",
-                "line 5: `topic a b` is for something else than read, write, readwrite or deny",
-                "line 6: `user` names nobody",
+                "line 4: `topic` has no topic",
+                "line 5: `topic a b` has an access type other than read, write, readwrite or deny",
+                "line 6: `user` has no user name",
                 "line 7: `topic a#` cannot be translated: the topic `a#` has a wildcard that does not fill a whole level, or levels after #",
             ]
         );

@@ -40,7 +40,7 @@ const COMPILED_MAX: usize = 64;
 
 /// A regular expression that can't be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{pattern}` is no regular expression that can be used: {reason}")]
+#[error("`{pattern}` is not a usable regular expression: {reason}")]
 pub struct NamesError {
     pattern: String,
     reason: String,
@@ -205,7 +205,7 @@ mod tests {
     fn a_broken_pattern_is_refused_in_one_line() {
         let mut names = Names::default();
         let error = names.push_pattern("a(").expect_err("unclosed");
-        let expected = "`a(` is no regular expression that can be used: unclosed group";
+        let expected = "`a(` is not a usable regular expression: unclosed group";
         assert_eq!(error.to_string(), expected);
         assert!(names.push_pattern("a)|(?:b").is_err(), "half of it is ours");
         assert!(names.push_pattern("(a{1000}){1000}").is_err(), "too large");

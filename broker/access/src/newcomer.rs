@@ -39,7 +39,7 @@ impl Secret {
         match (hash, password) {
             (hash, "") => Ok(Self::Hash(hash.into(), salt.into())),
             ("", password) => Ok(Self::Plain(password.into())),
-            _ => Err("there is either `password_hash` or `password`".to_owned()),
+            _ => Err("give either `password_hash` or `password`, not both".to_owned()),
         }
     }
 }
@@ -57,7 +57,7 @@ impl Newcomer {
         }
         match &secret {
             Secret::Hash(text, _) | Secret::Plain(text) if text.is_empty() => {
-                return Err("`password_hash` or `password` must be there".to_owned());
+                return Err("`password_hash` or `password` is required".to_owned());
             }
             Secret::Hash(hash, _) if speaks(hash) => {
                 let password = Password::new(hash).and_then(|it| User::with(it, superuser));
@@ -75,7 +75,7 @@ impl Newcomer {
     /// Reads `{"user_id": "alice", "password_hash": "..", "salt": "..", "is_superuser": false}`, with `password` in place of the hash if
     /// it is told as it is.
     fn of_record(record: &Value) -> Result<Self, String> {
-        let record = record.as_object().ok_or("a user is an object")?;
+        let record = record.as_object().ok_or("a user must be an object")?;
         let (mut name, mut hash, mut salt, mut plain) = ("", "", "", "");
         let mut superuser = false;
         for (field, value) in record {
@@ -90,7 +90,7 @@ impl Newcomer {
                     continue;
                 }
                 // It may be another word for one of these.
-                _ => return Err(format!("`{field}` is nothing that is known of users")),
+                _ => return Err(format!("unknown user field `{field}`")),
             };
             let text = value.as_str();
             *place = text.ok_or_else(|| format!("`{field}` must be text"))?;
@@ -203,7 +203,7 @@ mod tests {
     fn nobody_becomes_more_than_he_is_by_his_password() {
         let secret = Secret::Hash("$plain$x:superuser".into(), "".into());
         let error = Newcomer::new("a", secret, false).expect_err("it says two things");
-        assert_eq!(error, "`password_hash`: the hash is damaged");
+        assert_eq!(error, "`password_hash`: the hash is malformed");
         let form = HashForm {
             function: Some("plain"),
             ..HashForm::default()

@@ -43,10 +43,10 @@ pub struct Password(Box<str>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HashError {
     /// It names no function that we know.
-    #[error("the hash is of no kind that is known")]
+    #[error("unknown hash format")]
     Kind,
     /// It names one, and what follows can't be of it.
-    #[error("the hash is damaged")]
+    #[error("the hash is malformed")]
     Damaged,
     /// The password or the salt can't be hashed.
     #[error("the password can't be hashed")]

@@ -127,7 +127,8 @@ pub enum PatternError {
     Placeholders,
     /// Not one of ours.
     #[error(
-        "has an unknown placeholder; there are ${{cert_common_name}}, ${{cert_subject}}, ${{clientid}}, ${{listener}}, ${{peerhost}}, ${{username}}, ${{zone}} and ${{client_attrs.<name>}}"
+        "has an unknown placeholder; supported are ${{cert_common_name}}, ${{cert_subject}}, ${{clientid}}, ${{listener}}, ${{peerhost}}, \
+         ${{username}}, ${{zone}} and ${{client_attrs.<name>}}"
     )]
     Unknown,
     /// As in `a+` or `#/a`.

@@ -18,7 +18,7 @@ const TEXT_BYTES_MAX: usize = 65_535;
 ///
 /// What is wrong, in a sentence without a dot.
 pub(crate) fn rule_of_record(record: &Value) -> Result<Rule, String> {
-    let record = record.as_object().ok_or("a rule is an object")?;
+    let record = record.as_object().ok_or("a rule must be an object")?;
     let mut who = Vec::new();
     for (name, value) in record {
         match name.as_str() {
@@ -31,25 +31,25 @@ pub(crate) fn rule_of_record(record: &Value) -> Result<Rule, String> {
     let effect = match text("permission") {
         Some("allow") => Effect::Allow,
         Some("deny") => Effect::Deny,
-        _ => return Err("`permission` is `allow` or `deny`".to_owned()),
+        _ => return Err("`permission` must be `allow` or `deny`".to_owned()),
     };
     let (publish, subscribe) = match text("action") {
         Some("publish" | "pub") => (true, false),
         Some("subscribe" | "sub") => (false, true),
         Some("all" | "pubsub") => (true, true),
-        _ => return Err("`action` is `publish`, `subscribe` or `all`".to_owned()),
+        _ => return Err("`action` must be `publish`, `subscribe` or `all`".to_owned()),
     };
     let qos = record.get("qos").map_or(Some(Actions::ALL.qos), levels);
     let retain = record.get("retain").map_or(Some(None), retain);
-    let topic = text("topic").ok_or("`topic` is missing, or no text")?;
+    let topic = text("topic").ok_or("`topic` is missing or not a string")?;
     Ok(Rule {
         effect,
         who,
         actions: Actions {
             publish,
             subscribe,
-            qos: qos.ok_or("`qos` has one or more of 0, 1 and 2")?,
-            retain: retain.ok_or("`retain` is `all`, true or false")?,
+            qos: qos.ok_or("`qos` must be one or more of 0, 1 and 2")?,
+            retain: retain.ok_or("`retain` must be `all`, true or false")?,
         },
         topics: vec![pattern(topic)?],
         origin: None,
@@ -72,12 +72,10 @@ pub(crate) fn record_of_texts<'a>(
             "qos" => {
                 let levels = text.split(',').map(|level| level.trim().parse::<u8>());
                 let levels = levels.collect::<Result<Vec<_>, _>>();
-                Value::from(
-                    levels.map_err(|_| format!("`qos`: `{text}` is no quality of service"))?,
-                )
+                Value::from(levels.map_err(|_| format!("`qos`: `{text}` is not a valid QoS"))?)
             }
             "retain" if text != "all" => {
-                let retain = truth(text).ok_or("`retain` is `all`, true or false")?;
+                let retain = truth(text).ok_or("`retain` must be `all`, true or false")?;
                 Value::from(retain)
             }
             _ => Value::from(text),
@@ -90,7 +88,7 @@ pub(crate) fn record_of_texts<'a>(
 }
 
 fn twice(name: &str) -> String {
-    format!("`{name}` stands there twice")
+    format!("`{name}` is given twice")
 }
 
 /// The rules that one client may have.
@@ -169,8 +167,8 @@ impl Condition {
 pub(crate) fn condition(name: &str, value: &Value) -> Result<Condition, String> {
     let text = value.as_str().filter(|text| !text.is_empty());
     let text = text.filter(|text| check_text(text.as_bytes()).is_ok());
-    let text =
-        text.ok_or_else(|| format!("`{name}` is no text, is empty, or has a control character"));
+    let text = text
+        .ok_or_else(|| format!("`{name}` must be a non-empty string without control characters"));
     let names = || Names::of_record(text.clone()?).map_err(|error| format!("`{name}`: {error}"));
     Ok(match name {
         "clientid_re" => Condition::Client(names()?),
@@ -188,7 +186,7 @@ pub(crate) fn condition(name: &str, value: &Value) -> Result<Condition, String> 
         "username_re" => Condition::User(names()?),
         "zone_re" => Condition::Zone(names()?),
         // A condition that is not understood must not be passed over.
-        _ => return Err(format!("`{name}` is nothing that a rule has")),
+        _ => return Err(format!("unknown rule field `{name}`")),
     })
 }
 

@@ -46,7 +46,7 @@ pub type RuleList = (Whose, Box<str>, Vec<BookRule>);
 pub enum RulebookError {
     /// For all together.
     #[error(
-        "there would be more than {BOOK_RULES_MAX} rules, or as much as they take; so many belong into a database"
+        "the rules would exceed the limit of {BOOK_RULES_MAX}, in number or in size; use an external database for more"
     )]
     Full,
     /// For one of them, who is named.

@@ -30,8 +30,7 @@ pub struct RuleError {
     pub message: String,
 }
 
-const WHOM: &str =
-    "for whom? `all`, `anonymous`, `user`, `client`, `attribute`, `from`, `listener` or `zone`";
+const WHOM: &str = "expected a client condition: `all`, `anonymous`, `user`, `client`, `attribute`, `from`, `listener` or `zone`";
 
 const AMBIGUOUS: &str = "`#` could be a topic or start a comment here: move the comment to its own \
     line, or separate topics with commas";
@@ -112,7 +111,7 @@ pub(crate) fn parse_conditions(
     let mut words = Words::read(text)?;
     let who = conditions(&mut words)?;
     if who.is_empty() {
-        return Err("nobody is left if `all` are banned".to_owned());
+        return Err("`all` can't be banned".to_owned());
     }
     let after = if words.take(last) {
         let word = words.next_topic();
@@ -121,7 +120,7 @@ pub(crate) fn parse_conditions(
         None
     };
     match words.next_topic() {
-        Some(word) => Err(format!("`{word}` stands where the line should end")),
+        Some(word) => Err(format!("expected the end of the line, found `{word}`")),
         None => Ok((who, after)),
     }
 }
@@ -130,7 +129,7 @@ fn rule(words: &mut Words) -> Result<Rule, String> {
     let effect = match words.next_plain() {
         Some("allow") => Effect::Allow,
         Some("deny") => Effect::Deny,
-        _ => return Err("a rule begins with `allow` or `deny`".to_owned()),
+        _ => return Err("a rule must begin with `allow` or `deny`".to_owned()),
     };
     let who = conditions(words)?;
     let actions = actions(words)?;
@@ -160,7 +159,7 @@ fn conditions(words: &mut Words) -> Result<Vec<Condition>, String> {
             let name = words
                 .next_plain()
                 .filter(|name| ClientAttributes::can_have(name));
-            let name = name.ok_or("after `attribute` comes its name, and what it has to be")?;
+            let name = name.ok_or("`attribute` must be followed by a name and its values")?;
             let name = Box::from(name);
             Condition::Attribute(name, names(words, "attribute")?)
         } else if words.take("from") {
@@ -221,7 +220,7 @@ fn actions(words: &mut Words) -> Result<Actions, String> {
             Some("subscribe") => actions.subscribe = true,
             _ => {
                 let wanted = "`publish`, `subscribe` or `publish,subscribe`";
-                return Err(format!("`{}` stands where {wanted} should", word.text));
+                return Err(format!("unexpected `{}`, expected {wanted}", word.text));
             }
         }
     }
@@ -232,7 +231,7 @@ fn actions(words: &mut Words) -> Result<Actions, String> {
                 Some("0") => 0b001,
                 Some("1") => 0b010,
                 Some("2") => 0b100,
-                _ => return Err(format!("`{}` is no quality of service", word.text)),
+                _ => return Err(format!("`{}` is not a valid QoS", word.text)),
             };
         }
     }
@@ -240,10 +239,10 @@ fn actions(words: &mut Words) -> Result<Actions, String> {
         actions.retain = match words.next_plain() {
             Some("true") => Some(true),
             Some("false") => Some(false),
-            _ => return Err("after `retain` comes `true` or `false`".to_owned()),
+            _ => return Err("`retain` must be followed by `true` or `false`".to_owned()),
         };
         if actions.subscribe {
-            return Err("`retain` is about what is published, not about subscriptions".to_owned());
+            return Err("`retain` applies to publishing only, not to subscriptions".to_owned());
         }
     }
     Ok(actions)
@@ -261,7 +260,9 @@ fn topics(words: &mut Words) -> Result<Vec<Pattern>, String> {
             topic.map_err(|error| format!("the topic `{text}` {error}"))?
         });
         if !words.is_empty() && !words.take_comma() {
-            return Err("between topics stands a comma; quote topics with spaces".to_owned());
+            return Err(
+                "separate topics with commas, and quote topics that contain spaces".to_owned(),
+            );
         }
         if words.is_empty() && words.ends_with_comma() {
             return Err("a topic is missing after the last comma".to_owned());

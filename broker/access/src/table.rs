@@ -232,7 +232,7 @@ fn quoted_cells(raw: &str, record: &StringRecord) -> Result<Vec<bool>, &'static 
     });
     cells.collect::<Option<_>>().ok_or_else(|| {
         if raw.matches('"').count() % 2 == 1 {
-            "a quote has no end"
+            "a quote is not closed"
         } else {
             "a value with a quote in it must be enclosed in quotes, with no space around them"
         }

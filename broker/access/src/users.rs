@@ -1,4 +1,4 @@
-//! Users and their passwords, one a line: `name:hash`, or `name:hash:superuser`. A name with a colon in it stands in quotes:
+//! Users and their passwords, one a line: `name:hash`, or `name:hash:superuser`. A name with a colon in it must be quoted:
 //! `"00:1a:2b":hash`.
 
 use std::borrow::Cow;
@@ -52,7 +52,7 @@ pub struct UsersError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UserProblem {
     /// Two lines for one name.
-    #[error("the user is there already")]
+    #[error("duplicate user")]
     Again,
     /// ` #` in a plain password, which could also start a comment.
     #[error(
@@ -63,10 +63,10 @@ pub enum UserProblem {
     #[error("{0}")]
     Hash(#[from] HashError),
     /// No colon, or nothing before it.
-    #[error("a user is `name:hash`; `skein users hash` makes one")]
+    #[error("expected `name:hash`; `skein users hash` prints such a line")]
     Name,
     /// What stands behind the first colon is no hash, and has colons itself.
-    #[error("a name with a colon stands in quotes: `\"00:1a:2b\":hash`")]
+    #[error("a name with a colon must be quoted: `\"00:1a:2b\":hash`")]
     Quotes,
 }
 
@@ -340,26 +340,23 @@ mod tests {
         for (text, expected) in [
             (
                 "x",
-                "line 1: a user is `name:hash`; `skein users hash` makes one",
+                "line 1: expected `name:hash`; `skein users hash` prints such a line",
             ),
             (
                 "a:$plain$x\n:y",
-                "line 2: a user is `name:hash`; `skein users hash` makes one",
+                "line 2: expected `name:hash`; `skein users hash` prints such a line",
             ),
-            ("a:secret", "line 1: the hash is of no kind that is known"),
-            ("a:$argon2id$x", "line 1: the hash is damaged"),
+            ("a:secret", "line 1: unknown hash format"),
+            ("a:$argon2id$x", "line 1: the hash is malformed"),
             (
                 "00:1a:2b:$plain$x",
-                "line 1: a name with a colon stands in quotes: `\"00:1a:2b\":hash`",
+                "line 1: a name with a colon must be quoted: `\"00:1a:2b\":hash`",
             ),
             (
                 "\"00:1a:$plain$x",
-                "line 1: a user is `name:hash`; `skein users hash` makes one",
+                "line 1: expected `name:hash`; `skein users hash` prints such a line",
             ),
-            (
-                "a:$plain$x\na:$plain$y",
-                "line 2: the user is there already",
-            ),
+            ("a:$plain$x\na:$plain$y", "line 2: duplicate user"),
         ] {
             let error = Users::parse(text, Seed(1)).expect_err("wrong");
             assert_eq!(error.to_string(), expected);

@@ -176,7 +176,7 @@ mod tests {
                 "as,who\nclientid",
                 "line 2: there are 1 values for 2 columns",
             ),
-            ("as,who\nclientid,\"c\n\n", "line 2: a quote has no end"),
+            ("as,who\nclientid,\"c\n\n", "line 2: a quote is not closed"),
             ("as,who\n\nclientid,c\"d\"", "line 3: a value with a quote"),
             ("[{]", "line 1 column 3"),
         ] {

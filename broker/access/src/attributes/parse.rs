@@ -42,7 +42,7 @@ impl FormulaError {
     /// It can't be an attribute's name.
     pub(super) fn name(name: &str) -> Self {
         Self(format!(
-            "`{name}` is no name for an attribute: it has letters, digits, `_` and `-`, 64 at the most"
+            "`{name}` is not a valid attribute name: use at most 64 letters, digits, `_` and `-`"
         ))
     }
 }
@@ -64,8 +64,8 @@ impl<'a> Rest<'a> {
     /// Something else should stand here.
     fn wrong(&self, wanted: &str) -> FormulaError {
         FormulaError(match self.text.trim() {
-            "" => format!("it ends where {wanted} should stand"),
-            rest => format!("`{rest}` stands where {wanted} should"),
+            "" => format!("expected {wanted}, found the end"),
+            rest => format!("expected {wanted}, found `{rest}`"),
         })
     }
 
@@ -99,7 +99,7 @@ impl<'a> Rest<'a> {
             if self.take(quote) {
                 let ended = self.text.split_once(quote);
                 let problem =
-                    || FormulaError(format!("a text begins with {quote} and does not end"));
+                    || FormulaError(format!("a string that begins with {quote} is not closed"));
                 let (text, rest) = ended.ok_or_else(problem)?;
                 self.text = rest;
                 return Ok(Some(text));
@@ -112,7 +112,7 @@ impl<'a> Rest<'a> {
     fn argument(&mut self) -> Result<&'a str, FormulaError> {
         self.sign(',')?;
         let text = self.quoted()?.filter(|text| !text.is_empty());
-        text.ok_or_else(|| self.wrong("a text in quotes"))
+        text.ok_or_else(|| self.wrong("a quoted string"))
     }
 
     fn number(&mut self) -> Result<usize, FormulaError> {
@@ -128,18 +128,20 @@ impl<'a> Rest<'a> {
         let text = self.argument()?;
         Regex::new(text).map_err(|error| {
             let reason = last_line(&error.to_string());
-            FormulaError(format!("'{text}' is no regular expression: {reason}"))
+            FormulaError(format!(
+                "'{text}' is not a valid regular expression: {reason}"
+            ))
         })
     }
 
     fn text(&mut self) -> Result<Text, FormulaError> {
         let deeper = self.depth.checked_sub(1);
-        self.depth = deeper.ok_or_else(|| FormulaError("too much stands in it".to_owned()))?;
+        self.depth = deeper.ok_or_else(|| FormulaError("it is nested too deeply".to_owned()))?;
         let before = self.text;
         let text = match self.quoted()? {
             Some(text) => Text::Literal(text.into()),
             None => match self.word() {
-                "" => return Err(self.wrong("a text in quotes, a property or a function")),
+                "" => return Err(self.wrong("a quoted string, a property or a function")),
                 word if self.take('(') => {
                     let text = self.call(word, before)?;
                     self.sign(')')?;
@@ -165,7 +167,10 @@ impl<'a> Rest<'a> {
                 let name = self.word();
                 let digest = DIGESTS.into_iter().find(|digest| *digest == name);
                 let digest = digest.ok_or_else(|| {
-                    FormulaError(format!("`hash` begins with one of {}", DIGESTS.join(", ")))
+                    FormulaError(format!(
+                        "the first argument of `hash` must be one of {}",
+                        DIGESTS.join(", ")
+                    ))
                 })?;
                 self.sign(',')?;
                 Text::Hash(digest, self.boxed()?)
@@ -181,7 +186,7 @@ impl<'a> Rest<'a> {
                 "password" | "username" => Text::Claim(self.argument()?.into()),
                 _ => {
                     return Err(FormulaError(
-                        "`jwt_value` begins with `password`".to_owned(),
+                        "the first argument of `jwt_value` must be `password`".to_owned(),
                     ));
                 }
             },
@@ -210,10 +215,10 @@ impl<'a> Rest<'a> {
             "upper" => Text::Upper(self.boxed()?),
             "regex_extract" | "split" | "tokens" => {
                 self.text = before;
-                return Err(self.wrong("one text, as in `nth(1, ...)`,"));
+                return Err(self.wrong("a single string, as in `nth(1, ...)`"));
             }
             _ => {
-                let problem = format!("`{function}` is no function; there are {FUNCTIONS}");
+                let problem = format!("unknown function `{function}`; supported are {FUNCTIONS}");
                 return Err(FormulaError(problem));
             }
         })
@@ -286,7 +291,7 @@ fn property(word: &str) -> Result<Text, FormulaError> {
     property.map(Text::Property).ok_or_else(|| {
         let known = Property::ALL.map(Property::word).join("`, `");
         FormulaError(format!(
-            "`{word}` is no property of a client; there are `{known}`, `user_property.<name>` and `client_attrs.<name>`"
+            "unknown client property `{word}`; supported are `{known}`, `user_property.<name>` and `client_attrs.<name>`"
         ))
     })
 }

@@ -119,43 +119,43 @@ fn a_mistake_is_told() {
     for (expression, expected) in [
         (
             "",
-            "it ends where a text in quotes, a property or a function should stand",
+            "expected a quoted string, a property or a function, found the end",
         ),
-        ("clientid x", "`x` stands where the end should"),
+        ("clientid x", "expected the end, found `x`"),
         (
             "tokens(clientid, '-')",
-            "`tokens(clientid, '-')` stands where one text, as in `nth(1, ...)`, should",
+            "expected a single string, as in `nth(1, ...)`, found `tokens(clientid, '-')`",
         ),
         (
             "nth(1, clientid)",
-            "`clientid)` stands where `tokens`, `split` or `regex_extract` should",
+            "expected `tokens`, `split` or `regex_extract`, found `clientid)`",
         ),
         ("nth(0, tokens(clientid, '-'))", "`nth` counts from 1"),
         (
             "nth(x, tokens(clientid, '-'))",
-            "`x, tokens(clientid, '-'))` stands where a number should",
+            "expected a number, found `x, tokens(clientid, '-'))`",
         ),
-        ("lower(clientid", "it ends where `)` should stand"),
-        ("'a", "a text begins with ' and does not end"),
+        ("lower(clientid", "expected `)`, found the end"),
+        ("'a", "a string that begins with ' is not closed"),
         (
             "hash(crc, 'a')",
-            "`hash` begins with one of md5, sha1, sha256, sha512",
+            "the first argument of `hash` must be one of md5, sha1, sha256, sha512",
         ),
         (
             "nth(1, regex_extract(clientid, '('))",
-            "'(' is no regular expression: unclosed group",
+            "'(' is not a valid regular expression: unclosed group",
         ),
     ] {
         assert_eq!(text(expression), Err(expected.to_owned()), "{expression}");
     }
     for (expression, begins) in [
-        ("zone", "`zone` is no property"),
-        ("f(x)", "`f` is no function"),
+        ("zone", "unknown client property `zone`"),
+        ("f(x)", "unknown function `f`"),
     ] {
         let error = text(expression).expect_err("wrong");
         assert!(error.starts_with(begins), "{error}");
     }
-    assert!(text(&"lower(".repeat(40)).is_err_and(|error| error == "too much stands in it"));
+    assert!(text(&"lower(".repeat(40)).is_err_and(|error| error == "it is nested too deeply"));
     assert!(AttributeRules::default().add("a.b", "clientid").is_err());
 }
 

@@ -50,23 +50,26 @@ pub enum Request {
 pub enum QuestionError {
     /// It does something else than to look, or asks for what means nothing.
     #[error(
-        "`{0}` is no command that can be used: `HMGET`, `HGET` or `GET` with a key and `password_hash`, `salt` or \
-         `is_superuser`, or `HGETALL` with a key"
+        "unsupported command `{0}`: use `HMGET`, `HGET` or `GET` with a key and `password_hash`, `salt` or `is_superuser`, or `HGETALL` with a key"
     )]
     Command(String),
     /// Whoever is asked about, others would be found, or nobody.
     #[error(
-        "the filter has to find one user by `${{username}}`, `${{clientid}}` or the like, and not by `${{password}}`"
+        "the filter must select one user by a placeholder such as `${{username}}` or `${{clientid}}`, and not by `${{password}}`"
     )]
     Everybody,
     /// It finds more than the client.
-    #[error("`{0}` is no filter for one client, such as `(uid=${{username}})`")]
+    #[error("`{0}` is not a filter that selects one client, such as `(uid=${{username}})`")]
     Filter(String),
     /// What a client calls itself would be more than a value there.
-    #[error("`{0}` can't be or have `${{...}}`, which is a value to compare with")]
+    #[error(
+        "`{0}` can't be or contain a placeholder: `${{...}}` is allowed only as a value to compare with"
+    )]
     Operator(String),
     /// A value can't be a part of a text.
-    #[error("`${{...}}` stands within a text or a name; join them with a function of the database")]
+    #[error(
+        "a placeholder (`${{...}}`) is inside a quoted string or identifier; concatenate with a database function instead"
+    )]
     Quoted,
     /// See [`RequestError`].
     #[error(transparent)]

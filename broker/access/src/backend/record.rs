@@ -72,34 +72,34 @@ pub(crate) enum Reading {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplyError {
     /// It might be a condition, so it can't be passed over.
-    #[error("`{0}` means nothing here")]
+    #[error("unknown column `{0}`")]
     Column(String),
     /// It is not there, or is something else than it should be.
     #[error("`{0}` is missing or invalid")]
     Field(&'static str),
     /// See [`HashError`].
-    #[error("the password of a user: {0}")]
+    #[error("a user's password hash: {0}")]
     Hash(#[from] HashError),
     /// There is nothing to compare a password with.
     #[error("there is no `password_hash`")]
     HashMissing,
     /// It is not clear who is meant, or there are more rules than a client may have.
-    #[error("there is too much of it")]
+    #[error("too many rows or rules")]
     Many,
     /// It is found by a name, and does not tell how that is written.
-    #[error("the statement does not select `{0}`, and the database takes `ALICE` for `alice`")]
+    #[error(
+        "the statement must select `{0}`, because the database compares names case-insensitively"
+    )]
     NameHidden(&'static str),
     /// It is found by the name of its user, and does not tell how that is written.
-    #[error(
-        "an entry does not show the name of its user; `username_attribute` says where that stands"
-    )]
+    #[error("an entry has no user name; check `username_attribute`")]
     NameMissing,
     /// It is no rule.
-    #[error("a rule is none: {0}")]
+    #[error("invalid rule: {0}")]
     Rule(String),
     /// Users whom there is not seem to have salts of another length.
     #[error(
-        "`salt` has {0} bytes, and `password_hash_algorithm.salt_bytes` says {1}, so that clients could tell who is no user"
+        "`salt` has {0} bytes, but `password_hash_algorithm.salt_bytes` is {1}, which would allow user enumeration"
     )]
     Salt(usize, u8),
     /// It is neither true nor false.

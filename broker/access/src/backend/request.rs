@@ -39,7 +39,7 @@ pub enum RequestError {
     #[error(transparent)]
     Template(#[from] TemplateError),
     /// Clients can't choose who is asked about them.
-    #[error("the URL is `http://` or `https://`, then a host without `${{...}}`, then a path")]
+    #[error("the URL must be `http://` or `https://`, then a host without `${{...}}`, then a path")]
     Url,
 }
 

@@ -43,7 +43,7 @@ pub enum TemplateError {
     #[error("`${{` without `}}`")]
     Open,
     /// It stands for nothing here.
-    #[error("`${{{0}}}` stands for nothing here")]
+    #[error("unknown placeholder `${{{0}}}`")]
     Unknown(String),
 }
 

@@ -75,12 +75,12 @@ impl BannedBy {
             Self::Username | Self::UsernamePattern => Condition::User(names()?),
             Self::Address => {
                 let address = who.parse::<IpAddr>();
-                let address = address.map_err(|_| format!("`{who}` is no address"))?;
+                let address = address.map_err(|_| format!("`{who}` is not an IP address"))?;
                 Condition::Address(vec![address.to_canonical().into()])
             }
             Self::Network => {
                 let network = who.parse::<IpNet>();
-                let network = network.map_err(|_| format!("`{who}` is no network"))?;
+                let network = network.map_err(|_| format!("`{who}` is not a network"))?;
                 Condition::Address(vec![canonical(network)])
             }
         })

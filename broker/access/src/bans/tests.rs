@@ -109,10 +109,10 @@ fn every_mistake_is_told() {
     assert_eq!(
         errors,
         [
-            "line 1: nobody is left if `all` are banned",
-            "line 2: `tomorrow` is no time such as 2027-01-31T12:00:00Z",
+            "line 1: `all` can't be banned",
+            "line 2: `tomorrow` is not a time such as 2027-01-31T12:00:00Z",
             "line 3: something is missing after `client`",
-            "line 4: `y` stands where the line should end",
+            "line 4: expected the end of the line, found `y`",
             "line 5: something is missing after `until`",
         ]
     );

@@ -22,11 +22,11 @@ impl ScramServer {
     /// In a sentence without a dot why it can't be asked so.
     pub fn new(inquiry: Inquiry, form: ScramForm) -> Result<Self, &'static str> {
         if inquiry.question.sends_password() {
-            return Err("`${password}` stands for nothing: it is never sent");
+            return Err("`${password}` is not available: SCRAM never sends the password");
         }
         // Else it would prove any name.
         if !inquiry.question.names_user() {
-            return Err("the user has to be named: `${username}`");
+            return Err("the request must contain `${username}`");
         }
         Ok(Self { inquiry, form })
     }

@@ -69,7 +69,7 @@ fn tokens(text: &str) -> Result<Vec<Token<'_>>, ExpressionError> {
         if let '\'' | '"' = first {
             let end = rest[1..].split_once(first);
             let (text, behind) = end.ok_or_else(|| {
-                ExpressionError(format!("a text begins with {first} and does not end"))
+                ExpressionError(format!("a string that begins with {first} is not closed"))
             })?;
             tokens.push(Token::Text(text));
             after = behind;
@@ -81,7 +81,7 @@ fn tokens(text: &str) -> Result<Vec<Token<'_>>, ExpressionError> {
             let length = match sign {
                 Some(sign) => sign.len(),
                 None if end > 0 => end,
-                None => return Err(ExpressionError(format!("`{first}` means nothing here"))),
+                None => return Err(ExpressionError(format!("unexpected `{first}`"))),
             };
             let (word, behind) = rest.split_at(length);
             tokens.push(if sign.is_some() {
@@ -99,11 +99,11 @@ fn tokens(text: &str) -> Result<Vec<Token<'_>>, ExpressionError> {
 /// Something else should stand there; `None`: it ends there.
 fn wrong(found: Option<&Token<'_>>, wanted: &str) -> ExpressionError {
     ExpressionError(match found {
-        None => format!("it ends where {wanted} should stand"),
+        None => format!("expected {wanted}, found the end"),
         Some(Token::Sign(text) | Token::Word(text)) => {
-            format!("`{text}` stands where {wanted} should")
+            format!("expected {wanted}, found `{text}`")
         }
-        Some(Token::Text(text)) => format!("'{text}' stands where {wanted} should"),
+        Some(Token::Text(text)) => format!("expected {wanted}, found '{text}'"),
     })
 }
 
@@ -138,7 +138,7 @@ impl<'a> Rest<'a> {
 
     fn part(&mut self, depth: usize) -> Result<Term, ExpressionError> {
         let depth = depth.checked_sub(1);
-        let depth = depth.ok_or_else(|| ExpressionError("too much stands in it".to_owned()))?;
+        let depth = depth.ok_or_else(|| ExpressionError("it is nested too deeply".to_owned()))?;
         if self.take(&Token::Word("not")) {
             return Ok(Term::Not(Box::new(self.part(depth)?)));
         }
@@ -155,7 +155,7 @@ impl<'a> Rest<'a> {
     fn test(&mut self) -> Result<Term, ExpressionError> {
         let subject = match self.next() {
             Some(Token::Word(word)) => subject(word)?,
-            other => return Err(wrong(other.as_ref(), "a property of the client")),
+            other => return Err(wrong(other.as_ref(), "a client property")),
         };
         match self.next() {
             Some(Token::Sign("==")) => self.value(subject),
@@ -174,7 +174,7 @@ impl<'a> Rest<'a> {
     fn text(&mut self) -> Result<&'a str, ExpressionError> {
         match self.next() {
             Some(Token::Text(text)) => Ok(text),
-            other => Err(wrong(other.as_ref(), "a text in quotes")),
+            other => Err(wrong(other.as_ref(), "a quoted string")),
         }
     }
 
@@ -189,13 +189,13 @@ impl<'a> Rest<'a> {
                 Ok(Term::Named(compared, names))
             }
             Some(Token::Word(word)) => Ok(Term::Same(compared, subject(word)?)),
-            other => Err(wrong(other.as_ref(), "a text in quotes or a property")),
+            other => Err(wrong(other.as_ref(), "a quoted string or a property")),
         }
     }
 
     fn list(&mut self, subject: Subject) -> Result<Term, ExpressionError> {
         if !self.take(&Token::Sign("(")) {
-            return Err(wrong(self.next().as_ref(), "`(` and texts"));
+            return Err(wrong(self.next().as_ref(), "`(` and a list of strings"));
         }
         let mut texts = vec![self.text()?];
         while self.take(&Token::Sign(",")) {
@@ -235,7 +235,7 @@ fn subject(word: &str) -> Result<Subject, ExpressionError> {
     known.ok_or_else(|| {
         let known = Property::ALL.map(Property::word).join("`, `");
         ExpressionError(format!(
-            "`{word}` is no property of a client; there are `{known}` and `client_attrs.<name>`"
+            "unknown client property `{word}`; supported are `{known}` and `client_attrs.<name>`"
         ))
     })
 }

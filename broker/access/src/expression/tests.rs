@@ -90,28 +90,31 @@ fn attributes_that_are_asked_about_are_known_by_name() {
 #[test]
 fn what_is_none_is_told() {
     for (text, told) in [
-        ("", "it ends where a property of the client should stand"),
+        ("", "expected a client property, found the end"),
         (
             "clientid",
-            "it ends where `==`, `!=`, `~` or `in` should stand",
+            "expected `==`, `!=`, `~` or `in`, found the end",
         ),
         (
             "clientid == gw",
-            "`gw` is no property of a client; there are `cert_common_name`, `cert_fingerprint`, `cert_san`, `cert_subject`, `clientid`, `listener`, `peerhost`, `protocol`, `username` and `client_attrs.<name>`",
+            "unknown client property `gw`; supported are `cert_common_name`, `cert_fingerprint`, `cert_san`, `cert_subject`, `clientid`, `listener`, `peerhost`, `protocol`, `username` and `client_attrs.<name>`",
         ),
-        ("clientid = 'gw'", "`=` means nothing here"),
-        ("clientid == 'gw", "a text begins with ' and does not end"),
+        ("clientid = 'gw'", "unexpected `=`"),
+        (
+            "clientid == 'gw",
+            "a string that begins with ' is not closed",
+        ),
         (
             "clientid == 'a' clientid",
-            "`clientid` stands where `and`, `or` or the end should",
+            "expected `and`, `or` or the end, found `clientid`",
         ),
         (
             "(clientid == 'a'",
-            "it ends where `and`, `or` or `)` should stand",
+            "expected `and`, `or` or `)`, found the end",
         ),
         (
             "clientid ~ username",
-            "`username` stands where a text in quotes should",
+            "expected a quoted string, found `username`",
         ),
         (
             "peerhost in ('x')",
@@ -121,10 +124,13 @@ fn what_is_none_is_told() {
             "peerhost != 'localhost'",
             "'localhost' is neither an address nor a network",
         ),
-        ("clientid in 'x'", "'x' stands where `(` and texts should"),
+        (
+            "clientid in 'x'",
+            "expected `(` and a list of strings, found 'x'",
+        ),
         (
             "clientid ~ '('",
-            "`(` is no regular expression that can be used: unclosed group",
+            "`(` is not a usable regular expression: unclosed group",
         ),
     ] {
         let error = Expression::parse(text).expect_err(text);

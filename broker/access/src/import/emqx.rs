@@ -67,7 +67,7 @@ fn translate(rule: &Term, notes: &mut Notes) -> Result<String, String> {
             (effect, who, rest)
         }
         _ => {
-            return Err("a rule begins with `{allow, ` or `{deny, `, and says for whom".to_owned());
+            return Err("a rule must begin with `{allow, ` or `{deny, `, followed by the clients that it applies to".to_owned());
         }
     };
     let (actions, topics) = match rest {
@@ -78,11 +78,15 @@ fn translate(rule: &Term, notes: &mut Notes) -> Result<String, String> {
             let topics = topics.iter().map(|it| topic(it, notes));
             let topics = topics.collect::<Result<Vec<_>, _>>()?;
             if topics.is_empty() {
-                return Err("a rule for no topic never fits".to_owned());
+                return Err("a rule with an empty topic list never matches".to_owned());
             }
             (actions(action)?, format!(" {}", topics.join(", ")))
         }
-        _ => return Err("behind the action stands a list of topics, and nothing more".to_owned()),
+        _ => {
+            return Err(
+                "the action must be followed by a list of topics, and nothing else".to_owned(),
+            );
+        }
     };
     let mut lines = Vec::new();
     for who in self::who(who, notes)? {
@@ -105,9 +109,9 @@ fn who(term: &Term, notes: &mut Notes) -> Result<Vec<String>, String> {
                 let (attribute, value) = (quote(attribute), name(value)?);
                 return Ok(vec![format!("attribute {attribute} {value}")]);
             }
-            _ => return Err("for whom the rule is can't be understood".to_owned()),
+            _ => return Err("the rule's client condition is not understood".to_owned()),
         },
-        _ => return Err("for whom the rule is can't be understood".to_owned()),
+        _ => return Err("the rule's client condition is not understood".to_owned()),
     };
     let one = |word: &str, name: Result<String, String>| Ok(vec![format!("{word} {}", name?)]);
     match (kind, value) {
@@ -117,7 +121,7 @@ fn who(term: &Term, notes: &mut Notes) -> Result<Vec<String>, String> {
         ("ipaddrs", Term::List(networks)) => {
             let networks = networks.iter().map(|network| match network {
                 Term::Text(network) => Ok(quote(network)),
-                _ => Err("an address is no text".to_owned()),
+                _ => Err("an address must be a string".to_owned()),
             });
             let networks = networks.collect::<Result<Vec<_>, _>>()?;
             if networks.is_empty() {
@@ -156,7 +160,7 @@ fn who(term: &Term, notes: &mut Notes) -> Result<Vec<String>, String> {
             }
             Ok(ways)
         }
-        _ => Err(format!("there are no rules here by `{kind}`")),
+        _ => Err(format!("conditions on `{kind}` are not supported")),
     }
 }
 
@@ -186,9 +190,9 @@ fn name(term: &Term) -> Result<String, String> {
                 };
                 Ok(quote_pattern(&pattern))
             }
-            _ => Err("a name is neither a text nor `{re, \"...\"}`".to_owned()),
+            _ => Err("a name must be a string or `{re, \"...\"}`".to_owned()),
         },
-        _ => Err("a name is neither a text nor `{re, \"...\"}`".to_owned()),
+        _ => Err("a name must be a string or `{re, \"...\"}`".to_owned()),
     }
 }
 
@@ -198,14 +202,14 @@ fn actions(term: &Term) -> Result<Vec<String>, String> {
         Term::Atom(action) => (action, &[][..]),
         Term::Tuple(pair) => match &pair[..] {
             [Term::Atom(action), Term::List(options)] => (action, &options[..]),
-            _ => return Err("an action with conditions is `{publish, [...]}`".to_owned()),
+            _ => return Err("an action with conditions must be `{publish, [...]}`".to_owned()),
         },
-        _ => return Err("what the rule is about can't be understood".to_owned()),
+        _ => return Err("the rule's action is not understood".to_owned()),
     };
     let (mut qos, mut retain) = (String::new(), "");
     for option in options {
         let Term::Tuple(pair) = option else {
-            return Err("a condition is `{qos, ...}` or `{retain, ...}`".to_owned());
+            return Err("a condition must be `{qos, ...}` or `{retain, ...}`".to_owned());
         };
         match &pair[..] {
             [Term::Atom(name), value] if name == "qos" => qos = levels(value)?,
@@ -217,7 +221,7 @@ fn actions(term: &Term) -> Result<Vec<String>, String> {
                     _ => return Err("`retain` is neither true, false nor all".to_owned()),
                 }
             }
-            _ => return Err("a condition is `{qos, ...}` or `{retain, ...}`".to_owned()),
+            _ => return Err("a condition must be `{qos, ...}` or `{retain, ...}`".to_owned()),
         }
     }
     let (publish, subscribe) = (format!(" publish{qos}{retain}"), format!(" subscribe{qos}"));
@@ -237,11 +241,11 @@ fn levels(term: &Term) -> Result<String, String> {
     };
     let levels = levels.iter().map(|level| match level {
         Term::Number(level @ 0..=2) => Ok(level.to_string()),
-        _ => Err("a quality of service is 0, 1 or 2".to_owned()),
+        _ => Err("QoS must be 0, 1 or 2".to_owned()),
     });
     let levels = levels.collect::<Result<Vec<_>, _>>()?;
     if levels.is_empty() {
-        return Err("a quality of service is 0, 1 or 2".to_owned());
+        return Err("QoS must be 0, 1 or 2".to_owned());
     }
     Ok(format!(" qos {}", levels.join(",")))
 }
@@ -252,9 +256,9 @@ fn topic(term: &Term, notes: &mut Notes) -> Result<String, String> {
         Term::Text(text) => text,
         Term::Tuple(pair) => match &pair[..] {
             [Term::Atom(eq), Term::Text(text)] if eq == "eq" => return exactly(text),
-            _ => return Err("a topic is neither a text nor `{eq, \"...\"}`".to_owned()),
+            _ => return Err("a topic must be a string or `{eq, \"...\"}`".to_owned()),
         },
-        _ => return Err("a topic is neither a text nor `{eq, \"...\"}`".to_owned()),
+        _ => return Err("a topic must be a string or `{eq, \"...\"}`".to_owned()),
     };
     if let Some(text) = text.strip_prefix("eq ") {
         return exactly(text);
@@ -277,7 +281,7 @@ fn topic(term: &Term, notes: &mut Notes) -> Result<String, String> {
         (!is_known).then_some(name.unwrap_or(place))
     });
     match unknown {
-        Some(name) => Err(format!("`${{{name}}}` stands for nothing in our rules")),
+        Some(name) => Err(format!("the placeholder `${{{name}}}` is not supported")),
         None => Ok(quote(&text)),
     }
 }
@@ -420,10 +424,10 @@ allow all
             errors,
             [
                 "line 1: `write` is neither publish, subscribe nor all",
-                "line 2: a rule begins with `{allow, ` or `{deny, `, and says for whom",
-                "line 3: there are no rules here by `shoe`",
-                "line 4: `${shoe}` stands for nothing in our rules",
-                "line 5: a quality of service is 0, 1 or 2",
+                "line 2: a rule must begin with `{allow, ` or `{deny, `, followed by the clients that it applies to",
+                "line 3: conditions on `shoe` are not supported",
+                "line 4: the placeholder `${shoe}` is not supported",
+                "line 5: QoS must be 0, 1 or 2",
             ]
         );
         let error = rules_of_emqx("{allow, all").expect_err("open");

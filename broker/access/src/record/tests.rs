@@ -75,7 +75,7 @@ fn an_expression_of_a_record_has_a_bound() {
     let wide = json!(".*a.{40}");
     let error = condition("clientid_re", &wide).expect_err("too large");
     assert!(
-        error.contains("is no regular expression that can be used"),
+        error.contains("is not a usable regular expression"),
         "{error}"
     );
     let words =

@@ -12,7 +12,8 @@ use crate::pattern::Pattern;
 use crate::record::{record_of_texts, rule_of_record};
 use crate::rule::{Actions, Condition, Effect, Rule};
 
-const ELSEWHERE: &str = "rules belong into a file that are for attributes, for anonymous clients, or for some names and expressions at once; zones and listeners are named by one expression, as in zone ~\"sensors\"";
+const ELSEWHERE: &str = "rules for attributes, for anonymous clients, or for both names and regular expressions need an ACL file; zones \
+ and listeners must be given as one regular expression, as in zone ~\"sensors\"";
 
 /// Bytes of memory that a usual rule takes, and of those what each level of its topic does.
 const RULE_BYTES: usize = 200;
@@ -60,7 +61,9 @@ impl BookRule {
             }
         }
         if rule.topics.is_empty() {
-            return Err("it names no topic; `#` is all but those that begin with `$`");
+            return Err(
+                "the rule has no topic; `#` matches all topics except those that begin with `$`",
+            );
         }
         let who = who.into_boxed_slice();
         let rules = rule.topics.iter().map(|topic| Self {
@@ -87,7 +90,7 @@ impl BookRule {
     pub fn of_record(record: &Value) -> Result<Self, String> {
         let mut rule = rule_of_record(record)?;
         if rule.actions.subscribe && rule.actions.retain.is_some() {
-            return Err("`retain` is about what is published, not about subscriptions".to_owned());
+            return Err("`retain` applies to publishing only, not to subscriptions".to_owned());
         }
         Ok(Self {
             effect: rule.effect,

@@ -210,13 +210,16 @@ fn only_what_a_change_is_about_has_to_be_asked_again() {
 #[test]
 fn what_belongs_into_a_file_is_told() {
     for (line, told) in [
-        ("allow user a,~b publish a", "some names and expressions"),
-        ("allow user a client b publish a", "some names and"),
-        ("allow from ::1 from ::2 publish a", "at once"),
-        ("allow listener tcp:default publish a", "some names and"),
+        (
+            "allow user a,~b publish a",
+            "both names and regular expressions",
+        ),
+        ("allow user a client b publish a", "both names and"),
+        ("allow from ::1 from ::2 publish a", "need an ACL file"),
+        ("allow listener tcp:default publish a", "both names and"),
         ("allow attribute role ~a publish a", "attributes"),
         ("allow anonymous publish a", "anonymous"),
-        ("allow user a publish", "names no topic"),
+        ("allow user a publish", "has no topic"),
     ] {
         let rules = parse_rules(line).expect("valid");
         let problem = BookRule::of(&rules[0]).expect_err(line);

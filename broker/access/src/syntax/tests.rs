@@ -58,20 +58,20 @@ fn a_line_may_end_in_a_comment() {
 
 /// Lines, and what is said of them.
 const WRONG: &[(&str, &str)] = &[
-    ("permit all", "a rule begins with `allow` or `deny`"),
-    ("\"allow\" all", "a rule begins with `allow` or `deny`"),
+    ("permit all", "a rule must begin with `allow` or `deny`"),
+    ("\"allow\" all", "a rule must begin with `allow` or `deny`"),
     ("allow", WHOM),
     ("allow all subscribe # note", AMBIGUOUS),
     (
         "deny all subscribe a #",
-        "between topics stands a comma; quote topics with spaces",
+        "separate topics with commas, and quote topics that contain spaces",
     ),
     ("allow bob", WHOM),
     ("allow user", "something is missing after `user`"),
     ("allow user a,", "something is missing after a comma"),
     (
         "allow attribute",
-        "after `attribute` comes its name, and what it has to be",
+        "`attribute` must be followed by a name and its values",
     ),
     (
         "allow attribute a",
@@ -79,7 +79,7 @@ const WRONG: &[(&str, &str)] = &[
     ),
     (
         "allow user ~(",
-        "`(` is no regular expression that can be used: unclosed group",
+        "`(` is not a usable regular expression: unclosed group",
     ),
     (
         "allow from home",
@@ -87,16 +87,16 @@ const WRONG: &[(&str, &str)] = &[
     ),
     (
         "allow all write x",
-        "`write` stands where `publish`, `subscribe` or `publish,subscribe` should",
+        "unexpected `write`, expected `publish`, `subscribe` or `publish,subscribe`",
     ),
-    ("allow all publish qos 3", "`3` is no quality of service"),
+    ("allow all publish qos 3", "`3` is not a valid QoS"),
     (
         "allow all publish retain",
-        "after `retain` comes `true` or `false`",
+        "`retain` must be followed by `true` or `false`",
     ),
     (
         "allow all subscribe retain true x",
-        "`retain` is about what is published, not about subscriptions",
+        "`retain` applies to publishing only, not to subscriptions",
     ),
     ("allow all publish eq", "a topic is missing"),
     (
@@ -105,7 +105,7 @@ const WRONG: &[(&str, &str)] = &[
     ),
     (
         "allow all publish a b",
-        "between topics stands a comma; quote topics with spaces",
+        "separate topics with commas, and quote topics that contain spaces",
     ),
     (
         "allow all publish a/#/b",
@@ -113,7 +113,7 @@ const WRONG: &[(&str, &str)] = &[
     ),
     (
         "allow all publish ${name}",
-        "the topic `${name}` has an unknown placeholder; there are ${cert_common_name}, ${cert_subject}, \
+        "the topic `${name}` has an unknown placeholder; supported are ${cert_common_name}, ${cert_subject}, \
              ${clientid}, ${listener}, ${peerhost}, ${username}, ${zone} and ${client_attrs.<name>}",
     ),
     (

@@ -85,7 +85,7 @@ impl Header {
             columns.filter(|column| column.name == name).count()
         };
         if let Some(Column { name, .. }) = known.iter().find(|it| count(it.name) > 1) {
-            return Err(at(format!("the column `{name}` is there twice")));
+            return Err(at(format!("the column `{name}` occurs twice")));
         }
         let mut warnings = header.skipped_rows(text);
         let columns = header.names.iter().map(str::trim).zip(&header.columns);

@@ -72,7 +72,7 @@ fn an_unusable_header_is_refused() {
         ("topic,action", "line 1: there is no column `user_id`"),
         (
             "\nuser_id,UserName",
-            "line 2: the column `user_id` is there twice",
+            "line 2: the column `user_id` occurs twice",
         ),
         (
             "user,topic",

@@ -34,15 +34,13 @@ pub struct TokenKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// There is no `BEGIN PUBLIC KEY`, or what follows is damaged.
-    #[error("is no public key in PEM form (BEGIN PUBLIC KEY)")]
+    #[error("is not a public key in PEM format (BEGIN PUBLIC KEY)")]
     Form,
     /// None of [`Algorithm`].
-    #[error(
-        "is a key of a kind that no token is taken for; there are RSA, ECDSA P-256 and P-384, Ed25519"
-    )]
+    #[error("is an unsupported type of key; supported are RSA, ECDSA P-256 and P-384, and Ed25519")]
     Kind,
     /// It was to be in base64.
-    #[error("is no base64")]
+    #[error("is not valid base64")]
     Base64,
     /// Guessed in no time.
     #[error("is shorter than 32 bytes")]

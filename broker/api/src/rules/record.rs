@@ -315,7 +315,7 @@ mod tests {
             (rule(json!({"topic": ""})), "is empty"),
             (
                 rule(json!({"permission": "maybe"})),
-                "`permission` is `allow` or `deny`",
+                "`permission` must be `allow` or `deny`",
             ),
             (
                 rule(json!({"ipaddr": "10.0.0.0/33"})),
@@ -323,28 +323,25 @@ mod tests {
             ),
             (
                 rule(json!({"username_re": "("})),
-                "`(` is no regular expression",
+                "`(` is not a usable regular expression",
             ),
             (
                 rule(json!({"zone_re": ""})),
-                "`zone_re` is no text, is empty",
+                "`zone_re` must be a non-empty string",
             ),
-            (
-                rule(json!({"cert": "x"})),
-                "`cert` is nothing that a rule has",
-            ),
+            (rule(json!({"cert": "x"})), "unknown rule field `cert`"),
             (
                 rule(json!({"qos": [3]})),
-                "`qos` has one or more of 0, 1 and 2",
+                "`qos` must be one or more of 0, 1 and 2",
             ),
-            (rule(json!({"qos": []})), "`qos` has one or more"),
+            (rule(json!({"qos": []})), "`qos` must be one or more"),
             (
                 rule(json!({"retain": "some"})),
-                "`retain` is `all`, true or false",
+                "`retain` must be `all`, true or false",
             ),
             (
                 rule(json!({"retain": true, "action": "all"})),
-                "`retain` is about",
+                "`retain` applies to publishing only",
             ),
             (json!({"username": "", "rules": []}), "`username` is empty"),
             (

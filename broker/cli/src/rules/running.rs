@@ -307,11 +307,11 @@ mod tests {
         for (text, told) in [
             (
                 "allow all publish a\npermit b",
-                "line 2: a rule begins with",
+                "line 2: a rule must begin with",
             ),
             (
                 "\nallow anonymous publish a",
-                "line 2: rules belong into a file",
+                "line 2: rules for attributes",
             ),
         ] {
             let problem = of_lines(text).map(drop).map_err(Undone::into_reason);

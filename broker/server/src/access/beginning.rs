@@ -244,7 +244,7 @@ mod tests {
             ),
             (
                 &damaged,
-                "first.csv: line 2: `password_hash`: the hash is damaged",
+                "first.csv: line 2: `password_hash`: the hash is malformed",
             ),
             (&many, "more than 1000 passwords have to be hashed"),
         ] {

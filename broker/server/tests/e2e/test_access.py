@@ -249,7 +249,7 @@ def test_files_that_can_not_be_used_change_nothing(start, tmp_path):
     files.broker.expect_log("can't be applied")
     files.rules.write_text("allow all\npermit bob\n")
     files.reload("The configuration can't be applied")
-    assert "line 2: a rule begins with" in files.broker.log()
+    assert "line 2: a rule must begin with" in files.broker.log()
     assert files.client("alice").publish("t", b"", 1).code in (0, 0x10)
 
 

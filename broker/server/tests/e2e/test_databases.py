@@ -228,7 +228,7 @@ def test_a_question_that_makes_no_sense_is_told(start, running, idle):
     until(lambda: "does not exist" in broker.log(), "the log says why")
     idle.settings["authentication"] = [running("postgresql").authenticator(query="SELECT 1 WHERE u = 'x-${username}'")]
     ran = idle.cli("run", "--config", str(idle.config_file()))
-    assert ran.returncode == 1 and "`authentication[0].database.query`: `${...}` stands within a text" in ran.stderr
+    assert ran.returncode == 1 and "`authentication[0].database.query`: a placeholder (`${...}`) is inside a quoted string" in ran.stderr
 
 
 def may_publish(broker, user, *topics) -> list:

@@ -205,11 +205,11 @@ fn a_form_that_can_not_be_used_is_refused() {
     }
     assert_eq!(
         problem("http://h/${topic}", &[], who),
-        "`${topic}` stands for nothing here"
+        "unknown placeholder `${topic}`"
     );
     assert_eq!(problem("http://h/${x", &[], who), "`${` without `}`");
     let password = problem("http://h/${password}", &[], Purpose::Authorization);
-    assert_eq!(password, "`${password}` stands for nothing here");
+    assert_eq!(password, "unknown placeholder `${password}`");
     for header in [("a b", "x"), ("", "x"), ("a", "x\ny")] {
         let told = format!("header `{}` can't be sent", header.0);
         assert_eq!(problem("http://h/", &[header], who), told);

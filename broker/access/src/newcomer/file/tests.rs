@@ -93,11 +93,7 @@ fn expect(mistakes: &[(&str, usize, &str)]) {
 fn a_mistake_in_a_table_is_told_with_its_line_and_field() {
     let name = "`user_id` must be text of 1 to 65535 bytes, without control characters";
     expect(&[
-        (
-            "a:$plain$x\nb:secret",
-            1,
-            "line 2: the hash is of no kind that is known",
-        ),
+        ("a:$plain$x\nb:secret", 1, "line 2: unknown hash format"),
         (
             "user_id,password\na,x\n\nb",
             1,
@@ -112,9 +108,13 @@ fn a_mistake_in_a_table_is_told_with_its_line_and_field() {
         (
             "user_id,password\na,",
             0,
-            "line 2: `password_hash` or `password` must be there",
+            "line 2: `password_hash` or `password` is required",
         ),
-        ("user_id,password\na,x\"y", 0, "line 2: a quote has no end"),
+        (
+            "user_id,password\na,x\"y",
+            0,
+            "line 2: a quote is not closed",
+        ),
         (
             "user_id,password\na,\"x\"y\"\"",
             0,
@@ -128,7 +128,7 @@ fn a_mistake_in_a_table_is_told_with_its_line_and_field() {
         (
             "user_id,password_hash\na,$2b$04$x",
             0,
-            "line 2: `password_hash`: the hash is damaged",
+            "line 2: `password_hash`: the hash is malformed",
         ),
         (
             "user_id,salt\na,x",
@@ -138,7 +138,7 @@ fn a_mistake_in_a_table_is_told_with_its_line_and_field() {
         (
             "user_id,password,password\na,x,x",
             0,
-            "line 1: the column `password` is there twice",
+            "line 1: the column `password` occurs twice",
         ),
         (
             "user_id,password,is_superusr\na,x,1",

@@ -128,7 +128,7 @@ fn mistakes_are_told_with_line_and_field() {
             "u,,allow,all,a,\n",
             "line 2: there are 6 values for 7 columns",
         ),
-        ("u,,allow,all,\"a,,\n", "line 2: a quote has no end"),
+        ("u,,allow,all,\"a,,\n", "line 2: a quote is not closed"),
     ] {
         let problem = read(FileForm::Csv, &format!("{head}{rows}")).expect_err(rows);
         assert!(problem.starts_with(told), "{problem}");
@@ -145,7 +145,7 @@ fn mistakes_are_told_with_line_and_field() {
         ("topic,permission", "line 1: there is no column `action`"),
         (
             "topic,permission,action,qos,qos",
-            "line 1: the column `qos` is there twice",
+            "line 1: the column `qos` occurs twice",
         ),
     ] {
         let problem = read(FileForm::Csv, head).expect_err(head);
@@ -195,7 +195,7 @@ fn mistakes_and_rules_have_bounds() {
     let large = head.to_owned() + &"allow,all,a,\\w+\n".repeat(100_000);
     let problem = read(FileForm::Csv, &large).expect_err("too much memory");
     assert!(
-        problem.contains("there would be more than 500000 rules"),
+        problem.contains("the rules would exceed the limit of 500000"),
         "{problem}"
     );
 }
