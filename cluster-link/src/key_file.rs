@@ -20,7 +20,7 @@ pub struct KeyFile {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum KeyFileError {
     /// A line is none of those that a key file has.
-    #[error("line {0} is neither `seed`, `key` nor `accept` with as many digits as it needs")]
+    #[error("line {0} is not a `seed`, `key` or `accept` entry with the required number of digits")]
     Line(usize),
     /// A line is missing that every key file has.
     #[error("the line `{0} = ...` is missing")]
@@ -33,10 +33,9 @@ impl KeyFile {
     pub fn write(random: &[u8; 40]) -> String {
         let (seed, key) = random.split_at(8);
         format!(
-            "# The secret of a cluster of Skein nodes, the same file on each. Who has it is a node.\n\
-             # To change the key without a gap: add `accept = ` with a new one on all nodes, then exchange the\n\
-             # two everywhere, then take the old one out. The seed stays.\n\
-             seed = {}\nkey = {}\n",
+            "# The key of a Skein cluster: the same file on each node. Anyone who has it can join the cluster.\n# To rotate the key \
+             without downtime: add a new one as `accept = ` on all nodes, then swap the\n# two everywhere, then remove the old one. Keep \
+             the seed.\nseed = {}\nkey = {}\n",
             hex::write(seed),
             hex::write(key),
         )

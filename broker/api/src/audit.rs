@@ -156,7 +156,7 @@ async fn write(files: Option<Books>, mut waiting: mpsc::Receiver<(Role, AuditEnt
     while let Some((role, entry)) = waiting.recv().await {
         let Some(files) = &files else { continue };
         if let Err(error) = files.of(role).note(&entry).await {
-            warn!(code = "audit_not_written", %error, "A change is in the log only: it can't be written down");
+            warn!(code = "audit_not_written", %error, "Could not write a change to the audit log; it appears only in the broker's log");
         }
     }
 }

@@ -309,7 +309,7 @@ async fn change(
     let wanted = wanted[..wanted.floor_char_boundary(PATH_BYTES_MAX)].to_owned();
     let response = answer(&opened, path, request, next).await;
     let (key, status) = (&opened.name, response.status());
-    info!(code = "api_change", key, %method, path, status = status.as_u16(), "An operator wanted a change");
+    info!(code = "api_change", key, %method, path, status = status.as_u16(), "Change requested through the API");
     let result = if status.is_success() {
         "success"
     } else {

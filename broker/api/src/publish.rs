@@ -163,7 +163,7 @@ async fn post(desk: &Desk, postings: Vec<Posting>) -> Result<Vec<Published>, Pro
                 code = "api_publish",
                 id,
                 topic,
-                "A message comes through the API"
+                "Message published through the API"
             );
             published.push(Published { id });
         }

@@ -131,7 +131,7 @@ impl TopicCounter {
         let written =
             tokio::task::spawn_blocking(move || write_private(&file, lines.concat().as_bytes()));
         if let Err(error) = written.await.map_err(io::Error::other).flatten() {
-            warn!(code = "topic_metrics_not_written", %error, "Which topics are counted can't be written down; it ends with this process");
+            warn!(code = "topic_metrics_not_written", %error, "Could not save the topic filters of topic metrics; they will be lost at restart");
         }
     }
 
@@ -173,7 +173,7 @@ fn read(file: &Path) -> String {
     fs::read_to_string(file).unwrap_or_else(|error| {
         if error.kind() != io::ErrorKind::NotFound {
             let file = file.display();
-            warn!(code = "topic_metrics_unreadable", %file, %error, "Which topics are to be counted can't be read");
+            warn!(code = "topic_metrics_unreadable", %file, %error, "Could not read the topic filters of topic metrics");
         }
         String::new()
     })

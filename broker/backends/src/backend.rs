@@ -113,7 +113,8 @@ impl Backend {
     pub fn open(settings: BackendSettings) -> io::Result<Self> {
         let (waiting, questions) = sync_channel(WAITING_MAX);
         let secret = rand::generate::<[u8; 8]>(&SystemRandom::new());
-        let secret = secret.map_err(|_| io::Error::other("there is no randomness"))?;
+        let secret =
+            secret.map_err(|_| io::Error::other("the system's random number generator failed"))?;
         let seed = Seed(u64::from_ne_bytes(secret.expose()));
         let threads = settings.questions_max.get();
         let lines = Line::all(&settings.service, threads, settings.timeout)?;
@@ -309,10 +310,10 @@ impl Desk {
         let backend = &*self.settings.name;
         match failure {
             Some(reason) if after && !before => {
-                warn!(code = "backend_down", backend, %reason, "A backend does not answer and is asked less often");
+                warn!(code = "backend_down", backend, %reason, "A backend does not answer; requests to it are reduced");
             }
             None if before && !after => {
-                info!(code = "backend_up", backend, "A backend answers again");
+                info!(code = "backend_up", backend, "A backend has recovered");
             }
             Some(_) | None => {}
         }
@@ -324,7 +325,7 @@ impl Desk {
         if complained.is_none_or(|last| last.elapsed() >= COMPLAINT_INTERVAL) {
             *complained = Some(Instant::now());
             let backend = &*self.settings.name;
-            warn!(code = "backend_unusable", backend, %reason, "A backend answers, and a client is refused all the same");
+            warn!(code = "backend_unusable", backend, %reason, "A backend's response is unusable, so a client is refused");
         }
     }
 

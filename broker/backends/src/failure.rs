@@ -6,19 +6,19 @@ use broker_access::ReplyError;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
     /// The server answered, and what it says of this client can't be used.
-    #[error("what it says can't be used: {0}")]
+    #[error("unusable response: {0}")]
     Reply(#[from] ReplyError),
     /// The server refuses the question.
-    #[error("it refuses the question: {0}")]
+    #[error("request refused: {0}")]
     Refused(String),
     /// It has no time, or is not there: others say so for it.
     #[error("a response with status {0}")]
     Away(u16),
     /// The response is none that could be understood.
-    #[error("a response with status {0} that makes no sense")]
+    #[error("an invalid response with status {0}")]
     Response(u16),
     /// It took too long.
-    #[error("it took too long")]
+    #[error("the request timed out")]
     Timeout,
     /// The server can't be reached, or speaks something else.
     #[error("{0}")]

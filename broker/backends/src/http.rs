@@ -155,7 +155,7 @@ impl From<Error> for Failure {
         if matches!(error, Error::Timeout(_)) {
             Self::Timeout
         } else if matches!(error, Error::BodyExceedsLimit(_)) {
-            Self::Refused("a response that is too long".to_owned())
+            Self::Refused("the response is too large".to_owned())
         } else if matches!(error, Error::BadUri(_) | Error::Http(_)) {
             // Nothing was sent: a client's names make it too long, or something else than a request.
             Self::Refused(error.to_string())

@@ -56,7 +56,7 @@ impl Ldap {
         let login = &self.server.login;
         let said = connection.talk.bind(&login.name, &login.password).await?;
         if said.code != LdapResultCode::Success {
-            let why = format!("we can't log in: {}", refusal(&said));
+            let why = format!("bind failed: {}", refusal(&said));
             return Err(Failure::Transport(why));
         }
         connection.is_ours = true;
@@ -101,7 +101,7 @@ impl Driver for Ldap {
             // To that some say yes, whatever the password, and mean nobody: RFC 4513 section 5.1.1.
             if entry.dn.is_empty() {
                 return Err(Failure::Refused(
-                    "an entry without a name is found".to_owned(),
+                    "the search returned an entry without a DN".to_owned(),
                 ));
             }
             connection.is_ours = false;
@@ -127,9 +127,10 @@ async fn search(
     request: &LdapRequest,
     timeout: Duration,
 ) -> Result<Option<LdapSearchResultEntry>, Failure> {
-    let several = || Failure::Refused("more than one entry is found for a client".to_owned());
+    let several =
+        || Failure::Refused("the search returned more than one entry for a client".to_owned());
     let filter = LdapFilter::parse(&request.filter);
-    let filter = filter.ok_or_else(|| Failure::Refused("the filter is none".to_owned()))?;
+    let filter = filter.ok_or_else(|| Failure::Refused("the filter is invalid".to_owned()))?;
     let attributes = request.attributes().into_iter();
     let question = LdapSearchRequest {
         base: request.base.clone(),

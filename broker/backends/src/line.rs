@@ -190,7 +190,7 @@ pub(crate) async fn apart<T: Send + 'static>(
 
 /// The operator's configuration makes such a question for such a server only.
 pub(crate) fn unfit() -> Failure {
-    Failure::Refused("it is for another kind of server".to_owned())
+    Failure::Refused("the request is for another type of backend".to_owned())
 }
 
 #[cfg(test)]

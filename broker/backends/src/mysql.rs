@@ -102,7 +102,7 @@ impl Driver for MySql {
 /// A value as text; `None`: NULL.
 fn text(value: Value, column: &Column) -> Result<Option<String>, Failure> {
     let name = column.name_str();
-    let wrong = || Failure::Refused(format!("`{name}` is neither text nor a whole number"));
+    let wrong = || Failure::Refused(format!("`{name}` is neither text nor an integer"));
     Ok(Some(match value {
         Value::NULL => return Ok(None),
         Value::Bytes(bytes) if column.column_type() == ColumnType::MYSQL_TYPE_BIT => {

@@ -92,7 +92,7 @@ impl Driver for Redis {
     reason = "there are kinds of values that no question here is answered by"
 )]
 fn flatten(value: Value, values: &mut Vec<Option<String>>) -> Result<(), Failure> {
-    let wrong = || Failure::Refused("a value is no text".to_owned());
+    let wrong = || Failure::Refused("a value is not text".to_owned());
     match value {
         Value::Nil => values.push(None),
         Value::BulkString(bytes) => {

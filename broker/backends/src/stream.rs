@@ -37,5 +37,5 @@ pub(crate) fn broken(error: impl Display) -> Failure {
 
 /// What was said is no answer to what was asked.
 pub(crate) fn strange() -> Failure {
-    broken("it says what nobody has asked for")
+    broken("unexpected response from the server")
 }

@@ -29,10 +29,10 @@ pub(crate) struct Identity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TrustError {
     /// There is none.
-    #[error("holds no certificate (PEM)")]
+    #[error("contains no certificate (PEM)")]
     Empty,
     /// Nobody can be proved to be anybody by that.
-    #[error("are no certificate and its private key (PEM)")]
+    #[error("are not a certificate and its private key (PEM)")]
     Identity,
 }
 

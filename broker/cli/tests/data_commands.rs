@@ -93,7 +93,7 @@ fn what_can_not_be_done_is_told_from_what_is_wrong() {
     let file = archive.to_str().unwrap();
     let (outcome, _, errors) = said(&["import", "--data-dir", path, "--from", file]);
     assert_eq!(outcome, Outcome::Unable);
-    assert!(errors.contains("this is no archive"), "{errors}");
+    assert!(errors.contains("this is not a Skein archive"), "{errors}");
     let names = std::fs::read_dir(folder.path()).unwrap();
     assert_eq!(names.count(), 1, "only the file that was made here");
     assert!(Cli::try_parse_from(["skein", "data", "check"]).is_err());

@@ -112,7 +112,7 @@ impl Discovery {
             if let Ok(Err(error)) = reconciled {
                 debug!(
                     code = "config_members_unchanged",
-                    error, "The members of the configuration group can't be changed now"
+                    error, "Could not change the members of the configuration group"
                 );
             }
         }
@@ -179,7 +179,7 @@ impl Discovery {
             joined.map_err(|error| error.to_string())?;
             info!(
                 code = "config_group_joined",
-                node, version, "This node takes the configuration of the cluster"
+                node, version, "This node adopts the cluster's configuration"
             );
         }
         Ok(())

@@ -57,7 +57,7 @@ pub(crate) async fn call<T: DeserializeOwned>(
 ) -> Result<T, String> {
     let request = serde_json::to_vec(request).map_err(|error| error.to_string())?;
     let response = tokio::time::timeout(time, host.call(node, request)).await;
-    let response = response.map_err(|_| "no answer in time".to_owned())?;
+    let response = response.map_err(|_| "the request timed out".to_owned())?;
     let response = response.map_err(|error| error.to_string())?;
     serde_json::from_slice(&response).map_err(|error| error.to_string())?
 }

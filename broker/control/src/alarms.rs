@@ -152,7 +152,7 @@ impl Alarms {
             let text = serde_json::to_vec(&*locked(&book)).unwrap_or_default();
             if let Err(error) = write_private(&file, &text) {
                 let file = file.display();
-                warn!(code = "alarms_not_written", %file, %error, "Alarms can't be written down; they end with this process");
+                warn!(code = "alarms_not_written", %file, %error, "Could not save alarms; they will be lost at restart");
             }
         });
     }
@@ -165,13 +165,13 @@ fn read(file: &Path) -> Book {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Book::default(),
         Err(error) => {
             let file = file.display();
-            warn!(code = "alarms_unreadable", %file, %error, "Earlier alarms can't be read");
+            warn!(code = "alarms_unreadable", %file, %error, "Could not read the alarm history");
             return Book::default();
         }
     };
     serde_json::from_slice(&text).unwrap_or_else(|error| {
         let file = file.display();
-        warn!(code = "alarms_damaged", %file, %error, "Earlier alarms could not be understood and are forgotten");
+        warn!(code = "alarms_damaged", %file, %error, "The alarm history is damaged and was discarded");
         Book::default()
     })
 }
@@ -180,10 +180,10 @@ fn read(file: &Path) -> Book {
 fn tell(alarm: &Alarm, node: &str) -> SysMessage {
     let (name, message) = (&alarm.name, &alarm.message);
     let event = if alarm.until.is_none() {
-        warn!(code = "alarm_begun", %name, what = message, "An alarm has begun");
+        warn!(code = "alarm_begun", %name, what = message, "Alarm activated");
         "activate"
     } else {
-        info!(code = "alarm_over", %name, what = message, "An alarm is over");
+        info!(code = "alarm_over", %name, what = message, "Alarm cleared");
         "deactivate"
     };
     let payload = json!({

@@ -41,10 +41,10 @@ pub struct Archive {
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
     /// One at a time.
-    #[error("another archive is being made")]
+    #[error("another archive is being created")]
     Busy,
     /// It is no archive, or not whole.
-    #[error("this can't be read in: {0}")]
+    #[error("the archive can't be restored: {0}")]
     Damaged(String),
     /// The store or the disk says no.
     #[error("{0}")]
@@ -57,7 +57,7 @@ pub enum ArchiveError {
     Missing,
     /// The caller would choose more than a name.
     #[error(
-        "a name has up to {NAME_BYTES_MAX} letters, digits, dots, dashes and underscores, and begins with a letter or digit"
+        "a name must have at most {NAME_BYTES_MAX} letters, digits, dots, dashes and underscores, and begin with a letter or digit"
     )]
     Name,
     /// There is nothing to write, or nowhere to.
@@ -84,7 +84,7 @@ impl<W: Write> Write for Bounded<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let size = bytes.len() as u64;
         if size > self.left {
-            let message = "it would take more than half of the room that is left";
+            let message = "the archive would take more than half of the free disk space";
             return Err(io::Error::new(io::ErrorKind::StorageFull, message));
         }
         self.to.write_all(bytes)?;
@@ -244,7 +244,7 @@ fn write(work: &Path, room: u64) -> Result<PathBuf, String> {
         error!(
             code = "archive_incomplete",
             records = exported.damaged,
-            "An archive lacks what is damaged in the store"
+            "An archive is incomplete: damaged records of the store were skipped"
         );
     }
     Ok(path)
@@ -271,11 +271,11 @@ pub fn read_chosen_archive(data_dir: &Path) -> bool {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return false,
         Err(error) => {
-            error!(code = "archive_unreadable", %error, "The archive that was to be read in can't be opened");
+            error!(code = "archive_unreadable", %error, "Could not open the archive that is scheduled for restore");
             return false;
         }
     };
-    info!(code = "archive_begun", "An archive is being read in");
+    info!(code = "archive_begun", "Restoring an archive");
     let mut archive = BufReader::with_capacity(1 << 20, file);
     let existing = Existing::Replace;
     match store_rocks::restore(data_dir, Options::default(), &mut archive, existing) {
@@ -283,7 +283,7 @@ pub fn read_chosen_archive(data_dir: &Path) -> bool {
             let (records, replaced) = (imported.records.iter().sum::<u64>(), imported.replaced);
             info!(
                 code = "archive_read",
-                records, replaced, state = ?state.restored, "An archive is read in"
+                records, replaced, state = ?state.restored, "Archive restored"
             );
         }
         // Another process is the broker; the next start after it reads the archive in.
@@ -297,12 +297,12 @@ pub fn read_chosen_archive(data_dir: &Path) -> bool {
             let reason = whole_reason(&error);
             error!(
                 code = "archive_refused",
-                reason, "An archive can't be read in; what is stored is as before"
+                reason, "Could not restore an archive; stored data is unchanged"
             );
         }
     }
     if let Err(error) = fs::remove_file(&path) {
-        error!(code = "archive_not_removed", %error, "The next start will read the same archive in");
+        error!(code = "archive_not_removed", %error, "Could not clear the scheduled restore; the next start will restore the same archive again");
     }
     true
 }
@@ -371,7 +371,7 @@ mod tests {
         assert!(matches!(refused, Err(ArchiveError::Name)));
         let refused = archives.make("a", 10, copy).expect_err("it has more bytes");
         assert!(
-            refused.to_string().contains("half of the room"),
+            refused.to_string().contains("half of the free disk space"),
             "{refused}"
         );
         let place = folder.path().join(FOLDER);

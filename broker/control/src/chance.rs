@@ -12,6 +12,6 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 pub fn chance<const SIZE: usize>() -> io::Result<[u8; SIZE]> {
     let mut chance = [0; SIZE];
     let filled = SystemRandom::new().fill(&mut chance);
-    filled.map_err(|_| io::Error::other("there is no randomness"))?;
+    filled.map_err(|_| io::Error::other("the system's random number generator failed"))?;
     Ok(chance)
 }

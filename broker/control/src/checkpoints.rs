@@ -37,24 +37,24 @@ pub struct Checkpoint {
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
     /// One at a time.
-    #[error("another copy is being made")]
+    #[error("another checkpoint is being created")]
     Busy,
     /// The name is taken.
-    #[error("there is a copy {0} already")]
+    #[error("the checkpoint {0} already exists")]
     Exists(PathBuf),
     /// The store or the disk says no.
     #[error("{0}")]
     Failed(String),
     /// The caller would choose more than a name.
     #[error(
-        "a name has up to {NAME_BYTES_MAX} letters, digits, dots, dashes and underscores, and begins with a letter or digit"
+        "a name must have at most {NAME_BYTES_MAX} letters, digits, dots, dashes and underscores, and begin with a letter or digit"
     )]
     Name,
     /// There is nothing to copy.
     #[error("this broker has no store")]
     NoStore,
     /// The operator allows no more.
-    #[error("`store.checkpoints_max` allows {max} copies in {}; remove one", folder.display())]
+    #[error("`store.checkpoints_max` allows {max} checkpoints in {}; delete one", folder.display())]
     TooMany {
         /// How many there may be.
         max: usize,

@@ -117,7 +117,7 @@ pub enum ClusterError {
     #[error("`node.name`")]
     Profile(#[from] ProfileTooLong),
     /// The shards can't be heard.
-    #[error("listen to the shards")]
+    #[error("connect to the shards")]
     Shards(#[source] io::Error),
 }
 
@@ -294,7 +294,7 @@ impl Cluster {
         }
         info!(
             code = "node_left",
-            "This node leaves the cluster, and is alone from now on"
+            "This node has left the cluster and runs standalone"
         );
         // Without a majority, the others remove this node when they can.
         _ = self.consensus.retire().await;

@@ -191,7 +191,7 @@ impl Gatherer {
             why,
             times,
             topics,
-            "A client was denied what it wanted"
+            "A client's request was denied"
         );
         // Nobody need listen.
         _ = self.heard.send(Arc::new(event));

@@ -133,7 +133,7 @@ impl Desk {
         let copied = copying.await;
         let copy = copied.map_err(|error| CheckpointError::Failed(error.to_string()))??;
         let path = copy.path.display().to_string();
-        tracing::info!(code = "store_copied", path, "The store is copied");
+        tracing::info!(code = "store_copied", path, "Checkpoint created");
         Ok(copy)
     }
 

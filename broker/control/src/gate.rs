@@ -317,7 +317,7 @@ impl Desk {
             secret: &self.secret,
             managed: &|name: &str| {
                 users.find(name).unwrap_or_else(|error| {
-                    error!(code = "users_unreadable", %error, "The users can't be read");
+                    error!(code = "users_unreadable", %error, "Could not read the built-in user database");
                     is_unreadable.set(true);
                     None
                 })

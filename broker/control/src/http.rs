@@ -95,7 +95,7 @@ async fn metrics_page(State(desk): State<Desk>, headers: HeaderMap) -> Response 
 
 async fn cluster_page(State(desk): State<Desk>, RawQuery(query): RawQuery) -> Response {
     let Some(view) = desk.cluster() else {
-        let why = "this broker is alone: `cluster.key_file` is not set";
+        let why = "this broker is not in a cluster: `cluster.key_file` is not set";
         return refused(StatusCode::NOT_FOUND, "NOT_FOUND", why);
     };
     let (kind, body) = if wants_json(query) {

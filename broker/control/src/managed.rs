@@ -100,7 +100,7 @@ impl Secret {
             |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
         match fs::read(path) {
             Ok(bytes) => {
-                let wrong = |_| context(io::Error::other("is not as it was written"));
+                let wrong = |_| context(io::Error::other("is damaged"));
                 bytes.try_into().map_err(wrong).map(|it| Self(Some(it)))
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {

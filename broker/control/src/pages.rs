@@ -66,7 +66,7 @@ async fn refuse(State(pages): State<Pages>, request: Request, next: Next) -> Res
     if is_public || origins.all(|origin| pages.admits(origin, headers)) {
         return next.run(request).await;
     }
-    let why = "this endpoint is not for that web page: see `api.allowed_origins`\n";
+    let why = "this origin is not allowed: see `api.allowed_origins`\n";
     (StatusCode::FORBIDDEN, why).into_response()
 }
 

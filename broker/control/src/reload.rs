@@ -78,7 +78,7 @@ pub(crate) async fn request(
     wish: ConfigWish,
 ) -> Result<String, String> {
     let (answer, answered) = oneshot::channel();
-    let is_ending = || "the broker is ending".to_owned();
+    let is_ending = || "the broker is shutting down".to_owned();
     let request = ReloadRequest { wish, answer };
     to.send(request).await.map_err(|_| is_ending())?;
     answered.await.unwrap_or_else(|_| Err(is_ending()))

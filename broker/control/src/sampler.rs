@@ -134,13 +134,13 @@ fn tell(opening: &Opening, file: &Path) {
     match opening {
         Opening::Read(0) | Opening::New { is_replaced: false } => {}
         Opening::Read(rows) => {
-            info!(code = "history_rows_damaged", %file, rows, "Damaged rows of the history are left out");
+            info!(code = "history_rows_damaged", %file, rows, "Skipped damaged rows of the metric history");
         }
         Opening::New { is_replaced: true } => {
-            warn!(code = "history_damaged", %file, "The history could not be understood; it begins anew");
+            warn!(code = "history_damaged", %file, "The metric history is damaged and was reset");
         }
         Opening::Unusable(error) => {
-            warn!(code = "history_not_kept", %file, %error, "The history can't be kept in its file; it ends with this process");
+            warn!(code = "history_not_kept", %file, %error, "Could not open the metric history file; the history will be lost at restart");
         }
     }
 }
@@ -164,7 +164,7 @@ impl Writer {
             if let Err(error) = &written
                 && !self.has_failed
             {
-                warn!(code = "history_not_written", %error, "The history can't be written; it goes on in memory");
+                warn!(code = "history_not_written", %error, "Could not write the metric history; it continues in memory");
             }
             self.has_failed = written.is_err();
         }

@@ -48,7 +48,7 @@ async fn watch(shared: Arc<Shared>) {
             warn!(
                 code = "log_throttled",
                 records,
-                "Records are missing in the log: many like them came at once, or they could not be written"
+                "Log records were dropped: too many similar ones at once, or they could not be written"
             );
             left_out = all;
         }

@@ -199,7 +199,7 @@ fn precondition(text: &str, attributes: &AttributeRules) -> anyhow::Result<Optio
     let mut names = expression.attributes().into_iter();
     // Those that a token or a server brings come after it.
     if let Some(name) = names.find(|name| !attributes.make_any(name)) {
-        bail!("`client_attrs.{name}` is not among those of `mqtt.client_attrs_init`");
+        bail!("`client_attrs.{name}` is not defined in `mqtt.client_attrs_init`");
     }
     Ok(Some(expression))
 }
@@ -250,7 +250,7 @@ fn authenticator(
                 code = "users_read",
                 file = config.file,
                 users = users.len(),
-                "Users are read"
+                "Users loaded"
             );
             return Ok(passwords(config, Roster::Listed(users)));
         }
@@ -351,7 +351,7 @@ pub(crate) fn check_files(config: &Config) -> anyhow::Result<()> {
 fn bans(config: &Config) -> anyhow::Result<Bans> {
     let (file, bans) = (&config.banned.file, bans_of(config)?);
     if !file.is_empty() {
-        info!(code = "bans_read", file, bans = bans.len(), "Bans are read");
+        info!(code = "bans_read", file, bans = bans.len(), "Bans loaded");
     }
     Ok(bans)
 }

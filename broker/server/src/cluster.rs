@@ -141,7 +141,7 @@ impl Membership {
         };
         let address = control.join_cluster(start, ports).await?;
         let node = self.identity.node;
-        info!(code = "cluster_node", cluster = config.cluster.name, %node, %address, "Node of a cluster");
+        info!(code = "cluster_node", cluster = config.cluster.name, %node, %address, "Running as a cluster node");
         Ok(())
     }
 }
@@ -153,9 +153,10 @@ const RUNS_APART: u64 = 1000;
 /// The node's id, drawn at its first start, and a number that is higher at each. Both stand in the file.
 fn identify(file: &Path) -> anyhow::Result<Identity> {
     let former = match fs::read_to_string(file) {
-        Ok(text) => {
-            Some(parse(&text).context("the file is damaged; without it this is a new node")?)
-        }
+        Ok(text) => Some(
+            parse(&text)
+                .context("the file is damaged; if you delete it, this becomes a new node")?,
+        ),
         Err(error) if error.kind() == ErrorKind::NotFound => None,
         Err(error) => return Err(error.into()),
     };

@@ -24,7 +24,7 @@ pub(crate) fn problems(config: &Config) -> StartProblems {
     let mut found = StartProblems::default();
     let folder = &config.node.data_dir;
     if let Err(error) = can_make(Path::new(folder)) {
-        let problem = format!("`node.data_dir`: can't make the folder {folder}: {error}");
+        let problem = format!("`node.data_dir`: can't create the directory {folder}: {error}");
         // The service manager may make it, or the service may run as another user.
         if error.kind() == ErrorKind::PermissionDenied {
             found.warnings.push(problem);

@@ -13,7 +13,7 @@ const PROCESSORS_PER_RESERVED: usize = 16;
 pub(crate) struct Assignment {
     /// The processor of each shard, in the order of the shards.
     pub(crate) shards: Vec<usize>,
-    /// Those without a shard that shards may use while they have little to do. None if the operator names processors: then
+    /// Those without a shard that shards may use while they have little to do. None if the operator includes CPUs: then
     /// shards stay where they were put.
     pub(crate) free: Vec<usize>,
 }
@@ -31,7 +31,7 @@ pub(crate) fn assign(node: &NodeConfig, available: &[usize]) -> anyhow::Result<A
     let strange = named.iter().flatten().find(|cpu| !available.contains(cpu));
     if let Some(cpu) = strange {
         bail!(
-            "`node.cpus` names processor {cpu}, which this process may not use; it may use {available:?}"
+            "`node.cpus` includes CPU {cpu}, which this process may not use; it may use {available:?}"
         );
     }
     let unreserved = &available[reserved(available.len())..];
@@ -70,7 +70,7 @@ pub(crate) fn keep_to(processors: &[usize]) {
     if !processors.is_empty()
         && let Err(error) = shard_runtime::stay_at(processors)
     {
-        warn!(code = "control_wanders", %error, "The control side may take time from shards");
+        warn!(code = "control_wanders", %error, "Could not set the CPU affinity of the control thread; it may take CPU time from shards");
     }
 }
 
@@ -145,9 +145,6 @@ mod tests {
         let error = assign(&node("auto", "\"0,9\""), &[0, 1])
             .unwrap_err()
             .to_string();
-        assert!(
-            error.starts_with("`node.cpus` names processor 9"),
-            "{error}"
-        );
+        assert!(error.starts_with("`node.cpus` includes CPU 9"), "{error}");
     }
 }

@@ -12,7 +12,7 @@ use tracing::warn;
 pub(crate) fn prepare(path: &str) -> anyhow::Result<()> {
     let mut private = DirBuilder::new();
     let made = private.recursive(true).mode(0o700).create(path);
-    made.with_context(|| format!("`node.data_dir`: make the folder {path}"))
+    made.with_context(|| format!("`node.data_dir`: create the directory {path}"))
 }
 
 /// Tells the operator if a folder of his is open to everybody on the machine.
@@ -20,7 +20,7 @@ pub(crate) fn look(folder: &str) {
     if is_open(Path::new(folder)) {
         warn!(
             code = "data_dir_open",
-            folder, "Every user of this machine may read what the broker keeps"
+            folder, "The data directory is readable by every user of this machine"
         );
     }
 }

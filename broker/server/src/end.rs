@@ -22,7 +22,7 @@ const HALT_TIME: Duration = Duration::from_secs(1);
 const LOOK: Duration = Duration::from_millis(5);
 
 /// Why the end is not the one that was asked for.
-pub(crate) const BY_SECOND_SIGNAL: &str = "stopped at once by a second signal";
+pub(crate) const BY_SECOND_SIGNAL: &str = "stopped immediately by a second signal";
 
 /// What an end in peace needs.
 pub(crate) struct End<'a> {
@@ -62,7 +62,7 @@ impl End<'_> {
                 return Ok(());
             }
             signal = self.signals.next() => {
-                info!(code = "broker_halted", signal, "Skein stops at once");
+                info!(code = "broker_halted", signal, "Skein is stopping immediately");
                 BY_SECOND_SIGNAL
             }
             () = sleep(self.grace + GRACE_MARGIN) => {

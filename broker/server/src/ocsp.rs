@@ -92,11 +92,14 @@ impl Wanted {
             (NAMED, None) => bail!("the certificate names no responder"),
             (address, _) => address,
         };
-        let answer = ask(address, &question.request()).with_context(|| format!("ask {address}"))?;
-        let validity = question.check(&answer, now).context("a response came")?;
+        let answer =
+            ask(address, &question.request()).with_context(|| format!("request {address}"))?;
+        let validity = question
+            .check(&answer, now)
+            .context("invalid OCSP response")?;
         self.keep(&answer)
             .with_context(|| format!("write {}", self.file.display()))?;
-        info!(code = "ocsp_fetched", certificate = %self.chain.display(), "An OCSP response is there");
+        info!(code = "ocsp_fetched", certificate = %self.chain.display(), "OCSP response fetched");
         Ok(next(validity, now).max(now + AGAIN))
     }
 
@@ -175,7 +178,7 @@ impl Fetcher {
             Err(error) => {
                 let certificate = wanted.chain.display();
                 if went_well {
-                    warn!(code = "ocsp_not_fetched", %certificate, error, "No OCSP response can be fetched; clients get the last one until it ends");
+                    warn!(code = "ocsp_not_fetched", %certificate, error, "Could not fetch an OCSP response; the last one is stapled until it expires");
                 } else {
                     debug!(code = "ocsp_still_missing", %certificate, error, "Still no OCSP response");
                 }

@@ -140,7 +140,7 @@ impl Reload {
         if let Ok((listeners, tidied)) = tokio::task::spawn_blocking(tidy).await {
             self.listeners = Some(listeners);
             if let Err(error) = tidied {
-                warn!(code = "sockets_left_open", %error, "Sockets of closed listeners stay open");
+                warn!(code = "sockets_left_open", %error, "Could not close the sockets of stopped listeners");
             }
         }
     }
@@ -157,7 +157,7 @@ impl Reload {
         });
         if let Some(listener) = unknown {
             let path = listener.path();
-            bail!("`{path}.zone` names a zone that there is from the next start on");
+            bail!("`{path}.zone` refers to a new zone, which requires a restart");
         }
         let config = Config {
             node,
@@ -292,7 +292,7 @@ impl Reload {
         let mut listeners = self
             .listeners
             .take()
-            .context("a former change has not ended")?;
+            .context("a previous change is still in progress")?;
         let change = move || {
             let changed = listeners.change(plans);
             (listeners, changed)
@@ -330,7 +330,7 @@ fn tell_amendments(former: &Access, present: &Access) {
     ] {
         if !amendment.is_empty() {
             let Amendment { new, gone } = amendment;
-            info!(code = "access_changed", what, %new, %gone, "Files say something else of clients than before");
+            info!(code = "access_changed", what, %new, %gone, "Users, ACL rules or bans in files have changed");
         }
     }
 }

@@ -130,12 +130,12 @@ impl Lists {
                         listener,
                         from,
                         error,
-                        "A revocation list can't be fetched; the last one counts until it ends, then its clients are refused"
+                        "Could not fetch a CRL; the last one is used until it expires, and then its clients are refused"
                     );
                 } else {
                     debug!(
                         code = "crl_still_missing",
-                        listener, from, error, "Still no revocation list"
+                        listener, from, error, "Still no CRL"
                     );
                 }
             }
@@ -155,7 +155,7 @@ impl Lists {
                 code = "crl_cache_full",
                 listener,
                 capacity,
-                "Clients' certificates name more revocation lists than are kept; clients of the others are refused"
+                "The CRL cache is full; clients whose certificates need further CRLs are refused"
             );
         }
     }
@@ -164,14 +164,15 @@ impl Lists {
 /// Makes sure that `file` has the latest list.
 fn fetch(source: &ListSource, file: &Path, now: SystemTime) -> anyhow::Result<()> {
     let former = fs::read(file).ok();
-    let mut outcome = Err(anyhow!("there is no address"));
+    let mut outcome = Err(anyhow!("there is no distribution point"));
     for address in source.addresses() {
-        let list = pki_http::get(address, LIST_BYTES_MAX).with_context(|| format!("ask {address}"));
+        let list =
+            pki_http::get(address, LIST_BYTES_MAX).with_context(|| format!("request {address}"));
         outcome = list.and_then(
             |answer| match source.check(&answer, former.as_deref(), now) {
                 // Not every copy is made at the same time.
                 Err(ListError::Older) => Ok(former.clone().unwrap_or_default()),
-                checked => checked.with_context(|| format!("a list came from {address}")),
+                checked => checked.with_context(|| format!("invalid CRL from {address}")),
             },
         );
         if outcome.is_ok() {
@@ -186,7 +187,7 @@ fn fetch(source: &ListSource, file: &Path, now: SystemTime) -> anyhow::Result<()
             info!(
                 code = "crl_fetched",
                 from = source.addresses().next(),
-                "A revocation list is there"
+                "CRL fetched"
             );
             Ok(())
         }

@@ -118,8 +118,8 @@ async fn serve(
     log_levels: LogLevels,
 ) -> anyhow::Result<()> {
     // Before anything else, so that no signal finds the broker half built.
-    let mut signals = Signals::catch().context("catch signals")?;
-    let mut hangups = signal(SignalKind::hangup()).context("catch signals")?;
+    let mut signals = Signals::catch().context("install signal handlers")?;
+    let mut hangups = signal(SignalKind::hangup()).context("install signal handlers")?;
     let config = &loaded.config;
     let (transports, certificates) = transports(config, None)?;
     let membership = cluster::prepare(config, certificates.cluster())?;
@@ -166,7 +166,7 @@ async fn serve(
         never = service::show_life(&control) => never,
         signal = signals.next() => {
             let grace = config.shutdown.grace_period.0;
-            info!(code = "broker_stopping", signal, grace_s = grace.as_secs_f64(), "Skein stops; a second signal stops it at once");
+            info!(code = "broker_stopping", signal, grace_s = grace.as_secs_f64(), "Skein is shutting down; a second signal stops it immediately");
             service::stopping();
             control.set_ready(false);
             integration.stop().await;
@@ -174,8 +174,8 @@ async fn serve(
             end.come(&control).await
         }
         result = &mut ended => {
-            error!(code = "shard_ended", "A shard ended by itself");
-            joined(result).and_then(|()| bail!("the shards ended without being told to"))
+            error!(code = "shard_ended", "A shard exited unexpectedly");
+            joined(result).and_then(|()| bail!("the shards exited unexpectedly"))
         }
     }
 }
@@ -196,7 +196,7 @@ async fn start_shards(
     let started = tokio::select! {
         started = &mut started => started,
         signal = signals.next() => {
-            info!(code = "start_called_off", signal, "Skein stops while it starts; a second signal stops it at once");
+            info!(code = "start_called_off", signal, "Skein is shutting down during startup; a second signal stops it immediately");
             called_off.store(true, Ordering::Relaxed);
             let grace = config.shutdown.grace_period.0;
             return call_off(started, grace, signals).await.map(|()| None);
@@ -237,7 +237,7 @@ async fn call_off(
             Ok(())
         }
         _ = signals.next() => bail!(BY_SECOND_SIGNAL),
-        () = tokio::time::sleep(grace) => bail!("the start did not end within `shutdown.grace_period`"),
+        () = tokio::time::sleep(grace) => bail!("startup did not finish within `shutdown.grace_period`"),
     }
 }
 
@@ -254,7 +254,7 @@ async fn control(
     node.open_files_max = shards.open_files().limit;
     startup_log::limits(shards.open_files(), config);
     let mailboxes = Mailboxes::connect(shards.take_mailboxes(), shards.bell())
-        .context("listen to the shards")?;
+        .context("connect to the shards")?;
     let settings = ControlSettings {
         node: node.clone(),
         api: config.api.enable.then_some(config.api.bind.0),

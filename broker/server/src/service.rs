@@ -48,7 +48,7 @@ pub(crate) async fn show_life(control: &Control) -> ! {
 /// Tells nobody if nobody asked to be told.
 fn tell(state: &[NotifyState<'_>]) {
     if let Err(error) = notify(state) {
-        warn!(code = "service_manager_not_told", %error, "The service manager can't be told how the broker is");
+        warn!(code = "service_manager_not_told", %error, "Could not notify the service manager");
     }
 }
 

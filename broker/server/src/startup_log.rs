@@ -14,7 +14,7 @@ use crate::access::anonymous;
 /// Who starts, on what.
 pub(crate) fn starting(node: &Node, file: Option<&Path>, cores: &[usize]) {
     let file = file.map_or_else(
-        || "none, defaults hold".to_owned(),
+        || "none, using defaults".to_owned(),
         |path| path.display().to_string(),
     );
     info!(
@@ -23,9 +23,9 @@ pub(crate) fn starting(node: &Node, file: Option<&Path>, cores: &[usize]) {
         kernel = node.kernel,
         node = node.name,
         config = file,
-        "Skein starts"
+        "Skein is starting"
     );
-    info!(code = "shards_starting", shards = cores.len(), cores = ?cores, "Shards start, one thread each");
+    info!(code = "shards_starting", shards = cores.len(), cores = ?cores, "Starting shards, one thread each");
 }
 
 /// What the machine allows.
@@ -35,7 +35,7 @@ pub(crate) fn limits(open_files: OpenFiles, config: &Config) {
         code = "open_files",
         open_files = limit,
         connections,
-        "Limit on open files, and connections that fit below it"
+        "Open file limit, and the number of connections that it allows"
     );
     let wanted = config
         .listening()
@@ -48,7 +48,7 @@ pub(crate) fn limits(open_files: OpenFiles, config: &Config) {
             code = "open_files_too_few",
             wanted,
             connections,
-            "Listeners are to take more connections than the limit on open files allows; raise it with ulimit -n or LimitNOFILE="
+            "The listeners allow more connections than the open file limit; raise it with ulimit -n or LimitNOFILE="
         );
     }
 }
@@ -107,7 +107,7 @@ pub(crate) fn listener(name: &str, bound: &[BoundListener], config: &Config) {
             code = "listener_local",
             name,
             to_open_it_set = set,
-            "Listener is for clients on this machine"
+            "Listener accepts local clients only"
         );
     } else {
         reachable(name, listener, config);
@@ -127,13 +127,15 @@ fn reachable(name: &str, listener: &Listener, config: &Config) {
     }
     if !listener.config.enable_authn || anonymous(config) == Anonymous::Anywhere {
         let may = if is_restricted {
-            "what the rules allow to all"
+            "whatever the ACL allows to all clients"
         } else {
             "publish and subscribe to everything"
         };
         warn!(
             code = "listener_unprotected",
-            name, may, "Listener is open to the network: anybody who reaches it may connect"
+            name,
+            may,
+            "Listener is open to the network without authentication: any client that reaches it can connect"
         );
     } else if !is_authenticated {
         warn!(
@@ -141,7 +143,7 @@ fn reachable(name: &str, listener: &Listener, config: &Config) {
             name,
             to_let_users_in_set = "authentication = [{file = users}]",
             to_let_anybody_in_set = "authentication_settings.allow_anonymous = true",
-            "Listener is open to the network, but nobody there can prove who he is: only clients on this machine and those with certificates may connect"
+            "Listener is open to the network, but no authentication is configured: only local clients and those with certificates can connect"
         );
     }
 }

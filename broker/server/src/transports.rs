@@ -292,7 +292,7 @@ impl Watched {
                 code = "certificate_expires",
                 listener = self.listener,
                 hours_left,
-                "A certificate is about to expire; clients refuse the server then"
+                "A certificate is about to expire; clients will then reject it"
             );
         }
     }
@@ -321,11 +321,12 @@ impl Watched {
                 info!(
                     code = "certificates_read",
                     listener = self.listener,
-                    "Certificates are read again, for new connections"
+                    "Certificates reloaded; they apply to new connections"
                 );
             }
             Err(error) => {
-                warn!(code = "certificates_refused", listener = self.listener, %error, "Changed certificates can't be used; the former ones stay");
+                warn!(code = "certificates_refused", listener = self.listener, %error, "Changed certificates can't be used; the previous \
+                 ones stay in use");
             }
         }
     }
@@ -335,7 +336,7 @@ impl Watched {
 fn warn_of_staples(listener: &str, acceptor: &TlsAcceptor) {
     for (path, error) in acceptor.unfit_staples() {
         let file = path.display();
-        warn!(code = "ocsp_unusable", listener, %file, %error, "An OCSP response is of no use; clients get none");
+        warn!(code = "ocsp_unusable", listener, %file, %error, "An OCSP response is unusable and is not stapled");
     }
 }
 

@@ -171,7 +171,7 @@ fn a_copy_made_under_load_is_sound_and_serves_its_sessions() {
     assert!(after > before, "the broker went on meanwhile");
     let again = copy("nightly");
     assert_eq!(again.status.code(), Some(2));
-    assert!(text(&again.stdout).contains("there is a copy"));
+    assert!(text(&again.stdout).contains("already exists"));
     assert_eq!(copy("../nightly").status.code(), Some(2));
 
     let checked = data(&["check", "--data-dir", place_name]);

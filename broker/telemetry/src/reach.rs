@@ -26,10 +26,10 @@ impl Reach {
         match told {
             Ok(()) if self.is_lost => info!(
                 code = "monitoring_up",
-                whom, "A monitoring system can be told again"
+                whom, "Export to a monitoring system has recovered"
             ),
             Err(error) if !self.is_lost => {
-                warn!(code = "monitoring_down", whom, %error, "A monitoring system can't be told how the broker is");
+                warn!(code = "monitoring_down", whom, %error, "Could not export to a monitoring system");
             }
             Ok(()) | Err(_) => {}
         }

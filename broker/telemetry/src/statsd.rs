@@ -69,7 +69,7 @@ async fn send(server: &str, datagrams: &[String]) -> io::Result<()> {
 /// Sends datagrams to the first address that does not refuse them.
 async fn send_to_any(addresses: &[SocketAddr], datagrams: &[String]) -> io::Result<()> {
     let Some((last, others)) = addresses.split_last() else {
-        return Err(io::Error::other("the name has no address"));
+        return Err(io::Error::other("the name resolves to no address"));
     };
     for address in others {
         if let Ok(socket) = send_to(*address, datagrams).await {

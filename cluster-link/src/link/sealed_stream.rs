@@ -46,7 +46,7 @@ pub enum End {
 
 /// What came was not sealed by the other end, or not for this place. The connection is over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("what came is not from a node of the cluster")]
+#[error("the received data is not from a node of this cluster")]
 pub struct Unsealed;
 
 /// One end of a sealed connection.

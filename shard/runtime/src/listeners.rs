@@ -59,10 +59,10 @@ pub enum ChangeError {
         reason: StartError,
     },
     /// There were 65,536 listeners of different names. Nothing has changed.
-    #[error("there were so many listeners of different names that the broker must start anew")]
+    #[error("too many distinct listener names have been used; restart the broker")]
     Names,
     /// A shard does not answer; which listeners are open is not known.
-    #[error("a shard does not answer")]
+    #[error("a shard is not responding")]
     Silent,
 }
 

@@ -169,7 +169,7 @@ impl Shard {
             }
             futures_lite::future::yield_now().await;
             if let Err(error) = self.wait() {
-                error!(code = "ring_broken", shard = self.id.0, %error, "The ring of a shard is broken");
+                error!(code = "ring_broken", shard = self.id.0, %error, "A shard's io_uring has failed");
                 self.ending.break_off();
                 return;
             }

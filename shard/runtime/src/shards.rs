@@ -34,9 +34,8 @@ use crate::store::{self, OpenStore, PortEnd, ShardWake, SharedStore, StoreSettin
 use crate::transport::TransportSettings;
 
 /// Why a store can't be used that hashes client ids and topics unlike the other nodes.
-const FOREIGN_STORE: &str = "the store was not made in this cluster; a node begins with an empty folder, or with \
-                             the one that it had there. To bring sessions along, use `skein data export` and \
-                             `skein data import` into an empty folder";
+const FOREIGN_STORE: &str = "the store belongs to another cluster; a node must start with an empty data directory, or with the one that \
+ it had in this cluster. To migrate sessions, use `skein data export` and `skein data import` into an empty directory";
 
 /// What a process's shards are started with.
 #[derive(Clone, Debug)]

@@ -12,7 +12,7 @@ use crate::listening::ListenAddress;
 #[non_exhaustive]
 pub enum StartError {
     /// Nobody wants the shards any more.
-    #[error("the start was called off")]
+    #[error("startup was cancelled")]
     CalledOff,
     /// A listener has no socket.
     #[error("listen on {address}: {source}")]
@@ -32,7 +32,7 @@ pub enum StartError {
     #[error("listen on {0}: QUIC needs TLS 1.3 with the suite TLS_AES_128_GCM_SHA256")]
     QuicTls(SocketAddr),
     /// The settings name no core, or more than there may be shards.
-    #[error("{0} shards were asked for, 1 to 256 are possible")]
+    #[error("{0} shards were requested; the number must be from 1 to 256")]
     ShardCount(usize),
     /// The store can't be used; nothing in it has changed.
     #[error("{0}")]

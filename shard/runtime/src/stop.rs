@@ -106,7 +106,7 @@ pub enum EndError {
     #[error("{0} of the shards ended in a panic")]
     Panicked(NonZeroUsize),
     /// The store did not take everything. What was acknowledged is on the disk all the same.
-    #[error("the last of what the shards did is not stored: {}", reason(*.0))]
+    #[error("the last writes were not stored: {}", reason(*.0))]
     NotStored(StoreState),
 }
 
@@ -114,7 +114,7 @@ const fn reason(state: StoreState) -> &'static str {
     match state {
         StoreState::Failed => "the disk has failed",
         StoreState::Full => "the disk is full",
-        StoreState::Healthy => "nothing is wrong with the disk",
+        StoreState::Healthy => "the disk is healthy",
     }
 }
 

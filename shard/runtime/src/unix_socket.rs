@@ -61,7 +61,7 @@ impl UnixSocketSettings {
             Err(error) => return Err(error),
         };
         if !is_socket {
-            let reason = "there is a file that is no socket";
+            let reason = "the path exists and is not a socket";
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, reason));
         }
         let socket = Socket::new(Domain::UNIX, Type::STREAM.cloexec().nonblocking(), None)?;
@@ -161,6 +161,6 @@ mod tests {
         drop(file);
         assert!(settings.path.exists());
         let error = settings.open().expect_err("that is no socket");
-        assert_eq!(error.to_string(), "there is a file that is no socket");
+        assert_eq!(error.to_string(), "the path exists and is not a socket");
     }
 }

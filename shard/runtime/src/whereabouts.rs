@@ -118,7 +118,7 @@ impl Whereabouts {
                 code = "shard_moved",
                 processor,
                 ?moved,
-                "A shard goes to another processor"
+                "A shard moved to another CPU"
             );
             if moved.is_err() {
                 self.plan.stay(now);

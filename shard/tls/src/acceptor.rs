@@ -151,7 +151,9 @@ impl TlsAcceptor {
         {
             return Ok(verifier.verify(own, others, UnixTime::now())?);
         }
-        Err(TlsError::ClientCertificate("none is expected".to_owned()))
+        Err(TlsError::ClientCertificate(
+            "the listener does not verify client certificates".to_owned(),
+        ))
     }
 
     /// When the first certificate of the server expires, from which on clients refuse it; none with shared keys.

@@ -57,13 +57,13 @@ pub enum TlsSettingsError {
     #[error("a TLS listener needs a certificate")]
     NoCertificate,
     /// Clients have a key in common with the server, or there are certificates; one excludes the other.
-    #[error("a TLS listener has either shared keys or certificates")]
+    #[error("a TLS listener can have pre-shared keys or certificates, but not both")]
     KeysAndCertificates,
     /// OpenSSL, which handles PSK and X.509 version 1, rejects the settings.
     #[error("OpenSSL refuses the settings: {0}")]
     Library(String),
     /// Certificates of clients are asked for, but nobody is trusted to sign them.
-    #[error("client certificates need a file of authorities")]
+    #[error("verifying client certificates requires a CA bundle")]
     NoAuthority,
     /// No version may be spoken.
     #[error("a TLS listener needs a version")]
@@ -78,7 +78,7 @@ pub enum TlsSettingsError {
     #[error("the cipher suite {0} needs an SM2 encryption certificate")]
     NoEncryptionCertificate(String),
     /// Tickets must live between a second and seven days (RFC 8446 section 4.6.1).
-    #[error("session tickets must live between a second and seven days")]
+    #[error("the lifetime of session tickets must be from one second to seven days")]
     TicketLifetime,
 }
 
@@ -91,19 +91,19 @@ pub enum TlsError {
     #[error("client certificate refused: {0}")]
     ClientCertificate(String),
     /// The client's identity is unknown, or its key is another one.
-    #[error("no key in common with the client: {0}")]
+    #[error("no matching pre-shared key: {0}")]
     SharedKey(String),
     /// Client and listener have no version, suite or protocol in common.
-    #[error("nothing in common with the client: {0}")]
+    #[error("negotiation with the client failed: {0}")]
     NothingInCommon(String),
     /// The peer gave up and said why: often it does not trust the server's certificate.
-    #[error("the peer gave up: {0}")]
+    #[error("the peer sent an alert: {0}")]
     PeerAlert(String),
     /// The peer sent what TLS does not allow, or something that is not TLS.
-    #[error("the peer broke the protocol: {0}")]
+    #[error("protocol violation by the peer: {0}")]
     Protocol(String),
     /// TLS 1.2 cannot renew its keys, and these have encrypted all they may (256 GiB).
-    #[error("the keys of TLS 1.2 are worn out")]
+    #[error("the TLS 1.2 keys have reached their usage limit")]
     KeysWornOut,
     /// The connection was used before it was established, or after its end.
     #[error("the connection does not carry data now")]
@@ -151,8 +151,8 @@ pub(crate) fn sentence(error: &CertificateError) -> String {
             "it is not valid yet"
         }
         CertificateError::Revoked => "it is revoked",
-        CertificateError::BadSignature => "the authority that it names did not sign it",
-        CertificateError::UnknownIssuer => "nobody who is trusted signed it",
+        CertificateError::BadSignature => "its signature does not match its issuer",
+        CertificateError::UnknownIssuer => "it is not signed by a trusted CA",
         CertificateError::UnknownRevocationStatus => "no revocation list covers it",
         CertificateError::ExpiredRevocationListContext { .. } => "its revocation list expired",
         CertificateError::Other(other) => return other.to_string(),

@@ -207,7 +207,8 @@ impl Handshake {
             witness,
             ..
         } = *running;
-        let unsupported = || TlsError::Protocol("rustls agreed on what is not offered".to_owned());
+        let unsupported =
+            || TlsError::Protocol("rustls negotiated parameters that were not offered".to_owned());
         let version = match connection.protocol_version() {
             Some(ProtocolVersion::TLSv1_2) => TlsVersion::Tls12,
             Some(ProtocolVersion::TLSv1_3) => TlsVersion::Tls13,

@@ -33,16 +33,16 @@ const PEM_LINE_BYTES: usize = 48;
 #[non_exhaustive]
 pub enum ListError {
     /// It is no list at all, or one of an unusual kind.
-    #[error("it is no usable revocation list: {0}")]
+    #[error("it is not a usable revocation list: {0}")]
     Unusable(String),
     /// Its time is over.
     #[error("it has expired")]
     Expired,
     /// The authority has published a later one already.
-    #[error("it is older than the one that is there")]
+    #[error("it is older than the cached one")]
     Older,
     /// Somebody else signed it.
-    #[error("it is not signed by the authority")]
+    #[error("it is not signed by the CA")]
     Signature,
 }
 

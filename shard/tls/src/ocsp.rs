@@ -45,13 +45,13 @@ pub enum OcspError {
     #[error("the certificate is revoked")]
     Revoked,
     /// Nobody signed it who may speak for the authority.
-    #[error("it is not signed by the authority")]
+    #[error("it is not signed by the CA")]
     Signature,
     /// The responder does not know the certificate.
     #[error("the responder does not know the certificate")]
     Unknown,
     /// The responder has no answer now.
-    #[error("the responder gives no answer")]
+    #[error("the responder returned an error")]
     Unsuccessful,
 }
 
@@ -92,7 +92,7 @@ impl OcspQuestion {
         let issuer = X509::from_der(issuer).map_err(|error| broken(&error))?;
         let order = certificate.issuer_name().try_cmp(issuer.subject_name());
         if !order.is_ok_and(Ordering::is_eq) {
-            return Err(refuse("the second certificate is somebody else's"));
+            return Err(refuse("the second certificate is not the issuer's"));
         }
         let request = OcspRequest::new().and_then(|mut request| {
             request.add_id(id(&certificate, &issuer)?)?;
@@ -305,7 +305,7 @@ mod tests {
             (own.to_owned(), "it must follow the server's own"),
             (
                 [own, own].concat(),
-                "the second certificate is somebody else's",
+                "the second certificate is not the issuer's",
             ),
         ] {
             fs::write(&path, chain).unwrap();

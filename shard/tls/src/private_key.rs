@@ -53,13 +53,15 @@ impl Passwords {
     /// The key in `text`, if one of the passwords fits.
     fn decrypt(&self, text: &[u8]) -> Result<PrivateKeyDer<'static>, &'static str> {
         if self.0.is_empty() {
-            return Err("it has a password, and none is given; `openssl pkey` takes it away");
+            return Err(
+                "it is encrypted, and no password is configured; `openssl pkey` decrypts it",
+            );
         }
         let mut passwords = self.0.iter();
         let key = passwords
             .find_map(|password| PKey::private_key_from_pem_passphrase(text, password).ok());
         let key = key.and_then(|key| key.private_key_to_pkcs8().ok());
-        let key = key.ok_or("it has another password than those that are given")?;
+        let key = key.ok_or("none of the configured passwords decrypts it")?;
         Ok(PrivatePkcs8KeyDer::from(key).into())
     }
 }

@@ -135,7 +135,7 @@ impl<D: Protection> Traffic<D> {
         if self.textless > TEXTLESS_RECORDS_MAX {
             return Err(refuse(
                 AlertDescription::UnexpectedMessage,
-                "records come without text, again and again",
+                "too many consecutive records without application data",
             ));
         }
         let renews = self.receive.has_updates();
@@ -152,7 +152,7 @@ impl<D: Protection> Traffic<D> {
             _ => {
                 return Err(refuse(
                     AlertDescription::UnexpectedMessage,
-                    "a message does not belong behind the handshake",
+                    "unexpected message after the handshake",
                 ));
             }
         }
@@ -182,7 +182,7 @@ impl<D: Protection> Traffic<D> {
             _ => {
                 return Err(refuse(
                     AlertDescription::IllegalParameter,
-                    "a change of keys is malformed",
+                    "malformed KeyUpdate message",
                 ));
             }
         }

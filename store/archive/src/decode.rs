@@ -38,7 +38,7 @@ pub enum ArchiveError {
         damage: Damage,
     },
     /// A frame has a length that no record has.
-    #[error("frame {frame} has {length} bytes, which none has")]
+    #[error("frame {frame} has the invalid length {length}")]
     Length {
         /// Which.
         frame: u64,
@@ -46,7 +46,7 @@ pub enum ArchiveError {
         length: u32,
     },
     /// It is no archive.
-    #[error("this is no archive")]
+    #[error("this is not a Skein archive")]
     Magic,
     /// The records do not stand in their order.
     #[error("frame {frame} is out of order")]
@@ -64,10 +64,10 @@ pub enum ArchiveError {
     #[error(transparent)]
     Store(#[from] FormatError),
     /// There is something behind its end.
-    #[error("archive goes on behind its end")]
+    #[error("archive has data after its end")]
     Trailing,
     /// It ends before its end.
-    #[error("archive is cut short")]
+    #[error("archive is truncated")]
     Truncated,
     /// A record is of a family that is in no archive.
     #[error("frame {frame} has the unknown tag {tag}")]

@@ -18,7 +18,7 @@ use crate::{ARCHIVE, Attachment, Encoder, Header};
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ExportError<S, W> {
     /// A record without which nothing can be read is damaged or missing.
-    #[error("record {key:?} of the store itself is damaged or missing")]
+    #[error("metadata record {key:?} is damaged or missing")]
     Meta {
         /// Which.
         key: MetaKey,

@@ -13,7 +13,7 @@ pub enum OpenError {
     #[error(transparent)]
     Format(#[from] FormatError),
     /// A record without which nothing can be read is damaged.
-    #[error("record {key:?} of the store itself is damaged")]
+    #[error("metadata record {key:?} is damaged")]
     Meta {
         /// Which.
         key: MetaKey,

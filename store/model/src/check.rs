@@ -39,7 +39,7 @@ pub struct Finding {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Wrong {
     /// Its message is shared and not there: it can't be delivered.
-    #[error("the message that it shares is missing")]
+    #[error("its shared message body is missing")]
     BodyMissing,
     /// It can't be read. A start sets it aside.
     #[error("damaged: {0}")]
@@ -48,10 +48,10 @@ pub enum Wrong {
     #[error("the entry that is in flight is missing")]
     EntryMissing,
     /// It belongs to a session that is not there and did not end.
-    #[error("its session has no head")]
+    #[error("its session record is missing")]
     HeadMissing,
     /// Another number of entries share a message than is noted: it goes too early, or never.
-    #[error("{stored} entries are noted as sharing the message, {found} do")]
+    #[error("the reference count of the message is {stored}, but {found} entries refer to it")]
     HoldersDiffer {
         /// As noted.
         stored: i64,
@@ -59,7 +59,7 @@ pub enum Wrong {
         found: u64,
     },
     /// It is not noted how many entries share the message: it never goes.
-    #[error("nothing is noted of those who share it")]
+    #[error("its reference count is missing")]
     HoldersMissing,
     /// A record of the store itself is missing.
     #[error("the record {0:?} is missing")]

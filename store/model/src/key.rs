@@ -12,7 +12,7 @@ use crate::{Home, Number, UnixMillis};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum KeyError {
     /// Too short or too long.
-    #[error("key has {length} bytes, which is no length of its family's")]
+    #[error("key has the length {length}, which is invalid for its column family")]
     Length {
         /// Bytes found.
         length: usize,

@@ -14,7 +14,7 @@ use crate::open::RECORDS;
 #[derive(Debug, Error)]
 pub enum CheckpointError {
     /// The folder can't be made or synced, or is there already.
-    #[error("make the folder {} for a copy", folder.display())]
+    #[error("create the checkpoint directory {}", folder.display())]
     Folder {
         /// Which.
         folder: PathBuf,

@@ -35,7 +35,7 @@ pub enum ImportError {
     #[error(transparent)]
     Archive(#[from] ArchiveError),
     /// A client of the archive has a session already.
-    #[error("client {client:?} has a session already")]
+    #[error("client {client:?} already has a session")]
     Client {
         /// Which.
         client: Box<str>,
@@ -50,7 +50,7 @@ pub enum ImportError {
         error: io::Error,
     },
     /// There are more numbers in both stores together than there can be.
-    #[error("the numbers of both stores together are too many")]
+    #[error("the sequence numbers of the two stores together would overflow")]
     Numbers,
     /// The store can't be opened.
     #[error(transparent)]
@@ -64,13 +64,13 @@ pub enum ImportError {
     )]
     State(#[source] io::Error),
     /// A topic of the archive has a retained message already.
-    #[error("topic {topic:?} has a retained message already")]
+    #[error("topic {topic:?} already has a retained message")]
     Topic {
         /// Which.
         topic: Box<str>,
     },
     /// What came of it does not fit together.
-    #[error("the store would not be sound: {} findings, the first in {}", count, first.family.name())]
+    #[error("the store would be inconsistent: {} findings, the first in {}", count, first.family.name())]
     Unsound {
         /// How many.
         count: u64,

@@ -36,7 +36,7 @@ impl Database {
             sync_folder(folder)
         });
         if let Err(error) = noted {
-            error!(code = "damage_not_noted", %error, "Can't note that a table is damaged");
+            error!(code = "damage_not_noted", %error, "Could not record that a table is damaged");
         }
     }
 }
@@ -54,7 +54,7 @@ pub(crate) fn mend(folder: &Path, options: Options) -> Result<(), OpenError> {
     }
     warn!(
         code = "store_mending",
-        "A table of the store is damaged: all are written anew"
+        "A table of the store is damaged; rewriting all tables"
     );
     let in_folder = |error: io::Error| OpenError::Folder {
         folder: folder.into(),

@@ -52,7 +52,7 @@ pub enum OpenError {
         reason: String,
     },
     /// The folder can't be made, read or locked.
-    #[error("use {} as data folder", folder.display())]
+    #[error("use {} as the data directory", folder.display())]
     Folder {
         /// Which.
         folder: PathBuf,
@@ -76,7 +76,7 @@ pub enum OpenError {
         folder: PathBuf,
     },
     /// A record without which nothing can be read is damaged or missing.
-    #[error("record {key:?} of the store itself is damaged or missing; {REPAIR}")]
+    #[error("metadata record {key:?} is damaged or missing; {REPAIR}")]
     Meta {
         /// Which.
         key: MetaKey,
@@ -88,7 +88,7 @@ pub enum OpenError {
         folder: PathBuf,
     },
     /// There is a column family that this format does not have.
-    #[error("store has a column family {name}, which is none of this program's")]
+    #[error("store has the unknown column family {name}")]
     UnknownFamily {
         /// Which.
         name: String,

@@ -257,7 +257,7 @@ impl<D: Disk> Line<D> {
                 Err(error @ DiskError::Full(_)) => {
                     self.stats().full += 1;
                     if self.state != StoreState::Full {
-                        warn!(code = "store_full", %error, "The store waits for room");
+                        warn!(code = "store_full", %error, "The disk is full; writes to the store are paused");
                         self.enter(StoreState::Full);
                     }
                     self.wait_for_room();
@@ -270,7 +270,10 @@ impl<D: Disk> Line<D> {
             }
         }
         if self.state == StoreState::Full {
-            info!(code = "store_roomy", "The store has room again");
+            info!(
+                code = "store_roomy",
+                "Disk space is available again; writes to the store resume"
+            );
             self.enter(StoreState::Healthy);
         }
         match sync {

@@ -75,7 +75,7 @@ pub(super) async fn write(files: LogFiles, mut heard: broadcast::Receiver<Arc<De
             Err(RecvError::Closed) => return,
         };
         if let Err(error) = files.note(&Denial::from(&*event)).await {
-            warn!(code = "denial_not_written", %error, "A denial is in the log only: it can't be written down");
+            warn!(code = "denial_not_written", %error, "Could not write a denial to the audit log; it appears only in the broker's log");
         }
     }
 }

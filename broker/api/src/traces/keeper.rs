@@ -255,7 +255,7 @@ fn read_all(folder: &Path) -> Vec<TraceSpec> {
     let read = |path: PathBuf| {
         let told = |error: &String| {
             let file = path.display();
-            warn!(code = "trace_unreadable", %file, error, "A trace can't be read and is left out");
+            warn!(code = "trace_unreadable", %file, error, "Skipped a trace that could not be read");
         };
         read(&path).inspect_err(told).ok()
     };
@@ -355,7 +355,7 @@ impl Recorder {
         let written = tokio::task::spawn_blocking(move || files.append(&lines));
         if let Ok(Err(error)) = written.await {
             let name = &self.spec.name;
-            warn!(code = "trace_not_written", name, %error, "Packets of a trace are lost: they can't be written");
+            warn!(code = "trace_not_written", name, %error, "Could not write a trace; packets are missing from it");
         }
     }
 }

@@ -364,7 +364,7 @@ async fn a_section_of_the_configuration_is_one_object() {
     assert_eq!(broker.code("GET", "/configs/slow", "").await.0, 404);
     for (listener, why) in [
         // Nobody reads the configuration here, but it was asked for.
-        ("new", "ending"),
+        ("new", "shutting down"),
         ("old", "close it"),
         ("default", "no listener"),
     ] {

@@ -67,7 +67,7 @@ impl Talk {
             return Err(strange());
         };
         if said.res.code != LdapResultCode::Success {
-            let why = format!("it does not go over to TLS: {}", refusal(&said.res));
+            let why = format!("STARTTLS failed: {}", refusal(&said.res));
             return Err(Failure::Transport(why));
         }
         // Whoever stands between could have said it, and it would count as the server's word.

@@ -123,7 +123,8 @@ impl Dial {
         let shaken = handshake::greet(socket, &nodes.own, greeting, Purpose::Link).await?;
         let is_right = shaken.greeting.node == self.node;
         let partner = nodes.partner(&shaken.greeting).filter(|_| is_right);
-        let partner = partner.ok_or_else(|| io::Error::other("another node is there"))?;
+        let partner =
+            partner.ok_or_else(|| io::Error::other("a different node is at this address"))?;
         shaken.into_connection(partner)
     }
 }

@@ -38,7 +38,7 @@ pub(super) async fn serve(listener: TcpListener, nodes: Arc<Nodes>, router: Rout
                 tokio::time::timeout(HANDSHAKE_TIME, accept(socket, &nodes, router)).await;
             if let Ok(Err(error)) = accepted {
                 nodes.own.tls.note(address, &error);
-                debug!(code = "node_refused", %address, %error, "A connection is refused");
+                debug!(code = "node_refused", %address, %error, "Connection from a node refused");
             }
             drop(permit);
         });
@@ -67,7 +67,8 @@ async fn accept(socket: TcpStream, nodes: &Arc<Nodes>, router: Router) -> io::Re
     }
     let receiver = nodes.receiver(&shaken.greeting);
     let partner = nodes.partner(&shaken.greeting);
-    let partner = partner.ok_or_else(|| io::Error::other("the node can't be known"))?;
+    let partner =
+        partner.ok_or_else(|| io::Error::other("the node can't be added to the member table"))?;
     let connection = shaken.into_connection(partner)?;
     let order = ClusterOrder::Accepted(Box::new(connection));
     let is_taken = nodes.connect(receiver, order);

@@ -39,10 +39,10 @@ pub struct EvacuationOrder {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EvacuationError {
     /// This broker is no node.
-    #[error("this broker is alone: `cluster.key_file` is not set")]
+    #[error("this broker is not in a cluster: `cluster.key_file` is not set")]
     Alone,
     /// There is nobody to go to.
-    #[error("no other node is up that takes clients")]
+    #[error("no other node is up and accepting clients")]
     NoTaker,
     /// Clients could not be told.
     #[error(
@@ -50,7 +50,7 @@ pub enum EvacuationError {
     )]
     Reference,
     /// This node does that already.
-    #[error("this node gives its clients away already; stop that first")]
+    #[error("an evacuation or rebalance is already in progress; stop it first")]
     UnderWay,
 }
 
@@ -144,7 +144,7 @@ impl Evacuations {
         let rate = order.rate;
         info!(
             code = "evacuation_begun",
-            is_whole, rate, "This node gives its clients away"
+            is_whole, rate, "Evacuation or rebalance started: moving sessions to other nodes"
         );
         tokio::spawn(Arc::clone(self).run(*last, order.wait));
         *current = Some(Current {
@@ -162,7 +162,10 @@ impl Evacuations {
         let ended = current.1.take();
         if let Some(ended) = &ended {
             self.stay(&ended.order);
-            info!(code = "evacuation_ended", "This node keeps its clients");
+            info!(
+                code = "evacuation_ended",
+                "Evacuation or rebalance stopped: this node keeps its remaining clients"
+            );
         }
         ended.is_some()
     }
@@ -230,7 +233,7 @@ impl Evacuations {
             if is_done && current.state != EvacuationState::Done {
                 info!(
                     code = "evacuation_done",
-                    "All clients and sessions have left this node, which can be taken out of the cluster"
+                    "Evacuation complete: this node has no clients or sessions, and can be taken out of the cluster"
                 );
             }
             current.state = if is_done {
@@ -245,7 +248,7 @@ impl Evacuations {
             guard.1 = None;
             info!(
                 code = "rebalance_done",
-                "This node gives no more sessions away, and takes clients again"
+                "Rebalance complete: this node accepts clients again"
             );
         }
         is_empty

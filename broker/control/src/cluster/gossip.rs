@@ -119,7 +119,7 @@ impl Gossip {
             self.profile.weight = weight;
             let profile = self.profile.clone();
             if let Err(error) = self.membership.set_profile(profile, now, &mut self.out) {
-                error!(code = "node_weight_not_told", %error, "The other nodes can't be told how many clients this one takes");
+                error!(code = "node_weight_not_told", %error, "Could not announce this node's weight to the other nodes");
             }
             return false;
         }
@@ -144,7 +144,7 @@ impl Gossip {
         for (to, datagram) in self.out.datagrams() {
             // What does not leave is as good as lost on the way.
             if let Err(error) = self.socket.try_send_to(datagram, to) {
-                debug!(code = "datagram_not_sent", %to, %error, "A datagram did not leave");
+                debug!(code = "datagram_not_sent", %to, %error, "Could not send a gossip datagram");
             }
         }
         for event in &self.out.events {
@@ -154,7 +154,7 @@ impl Gossip {
                 Event::Removed => {
                     error!(
                         code = "node_removed",
-                        "This node was removed from the cluster, and is alone from now on"
+                        "This node was removed from the cluster and runs standalone"
                     );
                     self.nodes.part();
                 }
@@ -162,7 +162,7 @@ impl Gossip {
                     error!(
                         code = "node_doubled",
                         run,
-                        "Another process is this node: two machines have the same data folder. This one is alone from now on"
+                        "Duplicate node ID: two machines have the same data directory. This node now runs standalone"
                     );
                     self.nodes.part();
                 }

@@ -265,7 +265,8 @@ fn prepare(socket: &TcpStream) -> io::Result<()> {
 /// Draws a pair of keys, exchanges the public halves, and finds what follows from both pairs. Who connects says what for.
 async fn offer(line: &mut Line, purpose: Option<Purpose>) -> io::Result<Offers> {
     let private = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new());
-    let private = private.map_err(|_| io::Error::other("there is no randomness"))?;
+    let private =
+        private.map_err(|_| io::Error::other("the system's random number generator failed"))?;
     let public = private.compute_public_key();
     let public = public.map_err(|_| io::Error::other("there is no public key"))?;
     let own: [u8; 32] = public.as_ref().try_into().map_err(|_| stranger())?;
@@ -336,5 +337,5 @@ fn open(stream: &mut SealedStream, sealed: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn stranger() -> io::Error {
-    io::Error::other("the other end is no node of the cluster, or has another key")
+    io::Error::other("the peer is not a node of this cluster, or has a different cluster key")
 }

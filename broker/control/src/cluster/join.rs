@@ -24,7 +24,7 @@ const ADDRESSES_MAX: usize = 4;
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// This broker is no node.
-    #[error("this broker is alone: `cluster.key_file` is not set")]
+    #[error("this broker is not in a cluster: `cluster.key_file` is not set")]
     Alone,
     /// It is called otherwise than the other one's.
     #[error("the node at {address} belongs to the cluster `{theirs}`, and this one to `{own}`")]
@@ -37,22 +37,22 @@ pub enum JoinError {
         own: Box<str>,
     },
     /// It would have to look for others itself.
-    #[error("the node at {0} has left its cluster; start it again first")]
+    #[error("the node at {0} has left its cluster; restart it first")]
     HasLeft(SocketAddr),
     /// The nodes can't trust each other.
-    #[error("the node at {0} has another key: both need the same `cluster.key_file`")]
+    #[error("the node at {0} has a different cluster key: both need the same `cluster.key_file`")]
     Key(SocketAddr),
     /// This node is none any more.
-    #[error("this node has left the cluster; started again, it is a member as before")]
+    #[error("this node has left the cluster; it rejoins when it is restarted")]
     Left,
     /// Something is there, but nothing that can be joined.
-    #[error("what answers at {0} is no node of a cluster, or one of an earlier version")]
+    #[error("the server at {0} is not a cluster node, or runs an earlier version")]
     NoNode(SocketAddr),
     /// Nobody can join himself.
     #[error("{0} is this node itself")]
     Own(SocketAddr),
     /// One of the nodes has no certificate that the other one takes.
-    #[error("there is no TLS with the node at {address}: {trouble}")]
+    #[error("TLS with the node at {address} failed: {trouble}")]
     Tls {
         /// Where it is.
         address: SocketAddr,
@@ -60,10 +60,10 @@ pub enum JoinError {
         trouble: TlsTrouble,
     },
     /// Only half of what is sent arrives.
-    #[error("the node at {0} can be connected to, but hears nothing: open the port for UDP, too")]
+    #[error("the node at {0} is reachable over TCP but not over UDP: open the port for both")]
     Silent(SocketAddr),
     /// The name is none, or has no address.
-    #[error("`{address}` is not known as a host with a port, such as 10.0.0.2:7946: {source}")]
+    #[error("`{address}` can't be resolved as a host with a port, such as 10.0.0.2:7946: {source}")]
     Unknown {
         /// What was to be joined.
         address: String,
@@ -106,7 +106,7 @@ impl Cluster {
             source,
         };
         let addresses = lookup_host(address).await.map_err(unknown)?;
-        let mut error = unknown(io::Error::other("it has no address"));
+        let mut error = unknown(io::Error::other("the name resolves to no address"));
         for address in addresses.take(ADDRESSES_MAX) {
             match self.meet(address).await {
                 Ok(joined) => return Ok(joined),
@@ -162,7 +162,7 @@ impl Cluster {
         let is_up = timeout(MEETING_TIME, is_up).await;
         is_up.map_err(|_| JoinError::Silent(address)).map(drop)?;
         let (id, name) = (other.node, other.name);
-        info!(code = "node_joined", node = %id, %name, %address, "An operator has had this node join another one");
+        info!(code = "node_joined", node = %id, %name, %address, "Joined another node at an operator's request");
         Ok(Joined { id, name, address })
     }
 }

@@ -64,7 +64,8 @@ impl Line {
         side: Side,
     ) -> io::Result<Self> {
         let meeting = tls.certificates.current().meet(side);
-        let useless = || TlsTrouble::Broken("these certificates are not for nodes".to_owned());
+        let useless =
+            || TlsTrouble::Broken("these certificates can't be used between nodes".to_owned());
         let mut meeting = meeting.ok_or_else(useless)?;
         let (mut record, mut wire) = (Vec::new(), Vec::new());
         let (mut is_first, mut is_done) = (side == Side::Connected, false);

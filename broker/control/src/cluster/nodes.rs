@@ -191,7 +191,7 @@ impl Nodes {
         let most = (PEERS_MAX - 1).min(254_usize.saturating_sub(self.shards));
         let Some(peer) = table.free_number(most, is_up) else {
             if is_up {
-                error!(code = "nodes_too_many", %node, most, "More nodes than this one can know; the further ones get nothing from it");
+                error!(code = "nodes_too_many", %node, most, "The cluster has too many nodes; this node sends nothing to the excess ones");
             }
             return None;
         };
@@ -318,7 +318,7 @@ impl Nodes {
             return;
         };
         let node = &mut table.nodes[usize::from(peer.0)];
-        warn!(code = "node_down", node = %id, name = %node.name, "A node is down; what clients rely on is kept for it for a while");
+        warn!(code = "node_down", node = %id, name = %node.name, "A node is down; its QoS 1 and 2 messages are spooled for a limited time");
         (node.state, node.since) = (MemberState::Down, Instant::now());
         self.order_all(|| ClusterOrder::Down(peer));
         self.tell_roster(&table);

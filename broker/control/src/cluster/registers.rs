@@ -51,7 +51,7 @@ pub(super) async fn share(
             Meeting::Reader(shaken) => {
                 tokio::spawn(async move {
                     let Err(error) = show(&nodes, &shared, Talk::new(*shaken)).await;
-                    debug!(code = "registers_not_shown", %error, "A node reads no more what this one knows of clients");
+                    debug!(code = "registers_not_shown", %error, "Replication of users, bans and ACL rules to a node has stopped");
                 });
             }
         }
@@ -70,7 +70,7 @@ async fn read(node: NodeId, mut whereabouts: Whereabouts, nodes: Arc<Nodes>, sha
             Err(error) => error,
         };
         nodes.own.tls.note(address, &error);
-        debug!(code = "registers_not_read", %node, %error, "What a node knows of clients can't be read now");
+        debug!(code = "registers_not_read", %node, %error, "Could not replicate users, bans and ACL rules from a node");
         whereabouts.rest().await;
     }
 }
@@ -82,7 +82,7 @@ async fn connect(node: NodeId, address: SocketAddr, nodes: &Nodes) -> io::Result
     if shaken.greeting.node == node {
         Ok(Talk::new(shaken))
     } else {
-        Err(io::Error::other("another node is there"))
+        Err(io::Error::other("a different node is at this address"))
     }
 }
 
@@ -116,7 +116,7 @@ async fn listen(
         let word = tokio::select! {
             word = talk.hear() => word?,
             error = &mut end => return Err(error),
-            () = &mut secure => return Err(io::Error::other("the nodes can have TLS by now")),
+            () = &mut secure => return Err(io::Error::other("reconnecting with TLS")),
         };
         match word {
             RegisterWord::Changes(word) => {
@@ -225,15 +225,15 @@ async fn compare(shared: &Shared, feeds: [FeedId; 3], read: Vec<u64>) -> io::Res
 async fn end(nodes: &Nodes, [users, bans, rules]: [&Register; 3], feeds: [FeedId; 3]) -> io::Error {
     let reason = tokio::select! {
         () = nodes.until_parted() => "this node has left the cluster",
-        () = users.until_anew(feeds[0]) => "users are to be told anew",
-        () = bans.until_anew(feeds[1]) => "bans are to be told anew",
-        () = rules.until_anew(feeds[2]) => "rules are to be told anew",
+        () = users.until_anew(feeds[0]) => "users need a full resynchronization",
+        () = bans.until_anew(feeds[1]) => "bans need a full resynchronization",
+        () = rules.until_anew(feeds[2]) => "rules need a full resynchronization",
     };
     io::Error::other(reason)
 }
 
 fn disorder() -> io::Error {
-    io::Error::other("the other node does not keep to the order")
+    io::Error::other("the other node sent a message out of order")
 }
 
 /// A connection on which nodes tell each other words.

@@ -123,7 +123,7 @@ impl Search {
             match lookup_host(seed).await {
                 Ok(more) => addresses.extend(more),
                 Err(error) if is_new(seed) => {
-                    warn!(code = "seed_unknown", seed, %error, "A seed has no address");
+                    warn!(code = "seed_unknown", seed, %error, "A seed's name resolves to no address");
                 }
                 Err(_) => {}
             }

@@ -49,7 +49,7 @@ pub enum TlsTrouble {
     #[error("the other node has no TLS; set `cluster.tls` there")]
     OtherWithout,
     /// This one has none.
-    #[error("the other node wants TLS, and this one has none; set `cluster.tls` here")]
+    #[error("the other node requires TLS, and this one has none; set `cluster.tls` here")]
     OwnWithout,
     /// The other one says that of this node's.
     #[error("the other node refuses the certificate of this one: {0}")]
@@ -146,7 +146,7 @@ impl Tls {
         let address = address.ip();
         if self.is_news((address, place), Instant::now()) {
             let reason = TlsTrouble::NAMES[place];
-            warn!(code = "node_tls_failed", %address, reason, error = %trouble, "There is no TLS with another node");
+            warn!(code = "node_tls_failed", %address, reason, error = %trouble, "TLS with another node failed");
         }
     }
 

@@ -139,7 +139,7 @@ impl ClusterView {
             text += &line(&member.name, member.state.name(), &address, &links);
         }
         if self.has_left {
-            text += "this node has left the cluster; started again, it is a member as before\n";
+            text += "this node has left the cluster; it rejoins when it is restarted\n";
         }
         if let Some(evacuation) = &self.evacuation {
             text += &evacuation.text();

@@ -61,7 +61,7 @@ impl Desk {
     pub async fn recover_config(&self) -> Result<u64, String> {
         let cluster = self.0.cluster.get().filter(|cluster| !cluster.has_left());
         cluster
-            .ok_or("this broker is in no cluster")?
+            .ok_or("this broker is not in a cluster")?
             .consensus
             .recover()
             .await

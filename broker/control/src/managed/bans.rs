@@ -50,10 +50,10 @@ pub struct Ban {
 #[derive(Debug, thiserror::Error)]
 pub enum BanError {
     /// There are too many.
-    #[error("there are {BANS_MAX} bans; more belong into the file that `banned.file` names")]
+    #[error("the limit of {BANS_MAX} bans is reached; put further ones in `banned.file`")]
     Full,
     /// There are too many by regular expression.
-    #[error("there are {PATTERNS_MAX} bans by regular expression, and no room for more")]
+    #[error("the limit of {PATTERNS_MAX} bans by regular expression is reached")]
     FullOfPatterns,
     /// The list can't be written.
     #[error("the list of bans can't be written: {0}")]
@@ -157,7 +157,7 @@ impl ManagedBans {
         let wrong = |why: &str| io::Error::other(format!("{}: {why}", folder.display()));
         let format = register.find(b"")?;
         if format.is_some_and(|format| format != FORMAT) {
-            return Err(wrong("is not of this version"));
+            return Err(wrong("has an unsupported format version"));
         }
         let (mut list, mut is_damaged) = (List::new(), false);
         register.walk(b"", &mut |_, text| {
@@ -169,7 +169,7 @@ impl ManagedBans {
             ControlFlow::Continue(())
         })?;
         if is_damaged {
-            return Err(wrong("what is written of a ban is damaged"));
+            return Err(wrong("a stored ban is damaged"));
         }
         Ok(Self {
             held: RwLock::new(Held::new(list).map_err(|why| wrong(&why))?),
@@ -283,7 +283,7 @@ impl ManagedBans {
             });
             let Some((place, ban)) = entry else {
                 let name = String::from_utf8_lossy(&change.key);
-                warn!(code = "ban_not_taken", %name, "A ban that another node has told of is not understood here");
+                warn!(code = "ban_not_taken", %name, "Skipped a ban from another node that this version does not understand");
                 return false;
             };
             match ban {
@@ -310,7 +310,7 @@ impl ManagedBans {
     /// What other nodes read.
     pub(super) fn register(&self) -> io::Result<&Register> {
         let register = self.register.as_ref();
-        register.ok_or_else(|| io::Error::other("there is no folder for bans"))
+        register.ok_or_else(|| io::Error::other("there is no directory for bans"))
     }
 
     /// What decides about clients, with these bans before it.

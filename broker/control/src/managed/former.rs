@@ -50,7 +50,7 @@ fn open<T, C>(
         keep(&opened, changes)?;
         fs::rename(&moving, &done)?;
         sync_folder(&done)?;
-        info!(code = "file_taken_over", lines, file = %done.display(), "A file of an earlier version is taken over");
+        info!(code = "file_taken_over", lines, file = %done.display(), "Migrated a file from an earlier version");
     }
     Ok(opened)
 }
@@ -66,7 +66,7 @@ fn read<C>(path: &Path, change: &impl Fn(&str) -> Option<C>) -> io::Result<Vec<C
     let changes = lines.map(|(line, number)| {
         let line = core::str::from_utf8(line).ok();
         let change = line.and_then(change);
-        change.ok_or_else(|| wrong(format!("line {number} is not as it was written")))
+        change.ok_or_else(|| wrong(format!("line {number} is damaged")))
     });
     changes.collect()
 }
@@ -122,9 +122,7 @@ mod tests {
         fs::write(&file, "alice:$plain$x\nhello\n").expect("written");
         let error = users(data.path()).expect_err("that is no user");
         assert!(
-            error
-                .to_string()
-                .ends_with("users: line 2 is not as it was written"),
+            error.to_string().ends_with("users: line 2 is damaged"),
             "{error}"
         );
         assert!(file.is_file());

@@ -60,7 +60,7 @@ pub enum RulesError {
     #[error("the rules can't be written to the disk: {0}")]
     Io(#[from] io::Error),
     /// See [`Known::Refuse`].
-    #[error("`{0}` has rules already")]
+    #[error("`{0}` already has rules")]
     Known(Box<str>),
 }
 
@@ -91,11 +91,11 @@ impl ManagedRules {
         };
         let format = register.find(b"")?;
         if format.is_some_and(|format| ![FORMAT, FORMER_FORMAT].contains(&&format[..])) {
-            return Err(wrong("is not of this version"));
+            return Err(wrong("has an unsupported format version"));
         }
         register.walk(b"", &mut visit)?;
         if let Some(name) = damaged {
-            let problem = format!("what is written of the rules of `{name}` is damaged");
+            let problem = format!("the stored rules of `{name}` are damaged");
             return Err(wrong(&problem));
         }
         let held = Rulebook::default().changed(lists);
@@ -144,7 +144,7 @@ impl ManagedRules {
         let from = key(whose, after.unwrap_or_default());
         register.walk(&from, &mut visit)?;
         if is_damaged {
-            return Err(io::Error::other("what is written of the rules is damaged"));
+            return Err(io::Error::other("the stored rules are damaged"));
         }
         Ok(lists)
     }
@@ -196,7 +196,7 @@ impl ManagedRules {
         news.changes.retain(|change| {
             let list = read(&change.key, change.text.as_deref().unwrap_or_default());
             if list.is_none() {
-                leave_out(&change.key, "they are not understood here");
+                leave_out(&change.key, "this version does not understand them");
             }
             let is_understood = list.is_some();
             lists.extend(list);
@@ -226,7 +226,7 @@ impl ManagedRules {
     /// What other nodes read.
     pub(super) fn register(&self) -> io::Result<&Register> {
         let register = self.register.as_ref();
-        register.ok_or_else(|| io::Error::other("there is no folder for rules"))
+        register.ok_or_else(|| io::Error::other("there is no directory for rules"))
     }
 }
 
@@ -234,7 +234,7 @@ fn leave_out(key: &[u8], reason: &str) {
     let name = name_of(key);
     warn!(
         code = "rules_not_taken",
-        name, reason, "Rules that another node has told of don't hold here"
+        name, reason, "Skipped ACL rules from another node"
     );
 }
 
@@ -293,7 +293,7 @@ fn written(lists: &[RuleList]) -> io::Result<Vec<(Vec<u8>, String)>> {
     match entries.iter().find(is_lost) {
         None => Ok(entries),
         Some((key, _)) => {
-            let problem = format!("a rule of `{}` can't be written down", name_of(key));
+            let problem = format!("a rule of `{}` can't be serialized", name_of(key));
             Err(io::Error::other(problem))
         }
     }

@@ -67,7 +67,7 @@ impl ManagedUsers {
                     let count = count.parse().ok();
                     count.filter(|_| [FORMAT, FORMER_FORMAT].contains(&format))
                 });
-                let wrong = || format!("{} is not of this version", folder.display());
+                let wrong = || format!("{} has an unsupported format version", folder.display());
                 count.ok_or_else(|| io::Error::other(wrong()))?
             }
         };
@@ -204,7 +204,7 @@ impl ManagedUsers {
             let text = change.text.as_deref();
             let read = text.map_or(Ok(()), |text| read(&change.key, text).map(drop));
             read.inspect_err(|error| {
-                warn!(code = "user_not_taken", %error, "A user that another node has told of is not understood here");
+                warn!(code = "user_not_taken", %error, "Skipped a user from another node that this version does not understand");
             }).is_ok()
         });
         let mut after = *count;
@@ -216,7 +216,7 @@ impl ManagedUsers {
     /// What other nodes read.
     pub(super) fn register(&self) -> io::Result<&Register> {
         let register = self.register.as_ref();
-        register.ok_or_else(|| io::Error::other("there is no folder for users"))
+        register.ok_or_else(|| io::Error::other("there is no directory for users"))
     }
 }
 
@@ -245,7 +245,7 @@ fn read(name: &[u8], text: &[u8]) -> io::Result<(Box<str>, User)> {
     };
     user().ok_or_else(|| {
         let name = String::from_utf8_lossy(name);
-        io::Error::other(format!("what is written of the user {name} is damaged"))
+        io::Error::other(format!("the stored user {name} is damaged"))
     })
 }
 

@@ -172,7 +172,7 @@ impl Place<'_> {
         let template = template.map_err(|error| anyhow!("`{path}.endpoint`: {error}"))?;
         let request = template.plain().ok_or_else(|| {
             anyhow!(
-                "`{path}.endpoint`: keys are the same for all clients, so there is no `${{...}}`"
+                "`{path}.endpoint`: placeholders (`${{...}}`) are not allowed, because all clients share the keys"
             )
         })?;
         let trust = trust_in_site(path, url, config)?;
@@ -263,7 +263,7 @@ impl Place<'_> {
 fn sql_server(path: &str, config: &DatabaseConfig, usual_port: u16) -> anyhow::Result<Server> {
     let (host, port) = host_and_port(&config.server, usual_port).ok_or_else(|| {
         let server = &config.server;
-        anyhow!("`{path}.database.server`: {server} is no host with or without a port")
+        anyhow!("`{path}.database.server`: {server} is not a host with an optional port")
     })?;
     Ok(Server {
         host,

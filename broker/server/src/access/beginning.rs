@@ -75,7 +75,7 @@ pub(crate) fn begin(config: &Config, managed: &ManagedUsers) -> anyhow::Result<(
         let assumed_hashes = Vec::from_iter(assumed).join(", ");
         info!(
             code = "users_begun",
-            users, assumed_hashes, "The first users are in the built-in database"
+            users, assumed_hashes, "Bootstrap users loaded into the built-in database"
         );
     }
     Ok(())
@@ -157,7 +157,7 @@ fn read<'a>(
             line,
         };
         if all.insert(name, named).is_some() {
-            bail!("line {line}: `user_id`: the user is there already");
+            bail!("line {line}: `user_id`: duplicate user");
         }
     }
     Ok(newcomers.into_warnings())
@@ -236,7 +236,7 @@ mod tests {
         for (list, expected) in [
             (
                 "a:$plain$x\na:$plain$y",
-                "first.csv: line 2: `user_id`: the user is there already",
+                "first.csv: line 2: `user_id`: duplicate user",
             ),
             (
                 "user_id,password\na,x\n,y",

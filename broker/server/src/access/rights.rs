@@ -36,7 +36,7 @@ pub(super) fn sources(config: &Config, backends: &mut Backends) -> anyhow::Resul
             SourceType::File => {
                 let (file, more) = (&source.path, rules_of(config, index)?);
                 let count = more.len();
-                info!(code = "rules_read", file, rules = count, "Rules are read");
+                info!(code = "rules_read", file, rules = count, "ACL rules loaded");
                 rules.get_or_insert_default().extend(more);
                 continue;
             }
@@ -74,7 +74,8 @@ pub(super) fn asked_each_time(
         effect: Effect::Deny,
         who: Vec::new(),
         actions: Actions::ALL,
-        topics: topics.map_err(|error| anyhow!("`authorization.cache.excludes`: one {error}"))?,
+        topics: topics
+            .map_err(|error| anyhow!("`authorization.cache.excludes`: a filter {error}"))?,
         origin: None,
     })))
 }
@@ -104,7 +105,7 @@ pub(super) fn name_listeners<'a>(
 ) -> anyhow::Result<()> {
     let check = |zone: &str| {
         if !config.zones.0.contains_key(zone) {
-            bail!("a line names the zone {zone}, which is none of `zones`");
+            bail!("a rule refers to the zone {zone}, which is not defined in `zones`");
         }
         Ok(())
     };

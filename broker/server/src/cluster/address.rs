@@ -44,7 +44,7 @@ fn resolve(name: impl ToSocketAddrs, prefers_ipv4: bool) -> anyhow::Result<Socke
     let addresses = name.to_socket_addrs()?;
     addresses
         .min_by_key(|address| address.is_ipv4() != prefers_ipv4)
-        .context("it has no address")
+        .context("the name resolves to no address")
 }
 
 #[cfg(test)]

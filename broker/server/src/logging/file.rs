@@ -133,7 +133,7 @@ impl Writer {
                 && !self.is_failing
             {
                 let file = self.files.path().display();
-                warn!(code = "log_not_written", %file, %error, "Records are missing in the log's file: it can't be written");
+                warn!(code = "log_not_written", %file, %error, "Could not write the log file; records are missing from it");
             }
             self.is_failing = written.is_err();
         }

@@ -54,16 +54,14 @@ impl FromStr for Levels {
         let all = level(items.next().unwrap_or_default())?;
         let parts = items.map(|item| {
             let (path, part) = item.split_once('=').ok_or_else(|| {
-                format!(
-                    "`{item}` is no part of the broker with its level, such as `shard_engine=debug`"
-                )
+                format!("`{item}` is not a module with a level, such as `shard_engine=debug`")
             })?;
             Ok((path.trim().to_owned(), level(part)?))
         });
         let parts = parts.collect::<Result<Vec<_>, String>>()?;
         if parts.len() > PARTS_MAX {
             return Err(format!(
-                "more than {PARTS_MAX} parts have levels of their own"
+                "more than {PARTS_MAX} modules have their own level"
             ));
         }
         Ok(Self { all, parts })

@@ -16,7 +16,7 @@ const NAMED_MAX: usize = 5;
 /// If it is something else.
 pub(super) fn former(written: Option<&str>) -> anyhow::Result<Changes> {
     let changes = written.map_or_else(|| Some(Changes::default()), Changes::parse);
-    changes.ok_or_else(|| anyhow!("former changes can't be read"))
+    changes.ok_or_else(|| anyhow!("earlier run-time changes can't be read"))
 }
 
 /// Whether the value of this key is among what is wanted.
@@ -44,9 +44,7 @@ pub(super) fn hold(wanted: &ConfigChange, values: &[Effective]) -> anyhow::Resul
         if value.is_some()
             && let Some((path, variable)) = locked
         {
-            bail!(
-                "`{path}` is set by the environment variable {variable}, which holds over all else"
-            );
+            bail!("`{path}` is set by the environment variable {variable}, which takes precedence");
         }
     }
     Ok(())
@@ -116,15 +114,14 @@ pub(super) fn unread(holds: &[Effective], says: &[Effective]) -> Option<String> 
         more => format!(" and {more} more"),
     };
     let named = keys.get(..NAMED_MAX).unwrap_or(&keys).join(", ");
-    (!keys.is_empty())
-        .then(|| format!("the file has changes that wait for a reload: {named}{more}"))
+    (!keys.is_empty()).then(|| format!("the file has changes that need a reload: {named}{more}"))
 }
 
 /// What keeps a file from being read, in words.
 pub(super) fn mistaken(error: &LoadError) -> String {
     let first = error.findings.first().map(ToString::to_string);
     let first = first.unwrap_or_default();
-    format!("the file has mistakes with which the broker can't start again: {first}")
+    format!("the file has errors that would prevent a restart: {first}")
 }
 
 /// Keys that have other values in one than in the other, or none.

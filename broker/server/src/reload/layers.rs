@@ -73,7 +73,7 @@ impl Layers {
             match change {
                 Some(change) => self.own.set(key, change),
                 None if self.own.take_back(&key) => {}
-                None => bail!("`{key}` has not been changed"),
+                None => bail!("`{key}` has no run-time change to reset"),
             }
         }
         // The deletion of one of the cluster's documents must stay.
@@ -101,7 +101,7 @@ impl Layers {
                 Some(_) => {}
                 None if self.shared.take_back(&key)
                     || self.own.0.keys().any(|own| is_part(own, &key)) => {}
-                None => bail!("`{key}` has not been changed"),
+                None => bail!("`{key}` has no run-time change to reset"),
             }
         }
         self.shared.prune(file);
@@ -151,7 +151,7 @@ fn entries(wanted: &ConfigChange, scope: Scope) -> anyhow::Result<Vec<(String, O
         bail!("more than {KEYS_MAX} keys are changed at once");
     }
     let entry = |(key, value): (&String, &Option<String>)| {
-        let key = Changes::key(key).ok_or_else(|| anyhow!("`{key}` is no key"))?;
+        let key = Changes::key(key).ok_or_else(|| anyhow!("`{key}` is not a valid key"))?;
         if key == FIXED {
             bail!("`{FIXED}` can't be changed while the broker runs");
         }

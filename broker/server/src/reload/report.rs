@@ -29,10 +29,10 @@ pub(super) fn changed_listeners(before: &Config, after: &Config) -> Vec<String> 
 impl core::fmt::Display for Report {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         if self.is_trial {
-            f.write_str("nothing is changed yet; this would follow: ")?;
+            f.write_str("dry run, nothing is applied; the result would be: ")?;
         }
         match &*self.changed {
-            [] => f.write_str("no listener has changed")?,
+            [] => f.write_str("configuration accepted, listeners unchanged")?,
             names => write!(f, "changed: {}", names.join(", "))?,
         }
         if !self.waiting.is_empty() {

@@ -38,16 +38,13 @@ impl Reload {
         let outcome = text(report);
         match &outcome {
             Ok(report) => {
-                info!(
-                    code = "config_read",
-                    report, "The configuration is read again"
-                );
+                info!(code = "config_read", report, "Configuration reloaded");
                 service::ready("Serving clients");
             }
             Err(reason) => {
                 warn!(
                     code = "config_refused",
-                    reason, "The configuration can't be applied; the former one holds"
+                    reason, "The configuration can't be applied; the previous one stays in effect"
                 );
                 service::ready(&format!("The configuration can't be applied: {reason}"));
             }

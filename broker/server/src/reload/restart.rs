@@ -19,7 +19,7 @@ impl Reload {
         control: &Control,
     ) -> anyhow::Result<Report> {
         let closed = without(&self.config, name);
-        let closed = closed.with_context(|| format!("no listener {name} is open"))?;
+        let closed = closed.with_context(|| format!("listener {name} is not running"))?;
         let (rest, all) = (self.planned(&closed)?, self.planned(&self.config)?);
         let left = self.change(rest).await?;
         let opened = self.change(all).await;
@@ -28,7 +28,9 @@ impl Reload {
             self.config = closed;
             control.set_listeners(left);
         }
-        let bound = opened.context("it is closed until it is started again, or the broker is")?;
+        let bound = opened.context(
+            "the listener stays stopped until it is started again or the broker restarts",
+        )?;
         startup_log::listener(name, &bound, &self.config);
         control.set_listeners(bound);
         Ok(Report {

@@ -67,8 +67,8 @@ impl Reload {
         });
         let message = self.brought.first().map(|first| {
             format!(
-                "This node has joined a cluster with another configuration. {} of its values, such as `{first}`, stay in force on it \
-                 alone; they are in changes.json",
+                "This node has joined a cluster with a different configuration. {} of its values, such as `{first}`, still apply to this \
+                 node only; they are in changes.json",
                 self.brought.len()
             )
         });

@@ -69,13 +69,19 @@ impl Place {
 fn a_change_leaves_alone_what_the_file_says_by_now() {
     let place = Place::new("listeners.tcp.more.bind = \"127.0.0.1:0\"\n");
     let said = place.would("log.level", "debug").unwrap();
-    assert!(said.ends_with("no listener has changed"), "{said}");
+    assert!(
+        said.ends_with("configuration accepted, listeners unchanged"),
+        "{said}"
+    );
     place.write("skein.conf", |text| {
         text.replace("tcp.more.bind", "tcp.default.bind")
     });
     let said = place.would("log.level", "debug").unwrap();
-    assert!(said.contains("no listener has changed"), "{said}");
-    let waits = "changes that wait for a reload: listeners.tcp.default.bind, listeners.tcp.more.";
+    assert!(
+        said.contains("configuration accepted, listeners unchanged"),
+        "{said}"
+    );
+    let waits = "changes that need a reload: listeners.tcp.default.bind, listeners.tcp.more.";
     assert!(said.contains(waits), "{said}");
     let said = place.would("listeners.tcp.more.max_connections", "7");
     assert!(said.unwrap().contains("changed: tcp:more"));
@@ -88,7 +94,7 @@ fn mistakes_in_files_refuse_only_changes_that_have_to_do_with_them() {
     place.write("accounts", |text| text + "nonsense\n");
     let said = place.would("log.level", "debug").unwrap();
     assert!(
-        said.contains("mistakes") && said.contains("max_paket_size"),
+        said.contains("has errors") && said.contains("max_paket_size"),
         "{said}"
     );
     let said = place.would("listeners.tcp.default.enable", "false");

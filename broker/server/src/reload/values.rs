@@ -37,7 +37,7 @@ impl Reload {
             self.own_changed(changes::former(self.former_changes()?.as_deref())?, wanted)?;
         let report = self.put_in_force(layers.merged(), wanted, control).await?;
         if let Err(error) = history.record(wanted, &self.config.node.name, &layers.own) {
-            warn!(code = "config_history_not_written", %error, "A change is in force, but missing from the history");
+            warn!(code = "config_history_not_written", %error, "A configuration change was applied, but could not be written to the history");
         }
         self.note_brought(&layers, control);
         Ok(report)
@@ -106,7 +106,7 @@ impl Reload {
                 Some(former) => write_private(&file, former.as_bytes()),
                 None => fs::remove_file(&file),
             };
-            restored.with_context(|| format!("put {} back as it was", file.display()))?;
+            restored.with_context(|| format!("restore {}", file.display()))?;
         }
         Ok(Report {
             unread: possible.unread,

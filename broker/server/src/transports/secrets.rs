@@ -30,7 +30,7 @@ impl Watched {
                 code = "tls_secrets_written",
                 listener,
                 file,
-                "Secrets of connections are written to a file: whoever has it can read what clients send"
+                "TLS key logging is enabled: anyone who can read the file can decrypt client traffic"
             );
         }
     }
@@ -51,7 +51,7 @@ impl Watched {
         let mut options = OpenOptions::new();
         let opened = options.create(true).append(true).mode(0o600).open(file);
         if let Err(error) = opened.and_then(|mut file| file.write_all(text.as_bytes())) {
-            warn!(code = "tls_secrets_lost", listener = self.listener, file, %error, "Secrets of connections can't be written");
+            warn!(code = "tls_secrets_lost", listener = self.listener, file, %error, "Could not write the TLS key log file");
         }
     }
 }

@@ -99,7 +99,7 @@ class Broker:
             self.settings = transports.settings(self.kind, self.raw_port) | self.settings
         self.environment = environment or {}
         # Alarms tell what tests do to the broker, and what else keeps the machine busy; test_operating.py looks at them.
-        self.expected = [re.compile("An alarm has begun")]
+        self.expected = [re.compile("Alarm activated")]
         self.clients = []
         self.process = None
         self.log_path = folder / "log"

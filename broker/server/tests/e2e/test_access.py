@@ -22,7 +22,7 @@ from test_api import api, run
 pytestmark = pytest.mark.skein
 BAD_USER_NAME_OR_PASSWORD, NOT_AUTHORIZED, BANNED, ADMINISTRATIVE_ACTION, MAXIMUM_CONNECT_TIME = 0x86, 0x87, 0x8A, 0x98, 0xA0
 PACKET_ID_NOT_FOUND, QUOTA_EXCEEDED, CONNECTION_RATE_EXCEEDED = 0x92, 0x97, 0x9F
-READ_AGAIN = "The configuration is read again"
+READ_AGAIN = "Configuration reloaded"
 PASSWORDS = {"alice": "open sesame", "bob": "builder", "root": "toor"}
 
 
@@ -78,7 +78,7 @@ def test_the_log_tells_how_to_let_others_in(idle):
     idle.stop()
     for settings, hint in [
         ({}, "authentication_settings.allow_anonymous = true"),
-        ({"authentication_settings.allow_anonymous": True}, "anybody who reaches it may connect"),
+        ({"authentication_settings.allow_anonymous": True}, "any client that reaches it can connect"),
     ]:
         idle.expect_log("Listener is open to the network")
         idle.settings |= settings | {"listeners.tcp.default.bind": f"0.0.0.0:{idle.port}"}
@@ -196,7 +196,7 @@ def test_denials_are_told_with_their_reasons(start, tmp_path):
         ("e", "connect", None, "the ban `user bob`"),
     }
     until(lambda: denials() == expected, "each is told of once; those that follow within a minute are told together")
-    assert "A client was denied what it wanted" in files.broker.log()
+    assert "A client's request was denied" in files.broker.log()
     assert f"denied publish secret: {files.rules} line 3" in run(files.broker, "audit")
 
 

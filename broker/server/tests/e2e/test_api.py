@@ -213,7 +213,7 @@ def test_what_is_stored_is_archived_and_brought_back(broker):
     assert run(broker, "retained", "show", "a") == "before"
     client = broker.client("c", **kept)
     assert client.message().payload == b"before"
-    assert "An archive is read in" in broker.log()
+    assert "Archive restored" in broker.log()
 
 
 def test_a_broker_that_is_not_there(idle):

@@ -190,7 +190,7 @@ def test_who_may_not_because_an_answer_makes_no_sense_can_lose_the_connection(st
     server = http(lambda _: 500)
     settings = {"authorization.sources": [{"type": "http", "http": {"url": server.url()}}], "authorization.deny_action": "disconnect"}
     broker = start(settings)
-    broker.expect_log("A backend answers, and a client is refused all the same")
+    broker.expect_log("A backend's response is unusable, so a client is refused")
     client = broker.client("c")
     client.send(wire.publish("t", b"x"))
     client.expect_disconnect(NOT_AUTHORIZED)

@@ -50,7 +50,7 @@ def test_what_can_not_be_changes_nothing(start):
         ({LIMIT: 7, "mqtt.max_paket_size": 1}, "max_packet_size"),
         ({"mqtt.max_inflight": 7}, "SKEIN__MQTT__MAX_INFLIGHT"),
         ({"node.data_dir": "elsewhere"}, "node.data_dir"),
-        ({LIMIT: None}, "has not been changed"),
+        ({LIMIT: None}, "has no run-time change to reset"),
         # It is taken by the broker itself, which shows only when it is tried.
         ({LIMIT: 7, "listeners.tcp.other.bind": f"127.0.0.2:{broker.port}", "listeners.tcp.third.bind": "192.0.2.1:1883"}, "192.0.2.1"),
     ]:
@@ -65,7 +65,7 @@ def test_what_can_not_be_changes_nothing(start):
 def test_a_change_leaves_alone_what_is_being_written(broker):
     broker.settings[LIMIT] = 7
     said = run(broker, "config", "set", "log.level", "debug")
-    assert f"wait for a reload: {LIMIT}" in said and "no listener has changed" in said, said
+    assert f"need a reload: {LIMIT}" in said and "configuration accepted, listeners unchanged" in said, said
     assert value(broker, LIMIT) == ("infinity", "default")
     broker.settings["mqtt.max_paket_size"] = "1MB"
     broker.config_file()
@@ -99,7 +99,7 @@ def test_what_would_keep_the_broker_from_starting_is_refused(broker):
     broker.expect_log("can't be applied")
     for more in [[], ["--dry-run"]]:
         refused = broker.cli("config", "set", "node.cpus", "4095", *more, "--config", str(broker.config_file()))
-        assert refused.returncode == 1 and "`node.cpus` names processor 4095" in refused.stderr, refused
+        assert refused.returncode == 1 and "`node.cpus` includes CPU 4095" in refused.stderr, refused
 
 
 def test_commands_find_the_broker_before_and_after_it_moves(broker):
@@ -114,7 +114,7 @@ def test_commands_find_the_broker_before_and_after_it_moves(broker):
 
 def test_a_change_is_tried_out(broker):
     said = run(broker, "config", "set", LIMIT, "7", "--dry-run")
-    assert "nothing is changed yet" in said and "tcp:default" in said
+    assert "dry run, nothing is applied" in said and "tcp:default" in said
     assert value(broker, LIMIT) == ("infinity", "default")
     refused = broker.cli("config", "set", "mqtt.max_receive", "0", "--dry-run", "--config", str(broker.config_file()))
     assert refused.returncode == 1 and "max_receive" in refused.stderr

@@ -501,7 +501,7 @@ def test_a_store_from_before_is_refused(idle):
     idle.settings |= {"cluster.key_file": "cluster.key", "cluster.bind": f"127.0.0.1:{free_port()}"}
     idle.spawn()
     assert idle.process.wait(20) == 1
-    assert "`node.data_dir`: the store was not made in this cluster" in idle.log()
+    assert "`node.data_dir`: the store belongs to another cluster" in idle.log()
 
 
 def test_a_broker_alone_has_no_cluster(broker):

@@ -82,8 +82,8 @@ def test_a_node_joins_another_one_that_it_is_told_of(lonely, tmp_path, idle):
     for address, why in {
         first: "is this node itself",
         third: "belongs to the cluster `strange`",
-        fourth: "has another key",
-        mqtt: "is no node",
+        fourth: "has a different cluster key",
+        mqtt: "is not a cluster node",
         f"127.0.0.5:{free_port()}": "no connection",
         "127.0.0.2": "host with a port",
     }.items():

@@ -189,7 +189,7 @@ def test_a_change_that_a_node_cannot_apply_is_named_or_undone(nodes):
     with socket.create_server((HOST, port)):
         status, answer = call(nodes[0], "PUT", "/configs", listener)
         assert status == 409 and str(port) in answer["message"]
-        assert change(nodes[1], "error") == (200, {"message": "no listener has changed"})
+        assert change(nodes[1], "error") == (200, {"message": "configuration accepted, listeners unchanged"})
         assert {value(node, "listeners.tcp.more.bind") for node in nodes} == {None}
     users = nodes[0].folder / "users"
     users.write_text("")

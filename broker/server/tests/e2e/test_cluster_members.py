@@ -30,8 +30,8 @@ def test_a_node_that_is_removed_is_forgotten_at_once(nodes):
     far.subscribe(("gone/#", 1))
     reach(publisher, far, "gone/x")
     assert "is up" in refused(one, "remove", "n2")
-    assert "is asked" in refused(one, "remove", "n0")
-    assert "no other one" in refused(one, "remove", "n7")
+    assert "can't remove itself" in refused(one, "remove", "n0")
+    assert "no cluster member" in refused(one, "remove", "n7")
     victim.kill()
     for broker in (one, other):
         until(lambda: "down" in [node["state"] for node in status(broker)["nodes"]], "the death is noticed", 30)
@@ -41,7 +41,7 @@ def test_a_node_that_is_removed_is_forgotten_at_once(nodes):
     for broker in (one, other):
         until(lambda: all(node["name"] != "n2" for node in status(broker)["nodes"]), "it is forgotten")
     until(lambda: status(other)["disk_bytes"] == 0, "nothing waits for it")
-    assert "no other one" in refused(other, "remove", "n2")
+    assert "no cluster member" in refused(other, "remove", "n2")
     begun = time.monotonic()
     assert not one.client("far", **kept()).connack.session_present
     assert time.monotonic() - begun < 4, "nobody waits for a session there"

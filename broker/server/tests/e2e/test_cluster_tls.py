@@ -18,7 +18,7 @@ from transports import ROOT, certificates
 
 pytestmark = pytest.mark.skein
 
-NO_TLS = "There is no TLS with another node"
+NO_TLS = "TLS with another node failed"
 
 
 def files(own=None, name="server"):
@@ -99,7 +99,7 @@ def strange(folder):
     subprocess.run([ROOT / "scripts" / "dev-certs", str(folder)], check=True, capture_output=True, timeout=60)
 
 
-@pytest.mark.parametrize("make, why", [(expired, "it expired"), (strange, "the authority that it names did not sign it")])
+@pytest.mark.parametrize("make, why", [(expired, "it expired"), (strange, "its signature does not match its issuer")])
 def test_a_bad_certificate_is_refused_until_it_is_replaced(pair, tmp_path, make, why):
     own = tmp_path / "own"
     make(own)

@@ -90,7 +90,7 @@ def test_a_full_store_answers_a_returning_session(broker):
     client.disconnect()
     broker.client("p").publish("a", "x", 1)
     again(broker, False, {"store.wait_max": "200ms", "store.reserve_bytes": "1024GB"})
-    broker.expect_log("waits for room")
+    broker.expect_log("writes to the store are paused")
     broker.client("new", code=0x97, **kept(wire.V5))
     broker.client("s", code=0x97, **kept(wire.V5))
     again(broker, True, {"store.reserve_bytes": 0})

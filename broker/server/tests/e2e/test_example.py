@@ -98,7 +98,7 @@ def signer() -> Issuer:
 def test_all_examples_together(idle):
     assert idle.cli("cluster", "keygen", "cluster.key").returncode == 0
     # Nobody listens where the examples send figures.
-    idle.expect_log("A monitoring system can't be told")
+    idle.expect_log("Could not export to a monitoring system")
     idle.expect_log("Tokens for any audience are accepted")
     # Nor do the servers exist that know clients.
     idle.expect_log("A backend does not answer")

@@ -229,7 +229,7 @@ def test_the_file_of_a_killed_broker_is_replaced_and_nothing_else(start, idle, t
     file.write_text("mine")
     broker.expect_log("can't be applied")
     code, text = reload(broker, {f"{MORE}.bind": str(file)})
-    assert (code, text) == (409, f"listener tcp:more: listen on {file}: there is a file that is no socket")
+    assert (code, text) == (409, f"listener tcp:more: listen on {file}: the path exists and is not a socket")
     assert file.read_text() == "mine"
 
 
@@ -340,7 +340,7 @@ def test_a_mistake_in_the_file_changes_nothing(broker):
     code, text = reload(broker, {f"{MORE}.bnid": "x"})
     assert code == 409 and "bnid" in text and "bind" in text
     del broker.settings[f"{MORE}.bnid"]
-    assert reload(broker, {"mqtt.max_packet_size": "2MB"}) == (200, "no listener has changed; takes effect at the next start: mqtt.max_packet_size")
+    assert reload(broker, {"mqtt.max_packet_size": "2MB"}) == (200, "configuration accepted, listeners unchanged; takes effect at the next start: mqtt.max_packet_size")
 
 
 def test_a_listener_on_loopback_is_opened_to_the_network(broker):

@@ -63,7 +63,7 @@ def test_users_of_an_earlier_build_are_there(idle):
         idle.start()
         idle.client("c", user="alice", password=b"open sesame")
         assert run(idle, "users", "list") == "alice\n" and (data / "users.imported").is_file()
-        assert idle.log().count("A file of an earlier version is taken over") == 1
+        assert idle.log().count("Migrated a file from an earlier version") == 1
         idle.terminate()
 
 

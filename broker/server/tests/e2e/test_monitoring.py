@@ -185,7 +185,7 @@ def test_a_statsd_server_is_told_what_has_come(start, form):
         settings = {f"statsd.{name}": value for name, value in settings.items()}
         broker = start(settings | ({"statsd.tags": {"env": "test"}} if form == "datadog" else {}))
         # The server is gone before the broker is.
-        broker.expect_log("can't be told")
+        broker.expect_log("Could not export")
         client = broker.client("c")
         for _ in range(7):
             client.publish("a", "x", 1)
@@ -262,7 +262,7 @@ def test_a_collector_is_told_figures_and_log_records(start):
         broker.stop()
         logs = [record for said in collector.all(ExportLogsServiceRequest) for record in said.resource_logs[0].scope_logs[0].log_records]
         messages = [record.body.string_value for record in logs]
-        assert "Skein starts" in messages and messages[-1] == "Skein has stopped"
+        assert "Skein is starting" in messages and messages[-1] == "Skein has stopped"
         assert not collector.all(json_format.ParseError), collector.all(json_format.ParseError)
     finally:
         collector.end()
@@ -271,8 +271,8 @@ def test_a_collector_is_told_figures_and_log_records(start):
 def test_a_collector_that_is_away_holds_nobody_up(start):
     settings = {"endpoint": f"http://{HOST}:{free_port()}", "metrics.enable": True, "metrics.interval": "1s", "logs.enable": True}
     broker = start({f"opentelemetry.{name}": value for name, value in settings.items()})
-    broker.expect_log("can't be told")
-    until(lambda: "can't be told" in broker.log(), "it says so", 20)
+    broker.expect_log("Could not export")
+    until(lambda: "Could not export" in broker.log(), "it says so", 20)
     broker.client("c").quiet()
 
 

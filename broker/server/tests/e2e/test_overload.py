@@ -62,7 +62,7 @@ def test_an_overloaded_shard_refuses_newcomers_until_it_keeps_up(start):
     port, secured = free_port(), []
     broker = start(SETTINGS | transports.settings("ssl", port))
     late = threading.Thread(target=lambda: secured.append(RawClient((HOST, port), kind="ssl").connect("late")))
-    broker.expect_log("Overloaded: the shard refuses new clients")
+    broker.expect_log("Shard overloaded: refusing new clients")
     present = broker.client("present")
     # Whoever looks has the broker look at itself each second.
     api(broker, "GET", "/monitor_current")
@@ -84,7 +84,7 @@ def test_an_overloaded_shard_refuses_newcomers_until_it_keeps_up(start):
     broker.client("c").quiet()
     present.quiet()
     assert broker.counter("client.overload.refused") == 6
-    assert "No longer overloaded" in broker.log()
+    assert "Shard recovered from overload" in broker.log()
     turns = broker.metrics()
     late = turns["skein_shard_turn_seconds_count"] - turns['skein_shard_turn_seconds_bucket{shard="0",le="0.001"}']
     assert late > 3 and turns["skein_shard_turn_seconds_sum"] > 0.5

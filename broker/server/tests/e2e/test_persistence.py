@@ -223,7 +223,7 @@ def test_a_folder_in_use(broker, tmp_path):
 def test_a_disk_without_room(start):
     """More room is kept in reserve than there is: publishers wait, then are refused; the rest goes on."""
     broker = start({"store.reserve_bytes": "1024GB", "store.wait_max": "200ms"})
-    broker.expect_log("store waits for room")
+    broker.expect_log("writes to the store are paused")
     broker.expect_log("not stored: the disk is full")
     publisher, client = broker.client("p"), broker.client("c")
     client.subscribe(("a", 1))

@@ -71,7 +71,7 @@ def test_wills_at_a_graceful_stop(broker):
 
 def test_second_signal_ends_at_once(start):
     broker = start({"shutdown.grace_period": "1m"})
-    broker.expect_log("Stopped at once")
+    broker.expect_log("Shard stopped immediately")
     stuck = broker.dial(receive_buffer=4096)
     stuck.connect("stuck")
     stuck.subscribe("a")
@@ -103,7 +103,7 @@ def test_signals_while_it_starts(idle):
     idle.spawn()
     until(lambda: catches(idle.process, signal.SIGTERM), "signals are caught")
     idle.process.send_signal(signal.SIGTERM)
-    until(lambda: "Skein stops while it starts" in idle.log(), "the first signal is heard")
+    until(lambda: "Skein is shutting down during startup" in idle.log(), "the first signal is heard")
     assert idle.process.poll() is None
     assert idle.terminate() == 1
     assert "second signal" in idle.log() and "Skein is ready" not in idle.log()

@@ -135,7 +135,7 @@ def test_a_certificate_is_the_user_name_and_counts_in_rules(start, certs, tmp_pa
     "case, reason",
     [
         ("expired", "it expired"),
-        ("foreign", "the authority that it names did not sign it"),
+        ("foreign", "its signature does not match its issuer"),
         ("revoked", "it is revoked"),
         ("missing", "the client sent no certificate"),
     ],

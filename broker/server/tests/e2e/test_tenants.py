@@ -26,7 +26,7 @@ def test_an_attribute_that_nobody_makes_is_told_at_the_start(idle, tmp_path):
     idle.settings["authentication"] = [{"file": str(tmp_path / "users"), "precondition": "client_attrs.site == 'north'"}]
     idle.spawn()
     assert idle.process.wait(20) == 1
-    assert "`authentication[0].precondition`: `client_attrs.site` is not among those of `mqtt.client_attrs_init`" in idle.log()
+    assert "`authentication[0].precondition`: `client_attrs.site` is not defined in `mqtt.client_attrs_init`" in idle.log()
     idle.process = None
 
 

@@ -186,7 +186,7 @@ def test_a_responder_that_is_not_there_costs_nobody_anything(start, tmp_path):
     chain = tmp_path / "chain.pem"
     chain.write_text((certificates() / "server.pem").read_text() + (certificates() / "ca.pem").read_text())
     tls = Tls(start, {"certfile": str(chain), "keyfile": str(certificates() / "server.key"), "ocsp_responder": f"http://{HOST}:{free_port()}"})
-    tls.broker.expect_log("No OCSP response can be fetched")
+    tls.broker.expect_log("Could not fetch an OCSP response")
     said, text = tls.s_client("-status")
     assert ACCEPTED in said and "OCSP response: no response sent" in text, text
 
@@ -232,7 +232,7 @@ def test_secrets_are_written_for_who_reads_recorded_traffic(start, tmp_path):
     file, own = tmp_path / "secrets", tmp_path / "own"
     options = {"certfile": str(certificates() / "server.pem"), "keyfile": str(certificates() / "server.key"), "sslkeylogfile": str(file)}
     tls = Tls(start, options)
-    tls.broker.expect_log("Secrets of connections are written to a file")
+    tls.broker.expect_log("TLS key logging is enabled")
     tls.s_client("-keylogfile", str(own))
 
     def lines(path):

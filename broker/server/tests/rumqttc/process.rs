@@ -81,9 +81,7 @@ impl Process {
         let log = self.log();
         assert!(status.success(), "{status}: {log}");
         // What else keeps this machine busy is not its fault.
-        let own = log
-            .lines()
-            .filter(|line| !line.contains("An alarm has begun"));
+        let own = log.lines().filter(|line| !line.contains("Alarm activated"));
         let complains = |line: &str| line.contains(" WARN ") || line.contains("ERROR");
         assert!(!own.into_iter().any(complains), "{log}");
     }

@@ -41,7 +41,7 @@ impl Record {
             time,
             level: Level::WARN,
             target: module_path!().to_owned(),
-            message: "Log records were left out".to_owned(),
+            message: "Log records were dropped".to_owned(),
             fields: vec![("code", "log_throttled".into()), ("count", count.into())],
         }
     }

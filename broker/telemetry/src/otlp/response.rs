@@ -23,13 +23,13 @@ const BODY_BYTES_MAX: u64 = 64 << 10;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ExportError {
     /// An HTTP error that must not be retried.
-    #[error("it answers with status {0}")]
+    #[error("the collector responded with status {0}")]
     Status(u16),
     /// The collector is overloaded or unavailable, and may have said for how long.
-    #[error("it answers with status {0}")]
+    #[error("the collector responded with status {0}")]
     Busy(u16, Option<Duration>),
     /// The collector accepted the request but for `count` items.
-    #[error("it rejected {count} items: {message:?}")]
+    #[error("the collector rejected {count} items: {message:?}")]
     Rejected { count: u64, message: String },
     /// There was no response.
     #[error(transparent)]
@@ -135,7 +135,10 @@ mod tests {
         }
         let body = r#"{"partialSuccess":{"rejectedLogRecords":"3","errorMessage":"too old"}}"#;
         let error = outcome(200, "", body).unwrap_err();
-        assert_eq!(error.to_string(), "it rejected 3 items: \"too old\"");
+        assert_eq!(
+            error.to_string(),
+            "the collector rejected 3 items: \"too old\""
+        );
         assert_eq!(error.retry_delay(0), None);
     }
 }

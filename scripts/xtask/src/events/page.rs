@@ -7,10 +7,10 @@ use super::Advice;
 use super::call::{Event, Level};
 
 const INTRODUCTION: &str = "\
-# Events of the log
+# Log events
 
-Each record of the broker's [log](operating.md#logging) has a `code`, which stays when its words change: scripts and alerts can go by
-it. Libraries that the broker is made of may log warnings without one.
+Each record of the broker's [log](operating.md#logging) has a stable `code`. Messages can change, so match on the code in
+scripts and alerts. Third-party libraries may log warnings without a code.
 
 ```sh
 journalctl -u skein -o cat | grep 'code=\"store_full\"'
@@ -28,11 +28,11 @@ pub(super) fn write(events: &[Event], advice: &Advice) -> String {
             continue;
         }
         let (title, more) = match level {
-            Level::Error => ("Errors: something is broken", "what to do"),
-            Level::Warn => ("Warnings: somebody should look this week", "what to do"),
-            Level::Info => ("Information", "good to know"),
-            Level::Debug => ("With `skein log debug`", "good to know"),
-            Level::Trace => ("With `skein log trace`", "good to know"),
+            Level::Error => ("Errors", "what to do"),
+            Level::Warn => ("Warnings", "what to do"),
+            Level::Info => ("Information", "notes"),
+            Level::Debug => ("With `skein log debug`", "notes"),
+            Level::Trace => ("With `skein log trace`", "notes"),
         };
         // A string takes everything.
         _ = write!(

@@ -264,7 +264,7 @@ impl Run<'_> {
         }
         if self.state.is_store_behind && !is_acknowledged {
             buffer.level.count_dropped();
-            return Err(Failure::Discarded("the store does not keep up"));
+            return Err(Failure::Discarded("the store can't keep up"));
         }
         buffer.level.append(output.len());
         self.effects.appends.push(Append {
@@ -297,7 +297,7 @@ impl Run<'_> {
         let (messages, bytes) = self.effects.used;
         if messages >= RULE_JOB_MESSAGES_MAX || bytes >= RULE_JOB_BYTES_MAX {
             return Err(Failure::Discarded(
-                "republish: too many messages follow from one",
+                "republish: one message caused too many others",
             ));
         }
         let message = republish.render(output)?;

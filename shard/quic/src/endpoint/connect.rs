@@ -15,7 +15,7 @@ use crate::tls::version::{VERSION_1, VERSION_2};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectError {
     /// Nobody can be reached there: port 0, or an address that means any.
-    #[error("the address names nobody")]
+    #[error("the address is not a valid destination")]
     Address,
     /// The name is neither a host's nor an address.
     #[error("the server's name is malformed")]

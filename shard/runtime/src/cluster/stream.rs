@@ -14,7 +14,7 @@ pub enum NodeStream {
 
 /// What came was not sealed by the other end, or is its last word. The connection is over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the connection has ended, or somebody has changed what came")]
+#[error("the connection was closed, or received data failed authentication")]
 pub struct Unreadable;
 
 impl NodeStream {

@@ -127,7 +127,7 @@ impl Shard {
                 warn!(
                     code = "node_link_refused",
                     shard = self.id.0,
-                    "No room for a connection with another node"
+                    "Link to a node refused: no socket is available"
                 );
                 None
             }
@@ -294,7 +294,7 @@ impl Shard {
         let is_readable = wire.is_readable();
         inlet.wire = Some(wire);
         if let Err(error) = &taken {
-            warn!(code = "node_senseless", shard = self.id.0, %error, "A node says what makes no sense");
+            warn!(code = "node_senseless", shard = self.id.0, %error, "A node sent invalid data");
         }
         if (received.is_err() || taken.is_err())
             && let Some(wire) = inlet.disconnect()

@@ -187,7 +187,7 @@ impl Shard {
                 code = "handshake_refused",
                 shard = self.id.0,
                 ?connection,
-                "Handshake refused: too many wait"
+                "Handshake refused: too many are pending"
             );
             self.mailbox.turns().count_refused_handshake();
             return self.layers_over(connection);

@@ -203,7 +203,7 @@ impl Shard {
                 let listener = self.quic.get_mut(number);
                 let accepted = listener.map(|listener| listener.accept(yes, &mut self.driver));
                 if let Some(Err(error)) = accepted {
-                    error!(code = "quic_socket_missing", shard = self.id.0, %error, "A listener for QUIC has no socket");
+                    error!(code = "quic_socket_missing", shard = self.id.0, %error, "Could not open the socket of a QUIC listener");
                 }
             }
             QuicOrder::Forget(number) => {
@@ -234,7 +234,8 @@ impl Shard {
             _ => return,
         };
         if let Err(error) = tuned {
-            warn!(code = "socket_options_refused", shard = self.id.0, listener = %known.limits.name, %error, "A listener keeps its former socket options");
+            warn!(code = "socket_options_refused", shard = self.id.0, listener = %known.limits.name, %error, "Could not change a \
+             listener's socket options; the previous ones stay in effect");
         }
     }
 }

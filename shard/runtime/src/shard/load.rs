@@ -28,12 +28,12 @@ impl Shard {
             let turn_ms = busy.as_millis();
             warn!(
                 code = "shard_overloaded",
-                shard, turn_ms, "Overloaded: the shard refuses new clients until it keeps up"
+                shard, turn_ms, "Shard overloaded: refusing new clients until it recovers"
             );
         } else {
             info!(
                 code = "shard_recovered",
-                shard, "No longer overloaded: the shard takes new clients again"
+                shard, "Shard recovered from overload: accepting new clients again"
             );
         }
     }

@@ -161,7 +161,7 @@ impl Shard {
             }
             // Nothing has been sent to a connection whose first packet has just arrived.
             Err(error) => {
-                error!(code = "handover_failed", %error, "A connection cannot be handed over");
+                error!(code = "handover_failed", %error, "Could not hand a connection over to another shard");
                 self.driver.close(io.socket);
                 self.link(to).forgo_slot();
                 // The listener counts it until its time for CONNECT is over.

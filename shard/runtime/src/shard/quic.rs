@@ -250,7 +250,7 @@ impl Shard {
         connection: ConnectionKey,
         peer: SocketAddr,
     ) {
-        debug!(code = "client_moved", shard = self.id.0, ?connection, %peer, "Client has moved");
+        debug!(code = "client_moved", shard = self.id.0, ?connection, %peer, "Client migrated to another address");
         self.tell(Input::Moved { connection, peer });
         if self.quic[listener].transport.denies(peer.ip()) {
             self.engine.count_denied();

@@ -75,7 +75,7 @@ impl Shard {
             Event::AcceptFailed { listener, error } => {
                 // Once, not ten times a second, until it works again.
                 if !self.state.accept_fails {
-                    warn!(code = "accept_failed", listener = listener.index(), %error, "A listener cannot accept");
+                    warn!(code = "accept_failed", listener = listener.index(), %error, "A listener could not accept a connection");
                 }
                 self.state.accept_fails = true;
                 self.state.accept_again = Some(self.state.now + ACCEPT_REST);

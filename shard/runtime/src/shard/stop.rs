@@ -92,7 +92,11 @@ impl Shard {
     /// sessions, and clients whose datagrams come to its socket.
     pub(super) fn left(&mut self) -> bool {
         if self.ending.command() == Command::Halt {
-            warn!(code = "shard_halted", shard = self.id.0, "Stopped at once");
+            warn!(
+                code = "shard_halted",
+                shard = self.id.0,
+                "Shard stopped immediately"
+            );
             return true;
         }
         let Some(leaving) = &self.state.leaving else {
@@ -103,7 +107,7 @@ impl Shard {
                 code = "shard_stopped_late",
                 shard = self.id.0,
                 connections = self.driver.sockets(),
-                "Stopped after the grace"
+                "Shard stopped at the end of the grace period, before it had finished"
             );
             return true;
         }

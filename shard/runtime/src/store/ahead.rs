@@ -56,9 +56,7 @@ impl Ahead {
     pub(super) fn next(&mut self) -> Result<Option<Answer>, StartError> {
         while self.open > 0 {
             let found = self.threads[self.at].recv();
-            match found
-                .map_err(|_| StartError::Thread("one that reads the store ended early".into()))?
-            {
+            match found.map_err(|_| StartError::Thread("a store reader ended early".into()))? {
                 Found::Answer(answer) => return Ok(Some(answer)),
                 Found::End => {
                     self.open -= 1;

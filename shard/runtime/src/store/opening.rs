@@ -71,7 +71,7 @@ pub(crate) fn open(
 /// Has the store's thread run as soon as the disk has answered it, however busy shards are.
 fn run_soon() {
     if let Err(error) = take_short_slices() {
-        warn!(code = "store_slices_refused", %error, "The store may wait for processors longer than it needs to");
+        warn!(code = "store_slices_refused", %error, "Could not shorten the store thread's time slice; it may wait longer for a CPU");
     }
 }
 
@@ -133,7 +133,7 @@ mod tests {
                 folder: folder.clone(),
                 error
             }),
-            "use /data/store as data folder: permission denied"
+            "use /data/store as the data directory: permission denied"
         );
         assert_eq!(
             sentence(&OpenError::InUse { folder }),

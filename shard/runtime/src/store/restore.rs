@@ -268,7 +268,7 @@ impl Dealer<'_> {
         for (share, deal) in self.round.iter_mut().zip(&self.deals) {
             let share = core::mem::take(share);
             deal.send(share)
-                .map_err(|_| StartError::Thread("one that reads the store ended early".into()))?;
+                .map_err(|_| StartError::Thread("a store reader ended early".into()))?;
         }
         Ok(())
     }

@@ -28,13 +28,13 @@ impl Found {
         let took_s = took.as_secs_f64();
         info!(
             code = "store_read",
-            sessions, subscriptions, retained, delayed, took_s, "Store is read"
+            sessions, subscriptions, retained, delayed, took_s, "Store loaded"
         );
         if damaged > 0 {
             warn!(
                 code = "records_quarantined",
                 records = damaged,
-                "Damaged records in the store are quarantined; what they held is lost"
+                "Damaged records in the store are quarantined; their data is lost"
             );
         }
     }

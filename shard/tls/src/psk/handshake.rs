@@ -117,7 +117,8 @@ impl PskHandshake {
 
 /// Keys and facts of a handshake that is over; `flight` is what OpenSSL sent last.
 fn take_over(ssl: &SslRef, flight: &[u8]) -> Result<(Box<Traffic>, Peer), TlsError> {
-    let unsupported = || TlsError::Protocol("OpenSSL agreed on what is not offered".to_owned());
+    let unsupported =
+        || TlsError::Protocol("OpenSSL negotiated parameters that were not offered".to_owned());
     let suite = ssl
         .current_cipher()
         .and_then(|cipher| suites::find(cipher.standard_name()?))

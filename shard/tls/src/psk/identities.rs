@@ -63,7 +63,7 @@ impl Identities {
                 return refuse(problem);
             };
             if keys.insert(identity.into(), key).is_some() {
-                return refuse("has an identity that came before");
+                return refuse("repeats an earlier identity");
             }
         }
         if keys.is_empty() {
@@ -138,7 +138,7 @@ mod tests {
             ),
             (
                 format!("one:{key}\none:{key}"),
-                "line 2 has an identity that came before",
+                "line 2 repeats an earlier identity",
             ),
         ] {
             assert_eq!(

@@ -68,7 +68,10 @@ fn strangers_and_certificates_out_of_date_or_purpose_are_refused() {
     let sign = |change: fn(&mut CertificateParams)| authority.sign(&["x"], change);
     let other = Authority::new();
     let stranger = refusal(&other.client("stranger"));
-    assert!(stranger.contains("nobody"), "{stranger}");
+    assert!(
+        stranger.contains("not signed by a trusted CA"),
+        "{stranger}"
+    );
     let old = refusal(&sign(|params| params.not_after = date_time_ymd(2020, 1, 1)));
     assert!(old.contains("expired"), "{old}");
     let early = refusal(&sign(|params| {

@@ -110,6 +110,6 @@ fn nobody_but_the_authority_has_lists_asked_for_or_taken() {
     let broken = source.check(b"<html>", None, now).unwrap_err().to_string();
     assert_eq!(
         broken,
-        "it is no usable revocation list: there is none in DER or PEM"
+        "it is not a usable revocation list: there is none in DER or PEM"
     );
 }

@@ -72,12 +72,12 @@ fn a_key_without_its_password_is_of_no_use() {
         settings.key_passwords = None;
         assert_eq!(
             sentence(&settings),
-            "secret.key holds no usable private key: it has a password, and none is given; `openssl pkey` takes it away"
+            "secret.key holds no usable private key: it is encrypted, and no password is configured; `openssl pkey` decrypts it"
         );
         settings.key_passwords = Some(authority.write("passwords", "open\n"));
         assert_eq!(
             sentence(&settings),
-            "secret.key holds no usable private key: it has another password than those that are given"
+            "secret.key holds no usable private key: none of the configured passwords decrypts it"
         );
         settings.key_passwords = Some(authority.write("passwords", "\n"));
         assert_eq!(

@@ -217,9 +217,9 @@ fn bad_version_1_certificates_are_refused_with_the_cause() {
         listener.connect(&client, issuer).unwrap_err()
     };
     let (stranger, namesake) = (issue("other", CA, None), issue("ca", CA, None));
-    assert_eq!(refusal(V1, &stranger), "nobody who is trusted signed it");
+    assert_eq!(refusal(V1, &stranger), "it is not signed by a trusted CA");
     let forged = refusal(V1, &namesake);
-    assert_eq!(forged, "the authority that it names did not sign it");
+    assert_eq!(forged, "its signature does not match its issuer");
     let validity = ["20200101000000Z", "20210101000000Z"];
     assert_eq!(refusal(Profile { validity, ..V1 }, &ca), "it expired");
     let validity = ["20990101000000Z", "21000101000000Z"];

@@ -122,7 +122,7 @@ fn a_certificate_that_is_no_good_is_refused_at_both_ends() {
         (expired.files, "it expired"),
         (
             stranger.server(&["good"]),
-            "nobody who is trusted signed it",
+            "it is not signed by a trusted CA",
         ),
         (device.files, ""),
     ] {

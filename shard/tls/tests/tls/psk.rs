@@ -344,7 +344,7 @@ fn shared_keys_exclude_certificates_and_other_suites() {
     };
     assert_eq!(
         sentence(&|settings| settings.certificates = vec![authority.server(&["localhost"])]),
-        "a TLS listener has either shared keys or certificates"
+        "a TLS listener can have pre-shared keys or certificates, but not both"
     );
     assert_eq!(
         sentence(&|settings| settings.suites = vec!["PSK-AES128-CBC-SHA".to_owned()]),

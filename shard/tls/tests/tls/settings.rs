@@ -106,7 +106,7 @@ fn versions_suites_and_tickets() {
     let days = |days: u64| Duration::from_secs(days * 24 * 3600);
     assert_eq!(
         sentence(&|settings| settings.tickets = SessionTickets::OwnKeys { lifetime: days(8) }),
-        "session tickets must live between a second and seven days"
+        "the lifetime of session tickets must be from one second to seven days"
     );
     let path = authority.write("tickets", "abc\n");
     let tickets = SessionTickets::KeyFile {
@@ -130,7 +130,7 @@ fn authorities_of_clients() {
     };
     assert_eq!(
         sentence(ClientAuthorities::default()),
-        "client certificates need a file of authorities"
+        "verifying client certificates requires a CA bundle"
     );
     let mut trust = authority.trust();
     let old = authority.revoke(&[], 2025);

@@ -149,7 +149,7 @@ fn expired_foreign_revoked_and_misused_certificates_are_refused() {
     let swapped = [good[1].clone(), good[0].clone()];
     for (pair, alert, reason) in [
         (&expired, 45, "expired"),
-        (&foreign, 48, "nobody who is trusted"),
+        (&foreign, 48, "it is not signed by a trusted CA"),
         (&revoked, 44, "revoked"),
         (&swapped, 46, "swapped"),
     ] {

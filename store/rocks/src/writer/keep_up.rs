@@ -29,7 +29,7 @@ impl<D: Disk> Writer<D> {
             let (family, key) = (family.name(), hex(key));
             warn!(
                 code = "record_damaged",
-                family, key, "Damaged record set aside"
+                family, key, "Damaged record quarantined"
             );
         }
         let damaged = self.upkeep.damaged().len() as u64;
@@ -38,7 +38,7 @@ impl<D: Disk> Writer<D> {
         let mut group = database.group();
         let view = View::of(&database);
         if let Err(error) = self.upkeep.write(&view, &mut self.records, &mut group) {
-            error!(code = "store_work_rests", %error, "The store's own work rests");
+            error!(code = "store_work_rests", %error, "Background storage maintenance is paused");
             self.upkeep_from = Some(Instant::now() + UPKEEP_REST);
             return false;
         }

@@ -116,7 +116,7 @@ fn an_archive_that_is_cut_or_leads_outside_changes_nothing() {
     for (path, cut, why) in [
         ("../outside", 0, "no backup may have"),
         ("node", 0, "no backup may have"),
-        ("secret", 1, "cut short"),
+        ("secret", 1, "truncated"),
     ] {
         let mut bytes = Vec::new();
         let file = Attachment::File { path, chunk: b"x" };

@@ -22,16 +22,16 @@ const REMOVALS_MAX: usize = 128;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DepartureError {
     /// This broker is no node.
-    #[error("this broker is alone: `cluster.key_file` is not set")]
+    #[error("this broker is not in a cluster: `cluster.key_file` is not set")]
     Alone,
     /// This node is none any more.
-    #[error("this node has left the cluster; started again, it is a member as before")]
+    #[error("this node has left the cluster; it rejoins when it is restarted")]
     Left,
     /// A node can't be gone that answers.
-    #[error("this is the node that is asked; it can leave the cluster")]
+    #[error("a node can't remove itself; use `skein cluster leave`")]
     Own,
     /// This node has not heard of it, or it is removed already.
-    #[error("this node waits for no other one of that name or id")]
+    #[error("no cluster member has that name or ID")]
     Unknown,
     /// It would be back at once.
     #[error("the node is up; stop it first")]
@@ -55,9 +55,9 @@ impl Nodes {
                 continue;
             }
             if self.is_removed(node) {
-                info!(code = "node_given_up", node = %node.id, name = %node.name, "A node was removed; what was kept for it is dropped");
+                info!(code = "node_given_up", node = %node.id, name = %node.name, "A node was removed; its spooled messages are dropped");
             } else if node.since.elapsed() >= ABSENCE_MAX {
-                warn!(code = "node_forgotten", node = %node.id, name = %node.name, "A node has been away for long; what was kept for it is dropped");
+                warn!(code = "node_forgotten", node = %node.id, name = %node.name, "A node has been down for too long; its spooled messages are dropped");
             } else {
                 continue;
             }

@@ -69,7 +69,8 @@ impl Nodes {
             let Some(peer) = self.number(known.id, true) else {
                 continue;
             };
-            info!(code = "node_awaited", node = %known.id, name = %known.name, address = %known.address, "A node that was known before the start is waited for");
+            info!(code = "node_awaited", node = %known.id, name = %known.name, address = %known.address, "Waiting for a peer that was \
+             known before the restart");
             let mut table = self.table();
             let node = &mut table.nodes[usize::from(peer.0)];
             (node.run, node.weight, node.name) = (known.run, known.weight, known.name);
@@ -120,7 +121,8 @@ pub(in crate::cluster) fn read(file: &Path) -> Vec<Companion> {
         Err(error) => Err(error),
     };
     read.unwrap_or_else(|error| {
-        warn!(code = "nodes_not_recalled", file = %file.display(), %error, "Which nodes there were before the start is not known: nobody waits for those that are away");
+        warn!(code = "nodes_not_recalled", file = %file.display(), %error, "Could not read the list of known peers; messages are not \
+         spooled for those that are down");
         Vec::new()
     })
 }
@@ -151,7 +153,8 @@ pub(in crate::cluster) async fn keep(file: PathBuf, nodes: Arc<Nodes>) {
         match done.map_err(io::Error::other).flatten() {
             Ok(()) => written = text,
             Err(error) => {
-                warn!(code = "nodes_not_written", %error, "Which nodes there are can't be written down: after a start nobody waits for those that are away");
+                warn!(code = "nodes_not_written", %error, "Could not save the list of known peers; after a restart, messages are not \
+                 spooled for those that are down");
             }
         }
     }

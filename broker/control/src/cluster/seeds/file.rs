@@ -68,13 +68,13 @@ impl SeedsFile {
                 let has_changed = seeds != self.seeds;
                 if has_changed {
                     let count = seeds.len();
-                    info!(code = "seeds_read", %file, count, "Other nodes are looked for where the file says");
+                    info!(code = "seeds_read", %file, count, "Seed file loaded");
                 }
                 self.seeds = seeds;
                 has_changed
             }
             Err(problem) => {
-                warn!(code = "seeds_not_read", %file, problem, "The file does not say where other nodes are; what it said before holds");
+                warn!(code = "seeds_not_read", %file, problem, "Could not read the seed file; the previous seeds stay in use");
                 false
             }
         }
@@ -103,7 +103,9 @@ fn parse(text: &str) -> Result<Vec<String>, String> {
             continue;
         }
         if !broker_config::has_port(seed) || seed.contains(char::is_whitespace) {
-            return Err(format!("line {number} is no name or address with a port"));
+            return Err(format!(
+                "line {number} is not a host name or address with a port"
+            ));
         }
         seeds.push(seed.to_owned());
     }

@@ -87,12 +87,8 @@ fn expressions_are_few() {
 #[test]
 fn what_others_have_written_is_refused() {
     for (key, text, told) in [
-        (
-            "username x",
-            "nonsense",
-            "what is written of a ban is damaged",
-        ),
-        ("", "2", "is not of this version"),
+        ("username x", "nonsense", "a stored ban is damaged"),
+        ("", "2", "has an unsupported format version"),
     ] {
         let folder = tempfile::tempdir().expect("there is a place");
         let book = Book::open(folder.path(), CACHE_BYTES).expect("free");

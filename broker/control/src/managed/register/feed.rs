@@ -63,7 +63,9 @@ impl Register {
     pub(crate) fn merge(&self, news: &News, head: Head<'_>) -> io::Result<()> {
         let mut clock = self.changing();
         if clock.feed != news.own {
-            return Err(io::Error::other("the other node is to be read anew"));
+            return Err(io::Error::other(
+                "the other node needs a full resynchronization",
+            ));
         }
         let mut batch = Batch::default();
         batch.put(read_key(&news.feed), news.place.to_be_bytes().to_vec());

@@ -106,8 +106,8 @@ fn what_could_not_be_read_again_is_refused() {
     assert_eq!(lines(&rules), [""; 0]);
     drop(rules);
     for (key, text, told) in [
-        ("ualice", "nonsense", "`alice` is damaged"),
-        ("", "99", "is not of this version"),
+        ("ualice", "nonsense", "`alice` are damaged"),
+        ("", "99", "has an unsupported format version"),
     ] {
         let book = Book::open(folder.path(), CACHE_BYTES).expect("free");
         let entry = (key.as_bytes(), Some(text.as_bytes()));

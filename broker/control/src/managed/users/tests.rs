@@ -125,7 +125,9 @@ fn what_others_have_written_is_refused() {
     write(b"", b"3 7");
     let error = ManagedUsers::open(folder.path()).expect_err("that is of a later version");
     assert!(
-        error.to_string().ends_with("is not of this version"),
+        error
+            .to_string()
+            .ends_with("has an unsupported format version"),
         "{error}"
     );
 }
