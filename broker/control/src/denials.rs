@@ -94,7 +94,7 @@ impl DenialEvent {
             attributes: ClientAttributes::default(),
             topic: Box::default(),
             reason_code: 0,
-            why: "there were too many at once to tell of each".into(),
+            why: "too many denials at once to record individually".into(),
             times,
             topics: 0,
         }

@@ -56,63 +56,63 @@ macro_rules! causes {
 causes! {
     /// A message for the client was dropped because its queue was full (`mqtt.max_mqueue_bytes`, `mqtt.max_mqueue_len`)
     QueueFull = "queue_full", "drop";
-    /// A message for the client was dropped because too much waited on the disk (`store.max_waiting_bytes`)
+    /// A message for the client was dropped because the session queues on disk were full (`store.max_waiting_bytes`)
     WaitingFull = "waiting_full", "drop";
-    /// A message expired before the client took it
+    /// A message expired before it was delivered
     Expired = "expired", "drop";
-    /// A message was larger than the client accepts
+    /// A message exceeded the client's Maximum Packet Size
     TooLarge = "too_large", "drop";
-    /// Messages that waited for the client were lost when its session ended
+    /// Queued messages were lost when the client's session ended
     SessionEnded = "session_ended", "drop";
-    /// The client was not let in
+    /// The client's connection was refused
     ConnectRefused = "connect_refused", "denial";
-    /// The client may not publish to the topic
+    /// The client is not authorized to publish to the topic
     PublishDenied = "publish_denied", "denial";
-    /// A message of the client was refused because the disk did not keep up
+    /// A message from the client was refused because the disk was too slow or full
     PublishRefused = "publish_refused", "denial";
-    /// A message or subscription of the client was refused because of a limit
+    /// A message or subscription from the client was refused because of a limit
     LimitReached = "limit_reached", "denial";
-    /// The client may not subscribe to the filter
+    /// The client is not authorized to subscribe to the filter
     SubscribeDenied = "subscribe_denied", "denial";
-    /// A subscription of the client ended because new rules forbid it
+    /// A subscription was revoked because changed ACL rules deny it
     SubscriptionRevoked = "subscription_revoked", "denial";
-    /// The connection broke: the client or the network closed it without a word
+    /// The client or the network closed the connection without a DISCONNECT
     ConnectionLost = "tcp_closed", "disconnect";
-    /// The client was silent for longer than one and a half times its keep-alive
+    /// Keep-alive timeout: the client sent nothing for one and a half times its keep-alive
     KeepAliveTimeout = "keepalive_timeout", "disconnect";
-    /// The client took nothing of what it was sent for too long
+    /// Send timeout: the client read nothing for too long
     SendTimeout = "send_timeout", "disconnect";
     /// Slow consumer: the client's queue did not drain (`mqtt.max_mqueue_bytes`, `mqtt.slow_consumer_timeout`)
     SlowConsumer = "slow_consumer", "disconnect";
     /// The client held too much memory near `node.max_memory`
     MemoryLimit = "memory_limit", "disconnect";
-    /// Another connection came with the same client id
+    /// Session takeover: another connection used the same client ID
     TakenOver = "takenover", "disconnect";
-    /// An operator ended the connection
+    /// An operator disconnected the client
     Kicked = "kicked", "disconnect";
     /// The client sent a packet that was too large
     PacketTooLarge = "frame_too_large", "disconnect";
     /// The client was disconnected because of a limit
     LimitExceeded = "limit_exceeded", "disconnect";
-    /// The client tried what it may not do, or may not be there any more
+    /// The client attempted an unauthorized operation, or is no longer allowed to be connected
     NotAuthorized = "not_authorized", "disconnect";
-    /// The client could not be promised what it asked for because the disk did not keep up
+    /// The client's request could not be persisted because the disk was too slow or full
     QuotaExceeded = "quota_exceeded", "disconnect";
-    /// A fault of the broker: please report it
+    /// An internal error of the broker: please report it
     InternalError = "internal_error", "disconnect";
-    /// The client broke a rule of MQTT, or had been let in for a time that is over
+    /// The client violated the MQTT protocol, or its credentials expired
     ProtocolError = "protocol_error", "disconnect";
-    /// The client was not read for a while because of its rate limit
+    /// Reading from the client was paused by a rate limit
     Throttled = "throttled", "delay";
-    /// Messages for the client waited because of a rate limit for deliveries
+    /// Deliveries to the client were paused by a rate limit
     Paced = "delivery_throttled", "delay";
-    /// A message of the client waited because another core was too busy
+    /// A message from the client waited because another shard was too busy
     RingFull = "ring_full", "delay";
-    /// A message of the client waited for a slow subscriber to catch up
+    /// A message from the client waited for a slow subscriber to catch up
     SubscriberSlow = "subscriber_slow", "delay";
-    /// A message of the client waited for the disk
+    /// A message from the client waited for the disk
     StoreBehind = "store_behind", "delay";
-    /// The client was not read because it did not take the answers it was sent
+    /// Reading from the client was paused because it did not read its acknowledgements
     AnswersNotTaken = "answers_not_taken", "delay";
 }
 

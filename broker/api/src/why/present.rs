@@ -12,24 +12,22 @@ pub(super) fn sentences(
     topic: Option<TopicRef<'_>>,
 ) -> Vec<String> {
     let Some(client) = client else {
-        let gone = "There is no session of this client on this node: it has not come, or its session has ended.";
+        let gone = "This node has no session for this client: it has not connected, or its session has ended.";
         return vec![gone.to_owned()];
     };
     let mut said = vec![presence(client)];
     if client.queued > 0 {
-        let waiting = format!("{} messages wait for it", client.queued);
+        let waiting = format!("{} messages are queued for it", client.queued);
         said.push(match (&client.connection, client.inflight) {
             (Ok(_), 1..) => format!(
-                "{waiting}, behind {} that it was sent and has not acknowledged.",
+                "{waiting}, behind {} that are in flight and unacknowledged.",
                 client.inflight
             ),
             _ => format!("{waiting}."),
         });
     }
     if client.queued >= client.queued_max.into() {
-        said.push(
-            "Its queue is full: new messages take the place of others, or are dropped.".to_owned(),
-        );
+        said.push("Its queue is full: new messages replace older ones, or are dropped.".to_owned());
     }
     match topic {
         Some(topic) => said.extend(wishes(client, subscriptions, topic)),
@@ -42,13 +40,13 @@ pub(super) fn sentences(
 fn presence(client: &ClientView) -> String {
     match &client.connection {
         Ok(connection) => format!(
-            "It is there since {}, from {} through {}.",
+            "It has been connected since {}, from {} through {}.",
             time::text(connection.since),
             connection.peer,
             connection.listener
         ),
         Err(since) => format!(
-            "It is away since {}. Its session waits for it.",
+            "It has been offline since {}. Its session is kept.",
             time::text(*since)
         ),
     }
@@ -102,9 +100,9 @@ fn wish(client: &ClientView, wanted: &SubscriptionView) -> String {
     }
     if client.connection.is_err() {
         text += if qos == Qos::AtMostOnce {
-            "; nothing waits for it with this QoS while it is away"
+            "; messages are not queued with this QoS while it is offline"
         } else {
-            "; what is published with QoS 1 or 2 waits for it"
+            "; QoS 1 and 2 messages are queued for it"
         };
     }
     text + "."
@@ -164,16 +162,16 @@ mod tests {
         assert!(sentences(None, &[], None)[0].contains("no session"));
         let text = said("a/x");
         assert!(
-            text.contains("m/a/+ matches, with QoS 0; nothing waits"),
+            text.contains("m/a/+ matches, with QoS 0; messages are not queued"),
             "{text}"
         );
         assert!(
-            text.contains("5 messages wait") && text.contains("queue is full"),
+            text.contains("5 messages are queued") && text.contains("queue is full"),
             "{text}"
         );
         let text = said("b");
         assert!(
-            text.contains("one member of the group only; what is published"),
+            text.contains("one member of the group only; QoS 1 and 2 messages are queued"),
             "{text}"
         );
         let text = said("m/a/x");

@@ -141,28 +141,28 @@ fn machine(
             machine.cpu_busy.saturating_sub(before.cpu_busy),
             machine.cpu_total.saturating_sub(before.cpu_total),
             limits.cpu,
-            "of the machine's processor time is in use",
+            "of the host's CPU time is in use",
         ),
         (
             "high_system_memory_usage",
             machine.memory_bytes.saturating_sub(machine.available_bytes),
             machine.memory_bytes,
             limits.memory,
-            "of the machine's memory is in use",
+            "of the host's memory is in use",
         ),
         (
             "high_process_memory_usage",
             now.process.resident_bytes,
             machine.process_bytes_max,
             limits.memory,
-            "of the memory that the broker may have is in use",
+            "of the broker's memory limit is in use",
         ),
         (
             "too_many_open_files",
             now.process.open_files,
             now.node.open_files_max,
             limits.open_files,
-            "of the open files that the broker may have are open; each connection is one",
+            "of the broker's open file limit is in use; each TCP connection counts as one file",
         ),
     ];
     let condition = |(name, part, whole, limit, what)| {
@@ -181,8 +181,8 @@ fn store(look: &Look<'_>, limits: &AlarmLimits) -> Vec<Condition> {
     };
     let is = |state| State::of(store.state == state);
     let full =
-        "the disk has less room than `store.reserve_bytes`: nothing is stored, and publishers wait";
-    let failed = "the disk has failed: nothing is acknowledged that is to be stored. See the log, then start again";
+        "free disk space is below `store.reserve_bytes`: writes are paused, and publishers wait";
+    let failed = "the disk has failed: messages that must be stored are not acknowledged. Check the log, then restart the broker";
     let took = store_latency(look.before, look.now);
     let is_stuck = look.before.is_some_and(|before| is_stuck(before, look.now));
     let slow = if is_stuck || took >= limits.store_latency {
@@ -194,10 +194,9 @@ fn store(look: &Look<'_>, limits: &AlarmLimits) -> Vec<Condition> {
     };
     let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
     let why = if is_stuck {
-        "the disk has not written anything since the last look, though there is something to write"
-            .to_owned()
+        "the store has pending writes, but has completed none since the last check".to_owned()
     } else {
-        format!("the disk takes up to {took_ms} ms for a group of changes")
+        format!("a group commit takes up to {took_ms} ms")
     };
     let mut slow = Condition::new("store_slow", slow, why).with("latency_ms", took_ms);
     if is_stuck {
@@ -220,7 +219,7 @@ fn store(look: &Look<'_>, limits: &AlarmLimits) -> Vec<Condition> {
         };
         let megabytes = space.free_bytes >> 20;
         let message = format!(
-            "the disk has {megabytes} MB left; with less than `store.reserve_bytes` nothing is stored"
+            "the disk has {megabytes} MB free; below `store.reserve_bytes`, writes are paused"
         );
         let condition = Condition::new("store_nearly_full", state, message);
         conditions.push(condition.with("free_bytes", space.free_bytes));
@@ -242,7 +241,7 @@ fn shards(look: &Look<'_>) -> Vec<Condition> {
         .filter(|shard| shard.is_none())
         .count();
     let message = format!(
-        "{silent} of {} shards do not answer within a second",
+        "{silent} of {} shards did not respond within a second",
         look.now.shards.len()
     );
     let mut conditions = vec![Condition::new(
@@ -265,7 +264,7 @@ fn shards(look: &Look<'_>) -> Vec<Condition> {
         let condition = Condition::new(
             name,
             state,
-            format!("{more} times since the last look {what}"),
+            format!("{more} times since the last check, {what}"),
         );
         conditions.push(condition.with("times", more).lasting());
     };
@@ -277,12 +276,12 @@ fn shards(look: &Look<'_>) -> Vec<Condition> {
     grows(
         "queue_full",
         |it| it.delivery_dropped_queue_full,
-        "a message was dropped because its subscriber does not keep up (`mqtt.max_mqueue_bytes`, `mqtt.max_mqueue_len`)",
+        "a message was dropped because its subscriber's queue was full (`mqtt.max_mqueue_bytes`, `mqtt.max_mqueue_len`)",
     );
     grows(
         "waiting_full",
         |it| it.delivery_dropped_waiting_full,
-        "a message for a client that is away was dropped: too much waits (`store.max_waiting_bytes`)",
+        "a message was dropped because the session queues on disk are full (`store.max_waiting_bytes`)",
     );
     conditions
 }
@@ -291,7 +290,7 @@ fn shards(look: &Look<'_>) -> Vec<Condition> {
 fn congestion(now: &Snapshot) -> Condition {
     let slow = now.gauges().congested_connections;
     let message = format!(
-        "{slow} clients have taken less than they are sent for longer than `alarms.client_congestion`"
+        "{slow} clients have been reading too slowly for longer than `alarms.client_congestion`"
     );
     let state = if slow == 0 && !now.is_whole() {
         State::Between
@@ -308,9 +307,8 @@ fn overload(look: &Look<'_>) -> Condition {
     let refused = |snapshot: &Snapshot| snapshot.counters().client_overload_refused;
     let before = look.before.map_or(0, refused);
     let refused = refused(look.now).saturating_sub(before);
-    let message = format!(
-        "{shards} of {count} shards can't keep up, and {refused} clients were told to come later"
-    );
+    let message =
+        format!("{shards} of {count} shards are overloaded, and {refused} clients were refused");
     let state = if shards == 0 && refused == 0 && !look.now.is_whole() {
         // The one that is silent may be the one that was overloaded.
         State::Between
@@ -323,13 +321,13 @@ fn overload(look: &Look<'_>) -> Condition {
 /// Those that others are the matter of: one for each of them.
 fn others(look: &Look<'_>) -> Vec<Condition> {
     let backends = look.now.backends.iter().map(|(name, figures)| {
-        let message = format!("{name} does not answer: clients that only it knows can't connect");
+        let message = format!("{name} is not responding: clients that depend on it can't connect");
         let name = format!("backend_down/{name}");
         Condition::new(name, State::of(!figures.is_up), message)
     });
     let members = look.cluster.iter().flat_map(|cluster| &cluster.members);
     let nodes = members.map(|member| {
-        let message = format!("the node {} is out of reach", member.name);
+        let message = format!("the node {} is unreachable", member.name);
         let name = format!("node_down/{}", member.name);
         Condition::new(name, State::of(member.state == MemberState::Down), message)
     });
@@ -345,7 +343,7 @@ fn expiring(
         let left = end.duration_since(now).unwrap_or_default();
         let hours = left.as_secs() / 3600;
         let message = format!(
-            "the certificate of {listener} expires in {hours} hours; clients refuse the server then"
+            "the certificate of {listener} expires in {hours} hours; clients will then reject it"
         );
         let state = State::of(left < limits.certificate_expiry);
         let name = format!("certificate_expires/{listener}");

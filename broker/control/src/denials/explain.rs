@@ -66,26 +66,27 @@ fn why(judges: &Judges, denial: &Denial, wish: Option<&Wish>) -> String {
         (Hindrance::Access, Some(wish)) => return forbidden(judges, asker, wish),
         (Hindrance::Door, _) => closed(reason),
         (Hindrance::Expiry, _) => {
-            "what let it in has ended: its token (`exp`), or what a server has said of it (`expire_at`)"
+            "its credentials have expired: the token's `exp`, or the backend's `expire_at`"
         }
-        (Hindrance::Flapping, _) => "it has come and gone too often (`flapping_detect`)",
+        (Hindrance::Flapping, _) => "it disconnected too often (`flapping_detect`)",
         (Hindrance::Limit, _) => limit(&denial.act, reason),
-        (Hindrance::Load, _) => "the broker or its disk can't keep up (`overload_protection`)",
+        (Hindrance::Load, _) => "the broker or its disk is overloaded (`overload_protection`)",
         (Hindrance::Method, _) => {
-            "it names an authentication method, and nobody asks clients there who they are"
+            "it requested an authentication method, but its listener has no authentication"
         }
-        (Hindrance::Name, _) => "it has proved to be somebody else than before",
+        (Hindrance::Name, _) => "it re-authenticated as a different user",
         (Hindrance::Pace, _) => {
-            "it connects too often, or others from its address do (`max_conn_rate_per_client`, `max_conn_rate_per_address` of its listener)"
+            "the connection rate limit for the client or its address is exceeded (`max_conn_rate_per_client`, `max_conn_rate_per_address` \
+             of its listener)"
         }
         (Hindrance::Place, _) => {
-            "its name can't stand in a topic, or is not proved, or it lacks an attribute (`mountpoint`, `auto_subscribe`, `rewrite`)"
+            "its name is not valid in a topic or is not authenticated, or it lacks an attribute (`mountpoint`, `auto_subscribe`, `rewrite`)"
         }
         (Hindrance::Topic, _) if reason == ReasonCode::NotAuthorized => {
-            "topics below `$SYS/` are the broker's, also where `rewrite` leads to them"
+            "topics below `$SYS/` are reserved for the broker, also as the result of `rewrite`"
         }
         (Hindrance::Topic, _) => {
-            "it is too long or has too many levels (`mqtt.max_topic_levels`), or `rewrite` or `$delayed/` makes no topic of it"
+            "the topic is too long or has too many levels (`mqtt.max_topic_levels`), or is invalid after `rewrite` or `$delayed/`"
         }
     };
     why.to_owned()
@@ -94,11 +95,11 @@ fn why(judges: &Judges, denial: &Denial, wish: Option<&Wish>) -> String {
 /// Why a listener has closed a connection before its client said anything.
 fn closed(reason: ReasonCode) -> &'static str {
     if reason == ReasonCode::ConnectionRateExceeded {
-        "too many clients come to its listener at once (`max_conn_rate`)"
+        "its listener's connection rate limit is exceeded (`max_conn_rate`)"
     } else if reason == ReasonCode::QuotaExceeded {
-        "its listener has as many connections as it may have (`max_connections`)"
+        "its listener's connection limit is reached (`max_connections`)"
     } else {
-        "its address may not connect (`access_rules`)"
+        "its address is denied (`access_rules`)"
     }
 }
 
@@ -106,13 +107,13 @@ fn closed(reason: ReasonCode) -> &'static str {
 const fn limit(act: &Act, reason: ReasonCode) -> &'static str {
     match (act, reason) {
         (Act::Connect, ReasonCode::ConnectionRateExceeded) => {
-            "too many clients of its zone come at once (`zones.NAME.limits.max_conn_rate`)"
+            "its zone's connection rate limit is exceeded (`zones.NAME.limits.max_conn_rate`)"
         }
         (Act::Connect, _) => {
-            "its zone has as many clients as it may have (`zones.NAME.limits.max_connections`)"
+            "its zone's connection limit is reached (`zones.NAME.limits.max_connections`)"
         }
         _ => {
-            "it has as many subscriptions as it may have, or its tenant or zone has (`max_subscriptions`)"
+            "the subscription limit of the client, its tenant or its zone is reached (`max_subscriptions`)"
         }
     }
 }
@@ -120,11 +121,11 @@ const fn limit(act: &Act, reason: ReasonCode) -> &'static str {
 /// What stands against a client that its shard does not let in, or has sent away.
 fn outside(judges: &Judges, asker: &Asker, reason: ReasonCode) -> String {
     if reason != ReasonCode::Banned && asker.peer.ip().is_unspecified() {
-        return "it proves nothing, and is a web page from elsewhere in a browser on this machine (`websocket.check_origins` of its listener)"
+        return "it is anonymous, and is a web page of a non-local origin in a browser on this machine (`websocket.check_origins` of its listener)"
             .to_owned();
     }
     if reason != ReasonCode::Banned {
-        return "it proves nothing, and comes from where that is not enough (`authentication_settings.allow_anonymous`)"
+        return "anonymous clients are not allowed from its address (`authentication_settings.allow_anonymous`)"
             .to_owned();
     }
     let listed = judges.policy.bans().find(&asker.who(), wall_time());
@@ -140,7 +141,7 @@ pub(crate) fn forbidden(judges: &Judges, asker: &Asker, wish: &Wish) -> String {
     match judges.policy.ground(&asker.who(), &wish.intent()) {
         Ground::Backend(backend) => {
             let name = judges.backends.name(backend).unwrap_or("authorization");
-            format!("what was answered to `{name}`, or behind it")
+            format!("the decision of `{name}`, or of a later ACL source")
         }
         Ground::Book(whose, rule) => {
             let name = match whose {
@@ -151,7 +152,7 @@ pub(crate) fn forbidden(judges: &Judges, asker: &Asker, wish: &Wish) -> String {
             format!("built_in_database: `{}`", rule.line(whose, name))
         }
         Ground::NoMatch => "no rule allows it (`authorization.no_match`)".to_owned(),
-        Ground::Own => "a rule that its authentication has brought".to_owned(),
+        Ground::Own => "an ACL rule from its token or authentication backend".to_owned(),
         Ground::Rule(Rule { origin, .. }) => match origin {
             Some(origin) => format!("{} line {}: `{}`", origin.file, origin.line, origin.text),
             None => "a rule".to_owned(),
@@ -168,21 +169,20 @@ pub(crate) fn refused(
     reason: ReasonCode,
 ) -> DenialEvent {
     let why = if reason == ReasonCode::ServerBusy {
-        "nobody had time to check it".to_owned()
+        "authentication timed out, or its queue was full".to_owned()
     } else if reason == ReasonCode::ServerUnavailable {
-        "who would know it does not answer".to_owned()
+        "the authentication backend is not responding".to_owned()
     } else if reason == ReasonCode::ConnectionRateExceeded && progress.is_some() {
-        "too many wrong passwords came before (`authentication_settings.wrong_passwords`)"
-            .to_owned()
+        "too many failed logins (`authentication_settings.wrong_passwords`)".to_owned()
     } else if reason == ReasonCode::ConnectionRateExceeded {
-        "too many clients of its tenant come at once (`tenants.max_conn_rate`)".to_owned()
+        "its tenant's connection rate limit is exceeded (`tenants.max_conn_rate`)".to_owned()
     } else if reason == ReasonCode::QuotaExceeded {
-        "its tenant has as many clients as it may have (`tenants.max_connections`)".to_owned()
+        "its tenant's connection limit is reached (`tenants.max_connections`)".to_owned()
     } else if reason == ReasonCode::ImplementationSpecificError {
-        "it was given another client id (`clientid_override`), which nobody can get over QUIC"
+        "it was assigned another client ID (`clientid_override`), which is not supported over QUIC"
             .to_owned()
     } else if let Some(step) = &credentials.step {
-        format!("it has not proved itself by {}", step.method)
+        format!("authentication with {} failed", step.method)
     } else if progress.is_none() {
         "its user name or password is too long".to_owned()
     } else if let Some(name) = progress.and_then(|it| judges.chain.name_at(it)) {
@@ -191,7 +191,7 @@ pub(crate) fn refused(
             None => format!("`{name}` refuses it"),
         }
     } else {
-        "no entry of `authentication` knows it".to_owned()
+        "no authenticator recognizes it".to_owned()
     };
     let is_connected = credentials.known.is_some();
     DenialEvent {

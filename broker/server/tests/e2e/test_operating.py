@@ -71,7 +71,7 @@ def test_why_a_client_gets_nothing(broker):
     for number in range(5):
         run(broker, "publish", "a/b", str(number), "--qos", "1")
     text = run(broker, "why", "c", "a/b")
-    assert "It is away since" in text and "subscription to a/# matches, with QoS 1" in text
+    assert "It has been offline since" in text and "subscription to a/# matches, with QoS 1" in text
     assert "its queue was full" in text
     assert "None of its 1 subscriptions matches" in run(broker, "why", "c", "b")
 

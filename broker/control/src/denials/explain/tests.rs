@@ -84,7 +84,7 @@ fn a_denial_names_the_rule_and_its_line() {
     assert_eq!(banned, "stay : the ban `client ~bot-.*`");
     let unknown = why("c", Act::Connect, access, no);
     assert!(
-        unknown.starts_with("connect : it proves nothing"),
+        unknown.starts_with("connect : anonymous clients are not allowed"),
         "{unknown}"
     );
     let flapping = why("c", Act::Connect, Hindrance::Flapping, ReasonCode::Banned);
@@ -132,9 +132,14 @@ fn what_no_rule_is_behind_has_reasons_too() {
     let (no, none) = (ReasonCode::NotAuthorized, ReasonCode::TopicNameInvalid);
     for (act, hindrance, reason, expected) in [
         (Act::Stay, Hindrance::Expiry, no, "`expire_at`"),
-        (Act::Stay, Hindrance::Name, no, "somebody else"),
+        (Act::Stay, Hindrance::Name, no, "a different user"),
         (Act::Connect, Hindrance::Method, no, "method"),
-        (Act::Will(publish.clone()), Hindrance::Topic, no, "broker's"),
+        (
+            Act::Will(publish.clone()),
+            Hindrance::Topic,
+            no,
+            "reserved for the broker",
+        ),
         (
             Act::Wish(publish),
             Hindrance::Topic,
@@ -174,7 +179,7 @@ fn rules_that_came_with_the_client_are_named_as_such() {
         retain: false,
     };
     let why = forbidden(&judges(), &asker, &wish);
-    assert_eq!(why, "a rule that its authentication has brought");
+    assert_eq!(why, "an ACL rule from its token or authentication backend");
 }
 
 #[test]
