@@ -72,7 +72,7 @@ pub fn of_alarms(alarms: &[Alarm]) -> Family {
     Family {
         name: "skein_alarm".to_owned(),
         kind: Kind::Gauge,
-        help: "1 for each alarm that is there".to_owned(),
+        help: "1 for each active alarm".to_owned(),
         samples: alarms.iter().map(sample).collect(),
     }
 }
@@ -100,17 +100,17 @@ fn delays(snapshot: &Snapshot, all: &mut Families) {
     for (name, about, times) in [
         (
             "skein_connect_seconds",
-            "From a client's connection accepted to the client let in",
+            "Time from accepting a connection to a successful CONNECT",
             &delays.connect,
         ),
         (
             "skein_delivery_seconds",
-            "From a message received to the message handed to a subscriber's connection",
+            "Time from receiving a message to handing it to a subscriber's connection",
             &delays.delivery,
         ),
         (
             "skein_ring_seconds",
-            "From a message received to its arrival at another shard, where there are subscribers",
+            "Time from receiving a message to its arrival at another shard with subscribers",
             &delays.ring,
         ),
     ] {
@@ -125,7 +125,7 @@ fn spread(name: &str, about: &str, times: &Times, all: &mut Families) {
 }
 
 fn shards(snapshot: &Snapshot, all: &mut Families) {
-    let about = "Whether the shard answered in time";
+    let about = "1 if the shard responded in time";
     all.family("skein_shard_up", Kind::Gauge, about);
     for (index, shard) in snapshot.shards.iter().enumerate() {
         all.sample(&[("shard", &index.to_string())], shard.is_some());
@@ -157,47 +157,47 @@ type LoopCounter = (&'static str, &'static str, fn(&LoopFigures) -> u64);
 const LOOPS: [LoopCounter; 9] = [
     (
         "skein_shard_turns_total",
-        "Turns of the shard's loop",
+        "Iterations of the shard's event loop",
         |figures| figures.turns,
     ),
     (
         "skein_shard_sleeps_total",
-        "Turns after which the shard had nothing left to do",
+        "Event-loop iterations after which the shard was idle",
         |figures| figures.sleeps,
     ),
     (
         "skein_tls_handshakes_total",
-        "TLS handshakes that were answered",
+        "TLS handshakes answered",
         |figures| figures.handshakes,
     ),
     (
         "skein_tls_handshakes_refused_total",
-        "TLS handshakes that were refused because too many waited",
+        "TLS handshakes refused because too many were pending",
         |figures| figures.handshakes_refused,
     ),
     (
         "skein_quic_handshakes_total",
-        "QUIC handshakes begun",
+        "QUIC handshakes started",
         |figures| figures.quic.handshakes,
     ),
     (
         "skein_quic_handshakes_failed_total",
-        "QUIC handshakes that failed or took too long",
+        "QUIC handshakes that failed or timed out",
         |figures| figures.quic.handshakes_failed,
     ),
     (
         "skein_quic_handshakes_refused_total",
-        "New QUIC clients turned away because there were too many",
+        "New QUIC connections refused because there were too many",
         |figures| figures.quic.handshakes_refused,
     ),
     (
         "skein_quic_retries_total",
-        "New QUIC clients that had to prove their address first",
+        "QUIC Retry packets sent to validate a new client's address",
         |figures| figures.quic.retries,
     ),
     (
         "skein_quic_datagrams_dropped_total",
-        "Datagrams dropped on their way to another shard; clients send them again",
+        "Datagrams dropped between shards; clients retransmit them",
         |figures| figures.quic.datagrams_dropped,
     ),
 ];
@@ -209,12 +209,12 @@ fn loops(snapshot: &Snapshot, all: &mut Families) {
             all.sample(&[("shard", &index.to_string())], figure(figures));
         }
     }
-    let about = "Whether the shard refuses new clients because it can't keep up";
+    let about = "1 while the shard is overloaded and refuses new clients";
     all.family("skein_shard_overloaded", Kind::Gauge, about);
     for (index, figures) in snapshot.loops.iter().enumerate() {
         all.sample(&[("shard", &index.to_string())], figures.is_overloaded);
     }
-    let about = "Time that turns of the shard's loop took, which is how long clients wait until they are looked at";
+    let about = "Duration of the shard's event-loop iterations (event-loop lag)";
     all.family("skein_shard_turn_seconds", Kind::Histogram, about);
     for (index, LoopFigures { times, .. }) in snapshot.loops.iter().enumerate() {
         let spread = Spread::of(&times.up_to, times.count, times.sum, &times.steps);
@@ -223,7 +223,7 @@ fn loops(snapshot: &Snapshot, all: &mut Families) {
 }
 
 fn listeners(snapshot: &Snapshot, all: &mut Families) {
-    let about = "Connections that came through the listener";
+    let about = "Current connections of the listener";
     all.family("skein_listener_connections", Kind::Gauge, about);
     for listener in &snapshot.node.listeners {
         let connections = u64::from(listener.door.connections());
@@ -238,7 +238,7 @@ fn process(snapshot: &Snapshot, all: &mut Families) {
     let gauges: [(_, _, Figure); 6] = [
         (
             "process_start_time_seconds",
-            "Start of the process, seconds since 1970",
+            "Start time of the process, in seconds since the Unix epoch",
             started.into(),
         ),
         (
@@ -253,24 +253,24 @@ fn process(snapshot: &Snapshot, all: &mut Families) {
         ),
         (
             "process_max_fds",
-            "Open file descriptors allowed",
+            "Maximum number of open file descriptors",
             node.open_files_max.into(),
         ),
         (
             "skein_uptime_seconds",
-            "Time since the start",
+            "Uptime of the process",
             snapshot.uptime().as_secs_f64().into(),
         ),
         (
             "skein_ready",
-            "Whether the broker takes clients",
+            "1 if the broker is ready to accept clients",
             snapshot.ready.into(),
         ),
     ];
     for (name, about, value) in gauges {
         all.alone(name, Kind::Gauge, about, value);
     }
-    let about = "Processor time, user and system";
+    let about = "CPU time, user and system";
     let cpu = process.cpu.as_secs_f64();
     all.alone("process_cpu_seconds_total", Kind::Counter, about, cpu);
     let about = "Version and node, always 1";

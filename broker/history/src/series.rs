@@ -57,17 +57,17 @@ series! {
     received: Sum,
     /// Messages to clients
     sent: Sum,
-    /// Messages that nobody got
+    /// Messages dropped without reaching any subscriber
     dropped: Sum,
-    /// Deliveries that a client did not get
+    /// Deliveries dropped for one subscriber
     delivery_dropped: Sum,
     /// Bytes of packets from clients
     received_bytes: Sum,
     /// Bytes of packets to clients
     sent_bytes: Sum,
-    /// Sessions, with and without a client
+    /// Sessions, connected and offline
     connections: Most,
-    /// Clients that are there
+    /// Connected clients
     live_connections: Most,
     /// Distinct topic filters
     topics: Most,
@@ -77,17 +77,17 @@ series! {
     shared_subscriptions: Most,
     /// Retained messages
     retained_msg_count: Most,
-    /// Messages in memory that wait for clients
+    /// Messages queued in memory
     queued_messages: Most,
-    /// Bytes on the disk that wait for clients that are away
+    /// Bytes queued on disk for offline clients
     waiting_bytes: Most,
-    /// Milliseconds of processor time
+    /// CPU time in milliseconds
     cpu_ms: Sum,
     /// Bytes of resident memory
     memory_used: Most,
-    /// Open files, connections among them
+    /// Open file descriptors, including connections
     open_fds: Most,
-    /// Microseconds in which 99 of 100 groups of changes were on the disk, rounded up to a step of
+    /// 99th percentile of group commit latency in microseconds, rounded up to a bucket of
     /// `skein_store_group_latency_seconds`
     store_latency_us: Most,
 }

@@ -39,9 +39,9 @@ counters! {
     packets_connect_received = "packets.connect.received",
     /// CONNACK packets.
     packets_connack_sent = "packets.connack.sent",
-    /// CONNACK packets that refused.
+    /// CONNACK packets with an error code.
     packets_connack_error = "packets.connack.error",
-    /// CONNACK packets that refused for bad credentials or missing rights.
+    /// CONNACK packets that refused a client as unauthenticated or unauthorized.
     packets_connack_auth_error = "packets.connack.auth_error",
     /// PUBLISH packets from clients.
     packets_publish_received = "packets.publish.received",
@@ -49,9 +49,9 @@ counters! {
     packets_publish_sent = "packets.publish.sent",
     /// PUBLISH packets from clients with a packet id in use.
     packets_publish_inuse = "packets.publish.inuse",
-    /// PUBLISH packets from clients that broke a rule.
+    /// PUBLISH packets from clients that were invalid.
     packets_publish_error = "packets.publish.error",
-    /// PUBLISH packets from clients without the right to.
+    /// PUBLISH packets from clients that were not authorized.
     packets_publish_auth_error = "packets.publish.auth_error",
     /// PUBLISH packets from clients above a quota.
     packets_publish_quota_exceeded = "packets.publish.quota_exceeded",
@@ -83,7 +83,7 @@ counters! {
     packets_subscribe_received = "packets.subscribe.received",
     /// SUBSCRIBE packets with a filter that was refused.
     packets_subscribe_error = "packets.subscribe.error",
-    /// SUBSCRIBE packets with a filter the client has no right to.
+    /// SUBSCRIBE packets with a filter that was not authorized.
     packets_subscribe_auth_error = "packets.subscribe.auth_error",
     /// SUBACK packets.
     packets_suback_sent = "packets.suback.sent",
@@ -125,65 +125,66 @@ counters! {
     messages_qos2_sent = "messages.qos2.sent",
     /// Messages published, by clients and by the broker.
     messages_publish = "messages.publish",
-    /// Messages given to another shard, one for each shard.
+    /// Messages forwarded to other shards, counted once per shard.
     messages_forward = "messages.forward",
     /// Messages from other nodes.
     messages_nodes_received = "messages.nodes.received",
-    /// Messages from other nodes that no session here wanted.
+    /// Messages from other nodes that had no subscriber on this node.
     messages_nodes_unwanted = "messages.nodes.unwanted",
-    /// Messages from other nodes that were passed on, one for each node, because sessions had left without those knowing.
+    /// Messages from other nodes that were relayed to sessions that had migrated, counted once per node.
     messages_nodes_passed_on = "messages.nodes.passed_on",
-    /// Messages that were not sent to a node that did not keep up, or were on their way when it was given up: of QoS 0, or passed on beyond the bound of that.
+    /// Messages for other nodes that were dropped because the node was too slow or was removed: QoS 0 messages, or relayed ones beyond the
+    /// relay limit.
     messages_nodes_dropped = "messages.nodes.dropped",
-    /// Messages that nobody got.
+    /// Messages dropped without reaching any subscriber.
     messages_dropped = "messages.dropped",
     /// Messages without a subscriber.
     messages_dropped_no_subscribers = "messages.dropped.no_subscribers",
-    /// QoS 2 messages given up because PUBREL did not come.
+    /// QoS 2 messages whose PUBREL timed out.
     messages_dropped_await_pubrel_timeout = "messages.dropped.await_pubrel_timeout",
-    /// Messages that expired before anybody got them.
+    /// Messages that expired before delivery to any subscriber.
     messages_dropped_expired = "messages.dropped.expired",
-    /// Messages of the broker itself that its backlog had no place for.
+    /// Internal messages, such as wills and system messages, dropped because their queue was full.
     messages_dropped_backlog_full = "messages.dropped.backlog_full",
     /// Messages accepted for delayed publication.
     messages_delayed = "messages.delayed",
-    /// Deliveries to sessions' clients, first transmissions.
+    /// Deliveries to clients, excluding retransmissions.
     messages_delivered = "messages.delivered",
     /// Deliveries that the client acknowledged.
     messages_acked = "messages.acked",
-    /// Messages written to the disk for sessions, by each shard that has some.
+    /// Messages persisted for sessions, counted once per shard.
     messages_persisted = "messages.persisted",
     /// Messages retained or replaced.
     messages_retained = "messages.retained",
     /// Messages not retained because a limit was reached.
     messages_retained_dropped = "messages.retained.dropped",
-    /// Messages not retained because there were too many, or too many bytes.
+    /// Messages not retained because the count or size limit of all retained messages was reached.
     messages_retained_dropped_full = "messages.retained.dropped.full",
-    /// Messages not retained because of the size of their payload.
+    /// Messages not retained because their payload was too large.
     messages_retained_dropped_too_large = "messages.retained.dropped.too_large",
-    /// Retained messages and removals of such that other nodes have told.
+    /// Retained messages and deletions replicated from other nodes.
     messages_retained_nodes = "messages.retained.nodes",
     /// Deliveries dropped, for any reason.
     delivery_dropped = "delivery.dropped",
     /// Deliveries not made because of No Local.
     delivery_dropped_no_local = "delivery.dropped.no_local",
-    /// Deliveries larger than the client accepts.
+    /// Deliveries dropped because they exceeded the client's Maximum Packet Size.
     delivery_dropped_too_large = "delivery.dropped.too_large",
-    /// QoS 0 deliveries to absent clients whose sessions do not store them.
+    /// QoS 0 deliveries dropped for offline clients whose sessions do not queue them.
     delivery_dropped_qos0_msg = "delivery.dropped.qos0_msg",
     /// Deliveries dropped because the session's queue was full.
     delivery_dropped_queue_full = "delivery.dropped.queue_full",
-    /// Deliveries dropped because too much waited on the disk for clients that were away.
+    /// Deliveries dropped because the session queues on disk were full.
     delivery_dropped_waiting_full = "delivery.dropped.waiting_full",
     /// QoS 1 and 2 deliveries dropped at a limit of the broker: a full queue, a slow consumer, or memory.
     delivery_dropped_acknowledged = "delivery.dropped.acknowledged",
     /// Deliveries that expired in the session's queue.
     delivery_dropped_expired = "delivery.dropped.expired",
-    /// Deliveries dropped because their client may not have them any more.
+    /// Deliveries dropped because their client was no longer authorized.
     delivery_dropped_revoked = "delivery.dropped.revoked",
     /// Deliveries lost with a session that ended.
     delivery_dropped_session_ended = "delivery.dropped.session_ended",
-    /// Shared deliveries given to another member because the first went away.
+    /// Shared subscription deliveries redispatched because the first member disconnected.
     delivery_redispatched = "delivery.redispatched",
     /// Connections accepted.
     client_connect = "client.connect",
@@ -199,13 +200,13 @@ counters! {
     client_refused = "client.refused",
     /// Connections refused because of the client's address.
     client_denied = "client.denied",
-    /// Clients that came and went too often, and stay outside for a while.
+    /// Clients temporarily banned by flapping detection.
     client_flapping = "client.flapping",
-    /// Connections refused because of that.
+    /// Connections refused by flapping detection.
     client_flapping_refused = "client.flapping.refused",
-    /// Clients refused because they, or others from their address, connected too often.
+    /// Clients refused by the connection rate limit per client or per address.
     client_rate_refused = "client.rate.refused",
-    /// Clients refused because their shard could not keep up.
+    /// Clients refused because their shard was overloaded.
     client_overload_refused = "client.overload.refused",
     /// CONNECTs answered.
     client_connack = "client.connack",
@@ -213,47 +214,47 @@ counters! {
     client_connected = "client.connected",
     /// Clients disconnected.
     client_disconnected = "client.disconnected",
-    /// Times a client had another address than before on the same connection.
+    /// Connection migrations: address changes of a connected client.
     client_moved = "client.moved",
-    /// Clients let in.
+    /// Successful authentications.
     authentication_success = "authentication.success",
-    /// Clients let in that proved nothing.
+    /// Anonymous clients accepted.
     authentication_success_anonymous = "authentication.success.anonymous",
-    /// Clients refused because of who they are, or did not prove to be.
+    /// Failed authentications.
     authentication_failure = "authentication.failure",
-    /// Publishes and subscriptions that rules allowed.
+    /// Publishes and subscriptions that the ACL allowed.
     authorization_allow = "authorization.allow",
-    /// Publishes and subscriptions that rules denied.
+    /// Publishes and subscriptions that the ACL denied.
     authorization_deny = "authorization.deny",
-    /// Publishes and subscriptions of superusers, who may do everything.
+    /// Publishes and subscriptions of superusers, which bypass the ACL.
     authorization_superuser = "authorization.superuser",
-    /// Publishes and subscriptions that no rule was about.
+    /// Publishes and subscriptions that matched no ACL rule.
     authorization_nomatch = "authorization.nomatch",
-    /// Publishes and subscriptions on which a server or database had decided a moment before.
+    /// Publishes and subscriptions decided from the authorization cache.
     authorization_cache_hit = "authorization.cache_hit",
-    /// Publishes and subscriptions on which a server or database was asked to decide.
+    /// Publishes and subscriptions that needed a request to an authorization backend.
     authorization_cache_miss = "authorization.cache_miss",
-    /// Clients asked about.
+    /// Authentication requests.
     client_authenticate = "client.authenticate",
-    /// Rights asked about.
+    /// Authorization requests for backends.
     client_authorize = "client.authorize",
-    /// Subscriptions that new rules ended.
+    /// Subscriptions revoked by a change of the ACL.
     client_revoked = "client.revoked",
-    /// Clients cut off because what let them in has expired.
+    /// Clients disconnected because their credentials expired.
     client_grant_expired = "client.grant_expired",
     /// Subscriptions made.
     client_subscribe = "client.subscribe",
     /// Subscriptions ended by the client.
     client_unsubscribe = "client.unsubscribe",
-    /// Clients cut off for silence.
+    /// Clients disconnected by the keep-alive timeout.
     client_keep_alive_timeout = "client.keep_alive_timeout",
-    /// Clients cut off because they took nothing for too long.
+    /// Clients disconnected by the send timeout.
     client_send_timeout = "client.send_timeout",
     /// Connections that sent no CONNECT in time.
     client_connect_timeout = "client.connect_timeout",
-    /// Times a client was not read because of its rate limit.
+    /// Times reading from a client was paused by a rate limit.
     client_throttled = "client.throttled",
-    /// Times messages for a client waited because of a rate limit for deliveries.
+    /// Times deliveries to a client were paused by a rate limit.
     delivery_throttled = "delivery.throttled",
     /// Sessions created.
     session_created = "session.created",
@@ -261,35 +262,35 @@ counters! {
     session_resumed = "session.resumed",
     /// Sessions taken over by a new connection.
     session_takenover = "session.takenover",
-    /// Sessions thrown away by a clean start.
+    /// Sessions discarded by a clean start.
     session_discarded = "session.discarded",
     /// Sessions ended.
     session_terminated = "session.terminated",
-    /// Clients that were told to use another node.
+    /// Clients redirected to another node.
     client_sent_away = "client.sent_away",
-    /// Sessions that came from other nodes, where their clients had been.
+    /// Sessions migrated from other nodes.
     session_moved_in = "session.moved_in",
-    /// Sessions that other nodes have taken over.
+    /// Sessions migrated to other nodes.
     session_moved_out = "session.moved_out",
-    /// Clients that were connected without their session, because the node that has it did not answer.
+    /// Clients that connected without their session because its node did not respond.
     session_left_behind = "session.left_behind",
-    /// Older sessions of other nodes whose messages the present one has got.
+    /// Older sessions from other nodes whose messages were merged into the current session.
     session_merged = "session.merged",
-    /// Routes found in the cache.
+    /// Route cache hits.
     route_hits = "route.cache_hit",
-    /// Routes asked for.
+    /// Route cache misses.
     route_misses = "route.cache_miss",
-    /// Times a publish waited for room in a ring.
+    /// Times a publish waited because the queue to another shard was full.
     ring_full = "ring.full",
     /// Times a publish waited for the store to catch up.
     store_waits = "store.waits",
-    /// Publishes and clients told 0x97 because the store did not catch up.
+    /// Publishes and clients refused with 0x97 because the store did not catch up.
     store_refused = "store.refused",
     /// Operations handed to the store.
     store_operations = "store.operations",
     /// Batches handed to the store.
     store_batches = "store.batches",
-    /// Broken invariants of single sessions, each disconnected with 0x83.
+    /// Clients disconnected with 0x83 because of an internal error.
     bugs = "bugs",
 }
 

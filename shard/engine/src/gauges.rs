@@ -41,7 +41,7 @@ impl Gauges {
         [
             (
                 "connections.count",
-                "Connections, from accept on",
+                "Open connections, including those before CONNECT",
                 self.connections,
             ),
             (
@@ -51,12 +51,12 @@ impl Gauges {
             ),
             (
                 "congested_connections.count",
-                "Clients that have taken less than they are sent for longer than alarms.client_congestion",
+                "Clients that have been reading too slowly for longer than alarms.client_congestion",
                 self.congested_connections,
             ),
             (
                 "sessions.count",
-                "Sessions, with and without a client",
+                "Sessions, connected and offline",
                 self.sessions,
             ),
             (
@@ -71,14 +71,14 @@ impl Gauges {
             ),
             (
                 "topics.count",
-                "Distinct filters with a session",
+                "Distinct subscribed topic filters",
                 self.topics,
             ),
             ("retained.count", "Retained messages", self.retained),
             ("delayed.count", "Delayed messages waiting", self.delayed),
             (
                 "routes.count",
-                "Topics with a remembered route",
+                "Topics in the route cache",
                 self.routes_cached,
             ),
             (
@@ -88,18 +88,18 @@ impl Gauges {
             ),
             (
                 "waiting.bytes",
-                "Bytes on the disk that wait for clients that are away",
+                "Bytes queued on disk for offline clients",
                 self.waiting_bytes,
             ),
             ("memory.pressure", "Memory pressure by node.max_memory: 0 normal, 1 high, 2 critical", self.memory_pressure),
             (
                 "nodes.filters.count",
-                "Filters of other nodes that this one knows",
+                "Topic filters that other nodes subscribe to",
                 self.nodes_filters,
             ),
             (
                 "nodes.unknown.count",
-                "Other nodes that are sent everything, because what they want is not known yet; each shard counts them",
+                "Other nodes that get all messages because their subscriptions are not known yet, counted once per shard",
                 self.nodes_unknown,
             ),
         ]
@@ -108,7 +108,7 @@ impl Gauges {
 
     /// Those of which the most is told, if these are the most that there was: name, meaning, value.
     pub fn highest(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
-        let about = "The most of them that were seen at a time since the start";
+        let about = "Highest sampled value since startup";
         let most = [
             ("connections.max", self.connections),
             ("live_connections.max", self.live_connections),

@@ -18,37 +18,37 @@ const BACKENDS: [BackendFigure; 6] = [
     (
         "skein_backend_up",
         Kind::Gauge,
-        "Whether the backend is asked; 0 while it does not answer",
+        "1 if the backend is up, 0 while it is not responding",
         |figures| f64::from(u8::from(figures.is_up)),
     ),
     (
         "skein_backend_answered_total",
         Kind::Counter,
-        "Questions that the backend answered",
+        "Requests that the backend answered",
         |figures| figures.answered as f64,
     ),
     (
         "skein_backend_failed_total",
         Kind::Counter,
-        "Questions that the backend did not answer in time or in a way that can be understood",
+        "Backend requests that timed out or got an invalid response",
         |figures| figures.failed as f64,
     ),
     (
         "skein_backend_remembered_total",
         Kind::Counter,
-        "Questions whose answer was known from before",
+        "Backend requests served from the cache",
         |figures| figures.remembered as f64,
     ),
     (
         "skein_backend_unasked_total",
         Kind::Counter,
-        "Questions that were not asked because the backend was silent or too many waited",
+        "Backend requests skipped because the backend was down or too many were pending",
         |figures| figures.unasked as f64,
     ),
     (
         "skein_backend_seconds_total",
         Kind::Counter,
-        "Time for which questions were out, added up",
+        "Total duration of backend requests",
         |figures| figures.time.as_secs_f64(),
     ),
 ];
@@ -58,22 +58,22 @@ pub(super) fn write(snapshot: &Snapshot, all: &mut Families) {
     let counters = [
         (
             "skein_authentication_allowed_total",
-            "Clients that proved who they are",
+            "Clients that authenticated successfully",
             figures.allowed,
         ),
         (
             "skein_authentication_refused_total",
-            "Clients with a wrong password or token, or that nobody knows",
+            "Clients refused for a wrong password or token, or as unknown",
             figures.refused,
         ),
         (
             "skein_authentication_delayed_total",
-            "Clients that were not looked at because of wrong passwords before",
+            "Clients refused without a check because of earlier failed logins",
             figures.delayed,
         ),
         (
             "skein_authentication_unanswered_total",
-            "Clients that could not be looked at in time",
+            "Clients whose credentials could not be checked in time",
             figures.unanswered,
         ),
     ];
@@ -89,7 +89,7 @@ pub(super) fn write(snapshot: &Snapshot, all: &mut Families) {
             all.sample(&[("backend", backend)], figure(figures));
         }
     }
-    let help = "Time for which questions to the backend were out";
+    let help = "Duration of backend requests";
     all.family("skein_backend_question_seconds", Kind::Histogram, help);
     for (backend, figures) in &snapshot.backends {
         let count = figures.answered + figures.failed;
@@ -106,12 +106,12 @@ pub fn of_roll(roll: &Roll) -> Vec<Family> {
         (
             Purpose::Authentication,
             "skein_authenticator_answers_total",
-            "What an entry of authentication has said about clients",
+            "Results of each authenticator",
         ),
         (
             Purpose::Authorization,
             "skein_authorization_source_answers_total",
-            "What an entry of authorization.sources has said about clients' wishes",
+            "Results of each ACL source",
         ),
     ] {
         let is_counted = |kind: &str| {

@@ -9,7 +9,7 @@ use crate::cluster::{ClusterView, MemberState};
 #[must_use]
 pub fn of_cluster(view: &ClusterView, delays: &Delays) -> Vec<Family> {
     let mut all = Families::default();
-    let about = "Other nodes by their state";
+    let about = "Other nodes by state";
     all.family("skein_cluster_nodes", Kind::Gauge, about);
     for state in [MemberState::Up, MemberState::Down, MemberState::Gone] {
         all.sample(&[("state", state.name())], view.count(state) as u64);
@@ -19,27 +19,27 @@ pub fn of_cluster(view: &ClusterView, delays: &Delays) -> Vec<Family> {
     let gauges = [
         (
             "skein_cluster_links",
-            "Connections of this node's shards to other nodes",
+            "Links from this node's shards to other nodes",
             open.sum::<usize>() as u64,
         ),
         (
             "skein_cluster_tls_links",
-            "Those of them that have TLS",
+            "Links to other nodes that use TLS",
             secure.sum::<usize>() as u64,
         ),
         (
             "skein_cluster_kept_bytes",
-            "Bytes that other nodes have not said to be done with",
+            "Bytes sent to peers and not yet acknowledged",
             view.kept_bytes,
         ),
         (
             "skein_cluster_disk_bytes",
-            "Bytes that wait on the disk for nodes that are out of reach",
+            "Bytes spooled on disk for unreachable nodes",
             view.disk_bytes,
         ),
         (
             "skein_cluster_departing",
-            "Sessions and delayed messages that are still to leave this node, and nodes whose messages it still passes on",
+            "Sessions and delayed messages still to be moved off this node, plus nodes whose messages it still relays",
             view.evacuation.and_then(|it| it.left).unwrap_or(0),
         ),
     ];
@@ -49,32 +49,32 @@ pub fn of_cluster(view: &ClusterView, delays: &Delays) -> Vec<Family> {
     let counters = [
         (
             "skein_cluster_frames_sent_total",
-            "Frames for other nodes: a message, or some of one client that came together",
+            "Frames sent to other nodes; a frame is one message, or a batch from one client",
             view.frames_sent,
         ),
         (
             "skein_cluster_frames_received_total",
-            "Frames from other nodes",
+            "Frames received from other nodes",
             view.frames_received,
         ),
         (
             "skein_cluster_frames_dropped_total",
-            "Frames dropped because their node was out of reach",
+            "Frames dropped because their node was unreachable",
             view.frames_dropped,
         ),
     ];
     for (name, help, value) in counters {
         all.alone(name, Kind::Counter, help, value);
     }
-    let about = "Connections with other nodes that came to nothing, or have no TLS, by the reason";
+    let about = "Connections with other nodes that failed at TLS or fell back to no TLS, by reason";
     all.family("skein_cluster_tls_failures_total", Kind::Counter, about);
     for (reason, count) in view.tls_failures {
         all.sample(&[("reason", reason)], count);
     }
-    let about = "From telling other nodes what clients want to the last answer";
+    let about = "Time from announcing subscriptions to other nodes to the last acknowledgement";
     let name = "skein_cluster_subscription_seconds";
     spread(name, about, &delays.known, &mut all);
-    let about = "From a node coming or going to a shard knowing of the others";
+    let about = "Time for a shard to converge after a membership change";
     let name = "skein_cluster_settling_seconds";
     spread(name, about, &delays.settled, &mut all);
     all.0

@@ -32,7 +32,7 @@ pub(crate) fn of_node(snapshot: &Snapshot, cluster: Option<&ClusterView>) -> Vec
         ),
         (
             "vm.max_fds",
-            "Open file descriptors allowed",
+            "Maximum number of open file descriptors",
             snapshot.node.open_files_max,
         ),
         (

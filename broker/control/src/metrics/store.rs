@@ -16,7 +16,7 @@ pub(super) fn write(store: &StoreFigures, all: &mut Families) {
 }
 
 fn state(now: StoreState, all: &mut Families) {
-    let about = "1 for the state that the store is in";
+    let about = "1 for the current state of the store";
     all.family("skein_store_state", Kind::Gauge, about);
     for (state, text) in [
         (StoreState::Healthy, "healthy"),
@@ -29,41 +29,37 @@ fn state(now: StoreState, all: &mut Families) {
 
 fn counters(store: &StoreFigures, all: &mut Families) {
     for (name, help, value) in [
-        (
-            "groups",
-            "Groups of batches that were written",
-            store.groups,
-        ),
+        ("groups", "Group commits", store.groups),
         (
             "batches",
-            "Batches of shards that were written",
+            "Write batches from shards that were committed",
             store.batches,
         ),
         (
             "group_bytes",
-            "Bytes that groups added to the log",
+            "Bytes written to the write-ahead log by group commits",
             store.group_bytes,
         ),
         (
             "upkeep",
-            "Groups of the store's own work that were written",
+            "Group commits of background maintenance",
             store.upkeep,
         ),
-        ("syncs", "Syncs of the log", store.syncs),
+        ("syncs", "Syncs (fsync) of the write-ahead log", store.syncs),
         (
             "full",
-            "Attempts to write a group for which there was no room",
+            "Commit attempts that failed for lack of disk space",
             store.full,
         ),
-        ("answers", "Questions of shards answered", store.answers),
         (
-            "unreadable",
-            "Questions that the disk gave no answer to",
-            store.unreadable,
+            "answers",
+            "Read requests from shards that were answered",
+            store.answers,
         ),
+        ("unreadable", "Read requests that failed", store.unreadable),
         (
             "damaged",
-            "Damaged records set aside since the start",
+            "Damaged records quarantined since startup",
             store.damaged,
         ),
     ] {
@@ -73,8 +69,7 @@ fn counters(store: &StoreFigures, all: &mut Families) {
 }
 
 fn latency(latency: &GroupLatency, all: &mut Families) {
-    let about =
-        "From the first batch of a group taken to the group written, and synced if somebody waits";
+    let about = "Duration of a group commit, from its first batch to the write, including fsync if one is needed";
     all.family("skein_store_group_latency_seconds", Kind::Histogram, about);
     let spread = Spread::of(&latency.up_to, latency.count, latency.sum, &latency.steps);
     all.sample(&[], Figure::Spread(spread));
@@ -82,52 +77,52 @@ fn latency(latency: &GroupLatency, all: &mut Families) {
 
 fn space(space: &StoreSpace, all: &mut Families) {
     for (name, help, value) in [
-        ("tables_bytes", "Bytes of tables", space.tables_bytes),
+        (
+            "tables_bytes",
+            "Size of the table (SST) files",
+            space.tables_bytes,
+        ),
         (
             "live_bytes",
-            "Bytes of tables that are still needed, estimated",
+            "Estimated size of the live data in table files",
             space.live_bytes,
         ),
-        ("log_bytes", "Bytes of the log", space.log_bytes),
+        ("log_bytes", "Size of the write-ahead log", space.log_bytes),
         (
             "memory_bytes",
-            "Bytes in memory that are in the log and in no table yet",
+            "Size of the memtables: data that is in the write-ahead log but in no table yet",
             space.memory_bytes,
         ),
         (
             "pending_compaction_bytes",
-            "Bytes of tables that are to be merged, estimated",
+            "Estimated bytes pending compaction",
             space.pending_compaction_bytes,
         ),
-        (
-            "compactions",
-            "Merges of tables that run now",
-            space.compactions,
-        ),
+        ("compactions", "Running compactions", space.compactions),
         (
             "write_stopped",
-            "Whether nothing is written until tables are merged",
+            "1 while writes are stalled until compaction catches up",
             u64::from(space.is_write_stopped),
         ),
         (
             "quarantined",
-            "Damaged records set aside, of all starts",
+            "Damaged records in quarantine, including those from earlier runs",
             space.quarantined,
         ),
-        ("free_bytes", "Bytes free on the device", space.free_bytes),
+        ("free_bytes", "Free disk space", space.free_bytes),
         (
             "reserve_bytes",
-            "Free bytes that the store leaves alone",
+            "Free disk space that the store keeps in reserve",
             space.reserve_bytes,
         ),
     ] {
         let name = format!("skein_store_{name}");
         all.alone(&name, Kind::Gauge, help, value);
     }
-    let about = "Merges of tables and other work that failed";
+    let about = "Failed compactions and other background operations";
     let name = "skein_store_background_errors_total";
     all.alone(name, Kind::Counter, about, space.background_errors);
-    let about = "Records by family, estimated";
+    let about = "Estimated number of records, by column family";
     all.family("skein_store_records", Kind::Gauge, about);
     for (family, records) in &space.records {
         all.sample(&[("family", family)], *records);
