@@ -53,7 +53,7 @@ pub struct AccountError {
     cause: String,
 }
 
-/// What a user may do
+/// The role of a dashboard user
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum UserRole {

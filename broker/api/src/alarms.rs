@@ -20,33 +20,33 @@ use crate::time;
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct AlarmsQuery {
-    /// Those that are there, or those that are over
+    /// `true`: active alarms; `false`: cleared alarms
     #[param(default = true)]
     activated: Option<bool>,
-    /// Which page, from 1
+    /// Page number, from 1
     #[param(minimum = 1)]
     page: Option<u32>,
-    /// Rows of a page
+    /// Rows per page
     #[param(minimum = 1, maximum = 10_000, default = 100)]
     limit: Option<usize>,
 }
 
-/// Something that is or was the matter
+/// An active or cleared alarm
 #[derive(Serialize, ToSchema)]
 #[schema(as = Alarm)]
 pub(crate) struct AlarmView {
     node: String,
     /// Such as `high_cpu_usage` or `node_down/b`
     name: Box<str>,
-    /// What it was last
+    /// The most recent description
     message: String,
-    /// The figures behind that
+    /// The measured values
     #[schema(value_type = BTreeMap<String, u64>)]
     details: BTreeMap<Box<str>, u64>,
-    /// Milliseconds for which it has lasted
+    /// Duration in milliseconds
     duration: u64,
     activate_at: String,
-    /// `infinity`: it is there
+    /// `infinity` while the alarm is active
     deactivate_at: String,
 }
 
@@ -72,7 +72,7 @@ pub(crate) struct AlarmsPage {
     meta: PageMeta,
 }
 
-/// List what is the matter, or what was
+/// List active or cleared alarms
 #[utoipa::path(get, path = "/alarms", tag = "Alarms", params(AlarmsQuery), responses((status = 200, body = AlarmsPage)))]
 pub(crate) async fn list_alarms(
     State(desk): State<Desk>,
@@ -92,8 +92,8 @@ pub(crate) async fn list_alarms(
     }))
 }
 
-/// Forget alarms that are over
-#[utoipa::path(delete, path = "/alarms", tag = "Alarms", responses((status = 204, description = "They are forgotten")))]
+/// Delete the history of cleared alarms
+#[utoipa::path(delete, path = "/alarms", tag = "Alarms", responses((status = 204, description = "Deleted")))]
 pub(crate) async fn forget_alarms(State(desk): State<Desk>) -> StatusCode {
     desk.forget_past_alarms();
     StatusCode::NO_CONTENT

@@ -25,9 +25,9 @@ pub(crate) struct ArchiveView {
     filename: String,
     node: String,
     created_at: String,
-    /// The same in seconds since 1970
+    /// `created_at` in Unix seconds
     created_at_sec: u64,
-    /// Bytes
+    /// Size in bytes
     size: u64,
 }
 
@@ -55,15 +55,15 @@ pub(crate) struct ArchivesPage {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ArchivesQuery {
-    /// Which page, from 1
+    /// Page number, from 1
     #[param(minimum = 1)]
     page: Option<u32>,
-    /// Rows of a page
+    /// Rows per page
     #[param(minimum = 1, maximum = 10_000, default = 100)]
     limit: Option<usize>,
 }
 
-/// An archive to be read in
+/// The archive to restore
 #[derive(Deserialize, ToSchema)]
 pub(crate) struct ChosenArchive {
     filename: String,
@@ -75,10 +75,10 @@ impl About for ChosenArchive {
     }
 }
 
-/// What follows
+/// The result of scheduling a restore
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ImportReport {
-    /// In words
+    /// Human-readable description
     message: &'static str,
 }
 
@@ -94,9 +94,9 @@ impl From<ArchiveError> for Problem {
     }
 }
 
-/// Write all that is stored into one file of the data folder: sessions, messages, users, rules, bans and configuration changes
+/// Create a backup archive in the data directory: sessions, messages, users, rules, bans and configuration changes
 ///
-/// The broker goes on meanwhile. There are 10 archives at the most, and one takes at the most half of the room on the disk.
+/// The broker keeps running. There can be at most 10 archives, and each may take at most half of the free disk space.
 #[utoipa::path(post, path = "/data/export", tag = "Archives", responses((status = 200, body = ArchiveView)))]
 pub(crate) async fn make_archive(State(desk): State<Desk>) -> Result<Json<ArchiveView>, Problem> {
     let now = time::text(time::now());
@@ -122,7 +122,7 @@ pub(crate) async fn list_archives(
     }))
 }
 
-/// Read an archive, for administrators
+/// Download an archive; administrators only
 #[utoipa::path(get, path = "/data/files/{filename}", tag = "Archives", params(("filename" = String, Path,)), responses((status = 200, body = String, content_type = "application/octet-stream")))]
 pub(crate) async fn read_archive(
     State(desk): State<Desk>,
@@ -151,7 +151,7 @@ pub(crate) async fn read_archive(
 }
 
 /// Delete an archive
-#[utoipa::path(delete, path = "/data/files/{filename}", tag = "Archives", params(("filename" = String, Path,)), responses((status = 204, description = "It is gone")))]
+#[utoipa::path(delete, path = "/data/files/{filename}", tag = "Archives", params(("filename" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_archive(
     State(desk): State<Desk>,
     Named(name): Named,
@@ -160,25 +160,25 @@ pub(crate) async fn delete_archive(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Have the next start of the broker read an archive in
+/// Schedule an archive to be restored at the broker's next start
 ///
-/// Sessions are in use while it runs. It is checked now, and read in whole or not at all, which the log tells then: sessions and retained
-/// messages that are there make place for those of the archive.
+/// A running broker can't restore, because its sessions are in use. The archive is verified now; the result of the restore is logged at the
+/// next start. Its sessions and retained messages replace those of the same name.
 #[utoipa::path(post, path = "/data/import", tag = "Archives", request_body = ChosenArchive, responses((status = 202, body = ImportReport)))]
 pub(crate) async fn choose_archive(
     State(desk): State<Desk>,
     Body(chosen): Body<ChosenArchive>,
 ) -> Result<(StatusCode, Json<ImportReport>), Problem> {
     desk.choose_archive(chosen.filename).await?;
-    let message = "the next start of the broker reads it in";
+    let message = "the archive will be restored at the broker's next start";
     Ok((StatusCode::ACCEPTED, Json(ImportReport { message })))
 }
 
-/// Have the next start of the broker read nothing in
-#[utoipa::path(delete, path = "/data/import", tag = "Archives", responses((status = 204, description = "It does not")))]
+/// Cancel a scheduled restore
+#[utoipa::path(delete, path = "/data/import", tag = "Archives", responses((status = 204, description = "Cancelled")))]
 pub(crate) async fn forget_chosen_archive(State(desk): State<Desk>) -> Result<StatusCode, Problem> {
     let was_chosen = desk.forget_chosen_archive().await?;
-    let nothing = || Problem::new(ErrorCode::NotFound, "nothing is to be read in");
+    let nothing = || Problem::new(ErrorCode::NotFound, "no restore is scheduled");
     was_chosen
         .then_some(StatusCode::NO_CONTENT)
         .ok_or_else(nothing)

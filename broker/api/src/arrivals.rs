@@ -10,10 +10,10 @@ use crate::audit::{About, Names};
 use crate::input::Body;
 use crate::problem::{ErrorCode, Problem};
 
-/// Where another node is
+/// The address of another node
 #[derive(Deserialize, ToSchema)]
 pub(crate) struct Whereabouts {
-    /// Name or address and port of its `cluster.bind`
+    /// Host name or address, with the port of its `cluster.bind`
     #[schema(example = "10.0.0.2:7946")]
     address: String,
 }
@@ -27,11 +27,11 @@ impl About for Whereabouts {
 /// A node that was joined
 #[derive(Serialize, ToSchema)]
 pub(crate) struct JoinedNode {
-    /// Its name
+    /// Node name
     node: Box<str>,
-    /// Its id
+    /// Node ID
     id: String,
-    /// Where it was found
+    /// Node address
     address: String,
 }
 
@@ -51,9 +51,9 @@ impl From<JoinError> for Problem {
     }
 }
 
-/// Have the node that is asked join another one of its cluster, and all that this one knows
+/// Join this node to another node and its cluster
 ///
-/// Answers when the other node is up. Both need the same key, and the same name of their cluster.
+/// Responds when the other node is up. Both need the same cluster key and cluster name.
 #[utoipa::path(post, path = "/cluster/join", tag = "Nodes", request_body = Whereabouts, responses((status = 200, body = JoinedNode)))]
 pub(crate) async fn join_cluster(
     State(desk): State<Desk>,

@@ -40,28 +40,28 @@ const PART_BYTES: usize = 1 << 20;
 /// Changes that wait to be written. Full: whoever wants the next waits.
 const WAITING_MAX: usize = 256;
 
-/// A change that somebody wanted
+/// An attempted change
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub(crate) struct AuditEntry {
-    /// The name of the key
+    /// Name of the API key or user
     pub(crate) source: String,
-    /// Where the request came from
+    /// IP address of the caller
     pub(crate) source_ip: String,
     pub(crate) http_method: String,
-    /// The path with what it names, and the parameters behind it
+    /// The request path and query string
     pub(crate) http_request: String,
-    /// What else it was about: keys of the configuration, clients, users, who was banned and why, the rules that they got. Never
-    /// values of keys, nor passwords
+    /// The subjects of the change: configuration keys, clients, users, bans with their reasons, or rules. Never configuration values or
+    /// passwords
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) names: Vec<String>,
-    /// How many more it named
+    /// Number of further subjects that are not listed
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) more_names: u64,
     pub(crate) http_status_code: u16,
     /// `success` or `failure`
     pub(crate) operation_result: String,
     pub(crate) duration_ms: u64,
-    /// Milliseconds since 1970
+    /// Unix time in milliseconds
     pub(crate) created_at: u64,
 }
 
@@ -177,7 +177,7 @@ fn read<T: DeserializeOwned>(files: &LogFiles) -> io::Result<Vec<T>> {
         .collect())
 }
 
-/// What can be remembered
+/// The kind of an audit log entry
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum Kind {
@@ -185,7 +185,7 @@ enum Kind {
     Denial,
 }
 
-/// A change that somebody wanted, or what a client may not
+/// An attempted change, or a denial of a client's request
 #[derive(Serialize, ToSchema)]
 #[serde(untagged)]
 enum Remembered {
@@ -202,15 +202,15 @@ impl Remembered {
     }
 }
 
-/// Which entries are wanted. Everything that is given has to hold.
+/// Filters, all of which must match.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct AuditQuery {
-    /// Which page, from 1
+    /// Page number, from 1
     #[param(minimum = 1)]
     page: Option<u32>,
-    /// Rows of a page
+    /// Rows per page
     #[param(minimum = 1, maximum = 10_000, default = 100)]
     limit: Option<usize>,
     /// Only changes, or only denials
@@ -218,17 +218,17 @@ pub(crate) struct AuditQuery {
     kind: Option<Kind>,
     /// Denials of this client
     clientid: Option<String>,
-    /// Changes by the key of this name
+    /// Changes by the API key or user with this name
     source: Option<String>,
     /// Such as `DELETE`
     http_method: Option<String>,
-    /// A part of the path
+    /// Part of the request path
     http_request: Option<String>,
     /// `success` or `failure`
     operation_result: Option<String>,
-    /// Not before this time, such as `2026-02-28T23:59:59Z`, or in milliseconds since 1970
+    /// At or after this time, such as `2026-02-28T23:59:59Z`, or in Unix milliseconds
     gte_created_at: Option<String>,
-    /// Not after this time
+    /// At or before this time
     lte_created_at: Option<String>,
 }
 
@@ -275,12 +275,12 @@ impl AuditQuery {
     }
 }
 
-/// A change or a denial, with its time in words
+/// A change or a denial, with its time as text
 #[derive(Serialize, ToSchema)]
 pub(crate) struct AuditRow {
     #[serde(flatten)]
     entry: Remembered,
-    /// The same as `created_at`
+    /// `created_at` in RFC 3339
     time: String,
 }
 
@@ -291,10 +291,9 @@ pub(crate) struct AuditPage {
     meta: PageMeta,
 }
 
-/// List who wanted which change, and what clients may not, the newest first
+/// List the audit log of changes and denials, the newest first
 ///
-/// Publishing is no change. Changes that were refused are there, too. Denials of one client that are alike are one entry for a minute,
-/// with their number.
+/// Refused changes are included; publishing is not. Similar denials of one client are combined into one entry per minute, with their count.
 #[utoipa::path(get, path = "/audit", tag = "Audit", params(AuditQuery), responses((status = 200, body = AuditPage)))]
 pub(crate) async fn list_changes(
     Extension(door): Extension<Door>,

@@ -25,26 +25,26 @@ pub(crate) struct BanView {
     /// `clientid_re` and `username_re`, regular expressions that match whole names
     #[serde(rename = "as")]
     by: String,
-    /// Who
+    /// The banned value, of the type in `as`
     who: String,
-    /// When it ends, such as `2027-01-31T12:00:00Z`, or a number of seconds or milliseconds since 1970; missing, or `infinity`: never
+    /// Expiry time, such as `2027-01-31T12:00:00Z`, or Unix seconds or milliseconds; missing or `infinity`: never
     #[serde(
         default,
         deserialize_with = "time_text",
         skip_serializing_if = "Option::is_none"
     )]
     until: Option<String>,
-    /// Since when; missing: from now on
+    /// Start time; default: now
     #[serde(
         default,
         deserialize_with = "time_text",
         skip_serializing_if = "Option::is_none"
     )]
     at: Option<String>,
-    /// Who wanted it
+    /// Author of the ban
     #[serde(default, rename = "by")]
     author: String,
-    /// Why
+    /// Reason for the ban
     #[serde(default)]
     reason: String,
 }
@@ -67,14 +67,14 @@ fn time_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String
     }))
 }
 
-/// Which bans are wanted. Everything that is given has to hold.
+/// Filters, all of which must match.
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct BansQuery {
-    /// Which page, from 1. Without this and `limit`, all bans are on one page
+    /// Page number, from 1. Without this and `limit`, all bans are on one page
     #[param(minimum = 1)]
     page: Option<u32>,
-    /// Rows of a page
+    /// Rows per page
     #[param(minimum = 1, maximum = 10_000)]
     limit: Option<usize>,
     /// The ban of this client ID
@@ -83,13 +83,13 @@ pub(crate) struct BansQuery {
     username: Option<String>,
     /// The ban of this address
     peerhost: Option<String>,
-    /// Bans of client IDs, or of patterns for them, that contain this
+    /// Bans of client IDs, or of patterns for them, that contain this text
     like_clientid: Option<String>,
-    /// The same for user names
+    /// Bans of user names, or of patterns for them, that contain this text
     like_username: Option<String>,
-    /// The same for addresses
+    /// Bans of addresses that contain this text
     like_peerhost: Option<String>,
-    /// The same for networks
+    /// Bans of networks that contain this text
     like_peerhost_net: Option<String>,
 }
 
@@ -136,10 +136,10 @@ pub(crate) struct Bans {
     meta: PageMeta,
 }
 
-/// What has come of many bans
+/// The result of adding several bans
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ManyBans {
-    /// Those that hold from now on; the others are over already
+    /// Number of bans added; the others had already expired
     added: usize,
 }
 
@@ -176,7 +176,7 @@ impl BanView {
 fn banned_by(name: &str) -> Result<BannedBy, Problem> {
     BannedBy::named(name).ok_or_else(|| {
         let known = BannedBy::ALL.map(BannedBy::name).join(", ");
-        Problem::bad_request(format!("`as` is none of {known}"))
+        Problem::bad_request(format!("`as` must be one of {known}"))
     })
 }
 
@@ -190,9 +190,9 @@ impl From<BanError> for Problem {
     }
 }
 
-/// List bans that operators have made here
+/// List bans
 ///
-/// Those of the file that `banned.file` names are not among them.
+/// Those in `banned.file` are not included.
 #[utoipa::path(get, path = "/banned", tag = "Bans", params(BansQuery), responses((status = 200, body = Bans)))]
 pub(crate) async fn list_bans(
     State(desk): State<Desk>,
@@ -216,7 +216,7 @@ pub(crate) async fn list_bans(
     Ok(Json(Bans { data, meta }))
 }
 
-/// Lift all bans that operators have made
+/// Delete all bans, except those in `banned.file`
 #[utoipa::path(delete, path = "/banned", tag = "Bans", responses((status = 204, description = "Lifted")))]
 pub(crate) async fn unban_all(State(desk): State<Desk>, uri: Uri) -> Result<StatusCode, Problem> {
     // Somebody who adds a filter does not mean all bans.
@@ -229,7 +229,7 @@ pub(crate) async fn unban_all(State(desk): State<Desk>, uri: Uri) -> Result<Stat
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Ban somebody, who is disconnected if he is there
+/// Add a ban, and disconnect the clients that match it
 #[utoipa::path(post, path = "/banned", tag = "Bans", request_body = BanView, responses((status = 200, body = BanView)))]
 pub(crate) async fn ban(
     State(desk): State<Desk>,
@@ -241,9 +241,9 @@ pub(crate) async fn ban(
     Ok(Json(ban.into()))
 }
 
-/// Ban many at once, all or none
+/// Add several bans atomically
 ///
-/// Each ban stands in place of an earlier one of the same. Those that are over already are left out.
+/// A ban replaces an earlier one for the same value. Expired bans are skipped.
 #[utoipa::path(post, path = "/banned/bulk", tag = "Bans", request_body = Vec<BanView>, responses((status = 200, body = ManyBans)))]
 pub(crate) async fn ban_many(
     State(desk): State<Desk>,
@@ -263,8 +263,8 @@ pub(crate) async fn ban_many(
     Ok(Json(ManyBans { added }))
 }
 
-/// End a ban
-#[utoipa::path(delete, path = "/banned/{as}/{who}", tag = "Bans", params(("as" = String, Path,), ("who" = String, Path,)), responses((status = 204, description = "It is over")))]
+/// Delete a ban
+#[utoipa::path(delete, path = "/banned/{as}/{who}", tag = "Bans", params(("as" = String, Path,), ("who" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn unban(
     State(desk): State<Desk>,
     Named((by, who)): Named<(String, String)>,

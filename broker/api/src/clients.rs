@@ -30,41 +30,41 @@ use crate::{nodes, time};
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Client {
     clientid: String,
-    /// While the client is there, if it has one
+    /// User name; only while the client is connected
     #[serde(skip_serializing_if = "Option::is_none")]
     username: Option<Box<str>>,
     node: String,
     connected: bool,
     #[serde(flatten)]
     connection: Option<Connection>,
-    /// Missing while the client is there
+    /// Missing while the client is connected
     #[serde(skip_serializing_if = "Option::is_none")]
     disconnected_at: Option<String>,
-    /// Seconds for which the session outlives the connection; 4294967295: for ever
+    /// Session expiry interval in seconds; 4294967295: never expires
     expiry_interval: u32,
-    /// Whether the session outlives the broker's process
+    /// Whether the session is persisted
     durable: bool,
-    /// What else is known of it, while it is there
+    /// Client attributes; only while the client is connected
     #[serde(rename = "client_attrs", skip_serializing_if = "BTreeMap::is_empty")]
     attributes: BTreeMap<String, String>,
-    /// What stands before its topics in the broker
+    /// Prefix of the client's topics
     #[serde(skip_serializing_if = "str::is_empty")]
     mountpoint: Box<str>,
     subscriptions_cnt: usize,
     #[schema(value_type = Limit)]
     subscriptions_max: Limit,
-    /// Messages that the client has not acknowledged
+    /// Messages in flight: sent to the client and not yet acknowledged
     inflight_cnt: usize,
     inflight_max: u16,
-    /// Messages that wait for the client
+    /// Messages queued for the client
     mqueue_len: u64,
     mqueue_max: Limit,
-    /// QoS 2 messages of the client that are not released
+    /// QoS 2 messages from the client that await PUBREL
     awaiting_rel_cnt: usize,
     awaiting_rel_max: Limit,
 }
 
-/// A client's connection; nothing of it is there while the client is away
+/// A client's connection; its fields are missing while the client is offline
 #[derive(Serialize, ToSchema)]
 struct Connection {
     #[schema(required = false)]
@@ -90,7 +90,7 @@ struct Connection {
     tls_cipher: &'static str,
 }
 
-/// A bound, or `infinity`
+/// A limit, or `infinity`
 #[derive(Serialize, ToSchema)]
 #[serde(untagged)]
 enum Limit {
@@ -179,7 +179,7 @@ impl PartialSchema for Row {
         let mut schema = Client::schema();
         if let RefOr::T(Schema::AllOf(parts)) = &mut schema {
             parts.description = Some(
-                "A client as `GET /clients/{clientid}` shows it; with `fields`, only these of it"
+                "A client as in `GET /clients/{clientid}`; with `fields`, only those fields"
                     .to_owned(),
             );
             for part in &mut parts.items {
@@ -206,9 +206,9 @@ impl Row {
     }
 }
 
-/// List clients, and sessions whose clients are away
+/// List connected clients and offline sessions
 ///
-/// Who is there while all pages are read is on one of them, once.
+/// A client that exists while all pages are read appears exactly once.
 #[utoipa::path(get, path = "/clients", tag = "Clients", params(ClientsQuery), responses((status = 200, body = ClientsPage)))]
 pub(crate) async fn list_clients(
     State(desk): State<Desk>,
@@ -261,13 +261,13 @@ pub(crate) async fn find(desk: &Desk, client: &str) -> Result<ClientView, Proble
 }
 
 pub(crate) fn no_client() -> Problem {
-    let message = "there is no session of this client";
+    let message = "this client has no session";
     Problem::new(ErrorCode::ClientidNotFound, message)
 }
 
 /// Disconnect a client and end its session
 ///
-/// The client is told 0x98, Administrative action, and may come back. What waits for it is lost; its will is published.
+/// The client gets 0x98, Administrative action, and may reconnect. Its queued messages are lost, and its will is published.
 #[utoipa::path(delete, path = "/clients/{clientid}", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 204, description = "The session has ended")))]
 pub(crate) async fn kick_client(
     State(desk): State<Desk>,
@@ -279,9 +279,9 @@ pub(crate) async fn kick_client(
         .ok_or_else(no_client)
 }
 
-/// Do the same to several clients
+/// Disconnect several clients and end their sessions
 ///
-/// Those that have no session are passed over.
+/// Client IDs without a session are ignored.
 #[utoipa::path(post, path = "/clients/kickout/bulk", tag = "Clients", request_body = [String], responses((status = 204, description = "Their sessions have ended")))]
 pub(crate) async fn kick_clients(
     State(desk): State<Desk>,
@@ -293,10 +293,11 @@ pub(crate) async fn kick_clients(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Have all rights asked for again that servers and databases have given
+/// Clear the authorization cache
 ///
-/// Without this they hold for `authorization.cache.ttl`, or until a rule changes that is about them. In a cluster, all nodes do so.
-#[utoipa::path(delete, path = "/authorization/cache", tag = "Clients", responses((status = 204, description = "They are forgotten")))]
+/// Otherwise a backend's decision is cached for `authorization.cache.ttl`, or until a relevant rule changes. In a cluster, all nodes clear
+/// their caches.
+#[utoipa::path(delete, path = "/authorization/cache", tag = "Clients", responses((status = 204, description = "Cleared")))]
 pub(crate) async fn forget_rights(State(desk): State<Desk>) -> Result<StatusCode, Problem> {
     let is_done = desk.clear_rights().await;
     is_done
@@ -304,8 +305,8 @@ pub(crate) async fn forget_rights(State(desk): State<Desk>) -> Result<StatusCode
         .ok_or_else(Problem::silent_shard)
 }
 
-/// Have those of one client asked for again
-#[utoipa::path(delete, path = "/clients/{clientid}/authorization/cache", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 204, description = "They are forgotten")))]
+/// Clear the authorization cache of one client
+#[utoipa::path(delete, path = "/clients/{clientid}/authorization/cache", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 204, description = "Cleared")))]
 pub(crate) async fn forget_rights_of(
     State(desk): State<Desk>,
     Named(client): Named,
@@ -319,7 +320,7 @@ pub(crate) async fn forget_rights_of(
         .ok_or_else(no_client)
 }
 
-/// List a client's subscriptions, all of them
+/// List all subscriptions of a client
 #[utoipa::path(get, path = "/clients/{clientid}/subscriptions", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 200, body = [Subscription])))]
 pub(crate) async fn list_client_subscriptions(
     State(desk): State<Desk>,

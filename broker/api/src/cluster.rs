@@ -65,7 +65,7 @@ pub(crate) fn describe(operation: &mut Operation) {
             .name("node")
             .parameter_in(ParameterIn::Query)
             .required(Required::False)
-            .description(Some("Ask or change only the node with this name"))
+            .description(Some("Query or change only the node with this name"))
             .schema(Some(<String as PartialSchema>::schema()));
         operation
             .parameters

@@ -19,39 +19,39 @@ use crate::keys::{Opened, Role};
 use crate::problem::{ErrorCode, Problem};
 use crate::{accounts, cluster, time};
 
-/// A key with the value that holds
+/// A configuration key with its effective value
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct ConfigValue {
-    /// As in `listeners.tcp.default.bind`
+    /// Such as `listeners.tcp.default.bind`
     key: String,
-    /// The value; what is no JSON stands there as text
+    /// The value, as a string if it is not JSON
     value: Value,
     origin: ConfigOrigin,
 }
 
-/// Who said so
+/// The origin of a value
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum ConfigOrigin {
-    /// Somebody changed it while the broker ran
+    /// A run-time change
     Change {
-        /// The name of a key
+        /// Name of the API key or user
         by: String,
-        /// When
+        /// Time of the change
         at: String,
     },
-    /// Nobody
+    /// The default
     Default,
     /// An environment variable
     Environment {
-        /// Its name
+        /// Name of the variable
         variable: String,
     },
     /// A file
     File {
-        /// Where it is
+        /// Path of the file
         path: String,
-        /// The line, from 1
+        /// Line number, from 1
         line: Option<usize>,
     },
 }
@@ -85,15 +85,15 @@ impl From<&Effective> for ConfigValue {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ConfigQuery {
-    /// Whether nothing is to be changed: the answer says what would follow, or why it can't be
+    /// Validate and report the result without changing anything
     #[serde(default)]
     dry_run: bool,
 }
 
-/// What has changed
+/// The result of a change
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ConfigReport {
-    /// In words
+    /// Human-readable description
     message: String,
 }
 
@@ -104,7 +104,7 @@ pub(crate) fn wanted(
     key: impl Fn(String) -> String,
 ) -> Result<BTreeMap<String, Option<String>>, Problem> {
     if body.is_empty() {
-        return Err(Problem::bad_request("the body names no value"));
+        return Err(Problem::bad_request("the body contains no value"));
     }
     let text = |value: Value| (!value.is_null()).then(|| value.to_string());
     let values = body.into_iter();
@@ -248,7 +248,7 @@ fn shown(desk: &Desk, asker: &Opened) -> Vec<ConfigValue> {
     values.map(|value| ConfigValue::from(&value)).collect()
 }
 
-/// List every value that holds, and who said so
+/// List all effective configuration values with their origins
 #[utoipa::path(get, path = "/configs", tag = "Configuration", responses((status = 200, body = [ConfigValue])))]
 pub(crate) async fn list_config(
     State(desk): State<Desk>,
@@ -257,10 +257,10 @@ pub(crate) async fn list_config(
     Json(shown(&desk, &asker))
 }
 
-/// Change values
+/// Change configuration values
 ///
-/// All of them or none: `{"listeners.tcp.default.max_connections": 1000}`. They hold over the configuration file, also after a restart, until
-/// `null` takes them back. What the environment says can't be changed. Some take effect at the next start only, which the answer says.
+/// The change is atomic: `{"listeners.tcp.default.max_connections": 1000}`. It overrides the configuration file and persists across
+/// restarts, until `null` resets it. Keys set by environment variables can't be changed. The response names the keys that need a restart.
 #[utoipa::path(put, path = "/configs", tag = "Configuration", params(ConfigQuery), request_body = BTreeMap<String, Value>, responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn change_config(
     State(desk): State<Desk>,

@@ -25,30 +25,30 @@ use crate::time;
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct DelayedQuery {
-    /// Where to begin: `cursor` of the page before
+    /// `cursor` of the previous page
     cursor: Option<String>,
-    /// Which page, from 1. Far ones take longer than by `cursor`
+    /// Page number, from 1. Slower than `cursor` for high numbers
     #[param(minimum = 1)]
     page: Option<u32>,
-    /// Rows of a page
+    /// Rows per page
     #[param(minimum = 1, maximum = 10_000, default = 100)]
     limit: Option<usize>,
 }
 
-/// A message that is published later
+/// A delayed message
 #[derive(Serialize, ToSchema)]
 pub(crate) struct DelayedMessage {
     msgid: String,
     node: String,
-    /// Where it will be published
+    /// The topic that it will be published to
     topic: String,
     /// Quality of service
     qos: u8,
-    /// When it came
+    /// When it was received
     publish_at: String,
-    /// When it is published
+    /// When it is due
     expected_at: String,
-    /// In base64; lists do not have it
+    /// Base64-encoded; omitted in lists
     #[serde(skip_serializing_if = "Option::is_none")]
     payload: Option<String>,
 }
@@ -101,7 +101,7 @@ impl FromStr for Id {
             let message = DelayedId { due, number };
             Some(Self { shard, message })
         };
-        read().ok_or_else(|| Problem::bad_request("that is no place or message of an answer"))
+        read().ok_or_else(|| Problem::bad_request("invalid cursor or message ID"))
     }
 }
 
@@ -129,9 +129,9 @@ async fn part(desk: &Desk, behind: Id) -> Result<Vec<DelayedView>, Problem> {
     }
 }
 
-/// List messages that are published later
+/// List delayed messages
 ///
-/// Those of each shard come together, the first due first.
+/// They are grouped by shard, and ordered by due time within each shard.
 #[utoipa::path(get, path = "/mqtt/delayed/messages", tag = "Delayed messages", params(DelayedQuery), responses((status = 200, body = DelayedPage)))]
 pub(crate) async fn list_delayed(
     State(desk): State<Desk>,
@@ -182,11 +182,11 @@ fn id(desk: &Desk, node: &str, text: &str) -> Result<Id, Problem> {
 }
 
 fn no_message() -> Problem {
-    let message = "there is no such message any more";
+    let message = "there is no such delayed message";
     Problem::new(ErrorCode::NotFound, message)
 }
 
-/// Show a message that is published later, with payload
+/// Show a delayed message, with its payload
 #[utoipa::path(get, path = "/mqtt/delayed/messages/{node}/{msgid}", tag = "Delayed messages", params(("node" = String, Path,), ("msgid" = String, Path,)), responses((status = 200, body = DelayedMessage)))]
 pub(crate) async fn show_delayed(
     State(desk): State<Desk>,
@@ -203,8 +203,8 @@ pub(crate) async fn show_delayed(
     }))
 }
 
-/// Forget a message before it is published
-#[utoipa::path(delete, path = "/mqtt/delayed/messages/{node}/{msgid}", tag = "Delayed messages", params(("node" = String, Path,), ("msgid" = String, Path,)), responses((status = 204, description = "It is forgotten")))]
+/// Cancel a delayed message
+#[utoipa::path(delete, path = "/mqtt/delayed/messages/{node}/{msgid}", tag = "Delayed messages", params(("node" = String, Path,), ("msgid" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn cancel_delayed(
     State(desk): State<Desk>,
     Named((node, text)): Named<(String, String)>,

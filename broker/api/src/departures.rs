@@ -20,17 +20,18 @@ impl From<DepartureError> for Problem {
     }
 }
 
-/// Have the node that is asked leave the cluster and go on alone, until it is started again
-#[utoipa::path(post, path = "/cluster/leave", tag = "Nodes", responses((status = 204, description = "It is alone")))]
+/// Leave the cluster and run standalone until the next restart
+#[utoipa::path(post, path = "/cluster/leave", tag = "Nodes", responses((status = 204, description = "The node has left the cluster")))]
 pub(crate) async fn leave_cluster(State(desk): State<Desk>) -> Result<StatusCode, Problem> {
     desk.part().await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Have all nodes forget one that is down and won't come back, by its name or id
+/// Remove a dead node from the cluster, by name or ID
 ///
-/// Nothing is kept for it any more. If it comes back all the same, it joins as a new one.
-#[utoipa::path(delete, path = "/cluster/{node}/force_leave", tag = "Nodes", params(("node" = String, Path,)), responses((status = 204, description = "It is forgotten here, and by the others a moment later")))]
+/// Its spooled messages are dropped. If it comes back, it joins as a new member.
+#[utoipa::path(delete, path = "/cluster/{node}/force_leave", tag = "Nodes", params(("node" = String, Path,)), responses((status = 204, description = "Removed \
+ on this node; the others follow shortly")))]
 pub(crate) async fn remove_node(
     State(desk): State<Desk>,
     Named(name): Named,

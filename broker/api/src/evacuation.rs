@@ -13,19 +13,19 @@ use crate::audit::About;
 use crate::input::{Body, Named};
 use crate::problem::{ErrorCode, Problem};
 
-/// How clients leave
+/// Options of an evacuation or a rebalance
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Departure {
-    /// Sessions that leave in a second, with and without a client
+    /// Sessions to move per second, connected or offline
     #[schema(minimum = 1, default = 500)]
     conn_evict_rate: u32,
-    /// Seconds for which the node is not ready before the first client is told to go, so that load balancers see it
+    /// Seconds for which the health check fails before the first client is disconnected, so that load balancers notice
     #[schema(maximum = 3600, default = 60)]
     wait_health_check: u32,
-    /// Where MQTT 5.0 clients are told to go. Missing: what `cluster.server_reference` says
+    /// Server Reference for MQTT 5.0 clients; default: `cluster.server_reference`
     redirect_to: Option<Box<str>>,
-    /// Whether clients are told that the node will not be back
+    /// Tell clients that the move is permanent (0x9D, Server moved)
     permanent: bool,
 }
 
@@ -42,19 +42,19 @@ impl Default for Departure {
     }
 }
 
-/// Whether a node gives its clients away, and how far it is
+/// The status of an evacuation or a rebalance
 #[derive(Serialize, ToSchema)]
 pub(crate) struct DepartureStatus {
     status: Switch,
-    /// `evacuation`: everybody is to go; `rebalance`: as many as it has above its share
+    /// `evacuation`: all sessions move; `rebalance`: those above the node's share
     #[serde(skip_serializing_if = "Option::is_none")]
     process: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     state: Option<Progress>,
-    /// Sessions and delayed messages that are still to leave, as far as that is known
+    /// Sessions and delayed messages still to be moved, if known
     #[serde(skip_serializing_if = "Option::is_none")]
     left: Option<u64>,
-    /// Seconds since the start
+    /// Seconds since it started
     #[serde(skip_serializing_if = "Option::is_none")]
     since: Option<u64>,
 }
@@ -66,11 +66,11 @@ enum Switch {
     Enabled,
 }
 
-/// How far a node is that gives its clients away
+/// The phase of an evacuation or a rebalance
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum Progress {
-    /// The node is not ready, and nobody is told to go yet
+    /// The health check fails, and no client has been disconnected yet
     Waiting,
     Leaving,
     Done,
@@ -113,7 +113,8 @@ fn is_asked(desk: &Desk, name: &str) -> Result<(), Problem> {
     if desk.node().name == name {
         return Ok(());
     }
-    let message = "this node has another name; ask the one that is to give its clients away";
+    let message =
+        "this node has a different name; send the request to the node that is to be drained";
     Err(Problem::new(ErrorCode::NotFound, message))
 }
 
@@ -125,7 +126,7 @@ fn begin(
 ) -> Result<StatusCode, Problem> {
     is_asked(desk, name)?;
     if wanted.conn_evict_rate == 0 || wanted.wait_health_check > 3600 {
-        let message = "`conn_evict_rate` is at least 1, `wait_health_check` at most 3600";
+        let message = "`conn_evict_rate` must be at least 1, and `wait_health_check` at most 3600";
         return Err(Problem::bad_request(message));
     }
     desk.evacuate(EvacuationOrder {
@@ -143,7 +144,7 @@ fn end(desk: &Desk, name: &str) -> Result<StatusCode, Problem> {
     let nothing = || {
         Problem::new(
             ErrorCode::NotFound,
-            "this node does not give its clients away",
+            "no evacuation or rebalance is in progress on this node",
         )
     };
     desk.end_evacuation()
@@ -151,8 +152,8 @@ fn end(desk: &Desk, name: &str) -> Result<StatusCode, Problem> {
         .ok_or_else(nothing)
 }
 
-/// Have a node give all its clients and sessions to the others, so that it can be taken out of the cluster
-#[utoipa::path(post, path = "/load_rebalance/{node}/evacuation/start", tag = "Nodes", params(("node" = String, Path,)), request_body = Departure, responses((status = 200, description = "It has begun")))]
+/// Drain a node: move all its clients and sessions to other nodes, so that it can be taken out of the cluster
+#[utoipa::path(post, path = "/load_rebalance/{node}/evacuation/start", tag = "Nodes", params(("node" = String, Path,)), request_body = Departure, responses((status = 200, description = "Started")))]
 pub(crate) async fn evacuate(
     State(desk): State<Desk>,
     Named(name): Named,
@@ -161,8 +162,9 @@ pub(crate) async fn evacuate(
     begin(&desk, &name, wanted, true)
 }
 
-/// Have a node keep its clients. Sessions that have left stay where they are
-#[utoipa::path(post, path = "/load_rebalance/{node}/evacuation/stop", tag = "Nodes", params(("node" = String, Path,)), responses((status = 200, description = "It takes clients again")))]
+/// Stop an evacuation. Sessions that have already moved stay on their new nodes
+#[utoipa::path(post, path = "/load_rebalance/{node}/evacuation/stop", tag = "Nodes", params(("node" = String, Path,)), responses((status = 200, description = "Stopped; \
+ the node accepts clients again")))]
 pub(crate) async fn end_evacuation(
     State(desk): State<Desk>,
     Named(name): Named,
@@ -170,8 +172,8 @@ pub(crate) async fn end_evacuation(
     end(&desk, &name)
 }
 
-/// Have a node give as many sessions to the others as it has above its share
-#[utoipa::path(post, path = "/load_rebalance/{node}/start", tag = "Nodes", params(("node" = String, Path,)), request_body = Departure, responses((status = 200, description = "It has begun")))]
+/// Rebalance a node: move the sessions that exceed its share to other nodes
+#[utoipa::path(post, path = "/load_rebalance/{node}/start", tag = "Nodes", params(("node" = String, Path,)), request_body = Departure, responses((status = 200, description = "Started")))]
 pub(crate) async fn rebalance(
     State(desk): State<Desk>,
     Named(name): Named,
@@ -180,8 +182,9 @@ pub(crate) async fn rebalance(
     begin(&desk, &name, wanted, false)
 }
 
-/// The same as `evacuation/stop`
-#[utoipa::path(post, path = "/load_rebalance/{node}/stop", tag = "Nodes", params(("node" = String, Path,)), responses((status = 200, description = "It takes clients again")))]
+/// Stop a rebalance; the same as `evacuation/stop`
+#[utoipa::path(post, path = "/load_rebalance/{node}/stop", tag = "Nodes", params(("node" = String, Path,)), responses((status = 200, description = "Stopped; \
+ the node accepts clients again")))]
 pub(crate) async fn end_rebalance(
     State(desk): State<Desk>,
     Named(name): Named,
@@ -189,7 +192,7 @@ pub(crate) async fn end_rebalance(
     end(&desk, &name)
 }
 
-/// Show whether the node that is asked gives its clients away, and how far it is
+/// Show the status of this node's evacuation or rebalance
 #[utoipa::path(get, path = "/load_rebalance/status", tag = "Nodes", responses((status = 200, body = DepartureStatus)))]
 pub(crate) async fn evacuation_status(State(desk): State<Desk>) -> Json<DepartureStatus> {
     let view = desk.cluster().and_then(|cluster| cluster.evacuation);

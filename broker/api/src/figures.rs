@@ -21,22 +21,22 @@ const GRAFANA_DASHBOARD: &str = include_str!("../../docs/observability/grafana-d
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct FiguresQuery {
-    /// One object, without the name of the node
+    /// Return one object, without node names
     #[serde(default)]
     aggregate: bool,
 }
 
-/// Figures by name
+/// Metrics by name
 #[derive(Serialize, ToSchema)]
 #[serde(untagged)]
 pub(crate) enum Figures {
     /// With `aggregate=true`
     Sum(BTreeMap<&'static str, u64>),
-    /// Without
+    /// Without `aggregate=true`
     Nodes(Vec<NodeFigures>),
 }
 
-/// The figures of a node
+/// The metrics of a node
 #[derive(Serialize, ToSchema)]
 #[schema(as = FiguresOfNode)]
 pub(crate) struct NodeFigures {
@@ -66,7 +66,7 @@ async fn figures(
     }))
 }
 
-/// Counters since the start
+/// Show the counters since startup
 #[utoipa::path(get, path = "/metrics", tag = "Figures", params(FiguresQuery), responses((status = 200, body = Figures)))]
 pub(crate) async fn metrics(
     State(desk): State<Desk>,
@@ -79,7 +79,7 @@ pub(crate) async fn metrics(
     read.await
 }
 
-/// How much there is now of what
+/// Show the current gauges
 #[utoipa::path(get, path = "/stats", tag = "Figures", params(FiguresQuery), responses((status = 200, body = Figures)))]
 pub(crate) async fn stats(
     State(desk): State<Desk>,
@@ -93,7 +93,7 @@ pub(crate) async fn stats(
     read.await
 }
 
-/// All figures for Prometheus
+/// All metrics in Prometheus format
 #[utoipa::path(get, path = "/prometheus/stats", tag = "Figures", responses((status = 200, body = String, content_type = "text/plain")))]
 pub(crate) async fn prometheus(State(desk): State<Desk>) -> impl IntoResponse {
     let kind = [(header::CONTENT_TYPE, exposition::CONTENT_TYPE)];

@@ -189,7 +189,7 @@ async fn show_gateway(gateway: Gateway) -> Json<Value> {
 ///
 /// The body has keys of `gateway.<name>`; those that it leaves out stay. `listeners` may be an array of objects with `type` and `name`.
 /// Connected clients keep the protocol settings with which they connected.
-#[utoipa::path(put, path = "/gateways/{name}", tag = "Gateways", params(("name" = String, Path,)), request_body = BTreeMap<String, Value>, responses((status = 204, description = "The settings are in force")))]
+#[utoipa::path(put, path = "/gateways/{name}", tag = "Gateways", params(("name" = String, Path,)), request_body = BTreeMap<String, Value>, responses((status = 204, description = "Applied")))]
 async fn change_gateway(
     gateway: Gateway,
     Body(mut body): Body<BTreeMap<String, Value>>,
@@ -217,7 +217,7 @@ async fn change_gateway(
 
 /// Start or stop a gateway
 ///
-/// Now and after each start. Stopping closes its listeners and disconnects its clients.
+/// This persists across restarts. Stopping closes its listeners and disconnects its clients.
 #[utoipa::path(put, path = "/gateways/{name}/enable/{enable}", tag = "Gateways", params(("name" = String, Path,), ("enable" = bool, Path,)), responses((status = 204, description = "It is started or stopped")))]
 async fn enable_gateway(
     gateway: Gateway,

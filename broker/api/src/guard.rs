@@ -201,7 +201,7 @@ impl Door {
     fn recognise(&self, headers: &HeaderMap, address: Option<IpAddr>) -> Result<Opened, Problem> {
         if let Some(token) = bearer(headers) {
             let opened = self.holder(token);
-            let message = "the token is none, or has ended: log in again";
+            let message = "the token is invalid or has expired: log in again";
             return opened.ok_or_else(|| Problem::new(ErrorCode::BadApiKeyOrSecret, message));
         }
         let header = headers.get(header::AUTHORIZATION);
@@ -262,7 +262,7 @@ async fn admit(State(door): State<Door>, mut request: Request, next: Next) -> Re
 /// Runs a request to its end, also if the caller hangs up meanwhile.
 async fn finish(request: impl Future<Output = Response> + Send + 'static) -> Response {
     tokio::spawn(request).await.unwrap_or_else(|_| {
-        let message = "the broker is ending";
+        let message = "the broker is shutting down";
         Problem::new(ErrorCode::ServiceUnavailable, message).into_response()
     })
 }

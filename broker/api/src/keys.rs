@@ -74,24 +74,24 @@ pub enum KeyProblem {
     )]
     Comment,
     /// The name is empty.
-    #[error("a name stands before the first colon")]
+    #[error("expected a name before the first colon")]
     Name,
     /// A key that may only publish is limited to something else.
-    #[error("a publisher has no other scope than publish")]
+    #[error("a publisher can have only the scope publish")]
     Publisher,
     /// There is no such role.
-    #[error("the role is none of administrator, publisher and viewer")]
+    #[error("the role must be administrator, publisher or viewer")]
     Role,
     /// There is no such part of the API.
     #[error(
-        "behind the role stand scopes such as monitoring,publish, or a time such as 2027-01-31T12:00:00Z"
+        "the role must be followed by scopes such as monitoring,publish, or by a time such as 2027-01-31T12:00:00Z"
     )]
     Scope,
     /// The secret is empty, or what stands in its place is no hash.
-    #[error("a secret stands behind the first colon, or a hash as `skein keys make` writes it")]
+    #[error("expected a secret after the first colon, or a hash as `skein keys make` prints it")]
     Secret,
     /// The end is no time.
-    #[error("the last field is no time such as 2027-01-31T12:00:00Z")]
+    #[error("the last field is not a time such as 2027-01-31T12:00:00Z")]
     Until,
 }
 

@@ -31,27 +31,27 @@ pub(crate) struct Listener {
     #[serde(rename = "type")]
     kind: String,
     name: String,
-    /// Where it listens
+    /// Listen address
     bind: String,
-    /// Whether it is to be open
+    /// Whether the listener is enabled
     enable: bool,
     status: ListenerStatus,
-    /// The same, by node
+    /// The status on each node
     node_status: Vec<NodeListenerStatus>,
 }
 
-/// What a listener does on one node
+/// The status of a listener on one node
 #[derive(Serialize, ToSchema)]
 struct NodeListenerStatus {
     node: String,
     status: ListenerStatus,
 }
 
-/// What a listener does
+/// The status of a listener
 #[derive(Clone, Serialize, ToSchema)]
 struct ListenerStatus {
     running: bool,
-    /// Clients that came through it and are there
+    /// Current connections
     current_connections: u32,
     /// A number, or `infinity`
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -61,12 +61,12 @@ struct ListenerStatus {
     tls: Option<TlsMode>,
 }
 
-/// Who encrypts
+/// How TLS records are encrypted
 #[derive(Clone, Serialize, ToSchema)]
 struct TlsMode {
-    /// Who makes the records: always `broker`
+    /// The component that encrypts records: always `broker`
     records_by: &'static str,
-    /// Whether the kernel could make them (`CONFIG_TLS`)
+    /// Whether the kernel supports kernel TLS (`CONFIG_TLS`)
     kernel_available: bool,
 }
 
@@ -158,7 +158,7 @@ fn switch(value: &Effective) -> Option<(&str, &str, &Effective)> {
 }
 
 fn no_listener() -> Problem {
-    Problem::new(ErrorCode::NotFound, "no listener has this id")
+    Problem::new(ErrorCode::NotFound, "no listener has this ID")
 }
 
 /// The key below which a listener's values stand.
@@ -169,7 +169,7 @@ fn key(id: &str) -> Result<String, Problem> {
 
 /// List listeners
 ///
-/// Those that are not open, too.
+/// Stopped listeners are included.
 #[utoipa::path(get, path = "/listeners", tag = "Listeners", responses((status = 200, body = [Listener])))]
 pub(crate) async fn list_listeners(State(desk): State<Desk>) -> Json<Vec<Listener>> {
     Json(all(&desk))
@@ -185,10 +185,10 @@ pub(crate) async fn show_listener(
     listener.map(Json).ok_or_else(no_listener)
 }
 
-/// Change a listener, or add one
+/// Change or create a listener
 ///
-/// The body has values as the configuration names them below the listener: `{"bind": "0.0.0.0:1884", "max_connections": 1000}`.
-/// They hold at once, all of them or none, and after each start.
+/// The body has the listener's configuration keys: `{"bind": "0.0.0.0:1884", "max_connections": 1000}`. The change is atomic, applies
+/// immediately and persists across restarts.
 #[utoipa::path(put, path = "/listeners/{id}", tag = "Listeners", params(("id" = String, Path,)), request_body = BTreeMap<String, Value>, responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn change_listener(
     State(desk): State<Desk>,
@@ -201,10 +201,10 @@ pub(crate) async fn change_listener(
     configs::change(&desk, asker, values, false).await
 }
 
-/// Remove a listener
+/// Delete a listener
 ///
-/// One that was added while the broker ran; others can be closed.
-#[utoipa::path(delete, path = "/listeners/{id}", tag = "Listeners", params(("id" = String, Path,)), responses((status = 204, description = "It has gone")))]
+/// Only a listener that was added at run time can be deleted; others can be stopped.
+#[utoipa::path(delete, path = "/listeners/{id}", tag = "Listeners", params(("id" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_listener(
     State(desk): State<Desk>,
     Extension(asker): Extension<Opened>,
@@ -220,7 +220,7 @@ pub(crate) async fn delete_listener(
         || values
             .any(|value| matches!(value.origin, Origin::File { .. } | Origin::Variable { .. }));
     if is_kept {
-        let why = "the configuration has this listener without any change: close it instead";
+        let why = "this listener is built in, or defined by the configuration file or the environment: stop it instead";
         return Err(Problem::new(ErrorCode::UpdateFailed, why));
     }
     let values = BTreeMap::from([(key(&id)?, None)]);
@@ -245,9 +245,9 @@ async fn set(
     configs::change(desk, asker, values, false).await
 }
 
-/// Open a listener
+/// Start a listener
 ///
-/// Now and after each start.
+/// This persists across restarts.
 #[utoipa::path(post, path = "/listeners/{id}/start", tag = "Listeners", params(("id" = String, Path,)), responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn start_listener(
     State(desk): State<Desk>,
@@ -257,9 +257,9 @@ pub(crate) async fn start_listener(
     set(&desk, asker, &id, true).await
 }
 
-/// Close a listener
+/// Stop a listener
 ///
-/// Now and after each start, until it is opened again. What becomes of its clients says `when_stopped`.
+/// This persists across restarts. `when_stopped` decides what happens to its clients.
 #[utoipa::path(post, path = "/listeners/{id}/stop", tag = "Listeners", params(("id" = String, Path,)), responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn stop_listener(
     State(desk): State<Desk>,
@@ -269,7 +269,7 @@ pub(crate) async fn stop_listener(
     set(&desk, asker, &id, false).await
 }
 
-/// Close a listener and open it again
+/// Restart a listener
 #[utoipa::path(post, path = "/listeners/{id}/restart", tag = "Listeners", params(("id" = String, Path,)), responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn restart_listener(
     State(desk): State<Desk>,

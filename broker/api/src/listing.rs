@@ -63,7 +63,7 @@ impl FromStr for Cursor {
                 },
             })
         };
-        read().ok_or_else(|| Problem::bad_request("`cursor` is none that an answer had"))
+        read().ok_or_else(|| Problem::bad_request("`cursor` is invalid"))
     }
 }
 
@@ -101,7 +101,7 @@ impl<C: Default + FromStr<Err = Problem>> Span<C> {
             return Err(Problem::bad_request(message));
         }
         if cursor.is_some() && page.is_some() {
-            let message = "`page` and `cursor` both say where to begin";
+            let message = "`page` and `cursor` can't be combined";
             return Err(Problem::bad_request(message));
         }
         let page = if cursor.is_none() {
@@ -110,7 +110,7 @@ impl<C: Default + FromStr<Err = Problem>> Span<C> {
             None
         };
         let before = page.unwrap_or(1).checked_sub(1);
-        let before = before.ok_or_else(|| Problem::bad_request("pages are counted from 1"))?;
+        let before = before.ok_or_else(|| Problem::bad_request("`page` must be at least 1"))?;
         Ok(Self {
             from: cursor.map_or(Ok(C::default()), str::parse)?,
             skip: before.saturating_mul(u32::try_from(limit).unwrap_or(u32::MAX)),
@@ -150,20 +150,20 @@ pub(crate) fn page_of<T>(
     Ok((rows, meta))
 }
 
-/// Where a page stands in its list.
+/// Pagination metadata.
 #[derive(Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub(crate) struct PageMeta {
-    /// The number of the page, unless it was asked for by `cursor`
+    /// Page number; missing if the page was requested by `cursor`
     #[serde(skip_serializing_if = "Option::is_none")]
     page: Option<u32>,
-    /// Rows that it may have
+    /// Maximum number of rows per page
     limit: usize,
-    /// Whether to ask for more. The last page may turn out empty
+    /// Whether there may be another page. The last page may be empty
     hasnext: bool,
-    /// Where the next page begins, cheaper to find than by `page`
+    /// Cursor of the next page, which is faster than `page`
     #[serde(skip_serializing_if = "Option::is_none")]
     cursor: Option<String>,
-    /// How many there are on all pages. Missing if only some are wanted
+    /// Total number of rows on all pages. Missing if a filter is used
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) count: Option<u64>,
 }

@@ -20,7 +20,7 @@ use crate::tokens::LASTS;
 /// Bytes of a body that anybody may send. More: 413.
 pub(crate) const LOGIN_BYTES_MAX: usize = 4096;
 
-/// Who comes
+/// Login credentials
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Login {
@@ -32,14 +32,14 @@ pub(crate) struct Login {
 
 impl About for Login {}
 
-/// What he gets
+/// A bearer token
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Pass {
     /// To be sent as `Authorization: Bearer ...`
     token: String,
     /// `administrator`, `publisher` or `viewer`
     role: &'static str,
-    /// The parts of the API that it is for; missing: all
+    /// The token's scopes; missing: all
     #[serde(skip_serializing_if = "Option::is_none")]
     scopes: Option<Vec<&'static str>>,
     version: &'static str,
@@ -61,7 +61,7 @@ impl Pass {
         let none = || {
             Problem::new(
                 ErrorCode::ServiceUnavailable,
-                "this machine has no randomness",
+                "the system's random number generator failed",
             )
         };
         Ok(Self {
@@ -97,7 +97,7 @@ pub(crate) async fn login(
     Pass::issue(&door, opened).map(Json)
 }
 
-/// Revoke the token that comes with this request
+/// Revoke the bearer token of this request
 #[utoipa::path(post, path = "/logout", tag = "Login", responses((status = 204, description = "Revoked")))]
 pub(crate) async fn logout(
     State(desk): State<Desk>,
@@ -105,7 +105,8 @@ pub(crate) async fn logout(
     Extension(asker): Extension<Opened>,
     headers: HeaderMap,
 ) -> Result<StatusCode, Problem> {
-    let token = bearer(&headers).ok_or_else(|| Problem::bad_request("no token came with this"))?;
+    let token =
+        bearer(&headers).ok_or_else(|| Problem::bad_request("the request has no bearer token"))?;
     door.tokens.revoke(token);
     door.live.log_out(&desk, asker, token).await?;
     Ok(StatusCode::NO_CONTENT)

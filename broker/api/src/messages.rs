@@ -12,14 +12,14 @@ use crate::input::Named;
 use crate::problem::Problem;
 use crate::time;
 
-/// A message on its way to a client, without payload
+/// A queued or in-flight message, without its payload
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ClientMessage {
-    /// In the broker's names
+    /// Including the listener's mount point
     topic: String,
-    /// The quality of service with which the client gets it
+    /// QoS of the delivery
     qos: u8,
-    /// Bytes of its payload
+    /// Payload size in bytes
     payload_size: usize,
     publish_at: String,
     /// Missing if it does not expire
@@ -30,7 +30,7 @@ pub(crate) struct ClientMessage {
 /// The next messages of a client
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ClientMessages {
-    /// In their order, 256 at the most
+    /// In delivery order; at most 256
     data: Vec<ClientMessage>,
 }
 
@@ -62,9 +62,9 @@ async fn read(desk: &Desk, client: &str, are_sent: bool) -> Result<Json<ClientMe
     Err(no_client())
 }
 
-/// List the next messages that wait for a client
+/// List the next messages in a client's queue
 ///
-/// Those that wait on the disk for a client that is away are counted by `mqueue_len`, and not listed.
+/// Messages on disk for an offline client are counted in `mqueue_len`, but not listed.
 #[utoipa::path(get, path = "/clients/{clientid}/mqueue_messages", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 200, body = ClientMessages)))]
 pub(crate) async fn list_waiting(
     State(desk): State<Desk>,
@@ -73,7 +73,7 @@ pub(crate) async fn list_waiting(
     read(&desk, &client, false).await
 }
 
-/// List messages that a client was sent and has not acknowledged
+/// List a client's in-flight messages: sent and not yet acknowledged
 #[utoipa::path(get, path = "/clients/{clientid}/inflight_messages", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 200, body = ClientMessages)))]
 pub(crate) async fn list_inflight(
     State(desk): State<Desk>,

@@ -20,54 +20,54 @@ const LATEST_S: u64 = 7 * 24 * 3600;
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct MonitorQuery {
-    /// The last so many seconds. Up to 60 come by the second, as far as somebody looked then; up to an hour by ten
-    /// seconds, a day by the minute, three days by five minutes, more by ten
+    /// Time range in seconds. The resolution is one second for up to a minute (where samples were taken), ten seconds for up to an hour, a
+    /// minute for up to a day, five minutes for up to three days, and ten minutes beyond
     #[param(minimum = 1, default = 604_800)]
     latest: Option<u64>,
 }
 
-/// What happened in a step of time. Counters are those of the step alone, of all else there is the most that there was
+/// One interval of the metric history. Counters are the increase within the interval; gauges are its maximum
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Step {
-    /// When it began, milliseconds since 1970
+    /// Start of the interval, in Unix milliseconds
     time_stamp: u64,
-    /// Its length in seconds
+    /// Length of the interval in seconds
     interval: u64,
     #[serde(flatten)]
     figures: BTreeMap<&'static str, u64>,
 }
 
-/// How the broker is now. Rates are for each second
+/// Current metrics. Rates are per second
 #[derive(Default, Serialize, ToSchema)]
 pub(crate) struct Current {
-    /// Sessions, with and without a client
+    /// Sessions, connected and offline
     connections: u64,
-    /// Clients that are there
+    /// Connected clients
     live_connections: u64,
     topics: u64,
     subscriptions: u64,
     shared_subscriptions: u64,
     retained_msg_count: u64,
-    /// Messages in memory that wait for clients
+    /// Messages queued in memory
     queued_messages: u64,
-    /// Seconds since the start
+    /// Uptime in seconds
     node_uptime: u64,
     received_msg_rate: u64,
     sent_msg_rate: u64,
-    /// Messages that nobody got
+    /// Messages dropped without reaching any subscriber
     dropped_msg_rate: u64,
     received_bytes_rate: u64,
     sent_bytes_rate: u64,
-    /// Hundredths of a processor that are used
+    /// CPU usage, in percent of one CPU
     cpu_use: u64,
-    /// Bytes of memory that the process has
+    /// Resident memory in bytes
     memory_used: u64,
 }
 
 fn steps(desk: &Desk, query: &MonitorQuery) -> Result<Json<Vec<Step>>, Problem> {
     let latest = query.latest.unwrap_or(LATEST_S);
     if latest == 0 {
-        return Err(Problem::bad_request("`latest` is at least 1 second"));
+        return Err(Problem::bad_request("`latest` must be at least 1 second"));
     }
     let stretch = desk.history(Duration::from_secs(latest));
     let step = |past: broker_history::Past| Step {
@@ -106,9 +106,9 @@ async fn current(desk: &Desk) -> Result<Json<Current>, Problem> {
     }))
 }
 
-/// What happened in the last seven days, or less
+/// Show the metric history, for up to seven days
 ///
-/// The oldest step first. Those in which the broker did not run are missing.
+/// The oldest interval comes first. Intervals in which the broker was not running are missing.
 #[utoipa::path(get, path = "/monitor", tag = "Figures", params(MonitorQuery), responses((status = 200, body = [Step])))]
 pub(crate) async fn monitor(
     State(desk): State<Desk>,
@@ -117,7 +117,7 @@ pub(crate) async fn monitor(
     steps(&desk, &query)
 }
 
-/// The same of one node
+/// Show the metric history of one node
 #[utoipa::path(get, path = "/monitor/nodes/{node}", tag = "Figures", params(("node" = String, Path,), MonitorQuery), responses((status = 200, body = [Step])))]
 pub(crate) async fn monitor_node(
     State(desk): State<Desk>,
@@ -128,15 +128,15 @@ pub(crate) async fn monitor_node(
     steps(&desk, &query)
 }
 
-/// How much there is now, and how much happens in a second
+/// Show current gauges and rates
 ///
-/// Who asks each second gets rates of the last second, who comes for the first time those of the last ten.
+/// If polled every second, rates cover the last second; on a first request, the last ten.
 #[utoipa::path(get, path = "/monitor_current", tag = "Figures", responses((status = 200, body = Current)))]
 pub(crate) async fn monitor_current(State(desk): State<Desk>) -> Result<Json<Current>, Problem> {
     current(&desk).await
 }
 
-/// The same of one node
+/// Show current gauges and rates of one node
 #[utoipa::path(get, path = "/monitor_current/nodes/{node}", tag = "Figures", params(("node" = String, Path,)), responses((status = 200, body = Current)))]
 pub(crate) async fn monitor_current_node(
     State(desk): State<Desk>,

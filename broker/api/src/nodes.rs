@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use crate::input::Named;
 use crate::problem::{ErrorCode, Problem};
 
-/// A node. Of one that does not answer only name and state are known
+/// A node. For one that does not respond, only the name and status are known
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Node {
     #[serde(rename = "node")]
@@ -21,7 +21,7 @@ pub(crate) struct Node {
     more: Option<NodeFigures>,
 }
 
-/// Whether a node is there
+/// Whether a node is running
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum NodeStatus {
@@ -29,31 +29,31 @@ enum NodeStatus {
     Stopped,
 }
 
-/// What a node knows of itself
+/// The details of a node
 #[derive(Serialize, ToSchema)]
 struct NodeFigures {
     version: &'static str,
-    /// Milliseconds since the start
+    /// Uptime in milliseconds
     uptime: u64,
-    /// Sessions, with and without a client
+    /// Sessions, connected and offline
     connections: u64,
-    /// Clients that are there
+    /// Connected clients
     live_connections: u64,
-    /// Open files that the process may have
+    /// Maximum number of open file descriptors
     max_fds: u64,
-    /// Open files that it has
+    /// Open file descriptors
     open_fds: u64,
-    /// Bytes of memory that the process has
+    /// Resident memory in bytes
     memory_used: u64,
-    /// Bytes of memory that it may have: the machine's, or its cgroup's limit
+    /// Available memory in bytes: the machine's, or the cgroup's limit
     memory_total: u64,
     /// Always `Opensource`
     edition: &'static str,
     /// The machine's load average over one minute
     load1: f64,
-    /// Over five minutes
+    /// The load average over five minutes
     load5: f64,
-    /// Over fifteen minutes
+    /// The load average over fifteen minutes
     load15: f64,
 }
 
@@ -112,18 +112,18 @@ async fn nodes(desk: &Desk) -> Vec<Node> {
     here.chain(others.map(Node::from)).collect()
 }
 
-/// Whether a broker is there, for whoever wants to know
+/// The result of a health check
 #[derive(Serialize, ToSchema)]
 #[schema(as = Status)]
 pub(crate) struct StatusView {
-    /// For those with a key
+    /// Only for requests with an API key
     #[serde(skip_serializing_if = "Option::is_none")]
     node: Option<String>,
     #[serde(rename = "node_status")]
     status: NodeStatus,
 }
 
-/// Whether the broker takes clients: 503 if not. Needs no key
+/// Health check: 200 if the broker accepts clients, otherwise 503. Needs no key
 #[utoipa::path(get, path = "/status", tag = "Nodes", security(()), responses((status = 200, body = StatusView), (status = 503, body = StatusView)))]
 pub(crate) async fn status(
     State(desk): State<Desk>,
@@ -138,13 +138,13 @@ pub(crate) async fn status(
     (code, Json(StatusView { node, status }))
 }
 
-/// The same for load balancers that were set up for EMQX: 503 while the node is drained. Needs no key
+/// Health check for load balancers that were set up for EMQX: 503 while the node is drained. Needs no key
 #[utoipa::path(get, path = "/load_rebalance/availability_check", tag = "Nodes", security(()), responses((status = 200, body = StatusView), (status = 503, body = StatusView)))]
 pub(crate) async fn availability_check(desk: State<Desk>) -> (StatusCode, Json<StatusView>) {
     status(desk, None).await
 }
 
-/// List the nodes, the one that is asked first
+/// List the nodes, this one first
 #[utoipa::path(get, path = "/nodes", tag = "Nodes", responses((status = 200, body = [Node])))]
 pub(crate) async fn list_nodes(State(desk): State<Desk>) -> Json<Vec<Node>> {
     Json(nodes(&desk).await)
@@ -161,20 +161,20 @@ pub(crate) async fn show_node(
     node.ok_or_else(|| Problem::new(ErrorCode::NotFound, "no node has this name"))
 }
 
-/// The cluster, as the node that is asked knows it
+/// The cluster as this node sees it
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ClusterShape {
-    /// Missing if the broker is alone
+    /// Missing for a standalone broker
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<Box<str>>,
-    /// The node that is asked
+    /// This node
     #[serde(rename = "self")]
     own: String,
-    /// Names of the nodes that are there, the one that is asked first
+    /// Names of the nodes that are up, this one first
     nodes: Vec<String>,
-    /// What that one knows of the others, whether they are there or not
+    /// The other members, up or down
     members: Vec<Member>,
-    /// The configuration's `version`, and the names of its `leader`, `voters` and `learners`; missing if the broker is alone
+    /// The configuration's `version`, and the names of its `leader`, `voters` and `learners`; missing for a standalone broker
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     configuration: Option<broker_control::ConfigGroup>,
@@ -184,18 +184,18 @@ pub(crate) struct ClusterShape {
 #[derive(Serialize, ToSchema)]
 struct Member {
     name: Box<str>,
-    /// `up`; `down`: it is waited for; `gone`: nothing is kept for it
+    /// `up`; `down`: its messages are spooled; `gone`: nothing is spooled for it
     state: &'static str,
-    /// Seconds for which that has been so
+    /// Seconds in this state
     since: u64,
-    /// Where it is looked for
+    /// Its cluster address
     #[serde(skip_serializing_if = "Option::is_none")]
     address: Option<String>,
-    /// Shards of the node that is asked with a connection to it
+    /// Open links to it from this node's shards
     links_open: usize,
-    /// Those of them whose connection has TLS
+    /// Open links that use TLS
     links_tls: usize,
-    /// All of them
+    /// Expected number of links
     links: usize,
     takes_clients: bool,
     /// Its share of the clients, relative to other nodes
@@ -218,7 +218,7 @@ impl From<&MemberView> for Member {
     }
 }
 
-/// Show the cluster, which may be one node
+/// Show the cluster, which may consist of one node
 #[utoipa::path(get, path = "/cluster", tag = "Nodes", responses((status = 200, body = ClusterShape)))]
 pub(crate) async fn show_cluster(State(desk): State<Desk>) -> Json<ClusterShape> {
     let (own, view) = (desk.node().name, desk.cluster());

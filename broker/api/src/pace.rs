@@ -72,7 +72,7 @@ impl Pace {
             match charge {
                 Charge::Passed => return Ok(()),
                 Charge::Wait(until) if until > deadline => {
-                    return Err(too_many("more requests than `api.max_request_rate`"));
+                    return Err(too_many("the request rate exceeds `api.max_request_rate`"));
                 }
                 Charge::Wait(until) => {
                     let until = Duration::from_nanos(until.as_nanos());

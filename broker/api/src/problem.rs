@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 
 macro_rules! catalogue {
     ($($(#[doc = $about:literal])+ $code:ident = $name:tt, $status:ident;)+) => {
-        /// What can be wrong with a request.
+        /// The code of an error.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
         pub enum ErrorCode {
             $($(#[doc = $about])+ #[serde(rename = $name)] $code,)+
@@ -44,43 +44,43 @@ macro_rules! catalogue {
 }
 
 catalogue! {
-    /// There is one like that already
+    /// The resource already exists
     AlreadyExists = "ALREADY_EXISTS", CONFLICT;
-    /// There is no such name with this password
+    /// Wrong user name or password
     BadUsernameOrPwd = "BAD_USERNAME_OR_PWD", UNAUTHORIZED;
     /// The role or the scopes of the API key do not allow this
     ApiKeyNotAllow = "API_KEY_NOT_ALLOW", FORBIDDEN;
-    /// There is no API key, or it is wrong or expired
+    /// The API key is missing, wrong or expired
     BadApiKeyOrSecret = "BAD_API_KEY_OR_SECRET", UNAUTHORIZED;
-    /// A parameter or the body is not as described
+    /// A parameter or the body is invalid
     BadRequest = "BAD_REQUEST", BAD_REQUEST;
-    /// There is no session of that client
+    /// The client has no session
     ClientidNotFound = "CLIENTID_NOT_FOUND", NOT_FOUND;
-    /// The body is larger than `api.max_request_size`, or there are as many such things as there may be
+    /// The body is larger than `api.max_request_size`, or a limit on the number of resources is reached
     ExceedLimit = "EXCEED_LIMIT", PAYLOAD_TOO_LARGE;
     /// The path exists, but not with this method
     MethodNotAllowed = "METHOD_NOT_ALLOWED", METHOD_NOT_ALLOWED;
-    /// There is no such path or thing
+    /// The path or resource does not exist
     NotFound = "NOT_FOUND", NOT_FOUND;
     /// The statement's FROM or WHERE does not match the sample event
     NotMatch = "NOT_MATCH", PRECONDITION_FAILED;
-    /// A shard did not answer within a second, or has no room; try again
+    /// A shard did not respond within a second, or its queue is full; try again
     ServiceUnavailable = "SERVICE_UNAVAILABLE", SERVICE_UNAVAILABLE;
     /// Too many requests, or wrong secrets; try again later
     TooManyRequests = "TOO_MANY_REQUESTS", TOO_MANY_REQUESTS;
-    /// The configuration can't be like that, and is as before
+    /// The change was rejected; the configuration is unchanged
     UpdateFailed = "UPDATE_FAILED", CONFLICT;
-    /// The body is not said to be `application/json`, or `text/csv` where there is a choice
+    /// The content type is not `application/json`, or `text/csv` where that is supported
     UnsupportedMediaType = "UNSUPPORTED_MEDIA_TYPE", UNSUPPORTED_MEDIA_TYPE;
 }
 
-/// Why a request is refused.
+/// An error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[schema(as = Error)]
 pub(crate) struct Problem {
-    /// For programs.
+    /// Machine-readable error code.
     pub(crate) code: ErrorCode,
-    /// For people.
+    /// Human-readable description.
     pub(crate) message: String,
     #[serde(skip)]
     pub(crate) status: StatusCode,
@@ -109,7 +109,7 @@ impl Problem {
     }
 
     pub(crate) fn silent_shard() -> Self {
-        let message = "a shard did not answer within a second";
+        let message = "a shard did not respond within a second";
         Self::new(ErrorCode::ServiceUnavailable, message)
     }
 }
@@ -131,14 +131,14 @@ impl IntoResponse for Problem {
     }
 }
 
-/// An entry of the catalogue.
+/// An error code with its meaning.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct CatalogueEntry {
     code: ErrorCode,
     description: &'static str,
 }
 
-/// Every code that an error can have
+/// List all error codes
 #[utoipa::path(get, path = "/error_codes", tag = "Errors", responses((status = 200, body = [CatalogueEntry])))]
 pub(crate) async fn error_codes() -> Json<Vec<CatalogueEntry>> {
     let entries = ErrorCode::ALL.iter().map(|code| CatalogueEntry {

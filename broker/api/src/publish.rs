@@ -45,13 +45,13 @@ impl TopicLimits {
     fn check(self, topic: &str) -> Result<(), Problem> {
         let refused = |why| Err(Problem::bad_request(format!("`topic`: {why}")));
         if topic.starts_with("$delayed/") {
-            return refused("messages can't be delayed here");
+            return refused("delayed messages can't be published through the API");
         }
         if topic.starts_with("$SYS/") {
-            return refused("only the broker tells about the broker");
+            return refused("topics below `$SYS/` are reserved for the broker");
         }
         if topic.len() > self.bytes_max || topic.split('/').count() > self.levels_max {
-            return refused("it is longer, or has more levels, than `mqtt` allows");
+            return refused("it exceeds `mqtt.max_topic_length` or `mqtt.max_topic_levels`");
         }
         Ok(())
     }
@@ -63,7 +63,7 @@ impl TopicLimits {
 pub(crate) struct Message {
     topic: String,
     payload: String,
-    /// How the payload is written here
+    /// Encoding of `payload`
     #[serde(default)]
     payload_encoding: Encoding,
     /// Quality of service
@@ -81,7 +81,7 @@ pub(crate) struct Message {
 
 impl About for Message {}
 
-/// How a payload is written
+/// The encoding of a payload
 #[derive(Clone, Copy, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum Encoding {
@@ -90,14 +90,14 @@ enum Encoding {
     Base64,
 }
 
-/// Properties of MQTT 5.0
+/// MQTT 5.0 properties
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct Properties {
-    /// 1: the payload is text
+    /// 1: the payload is UTF-8 text
     #[schema(minimum = 0, maximum = 1)]
     payload_format_indicator: Option<u8>,
-    /// Seconds for which the message is worth delivering
+    /// Message expiry interval in seconds
     message_expiry_interval: Option<u32>,
     response_topic: Option<String>,
     correlation_data: Option<String>,
@@ -106,16 +106,16 @@ struct Properties {
     user: BTreeMap<String, String>,
 }
 
-/// What has become of a message
+/// The result of a publish
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Published {
-    /// Names the request in the broker's log at the level `debug`
+    /// Identifies the request in the broker's log at level `debug`
     id: String,
 }
 
 /// Publish a message
 ///
-/// 200 says that the broker has taken it. Whether anybody gets it is not known then.
+/// Status 200 means that the broker has accepted the message, whether or not it has subscribers.
 #[utoipa::path(post, path = "/publish", tag = "Publish", request_body = Message, responses((status = 200, body = Published)))]
 pub(crate) async fn publish(
     State(desk): State<Desk>,
@@ -127,9 +127,9 @@ pub(crate) async fn publish(
     published.map(Json).ok_or_else(Problem::silent_shard)
 }
 
-/// Publish messages, in their order
+/// Publish several messages in order
 ///
-/// None is published if one of them is wrong.
+/// If one of them is invalid, none is published.
 #[utoipa::path(post, path = "/publish/bulk", tag = "Publish", request_body = [Message], responses((status = 200, body = [Published])))]
 pub(crate) async fn publish_bulk(
     State(desk): State<Desk>,
@@ -173,7 +173,8 @@ async fn post(desk: &Desk, postings: Vec<Posting>) -> Result<Vec<Published>, Pro
         };
         if taken < wanted {
             let taken = before + taken;
-            let message = format!("too much is being published: {taken} of {count} were taken");
+            let message =
+                format!("the publish queue is full: {taken} of {count} messages were accepted");
             return Err(Problem::new(ErrorCode::ServiceUnavailable, message));
         }
     }
@@ -273,7 +274,10 @@ mod tests {
             (r#"{"topic": "$delayed/5/a", "payload": ""}"#, "delayed"),
             (r#"{"topic": "$SYS/a", "payload": ""}"#, "broker"),
             (r#"{"topic": "a/b/c/d", "payload": ""}"#, "levels"),
-            (r#"{"topic": "12345678901", "payload": ""}"#, "longer"),
+            (
+                r#"{"topic": "12345678901", "payload": ""}"#,
+                "max_topic_length",
+            ),
             (r#"{"topic": "a"}"#, "payload"),
             (r#"{"topic": "a", "payload": "", "qos": 3}"#, "qos"),
             (r#"{"topic": "a", "payload": "", "qoss": 1}"#, "qoss"),

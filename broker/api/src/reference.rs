@@ -128,7 +128,7 @@ fn describe(text: &mut String, method: &str, path: &str, operation: &Value) {
     }
     for (status, answer) in fields(&operation["responses"]).filter(|it| it.0 != "default") {
         let about = content(answer).map_or_else(|| escaped(&answer["description"]), kind);
-        add(text, format_args!("<p>Answer {status}: {about}</p>\n"));
+        add(text, format_args!("<p>Response {status}: {about}</p>\n"));
     }
 }
 

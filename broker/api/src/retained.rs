@@ -25,15 +25,15 @@ use crate::time;
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct RetainedMessagesQuery {
-    /// Where to begin: `cursor` of the page before
+    /// `cursor` of the previous page
     cursor: Option<String>,
-    /// Which page, from 1. Far ones take longer than by `cursor`
+    /// Page number, from 1. Slower than `cursor` for high numbers
     #[param(minimum = 1)]
     page: Option<u32>,
-    /// Rows of a page
+    /// Rows per page
     #[param(minimum = 1, maximum = 10_000, default = 100)]
     limit: Option<usize>,
-    /// Only those whose topics match this filter
+    /// Only topics that match this filter
     topic: Option<String>,
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct RetainedMessage {
     /// Missing if it does not expire
     #[serde(skip_serializing_if = "Option::is_none")]
     expire_at: Option<String>,
-    /// In base64; lists do not have it
+    /// Base64-encoded; omitted in lists
     #[serde(skip_serializing_if = "Option::is_none")]
     payload: Option<String>,
 }
@@ -95,7 +95,7 @@ impl FromStr for Cursor {
                 topic: topic.to_owned(),
             })
         });
-        cursor.ok_or_else(|| Problem::bad_request("`cursor` is none that an answer had"))
+        cursor.ok_or_else(|| Problem::bad_request("`cursor` is invalid"))
     }
 }
 
@@ -208,10 +208,10 @@ pub(crate) async fn show_retained(
     Err(no_message())
 }
 
-/// Forget a retained message
+/// Delete a retained message
 ///
-/// Subscribers are not told.
-#[utoipa::path(delete, path = "/mqtt/retainer/message/{topic}", tag = "Retained messages", params(("topic" = String, Path,)), responses((status = 204, description = "It is forgotten")))]
+/// Subscribers are not notified.
+#[utoipa::path(delete, path = "/mqtt/retainer/message/{topic}", tag = "Retained messages", params(("topic" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn forget_retained(
     State(desk): State<Desk>,
     Named(topic): Named,
@@ -228,19 +228,19 @@ pub(crate) async fn forget_retained(
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ForgetQuery {
-    /// Those whose topics match this filter; `#` are all
+    /// Topic filter of the messages to delete; `#` for all
     topic: String,
 }
 
-/// How many were forgotten
+/// The number of deleted messages
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Forgotten {
     count: u64,
 }
 
-/// Forget all retained messages whose topics match a filter
+/// Delete all retained messages that match a topic filter
 ///
-/// Subscribers are not told.
+/// Subscribers are not notified.
 #[utoipa::path(delete, path = "/mqtt/retainer/messages", tag = "Retained messages", params(ForgetQuery), responses((status = 200, body = Forgotten)))]
 pub(crate) async fn forget_matching(
     State(desk): State<Desk>,

@@ -223,9 +223,7 @@ fn access() -> OpenApiRouter<Desk> {
 fn finished(paths: OpenApi) -> OpenApi {
     let info = Info::builder()
         .title("Skein")
-        .description(Some(
-            "What operators and their tools ask of a running broker.",
-        ))
+        .description(Some("The management API of a running Skein broker."))
         .version(env!("CARGO_PKG_VERSION"));
     let mut document = OpenApiBuilder::from(paths)
         .info(info.build())
@@ -258,7 +256,7 @@ fn finished(paths: OpenApi) -> OpenApi {
     components.add_security_scheme(KEY, SecurityScheme::Http(scheme.build()));
     let scheme = HttpBuilder::new()
         .scheme(HttpAuthScheme::Bearer)
-        .description(Some("What `/login` gives for that"));
+        .description(Some("A bearer token from `/login`"));
     components.add_security_scheme(TOKEN, SecurityScheme::Http(scheme.build()));
     let mut schemas = Vec::new();
     <Problem as utoipa::ToSchema>::schemas(&mut schemas);
@@ -284,6 +282,6 @@ fn may_fail(operation: &mut Operation) {
 fn failure() -> Response {
     let error = Ref::from_schema_name(<Problem as utoipa::ToSchema>::name());
     let content = ContentBuilder::new().schema(Some(error)).build();
-    let response = ResponseBuilder::new().description("Why not");
+    let response = ResponseBuilder::new().description("Error");
     response.content("application/json", content).build()
 }

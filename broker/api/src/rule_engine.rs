@@ -120,7 +120,7 @@ pub(crate) struct SqlRule {
     created_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     last_modified_at: Option<String>,
-    /// Names in the statement that are no column, and so always undefined
+    /// Names in the statement that are not columns, and so always undefined
     warnings: Vec<String>,
 }
 
@@ -246,7 +246,7 @@ pub(crate) async fn list_sql_rules(
 
 /// Create a rule
 ///
-/// It applies to every message that arrives after the answer, and outlasts a restart.
+/// It applies to every message that arrives after the response, and persists across restarts.
 #[utoipa::path(post, path = "/rules", tag = "Rules", request_body = SqlRuleRequest, responses((status = 201, body = SqlRule)))]
 pub(crate) async fn create_sql_rule(
     documents: Documents,

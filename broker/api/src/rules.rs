@@ -26,7 +26,7 @@ pub use record::{OwnRules, RuleRecord};
 /// Clients or users whose rules come at once, at the most. More: refused.
 const LISTS_MAX: usize = 10_000;
 
-/// A page of rules
+/// A page of ACL rules
 #[derive(Serialize, ToSchema)]
 pub(crate) struct RulesPage {
     data: Vec<OwnRules>,
@@ -50,20 +50,20 @@ impl About for ManyRules {
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct AddQuery {
-    /// What becomes of rules that are there already
+    /// What to do if a client or user already has rules
     #[param(inline)]
     existing: Option<Existing>,
 }
 
-/// What becomes of rules that somebody has already
+/// What to do if a client or user already has rules
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum Existing {
-    /// They stay, and the new ones come behind them
+    /// Keep them, and append the new ones
     Extend,
-    /// They stay, and nothing is changed
+    /// Refuse the request, and change nothing
     Refuse,
-    /// They go
+    /// Replace them
     Replace,
 }
 
@@ -90,7 +90,7 @@ impl From<RulesError> for Problem {
 
 async fn rules(desk: &Desk) -> Result<Arc<ManagedRules>, Problem> {
     desk.rules().await.ok_or_else(|| {
-        let message = "`authorization.sources` has no entry with `type = built_in_database`, so these rules would hold for nobody";
+        let message = "`authorization.sources` has no entry with `type = built_in_database`, so these rules would have no effect";
         Problem::new(ErrorCode::NotFound, message)
     })
 }
@@ -100,7 +100,7 @@ fn whose(kind: &str) -> Result<Whose, Problem> {
         "clients" => Ok(Whose::Client),
         "users" => Ok(Whose::User),
         _ => {
-            let message = "there are rules of `clients`, of `users`, and of `all`";
+            let message = "the kind must be `clients`, `users` or `all`";
             Err(Problem::new(ErrorCode::NotFound, message))
         }
     }
@@ -115,9 +115,9 @@ fn read(whose: Whose, own: OwnRules) -> Result<RuleList, Problem> {
     let list = own.into_list().map_err(Problem::bad_request)?;
     if list.0 != whose {
         let message = match whose {
-            Whose::All => "rules of all have no name",
-            Whose::Client => "`clientid` says whose rules these are",
-            Whose::User => "`username` says whose rules these are",
+            Whose::All => "rules for all clients can't have a `clientid` or `username`",
+            Whose::Client => "these rules need a `clientid`",
+            Whose::User => "these rules need a `username`",
         };
         return Err(Problem::bad_request(message));
     }
@@ -131,7 +131,7 @@ async fn change(desk: &Desk, change: RulesChange) -> Result<StatusCode, Problem>
     changed.map(|_| StatusCode::NO_CONTENT).ok_or_else(no_rules)
 }
 
-/// List clients or users with their rules, by name
+/// List clients or users with their ACL rules, ordered by name
 #[utoipa::path(get, path = "/authorization/sources/built_in_database/rules/{kind}", tag = "Rules", params(("kind" = String, Path, description = "`clients` or `users`"), NamesQuery), responses((status = 200, body = RulesPage)))]
 pub(crate) async fn list_rules(
     State(desk): State<Desk>,
@@ -154,10 +154,10 @@ pub(crate) async fn list_rules(
     .await
 }
 
-/// Give clients or users rules, all of them or none
+/// Add ACL rules for clients or users atomically
 ///
-/// They hold at once, also for subscriptions that are there.
-#[utoipa::path(post, path = "/authorization/sources/built_in_database/rules/{kind}", tag = "Rules", params(("kind" = String, Path,), AddQuery), request_body = [OwnRules], responses((status = 204, description = "They hold")))]
+/// They apply immediately, also to existing subscriptions.
+#[utoipa::path(post, path = "/authorization/sources/built_in_database/rules/{kind}", tag = "Rules", params(("kind" = String, Path,), AddQuery), request_body = [OwnRules], responses((status = 204, description = "Applied")))]
 pub(crate) async fn add_rules(
     State(desk): State<Desk>,
     Named(kind): Named,
@@ -175,7 +175,7 @@ pub(crate) async fn add_rules(
     change(&desk, RulesChange::Set(lists, known)).await
 }
 
-/// Show the rules of a client or a user
+/// Show the ACL rules of a client or a user
 #[utoipa::path(get, path = "/authorization/sources/built_in_database/rules/{kind}/{name}", tag = "Rules", params(("kind" = String, Path,), ("name" = String, Path,)), responses((status = 200, body = OwnRules)))]
 pub(crate) async fn show_rules(
     State(desk): State<Desk>,
@@ -188,8 +188,8 @@ pub(crate) async fn show_rules(
     }
 }
 
-/// Give a client or a user these rules in place of others
-#[utoipa::path(put, path = "/authorization/sources/built_in_database/rules/{kind}/{name}", tag = "Rules", params(("kind" = String, Path,), ("name" = String, Path,)), request_body = OwnRules, responses((status = 204, description = "They hold")))]
+/// Replace the ACL rules of a client or a user
+#[utoipa::path(put, path = "/authorization/sources/built_in_database/rules/{kind}/{name}", tag = "Rules", params(("kind" = String, Path,), ("name" = String, Path,)), request_body = OwnRules, responses((status = 204, description = "Applied")))]
 pub(crate) async fn replace_rules(
     State(desk): State<Desk>,
     Named((kind, name)): Named<(String, String)>,
@@ -198,13 +198,15 @@ pub(crate) async fn replace_rules(
     let whose = whose(&kind)?;
     let list = read(whose, own.or_named(whose, &name))?;
     if *list.1 != *name {
-        return Err(Problem::bad_request("path and body name different ones"));
+        return Err(Problem::bad_request(
+            "the names in the path and the body differ",
+        ));
     }
     change(&desk, RulesChange::Set(vec![list], Known::Replace)).await
 }
 
-/// Take all rules away from a client or a user
-#[utoipa::path(delete, path = "/authorization/sources/built_in_database/rules/{kind}/{name}", tag = "Rules", params(("kind" = String, Path,), ("name" = String, Path,)), responses((status = 204, description = "There are none any more")))]
+/// Delete the ACL rules of a client or a user
+#[utoipa::path(delete, path = "/authorization/sources/built_in_database/rules/{kind}/{name}", tag = "Rules", params(("kind" = String, Path,), ("name" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_rules(
     State(desk): State<Desk>,
     Named((kind, name)): Named<(String, String)>,
@@ -212,7 +214,7 @@ pub(crate) async fn delete_rules(
     change(&desk, RulesChange::Remove(whose(&kind)?, name.into())).await
 }
 
-/// Show the rules of all, which come behind those of clients and users
+/// Show the ACL rules for all clients, which are evaluated after those of clients and users
 #[utoipa::path(get, path = "/authorization/sources/built_in_database/rules/all", tag = "Rules", responses((status = 200, body = OwnRules)))]
 pub(crate) async fn show_rules_of_all(State(desk): State<Desk>) -> Result<Json<OwnRules>, Problem> {
     let book = rules(&desk).await?.rulebook();
@@ -220,8 +222,8 @@ pub(crate) async fn show_rules_of_all(State(desk): State<Desk>) -> Result<Json<O
     Ok(Json(OwnRules::new(Whose::All, "", rules)))
 }
 
-/// Give all clients these rules, in place of others unless said otherwise
-#[utoipa::path(post, path = "/authorization/sources/built_in_database/rules/all", tag = "Rules", params(AddQuery), request_body = OwnRules, responses((status = 204, description = "They hold")))]
+/// Set the ACL rules for all clients; by default they replace the existing ones
+#[utoipa::path(post, path = "/authorization/sources/built_in_database/rules/all", tag = "Rules", params(AddQuery), request_body = OwnRules, responses((status = 204, description = "Applied")))]
 pub(crate) async fn replace_rules_of_all(
     State(desk): State<Desk>,
     Parameters(query): Parameters<AddQuery>,
@@ -232,14 +234,14 @@ pub(crate) async fn replace_rules_of_all(
     change(&desk, RulesChange::Set(lists, known)).await
 }
 
-/// Take the rules of all away
-#[utoipa::path(delete, path = "/authorization/sources/built_in_database/rules/all", tag = "Rules", responses((status = 204, description = "There are none any more")))]
+/// Delete the ACL rules for all clients
+#[utoipa::path(delete, path = "/authorization/sources/built_in_database/rules/all", tag = "Rules", responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_rules_of_all(State(desk): State<Desk>) -> Result<StatusCode, Problem> {
     change(&desk, RulesChange::Remove(Whose::All, Box::default())).await
 }
 
-/// Take all rules away, those of clients, of users and of all
-#[utoipa::path(delete, path = "/authorization/sources/built_in_database/rules", tag = "Rules", responses((status = 204, description = "There are none any more")))]
+/// Delete every ACL rule in the built-in database
+#[utoipa::path(delete, path = "/authorization/sources/built_in_database/rules", tag = "Rules", responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_all_rules(State(desk): State<Desk>) -> Result<StatusCode, Problem> {
     change(&desk, RulesChange::Clear).await
 }

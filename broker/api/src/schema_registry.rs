@@ -113,7 +113,7 @@ pub(crate) async fn show_schema(
 
 /// Replace a schema
 ///
-/// Rules use it for every message that arrives after the answer.
+/// Rules use it for every message that arrives after the response.
 #[utoipa::path(put, path = "/schema_registry/{name}", tag = "Rules", params(("name" = String, Path, description = "The schema's name")), request_body = PayloadSchema, responses((status = 200, body = PayloadSchema)))]
 pub(crate) async fn change_schema(
     documents: Documents,

@@ -135,22 +135,20 @@ impl Scope {
     #[must_use]
     pub const fn about(self) -> &'static str {
         match self {
-            Self::AccessControl => "Authenticators, users, and what clients may do",
-            Self::Audit => "Who wanted which change",
-            Self::ClusterOperations => "Nodes, and clients that they give to each other",
+            Self::AccessControl => "Authenticators, users and ACL rules",
+            Self::Audit => "The audit log",
+            Self::ClusterOperations => "Nodes, evacuation and rebalancing",
             Self::Connections => {
                 "Clients, subscriptions, topics, bans, retained and delayed messages"
             }
             Self::DataIntegration => "Rules, schemas, connectors, actions and sources",
-            Self::License => "Nothing: for files of keys that are for other brokers, too",
+            Self::License => "Nothing; accepted for compatibility with EMQX key files",
             Self::Gateways => "Gateways and their clients",
             Self::Monitoring => {
-                "Figures, history, alarms, traces, packets of clients, slow subscribers"
+                "Metrics, metric history, alarms, packet traces and slow subscribers"
             }
             Self::Publish => "Publishing messages",
-            Self::System => {
-                "Configuration, listeners, log level, copies and archives of what is stored"
-            }
+            Self::System => "Configuration, listeners, log level, checkpoints and backups",
         }
     }
 
@@ -206,7 +204,11 @@ impl Scopes {
         }
         let is_meant = scope.is_some_and(|scope| self.iter().any(|known| known == scope));
         let belongs = scope.map_or("no scope", Scope::name);
-        (!is_meant).then(|| format!("a key for {self} may not do this, which belongs to {belongs}"))
+        (!is_meant).then(|| {
+            format!(
+                "a key with the scopes {self} may not make this request, which belongs to {belongs}"
+            )
+        })
     }
 }
 
@@ -235,15 +237,15 @@ impl FromStr for Scopes {
     }
 }
 
-/// A part of the API
+/// An API scope
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ScopeView {
     name: &'static str,
-    /// What belongs to it
+    /// What the scope covers
     desc: &'static str,
 }
 
-/// List the parts of the API that a key can be limited to
+/// List the scopes that an API key can be limited to
 #[utoipa::path(get, path = "/api_key_scopes", tag = "Login", responses((status = 200, body = [ScopeView])))]
 pub(crate) async fn list_scopes() -> Json<Vec<ScopeView>> {
     let view = |scope: Scope| ScopeView {

@@ -34,37 +34,37 @@ const SECTION: &str = "slow_subs";
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct SlowQuery {
-    /// The slowest so many
+    /// Maximum number of rows, the slowest first
     #[param(minimum = 1, maximum = 1000, default = 10)]
     limit: Option<usize>,
-    /// Only those that took so many milliseconds for a message
+    /// Minimum latency in milliseconds
     #[param(minimum = 0, default = 500)]
     threshold: Option<u64>,
 }
 
-/// A client that takes long for a message, or did
+/// A subscriber that is or recently was slow
 #[derive(Serialize, ToSchema)]
 pub(crate) struct SlowSubscription {
     clientid: String,
     /// The message's topic, with the listener's mount point; empty if the broker no longer knows it
     topic: Box<str>,
-    /// Milliseconds that it took: which time counts says `slow_subs.stats_type`
+    /// Latency in milliseconds, as defined by `slow_subs.stats_type`
     timespan: u64,
     state: SlowMessage,
     node: String,
-    /// When that was so
+    /// Time of the measurement
     last_update_time: String,
 }
 
-/// How far the message has come
+/// The delivery state of the message
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum SlowMessage {
-    /// The client was sent it and has not acknowledged it
+    /// Sent and not yet acknowledged
     Sent,
-    /// The client has it
+    /// Delivered
     Taken,
-    /// It waits for those before it
+    /// Queued
     Waiting,
 }
 
@@ -113,8 +113,8 @@ async fn slowest(
 
 /// List the slowest subscribers
 ///
-/// Those that keep a message waiting now, which costs nothing until somebody asks; and with `slow_subs.enable` those that took long for
-/// one lately. Each is there once for a topic.
+/// The list has clients with a delayed delivery right now, which are found on request, and with `slow_subs.enable` also recent slow
+/// deliveries. Each client appears once per topic.
 #[utoipa::path(get, path = "/slow_subscriptions", tag = "Clients", params(SlowQuery), responses((status = 200, body = SlowSubscriptions)))]
 pub(crate) async fn list_slow(
     State(desk): State<Desk>,
@@ -145,8 +145,8 @@ pub(crate) async fn list_slow(
     Ok(Json(SlowSubscriptions { data, meta }))
 }
 
-/// Forget the subscribers that are kept because they took long for a message
-#[utoipa::path(delete, path = "/slow_subscriptions", tag = "Clients", responses((status = 204, description = "They are forgotten")))]
+/// Clear the recorded slow deliveries
+#[utoipa::path(delete, path = "/slow_subscriptions", tag = "Clients", responses((status = 204, description = "Cleared")))]
 pub(crate) async fn forget_slow(State(desk): State<Desk>) -> Result<StatusCode, Problem> {
     for shard in desk.shards() {
         let forgotten = desk.inquire(shard, Inquiry::ForgetSlow).await;
@@ -155,7 +155,7 @@ pub(crate) async fn forget_slow(State(desk): State<Desk>) -> Result<StatusCode, 
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Show which slow subscribers are kept: the section `slow_subs` of the configuration
+/// Show the settings for recording slow subscribers (`slow_subs`)
 #[utoipa::path(get, path = "/slow_subscriptions/settings", tag = "Clients", responses((status = 200, body = Value)))]
 pub(crate) async fn show_settings(
     State(desk): State<Desk>,
@@ -164,9 +164,9 @@ pub(crate) async fn show_settings(
     section::read(&desk, &asker, SECTION)
 }
 
-/// Change that
+/// Change the settings for recording slow subscribers
 ///
-/// Such as `{"enable": true, "threshold": "200ms"}`. It holds at once, and after each start.
+/// Such as `{"enable": true, "threshold": "200ms"}`. The change applies immediately and persists across restarts.
 #[utoipa::path(put, path = "/slow_subscriptions/settings", tag = "Clients", request_body = BTreeMap<String, Value>, responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn change_settings(
     State(desk): State<Desk>,

@@ -13,26 +13,26 @@ use crate::listing::{PageMeta, Span, gather, gather_if};
 use crate::nodes;
 use crate::problem::Problem;
 
-/// Which subscriptions are wanted. Everything that is given has to hold.
+/// Filters, all of which must match.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct SubscriptionsQuery {
-    /// Where to begin: `cursor` of the page before
+    /// `cursor` of the previous page
     cursor: Option<String>,
-    /// Which page, from 1. Far ones take longer than by `cursor`
+    /// Page number, from 1. Slower than `cursor` for high numbers
     #[param(minimum = 1)]
     page: Option<u32>,
-    /// Rows of a page
+    /// Rows per page
     #[param(minimum = 1, maximum = 10_000, default = 100)]
     limit: Option<usize>,
     /// Only the subscriptions on the node with this name
     node: Option<String>,
-    /// The client id
+    /// Client ID
     clientid: Option<String>,
-    /// The topic filter, as it stands in answers
+    /// Exact topic filter, as it appears in responses
     topic: Option<String>,
-    /// A topic: subscriptions whose filter matches it. Pages are then chosen by `page`
+    /// Only subscriptions whose filter matches this topic. Paginate with `page`
     match_topic: Option<String>,
     /// The group of a shared subscription
     share_group: Option<String>,
@@ -46,9 +46,9 @@ pub(crate) struct SubscriptionsQuery {
 pub(crate) struct Subscription {
     node: String,
     clientid: String,
-    /// The topic filter, with `$share/<group>/` and the like, and with the listener's mount point
+    /// The topic filter, including prefixes such as `$share/<group>/` and the listener's mount point
     topic: Box<str>,
-    /// Quality of service, as granted
+    /// Granted QoS
     qos: u8,
     /// No Local
     nl: u8,
@@ -56,7 +56,7 @@ pub(crate) struct Subscription {
     rap: u8,
     /// Retain Handling
     rh: u8,
-    /// Whether it outlives the broker's process
+    /// Whether the subscription is persisted
     durable: bool,
 }
 
@@ -145,7 +145,7 @@ fn rows(desk: &Desk, views: Vec<SubscriptionView>) -> Vec<Subscription> {
 pub(crate) fn quality(number: u8) -> Result<Qos, Problem> {
     let all = [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce];
     let qos = all.into_iter().find(|qos| qos.bits() == number);
-    qos.ok_or_else(|| Problem::bad_request("`qos` is none of 0, 1 and 2"))
+    qos.ok_or_else(|| Problem::bad_request("`qos` must be 0, 1 or 2"))
 }
 
 pub(crate) fn subscriptions(finding: Finding) -> Option<Part<SubscriptionView>> {

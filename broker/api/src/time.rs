@@ -74,8 +74,11 @@ fn offset_minutes(zone: &str) -> Option<i64> {
 
 /// A time that a request names, if it does; also as milliseconds since 1970.
 pub(crate) fn wanted(name: &str, text: Option<&str>) -> Result<Option<UnixMillis>, Problem> {
-    let wrong =
-        || Problem::bad_request(format!("`{name}` is no time such as 2027-01-31T12:00:00Z"));
+    let wrong = || {
+        Problem::bad_request(format!(
+            "`{name}` is not a time such as 2027-01-31T12:00:00Z"
+        ))
+    };
     let read = |text: &str| text.parse().ok().map(UnixMillis).or_else(|| parse(text));
     let time = text.map(|text| read(text).ok_or_else(wrong));
     time.transpose()

@@ -29,11 +29,11 @@ const TOPICS_MAX: usize = 64;
 /// The file that outlasts the process, one filter a line.
 const FILE: &str = "counted-topics";
 
-/// A topic filter whose messages are to be counted
+/// A topic filter to collect metrics for
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CountedTopic {
-    /// In the broker's names: with the listener's mount point
+    /// Including the listener's mount point
     topic: String,
 }
 
@@ -43,13 +43,13 @@ impl About for CountedTopic {
     }
 }
 
-/// What is to become of counts
+/// An action on topic metrics
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CountsChange {
-    /// `reset`: they begin anew
+    /// `reset`: set the counters to zero
     action: String,
-    /// Of this filter; missing: of all
+    /// The topic filter; missing: all
     topic: Option<String>,
 }
 
@@ -59,17 +59,16 @@ impl About for CountsChange {
     }
 }
 
-/// How many messages there were for a topic filter
+/// The message counters of a topic filter
 #[derive(Serialize, ToSchema)]
 pub(crate) struct TopicMetrics {
     topic: String,
-    /// Since when they are counted, or since when the broker runs if that is later
+    /// When counting started, or the broker's start time if that is later
     create_time: String,
-    /// When the counts began anew, if they did
+    /// Time of the last reset, if any
     #[serde(skip_serializing_if = "Option::is_none")]
     reset_time: Option<String>,
-    /// `messages.in.count` from clients, `messages.out.count` to clients, and both by quality of service:
-    /// `messages.qos0.in.count`
+    /// `messages.in.count` from clients, `messages.out.count` to clients, and both per QoS, such as `messages.qos0.in.count`
     metrics: BTreeMap<String, u64>,
 }
 
@@ -199,11 +198,11 @@ fn metrics(before: &TopicCounts, now: &TopicCounts) -> BTreeMap<String, u64> {
 fn missing() -> Problem {
     Problem::new(
         ErrorCode::NotFound,
-        "messages of this topic filter are not counted",
+        "this topic filter has no topic metrics",
     )
 }
 
-/// List topic filters whose messages are counted
+/// List topic metrics
 #[utoipa::path(get, path = "/mqtt/topic_metrics", tag = "Figures", responses((status = 200, body = [TopicMetrics])))]
 pub(crate) async fn list_counts(
     Extension(counter): Extension<TopicCounter>,
@@ -211,10 +210,10 @@ pub(crate) async fn list_counts(
     counter.list().await.map(Json)
 }
 
-/// Count the messages of a topic filter
+/// Start collecting metrics for a topic filter
 ///
-/// 64 can be counted. While there are any, each message costs more.
-#[utoipa::path(post, path = "/mqtt/topic_metrics", tag = "Figures", request_body = CountedTopic, responses((status = 204, description = "They are counted")))]
+/// At most 64 filters can be counted. While there are any, every message costs more CPU time.
+#[utoipa::path(post, path = "/mqtt/topic_metrics", tag = "Figures", request_body = CountedTopic, responses((status = 204, description = "Created")))]
 pub(crate) async fn count_topic(
     Extension(counter): Extension<TopicCounter>,
     Body(wanted): Body<CountedTopic>,
@@ -224,7 +223,7 @@ pub(crate) async fn count_topic(
     if all.contains_key(&filter) {
         return Err(Problem::new(
             ErrorCode::AlreadyExists,
-            "they are counted already",
+            "this topic filter is already counted",
         ));
     }
     if all.len() >= TOPICS_MAX {
@@ -241,14 +240,14 @@ pub(crate) async fn count_topic(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Have counts begin anew
-#[utoipa::path(put, path = "/mqtt/topic_metrics", tag = "Figures", request_body = CountsChange, responses((status = 204, description = "They do")))]
+/// Reset topic metrics
+#[utoipa::path(put, path = "/mqtt/topic_metrics", tag = "Figures", request_body = CountsChange, responses((status = 204, description = "Reset")))]
 pub(crate) async fn reset_counts(
     Extension(counter): Extension<TopicCounter>,
     Body(wanted): Body<CountsChange>,
 ) -> Result<StatusCode, Problem> {
     if wanted.action != "reset" {
-        return Err(Problem::bad_request("`action` is not `reset`"));
+        return Err(Problem::bad_request("`action` must be `reset`"));
     }
     let one = wanted.topic.as_deref().map(filter).transpose()?;
     let counts = counter.counts().await?;
@@ -264,7 +263,7 @@ pub(crate) async fn reset_counts(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Show the counts of a topic filter
+/// Show the metrics of a topic filter
 #[utoipa::path(get, path = "/mqtt/topic_metrics/{topic}", tag = "Figures", params(("topic" = String, Path,)), responses((status = 200, body = TopicMetrics)))]
 pub(crate) async fn show_counts(
     Extension(counter): Extension<TopicCounter>,
@@ -276,8 +275,8 @@ pub(crate) async fn show_counts(
         .ok_or_else(missing)
 }
 
-/// Stop counting the messages of a topic filter
-#[utoipa::path(delete, path = "/mqtt/topic_metrics/{topic}", tag = "Figures", params(("topic" = String, Path,)), responses((status = 204, description = "They are not counted any more")))]
+/// Stop collecting metrics for a topic filter
+#[utoipa::path(delete, path = "/mqtt/topic_metrics/{topic}", tag = "Figures", params(("topic" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn forget_topic(
     Extension(counter): Extension<TopicCounter>,
     Named(topic): Named,

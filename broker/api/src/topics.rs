@@ -19,24 +19,24 @@ use crate::problem::{ErrorCode, Problem};
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct TopicsQuery {
-    /// Where to begin: `cursor` of the page before
+    /// `cursor` of the previous page
     cursor: Option<String>,
-    /// Which page, from 1. Far ones take longer than by `cursor`
+    /// Page number, from 1. Slower than `cursor` for high numbers
     #[param(minimum = 1)]
     page: Option<u32>,
-    /// Rows of a page
+    /// Rows per page
     #[param(minimum = 1, maximum = 10_000, default = 100)]
     limit: Option<usize>,
-    /// Only this one, as it stands in answers
+    /// Exact topic filter, as it appears in responses
     topic: Option<String>,
 }
 
-/// A topic filter that somebody wants
+/// A subscribed topic filter
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Topic {
     /// The filter, with `$share/<group>/` if it is shared, and with the listener's mount point
     topic: Box<str>,
-    /// Where there are sessions that want it
+    /// The node that has subscribers
     node: String,
 }
 
@@ -47,9 +47,9 @@ pub(crate) struct TopicsPage {
     meta: PageMeta,
 }
 
-/// List topic filters that somebody wants, each once, however many subscribe to it
+/// List distinct subscribed topic filters
 ///
-/// There is a row for each node that wants one.
+/// There is one row for each node that has subscribers to a filter.
 #[utoipa::path(get, path = "/topics", tag = "Subscriptions", params(TopicsQuery), responses((status = 200, body = TopicsPage)))]
 pub(crate) async fn list_topics(
     State(desk): State<Desk>,
@@ -72,7 +72,7 @@ pub(crate) async fn list_topics(
     }))
 }
 
-/// Show which nodes want a topic filter
+/// Show the nodes that have subscribers to a topic filter
 #[utoipa::path(get, path = "/topics/{topic}", tag = "Subscriptions", params(("topic" = String, Path,)), responses((status = 200, body = [Topic])))]
 pub(crate) async fn show_topic(
     State(desk): State<Desk>,
@@ -80,7 +80,7 @@ pub(crate) async fn show_topic(
 ) -> Result<Json<Vec<Topic>>, Problem> {
     let found = find(&desk, &topic).await?;
     if found.is_empty() {
-        let message = "nobody wants this topic filter";
+        let message = "this topic filter has no subscribers";
         return Err(Problem::new(ErrorCode::NotFound, message));
     }
     Ok(Json(found))

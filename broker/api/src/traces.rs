@@ -30,10 +30,10 @@ const LOG_PART_BYTES_MAX: usize = 4 << 20;
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct LogQuery {
-    /// Where to begin; `position` of the part before
+    /// Start offset: `position` of the previous response
     #[serde(default)]
     position: u64,
-    /// How many bytes at the most
+    /// Maximum number of bytes
     #[param(minimum = 1, maximum = 4_194_304, default = 1000)]
     bytes: Option<usize>,
 }
@@ -42,16 +42,16 @@ pub(crate) struct LogQuery {
 #[derive(Serialize, ToSchema)]
 pub(crate) struct LogPart {
     meta: LogPlace,
-    /// The lines, as far as they fit
+    /// The log lines
     items: String,
 }
 
-/// Where a part of a log ends
+/// The end position of a part of a log
 #[derive(Serialize, ToSchema)]
 struct LogPlace {
-    /// Where the next part begins. While the trace runs on, the oldest lines may go, and what follows moves
+    /// Offset of the next part. While the trace runs, its oldest lines may be dropped, which shifts offsets
     position: u64,
-    /// Bytes of this part; 0: there is no more, or not yet
+    /// Size of this part in bytes; 0: no more data for now
     bytes: usize,
 }
 
@@ -63,9 +63,9 @@ pub(crate) async fn list_traces(
     traces.list().map(Json)
 }
 
-/// Write down the packets of a client, an address or a topic, or those about which a rule decides
+/// Start a packet trace for a client, an address, a topic or an ACL rule
 ///
-/// 30 traces can be kept, with the newest 32 MB of packets each. Passwords are never written.
+/// There can be 30 traces, and each keeps its newest 32 MB. Passwords are never recorded.
 #[utoipa::path(post, path = "/trace", tag = "Traces", request_body = TraceSpec, responses((status = 200, body = Trace)))]
 pub(crate) async fn start_trace(
     Extension(traces): Extension<Traces>,
@@ -74,8 +74,8 @@ pub(crate) async fn start_trace(
     traces.add(spec).await.map(Json)
 }
 
-/// End all traces and remove what they have
-#[utoipa::path(delete, path = "/trace", tag = "Traces", responses((status = 204, description = "There is none any more")))]
+/// Stop all traces and delete their logs
+#[utoipa::path(delete, path = "/trace", tag = "Traces", responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_traces(
     Extension(traces): Extension<Traces>,
 ) -> Result<StatusCode, Problem> {
@@ -85,8 +85,8 @@ pub(crate) async fn delete_traces(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// End a trace and remove what it has
-#[utoipa::path(delete, path = "/trace/{name}", tag = "Traces", params(("name" = String, Path,)), responses((status = 204, description = "It has gone")))]
+/// Stop a trace and delete its log
+#[utoipa::path(delete, path = "/trace/{name}", tag = "Traces", params(("name" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_trace(
     Extension(traces): Extension<Traces>,
     Named(name): Named,
@@ -95,7 +95,7 @@ pub(crate) async fn delete_trace(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// End a trace; what it has stays
+/// Stop a trace and keep its log
 #[utoipa::path(put, path = "/trace/{name}/stop", tag = "Traces", params(("name" = String, Path,)), responses((status = 200, body = Trace)))]
 pub(crate) async fn stop_trace(
     Extension(traces): Extension<Traces>,
@@ -104,7 +104,7 @@ pub(crate) async fn stop_trace(
     traces.stop(&name).await.map(Json)
 }
 
-/// Read what a trace has, the oldest packet first
+/// Download a trace's log, the oldest packet first
 #[utoipa::path(get, path = "/trace/{name}/download", tag = "Traces", params(("name" = String, Path,)), responses((status = 200, body = String, content_type = "text/plain")))]
 pub(crate) async fn download_trace(
     Extension(traces): Extension<Traces>,
@@ -134,7 +134,7 @@ pub(crate) async fn download_trace(
     Ok((head, Body::from_stream(parts)).into_response())
 }
 
-/// Read a part of what a trace has
+/// Read a part of a trace's log
 #[utoipa::path(get, path = "/trace/{name}/log", tag = "Traces", params(("name" = String, Path,), LogQuery), responses((status = 200, body = LogPart)))]
 pub(crate) async fn read_trace(
     Extension(traces): Extension<Traces>,

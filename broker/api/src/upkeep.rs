@@ -12,17 +12,17 @@ use crate::configs::{self, ConfigReport};
 use crate::input::Body;
 use crate::problem::{ErrorCode, Problem};
 
-/// The level of the log
+/// The log level
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LogLevel {
-    /// `off`, `error`, `warning`, `info`, `debug` or `trace`; parts of the broker can have their own, as in `info,shard_engine=debug`
+    /// `off`, `error`, `warning`, `info`, `debug` or `trace`, optionally followed by levels per module, as in `info,shard_runtime=debug`
     level: String,
 }
 
 impl About for LogLevel {}
 
-/// A copy of the store that is wanted
+/// A checkpoint to create
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct WantedCopy {
@@ -36,14 +36,14 @@ impl About for WantedCopy {
     }
 }
 
-/// A copy of the store
+/// A checkpoint
 #[derive(Serialize, ToSchema)]
 pub(crate) struct StoreCopy {
-    /// Its folder, on the machine of the broker
+    /// Its directory on the broker's machine
     path: String,
-    /// Bytes of its files
+    /// Size of its files in bytes
     bytes: u64,
-    /// Records in it, estimated
+    /// Estimated number of records
     records: u64,
 }
 
@@ -60,14 +60,14 @@ impl From<CheckpointError> for Problem {
     }
 }
 
-/// Show the level of the log
+/// Show the log level
 #[utoipa::path(get, path = "/log/level", tag = "Configuration", responses((status = 200, body = LogLevel)))]
 pub(crate) async fn show_log_level(State(desk): State<Desk>) -> Json<LogLevel> {
     let level = desk.log_level();
     Json(LogLevel { level })
 }
 
-/// Change the level of the log until the next start
+/// Change the log level until the next restart
 #[utoipa::path(put, path = "/log/level", tag = "Configuration", request_body = LogLevel, responses((status = 200, body = LogLevel)))]
 pub(crate) async fn change_log_level(
     State(desk): State<Desk>,
@@ -78,13 +78,13 @@ pub(crate) async fn change_log_level(
     Ok(show_log_level(State(desk)).await)
 }
 
-/// Read the configuration again
+/// Reload the configuration
 #[utoipa::path(put, path = "/config/reload", tag = "Configuration", responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn reload_config(State(desk): State<Desk>) -> Result<Json<ConfigReport>, Problem> {
     configs::report(desk.reload_config().await)
 }
 
-/// Copy all that is stored
+/// Create a checkpoint of all stored data
 #[utoipa::path(put, path = "/store/checkpoints", tag = "Archives", request_body = WantedCopy, responses((status = 201, body = StoreCopy)))]
 pub(crate) async fn copy_store(
     State(desk): State<Desk>,

@@ -26,28 +26,28 @@ pub(crate) const AUTHENTICATOR: &str = "password_based:built_in_database";
 #[derive(Serialize, ToSchema)]
 pub(crate) struct UserView {
     user_id: Box<str>,
-    /// Whether no rule binds the user
+    /// Whether the user bypasses the ACL
     is_superuser: bool,
 }
 
-/// A user with the hash of the password
+/// A user with its password hash
 #[derive(Serialize, ToSchema)]
 pub(crate) struct UserRecord {
     user_id: Box<str>,
-    /// As in a file of users: `$argon2id$...`, `$2b$...`, `SCRAM-SHA-256$...` and others
+    /// As in a user file: `$argon2id$...`, `$2b$...`, `SCRAM-SHA-256$...` and others
     password_hash: String,
     is_superuser: bool,
 }
 
-/// How a password is kept
+/// A password hash algorithm
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 enum Algorithm {
-    /// For those who send their passwords
+    /// Password authentication only
     Argon2id,
-    /// For those who may use SCRAM-SHA-256, too
+    /// Password authentication and SCRAM-SHA-256
     ScramSha256,
-    /// For those who may use SCRAM-SHA-512, too
+    /// Password authentication and SCRAM-SHA-512
     ScramSha512,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct NewUser {
     password: String,
     #[serde(default)]
     is_superuser: bool,
-    /// Without it: as `password_hash_algorithm` of the authenticator says
+    /// Default: the authenticator's `password_hash_algorithm`
     algorithm: Option<Algorithm>,
 }
 
@@ -86,12 +86,12 @@ impl About for NewUser {
     }
 }
 
-/// What a user is from now on; what is missing stays
+/// Changes to a user; omitted fields keep their value
 #[derive(Deserialize, ToSchema)]
 pub(crate) struct ChangedUser {
     password: Option<String>,
     is_superuser: Option<bool>,
-    /// Without it: as `password_hash_algorithm` of the authenticator says
+    /// Default: the authenticator's `password_hash_algorithm`
     algorithm: Option<Algorithm>,
 }
 
@@ -111,7 +111,7 @@ async fn users(desk: &Desk, authenticator: &str) -> Result<(Arc<ManagedUsers>, H
         return Err(Problem::new(ErrorCode::NotFound, message));
     }
     desk.users().await.ok_or_else(|| {
-        let message = "`authentication` has no entry with `backend = built_in_database`, so nobody would ask for them";
+        let message = "`authentication` has no entry with `backend = built_in_database`, so these users would have no effect";
         Problem::new(ErrorCode::NotFound, message)
     })
 }
@@ -167,7 +167,7 @@ fn page<T>(
     Ok(UsersPage { data, meta })
 }
 
-/// List users, by name
+/// List users, ordered by name
 #[utoipa::path(get, path = "/authentication/{id}/users", tag = "Users", params(("id" = String, Path, description = "`password_based:built_in_database`"), NamesQuery), responses((status = 200, body = UsersPage<UserView>)))]
 pub(crate) async fn list_users(
     State(desk): State<Desk>,
@@ -182,7 +182,7 @@ pub(crate) async fn list_users(
     work(move || page(&users, &query, view)).await.map(Json)
 }
 
-/// Add a user, who may connect at once
+/// Create a user, which can connect immediately
 #[utoipa::path(post, path = "/authentication/{id}/users", tag = "Users", params(("id" = String, Path,)), request_body = NewUser, responses((status = 201, body = UserView)))]
 pub(crate) async fn add_user(
     State(desk): State<Desk>,
@@ -199,7 +199,7 @@ pub(crate) async fn add_user(
             is_new.then(|| UserChange::Set(name.clone(), user))
         });
         if !added.map_err(|error| unkept(&error))? {
-            let message = "there is such a user; change him with PUT";
+            let message = "the user already exists; use PUT to update it";
             return Err(Problem::new(ErrorCode::AlreadyExists, message));
         }
         Ok(UserView {
@@ -230,7 +230,7 @@ pub(crate) async fn show_user(
 
 /// Change a user
 ///
-/// Whoever is connected stays.
+/// Its connected clients stay connected.
 #[utoipa::path(put, path = "/authentication/{id}/users/{user_id}", tag = "Users", params(("id" = String, Path,), ("user_id" = String, Path,)), request_body = ChangedUser, responses((status = 200, body = UserView)))]
 pub(crate) async fn change_user(
     State(desk): State<Desk>,
@@ -274,8 +274,8 @@ pub(crate) async fn change_user(
 
 /// Delete a user
 ///
-/// Whoever is connected stays; a ban sends him away.
-#[utoipa::path(delete, path = "/authentication/{id}/users/{user_id}", tag = "Users", params(("id" = String, Path,), ("user_id" = String, Path,)), responses((status = 204, description = "He may not connect any more")))]
+/// Its connected clients stay connected; add a ban to disconnect them.
+#[utoipa::path(delete, path = "/authentication/{id}/users/{user_id}", tag = "Users", params(("id" = String, Path,), ("user_id" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_user(
     State(desk): State<Desk>,
     Named((id, user_id)): Named<(String, String)>,
@@ -292,7 +292,7 @@ pub(crate) async fn delete_user(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// List users with their hashes, for administrators
+/// List users with their password hashes; administrators only
 #[utoipa::path(get, path = "/authentication/{id}/export_users", tag = "Users", params(("id" = String, Path,), NamesQuery), responses((status = 200, body = UsersPage<UserRecord>)))]
 pub(crate) async fn export_users(
     State(desk): State<Desk>,

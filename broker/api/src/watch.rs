@@ -40,25 +40,25 @@ const PAYLOAD_BYTES: usize = 256;
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct WatchQuery {
-    /// The client id. This, `ip_address` or `topic` is needed
+    /// Client ID. One of this, `ip_address` and `topic` is required
     clientid: Option<String>,
-    /// Everybody at this address
+    /// Watch all clients at this IP address
     #[param(value_type = Option<String>)]
     ip_address: Option<IpAddr>,
-    /// Publishes that match this filter, whoever sends or gets them
+    /// Watch PUBLISH packets that match this topic filter, in both directions
     topic: Option<String>,
-    /// Whether to show the start of payloads
+    /// Include the beginning of each payload
     #[serde(default)]
     payload: bool,
-    /// Seconds after which the answer ends
+    /// Seconds after which the stream ends
     #[param(minimum = 1, default = 3600)]
     duration: Option<u32>,
 }
 
-/// Watch a client
+/// Watch a client's packets live
 ///
-/// The answer goes on while the client does: one JSON object a line for each packet, as it comes or goes. A key with the role
-/// `viewer` can watch four at once.
+/// The response is a stream with one JSON object per line for each packet sent or received. Keys with the role `viewer` can run four
+/// watches at once.
 #[utoipa::path(get, path = "/watch", tag = "Clients", params(WatchQuery), responses((status = 200, body = SeenPacket, content_type = "application/x-ndjson")))]
 pub(crate) async fn watch(
     State(desk): State<Desk>,
@@ -71,20 +71,20 @@ pub(crate) async fn watch(
         (None, Some(address), None) => Watched::Address(address),
         (None, None, Some(topic)) => Watched::Topic(filter(&topic)?),
         _ => {
-            let message = "one of `clientid`, `ip_address` and `topic` says what to watch";
+            let message = "exactly one of `clientid`, `ip_address` and `topic` is required";
             return Err(Problem::bad_request(message));
         }
     };
     let place = match asker.role {
         Role::Administrator => None,
         Role::Publisher | Role::Viewer => {
-            let message = "as many clients are being watched as keys of this role can watch";
+            let message = "the limit of concurrent watches for this role is reached";
             let refused = || Problem::new(ErrorCode::ServiceUnavailable, message);
             Some(door.places.take(&asker.name).ok_or_else(refused)?)
         }
     };
     let sights = desk.watch(watched).await.ok_or_else(|| {
-        let message = "as many clients are being watched as can be";
+        let message = "the limit of concurrent watches is reached";
         Problem::new(ErrorCode::ServiceUnavailable, message)
     })?;
     let duration = query.duration.unwrap_or(DURATION_S);

@@ -22,40 +22,40 @@ use crate::time;
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct WhyQuery {
-    /// Only what concerns this topic, as the client names it
+    /// Only what concerns this topic, without the listener's mount point
     topic: Option<String>,
 }
 
-/// What may explain something
+/// The diagnostics of a client
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Why {
     clientid: String,
-    /// The node that has its session; missing if there is none
+    /// The node that has the client's session; missing if it has none
     #[serde(skip_serializing_if = "Option::is_none")]
     node: Option<String>,
-    /// What is so now, in sentences
+    /// The client's current state, in sentences
     now: Vec<String>,
-    /// What went wrong lately, the newest first
+    /// Recent problems, the newest first
     troubles: Vec<TroubleView>,
 }
 
-/// Something that went wrong for a client, once or several times
+/// A problem of a client, possibly repeated
 #[derive(Serialize, ToSchema)]
 #[schema(as = Trouble)]
 pub(crate) struct TroubleView {
-    /// What came of it: `delay`, `denial`, `disconnect` or `drop`
+    /// Its effect: `delay`, `denial`, `disconnect` or `drop`
     kind: &'static str,
-    /// In a word, such as `queue_full`
+    /// Machine-readable cause, such as `queue_full`
     cause: &'static str,
-    /// In a sentence
+    /// Human-readable description
     message: String,
-    /// The topic or topic filter it was about
+    /// The affected topic or topic filter
     #[serde(skip_serializing_if = "Option::is_none")]
     topic: Option<Box<str>>,
-    /// What the client was told, by the numbers of MQTT 5.0, if that tells more
+    /// MQTT 5.0 reason code, if it adds information
     #[serde(skip_serializing_if = "Option::is_none")]
     reason_code: Option<u8>,
-    /// How often
+    /// Number of occurrences
     times: u64,
     first_at: String,
     last_at: String,
@@ -116,17 +116,17 @@ async fn troubles(desk: &Desk, client: &str, mount: &str) -> Result<Vec<Trouble>
     Ok(all)
 }
 
-/// Find out why a client did not get or send something, or is not there
+/// Diagnose a client: show its state and its recent drops, denials and disconnects
 ///
-/// The broker remembers the last few troubles of each client, until it stops; clients that have much trouble at the same
-/// time may take each other's place.
+/// The broker keeps the last few problems of each client in memory. When many clients have problems at once, their entries may displace
+/// each other.
 #[utoipa::path(get, path = "/clients/{clientid}/why", tag = "Clients", params(("clientid" = String, Path,), WhyQuery), responses((status = 200, body = Why)))]
 pub(crate) async fn why(
     State(desk): State<Desk>,
     Named(client): Named,
     Parameters(query): Parameters<WhyQuery>,
 ) -> Result<Json<Why>, Problem> {
-    let wrong = |_| Problem::bad_request("`topic` is no topic name");
+    let wrong = |_| Problem::bad_request("`topic` is not a valid topic name");
     let topic = query.topic.as_deref().map(TopicName::try_from);
     let topic = topic.transpose().map_err(wrong)?;
     let topic = topic.as_ref().map(TopicName::as_ref);

@@ -16,14 +16,14 @@ use crate::input::{Body, Named};
 use crate::problem::Problem;
 use crate::subscriptions::quality;
 
-/// A subscription that a client is to have
+/// A subscription to make for a client
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = WantedSubscription)]
 pub(crate) struct Wish {
-    /// The topic filter as the client would name it: without the listener's mount point
+    /// Topic filter, without the listener's mount point
     topic: String,
-    /// Quality of service; in answers, as granted
+    /// Requested QoS; in responses, the granted QoS
     #[serde(default)]
     #[schema(minimum = 0, maximum = 2)]
     qos: u8,
@@ -47,12 +47,12 @@ impl About for Wish {
     }
 }
 
-/// A subscription that a client is to have no more
+/// A subscription to remove from a client
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = UnwantedSubscription)]
 pub(crate) struct End {
-    /// As the client would name it
+    /// Topic filter, without the listener's mount point
     pub(crate) topic: String,
 }
 
@@ -88,7 +88,7 @@ async fn make(desk: &Desk, client: &str, wish: Wish) -> Result<Wish, Problem> {
             0 => RetainHandling::Always,
             1 => RetainHandling::IfNew,
             2 => RetainHandling::Never,
-            _ => return Err(Problem::bad_request("`rh` is none of 0, 1 and 2")),
+            _ => return Err(Problem::bad_request("`rh` must be 0, 1 or 2")),
         },
         ..Subscription::default()
     };
@@ -102,7 +102,8 @@ async fn make(desk: &Desk, client: &str, wish: Wish) -> Result<Wish, Problem> {
     let code = told(desk, inquiry).await?;
     if code.is_error() {
         let (topic, code) = (&wish.topic, code.byte());
-        let message = format!("`{topic}`: a client that wants this is told {code:#04x}");
+        let message =
+            format!("`{topic}`: the subscription is refused with reason code {code:#04x}");
         return Err(Problem::bad_request(message));
     }
     // What is granted is told by its number.
@@ -117,9 +118,9 @@ async fn end(desk: &Desk, client: &str, end: End) -> Result<(), Problem> {
     told(desk, inquiry).await.map(drop)
 }
 
-/// Subscribe for a client that is there
+/// Subscribe on behalf of a connected client
 ///
-/// It may have what rules don't let it ask for, until one changes that is about that, or the client comes back. It is not told.
+/// The subscription bypasses the ACL until a relevant rule changes or the client reconnects. The client is not notified.
 #[utoipa::path(post, path = "/clients/{clientid}/subscribe", tag = "Clients", params(("clientid" = String, Path,)), request_body = Wish, responses((status = 200, body = Wish)))]
 pub(crate) async fn subscribe(
     State(desk): State<Desk>,
@@ -129,9 +130,9 @@ pub(crate) async fn subscribe(
     make(&desk, &client, wish).await.map(Json)
 }
 
-/// Make several subscriptions for a client, in their order
+/// Make several subscriptions on behalf of a client, in order
 ///
-/// If one can't be made, those before it are.
+/// If one fails, those before it remain.
 #[utoipa::path(post, path = "/clients/{clientid}/subscribe/bulk", tag = "Clients", params(("clientid" = String, Path,)), request_body = [Wish], responses((status = 200, body = [Wish])))]
 pub(crate) async fn subscribe_bulk(
     State(desk): State<Desk>,
@@ -145,8 +146,9 @@ pub(crate) async fn subscribe_bulk(
     Ok(Json(made))
 }
 
-/// End a subscription of a client, whether it is there or not
-#[utoipa::path(post, path = "/clients/{clientid}/unsubscribe", tag = "Clients", params(("clientid" = String, Path,)), request_body = End, responses((status = 204, description = "It has no such subscription")))]
+/// Remove a subscription of a connected or offline client
+#[utoipa::path(post, path = "/clients/{clientid}/unsubscribe", tag = "Clients", params(("clientid" = String, Path,)), request_body = End, responses((status = 204, description = "The \
+ client no longer has the subscription")))]
 pub(crate) async fn unsubscribe(
     State(desk): State<Desk>,
     Named(client): Named,
@@ -156,8 +158,9 @@ pub(crate) async fn unsubscribe(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// End several subscriptions of a client
-#[utoipa::path(post, path = "/clients/{clientid}/unsubscribe/bulk", tag = "Clients", params(("clientid" = String, Path,)), request_body = [End], responses((status = 204, description = "It has no such subscriptions")))]
+/// Remove several subscriptions of a client
+#[utoipa::path(post, path = "/clients/{clientid}/unsubscribe/bulk", tag = "Clients", params(("clientid" = String, Path,)), request_body = [End], responses((status = 204, description = "The \
+ client no longer has the subscriptions")))]
 pub(crate) async fn unsubscribe_bulk(
     State(desk): State<Desk>,
     Named(client): Named,

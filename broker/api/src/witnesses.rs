@@ -17,60 +17,60 @@ use crate::input::Named;
 use crate::keys::Opened;
 use crate::problem::{ErrorCode, Problem};
 
-/// Somebody who knows who clients are
+/// An authenticator
 #[derive(Serialize, ToSchema)]
 pub(crate) struct AuthenticatorView {
     /// Such as `password_based:http`; a second one of the same kind is `password_based:http:2`
     id: Box<str>,
     /// `password_based`, `scram`, `jwt` or `cinfo`
     mechanism: String,
-    /// Who knows passwords
+    /// Where credentials are looked up
     #[serde(skip_serializing_if = "Option::is_none")]
     backend: Option<String>,
-    /// Whether he is asked
+    /// Whether it is enabled
     enable: bool,
-    /// Where he stands in the configuration
+    /// Its path in the configuration
     config: Box<str>,
     /// Its settings under EMQX's flat keys, with `******` for secrets
     #[serde(flatten)]
     settings: BTreeMap<String, Value>,
 }
 
-/// Somebody who knows what clients may do
+/// An ACL source
 #[derive(Serialize, ToSchema)]
 pub(crate) struct SourceView {
     /// Such as `file`; a second one of the same type is `file:2`
     id: Box<str>,
     #[serde(rename = "type")]
     kind: Box<str>,
-    /// Whether he is asked
+    /// Whether it is enabled
     enable: bool,
-    /// Where he stands in the configuration
+    /// Its path in the configuration
     config: Box<str>,
     /// Its settings under EMQX's flat keys, with `******` for secrets
     #[serde(flatten)]
     settings: BTreeMap<String, Value>,
 }
 
-/// All who know what clients may do
+/// All ACL sources
 #[derive(Serialize, ToSchema)]
 pub(crate) struct SourcesView {
     sources: Vec<SourceView>,
 }
 
-/// How somebody is who is asked about clients
+/// The health of an authenticator or ACL source
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum Condition {
-    /// He answers
+    /// It is responding
     Connected,
-    /// He has not answered lately, and is asked now and then only
+    /// It has not responded recently, and is only probed occasionally
     Disconnected,
-    /// The configuration says that he is not asked
+    /// It is disabled in the configuration
     Stopped,
 }
 
-/// How an authenticator is, and what it has said
+/// The health and counters of an authenticator
 #[derive(Serialize, ToSchema)]
 pub(crate) struct AuthenticatorStatus {
     status: Condition,
@@ -102,29 +102,29 @@ struct NodeSourceMetrics {
     metrics: SourceMetrics,
 }
 
-/// What an authenticator has said about clients since the start
+/// The results of an authenticator since startup
 #[derive(Clone, Copy, Serialize, ToSchema)]
 pub(crate) struct AuthenticatorMetrics {
     total: u64,
-    /// They are who they say
+    /// Clients accepted
     success: u64,
-    /// They are not
+    /// Clients refused
     failed: u64,
-    /// It does not know them
+    /// Clients that it did not recognize
     nomatch: u64,
-    /// How often it was asked in the last second
+    /// Requests in the last second
     rate: u32,
-    /// The same on average over five minutes
+    /// Average requests per second over five minutes
     rate_last5m: f64,
-    /// The same in the second with the most
+    /// Highest number of requests in one second
     rate_max: u32,
 }
 
-/// How a source of rules is, and what it has said
+/// The health and counters of an ACL source
 #[derive(Serialize, ToSchema)]
 pub(crate) struct SourceStatus {
     status: Condition,
-    /// Missing for rules that are with the broker: nobody counts how often they are looked into
+    /// Missing for local ACL sources, whose lookups are not counted
     #[serde(skip_serializing_if = "Option::is_none")]
     metrics: Option<SourceMetrics>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -134,34 +134,34 @@ pub(crate) struct SourceStatus {
     node_metrics: Vec<NodeSourceMetrics>,
 }
 
-/// What a source of rules has said about clients' wishes since the start
+/// The results of an ACL source since startup
 #[derive(Clone, Copy, Serialize, ToSchema)]
 pub(crate) struct SourceMetrics {
     total: u64,
     allow: u64,
     deny: u64,
-    /// It says nothing about them
+    /// Requests that matched no rule
     nomatch: u64,
-    /// How often it was asked in the last second
+    /// Requests in the last second
     rate: u32,
-    /// The same on average over five minutes
+    /// Average requests per second over five minutes
     rate_last5m: f64,
-    /// The same in the second with the most
+    /// Highest number of requests in one second
     rate_max: u32,
 }
 
-/// What has come of questions to a server since the configuration was read
+/// The requests to a backend since the configuration was loaded
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ResourceMetrics {
-    /// It answered
+    /// Requests answered
     success: u64,
-    /// It did not answer in time, or in a way that can be understood
+    /// Requests that timed out or got an invalid response
     failed: u64,
-    /// It was not asked: it was silent before, or too many waited
+    /// Requests skipped because the backend was down or too many were pending
     dropped: u64,
-    /// The answer was known from before
+    /// Requests served from the cache
     remembered: u64,
-    /// Milliseconds for which a question was out, on average
+    /// Average latency in milliseconds
     #[serde(skip_serializing_if = "Option::is_none")]
     latency: Option<u64>,
 }
@@ -233,7 +233,7 @@ async fn find(
     })
 }
 
-/// List those who know who clients are, in the order in which they are asked
+/// List the authenticator chain, in order
 #[utoipa::path(get, path = "/authentication", tag = "Access", responses((status = 200, body = [AuthenticatorView])))]
 pub(crate) async fn list_authenticators(
     State(desk): State<Desk>,
@@ -247,7 +247,7 @@ pub(crate) async fn list_authenticators(
     )
 }
 
-/// Show one of them
+/// Show an authenticator
 #[utoipa::path(get, path = "/authentication/{id}", tag = "Access", params(("id" = String, Path,)), responses((status = 200, body = AuthenticatorView)))]
 pub(crate) async fn show_authenticator(
     State(desk): State<Desk>,
@@ -259,7 +259,7 @@ pub(crate) async fn show_authenticator(
     Ok(Json(AuthenticatorView::new(witness, &door, &asker)))
 }
 
-/// Show how an authenticator is, and what it has said
+/// Show an authenticator's health, and its allow and deny counts
 #[utoipa::path(get, path = "/authentication/{id}/status", tag = "Access", params(("id" = String, Path,)), responses((status = 200, body = AuthenticatorStatus)))]
 pub(crate) async fn authenticator_status(
     State(desk): State<Desk>,
@@ -289,7 +289,7 @@ pub(crate) async fn authenticator_status(
     }))
 }
 
-/// List those who know what clients may do, in the order in which they are asked
+/// List the ACL sources, in order
 #[utoipa::path(get, path = "/authorization/sources", tag = "Access", responses((status = 200, body = SourcesView)))]
 pub(crate) async fn list_sources(
     State(desk): State<Desk>,
@@ -303,7 +303,7 @@ pub(crate) async fn list_sources(
     Json(SourcesView { sources })
 }
 
-/// Show one of them
+/// Show an ACL source
 #[utoipa::path(get, path = "/authorization/sources/{id}", tag = "Access", params(("id" = String, Path,)), responses((status = 200, body = SourceView)))]
 pub(crate) async fn show_source(
     State(desk): State<Desk>,
@@ -315,7 +315,7 @@ pub(crate) async fn show_source(
     Ok(Json(SourceView::new(witness, &door, &asker)))
 }
 
-/// Show how a source of rules is, and what it has said
+/// Show an ACL source's health, and its allow and deny counts
 #[utoipa::path(get, path = "/authorization/sources/{id}/status", tag = "Access", params(("id" = String, Path,)), responses((status = 200, body = SourceStatus)))]
 pub(crate) async fn source_status(
     State(desk): State<Desk>,

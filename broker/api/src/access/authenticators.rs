@@ -51,7 +51,7 @@ pub(crate) async fn create_authenticator(
 /// Replace the settings of an authenticator
 ///
 /// `******` keeps a secret.
-#[utoipa::path(put, path = "/authentication/{id}", tag = "Access", params(("id" = String, Path,)), request_body = BTreeMap<String, Value>, responses((status = 204, description = "In force")))]
+#[utoipa::path(put, path = "/authentication/{id}", tag = "Access", params(("id" = String, Path,)), request_body = BTreeMap<String, Value>, responses((status = 204, description = "Applied")))]
 pub(crate) async fn replace_authenticator(
     State(desk): State<Desk>,
     Extension(door): Extension<Door>,
@@ -97,7 +97,7 @@ pub(crate) async fn move_authenticator(
 }
 
 /// Set the order of all authenticators
-#[utoipa::path(put, path = "/authentication/order", tag = "Access", request_body = [AuthenticatorId], responses((status = 204, description = "In force")))]
+#[utoipa::path(put, path = "/authentication/order", tag = "Access", request_body = [AuthenticatorId], responses((status = 204, description = "Applied")))]
 pub(crate) async fn reorder_authenticators(
     State(desk): State<Desk>,
     Extension(door): Extension<Door>,

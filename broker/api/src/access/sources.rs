@@ -45,7 +45,7 @@ impl About for AclSourceMove {}
 /// Add an ACL source in front of the others
 ///
 /// The body has EMQX's flat keys, such as `{"type": "file", "rules": "..."}`.
-#[utoipa::path(post, path = "/authorization/sources", tag = "Access", request_body = BTreeMap<String, Value>, responses((status = 204, description = "In force")))]
+#[utoipa::path(post, path = "/authorization/sources", tag = "Access", request_body = BTreeMap<String, Value>, responses((status = 204, description = "Applied")))]
 pub(crate) async fn create_acl_source(
     State(desk): State<Desk>,
     Extension(door): Extension<Door>,
@@ -62,7 +62,7 @@ pub(crate) async fn create_acl_source(
 /// Replace the settings of an ACL source
 ///
 /// `******` keeps a secret.
-#[utoipa::path(put, path = "/authorization/sources/{id}", tag = "Access", params(("id" = String, Path,)), request_body = BTreeMap<String, Value>, responses((status = 204, description = "In force")))]
+#[utoipa::path(put, path = "/authorization/sources/{id}", tag = "Access", params(("id" = String, Path,)), request_body = BTreeMap<String, Value>, responses((status = 204, description = "Applied")))]
 pub(crate) async fn replace_acl_source(
     State(desk): State<Desk>,
     Extension(door): Extension<Door>,
@@ -109,7 +109,7 @@ pub(crate) async fn move_acl_source(
 }
 
 /// Set the order of all ACL sources
-#[utoipa::path(put, path = "/authorization/sources/order", tag = "Access", request_body = [AclSourceId], responses((status = 204, description = "In force")))]
+#[utoipa::path(put, path = "/authorization/sources/order", tag = "Access", request_body = [AclSourceId], responses((status = 204, description = "Applied")))]
 pub(crate) async fn reorder_acl_sources(
     State(desk): State<Desk>,
     Extension(door): Extension<Door>,

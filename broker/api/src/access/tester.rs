@@ -45,10 +45,10 @@ enum AclAction {
     Subscribe,
 }
 
-/// What the ACL says
+/// The decision of the ACL
 #[derive(Serialize, ToSchema)]
 pub(crate) struct AclVerdict {
-    /// `allow`, `deny`, or `ask` if an external source would be asked
+    /// `allow`, `deny`, or `ask` if an external source would be queried
     result: &'static str,
     /// The rule or source that decides
     reason: String,
@@ -77,7 +77,7 @@ impl AclQuery {
 
 /// Test whether the ACL lets a client publish or subscribe
 ///
-/// External sources are not asked. What authentication would add (superuser, attributes, the rules in a token) is not considered.
+/// External sources are not queried. What authentication would add (superuser, attributes, the rules in a token) is not considered.
 #[utoipa::path(get, path = "/authorization/check", tag = "Access", params(AclQuery), responses((status = 200, body = AclVerdict)))]
 pub(crate) async fn check_acl(
     State(desk): State<Desk>,

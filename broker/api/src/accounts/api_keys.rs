@@ -54,7 +54,7 @@ pub(crate) struct ApiKey {
     created_at: String,
 }
 
-/// The settings of an API key; what is missing stays, or has its default
+/// The settings of an API key; omitted fields keep their value or get their default
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ApiKeySettings {
@@ -162,7 +162,7 @@ fn find(door: &Door, name: &str) -> Result<StoredKey, Problem> {
     key.ok_or_else(|| Problem::new(ErrorCode::NotFound, "`api.keys` has no key of this name"))
 }
 
-/// List API keys, but for those of `api.key_file`
+/// List API keys, except those in `api.key_file`
 #[utoipa::path(get, path = "/api_key", tag = "Accounts", responses((status = 200, body = [ApiKey])))]
 pub(crate) async fn list_api_keys(Extension(door): Extension<Door>) -> Json<Vec<ApiKey>> {
     let accounts = door.live.accounts();
@@ -170,7 +170,7 @@ pub(crate) async fn list_api_keys(Extension(door): Extension<Door>) -> Json<Vec<
     Json(keys.map(|(name, key)| key.clone().view(name)).collect())
 }
 
-/// Create an API key; the answer has its secret
+/// Create an API key; the response contains its secret
 #[utoipa::path(post, path = "/api_key", tag = "Accounts", request_body = ApiKeySettings, responses((status = 200, body = ApiKey)))]
 pub(crate) async fn create_api_key(
     State(desk): State<Desk>,

@@ -45,7 +45,7 @@ impl About for NewDashboardUser {
     }
 }
 
-/// Changes of a dashboard user; what is missing stays
+/// Changes to a dashboard user; omitted fields keep their value
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct DashboardUserChange {
@@ -67,7 +67,7 @@ pub(crate) struct PasswordChange {
 
 impl About for PasswordChange {}
 
-/// Who sends a request
+/// The caller's identity
 #[derive(Serialize, ToSchema)]
 pub(crate) struct CurrentUser {
     username: Box<str>,

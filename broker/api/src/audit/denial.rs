@@ -12,10 +12,11 @@ use utoipa::ToSchema;
 
 use crate::lines::LogFiles;
 
-/// What a client wanted and may not, once or several times
+/// A denial of a client's request, possibly repeated
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub(crate) struct Denial {
-    /// `connect`, `stay`, `publish`, `subscribe`, `will`, `keep` (a subscription or a will that it had), or `more`: some of whatever clients
+    /// `connect`, `stay` (a connected client), `publish`, `subscribe`, `will`, `keep` (an existing subscription or will), or `more`
+    /// (denials that were only counted)
     pub(crate) action: String,
     pub(crate) clientid: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -26,19 +27,19 @@ pub(crate) struct Denial {
     pub(crate) listener: String,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) client_attrs: BTreeMap<String, String>,
-    /// The topic or topic filter that it wanted
+    /// The requested topic or topic filter
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) topic: String,
-    /// What it was told, by the numbers of MQTT 5.0
+    /// MQTT 5.0 reason code
     pub(crate) reason_code: u8,
     /// The rule and its line, the authenticator, or the ban
     pub(crate) reason: String,
-    /// How often
+    /// Number of occurrences
     pub(crate) times: u64,
-    /// On how many different topics; 100: as many or more
+    /// Number of distinct topics, capped at 100
     #[serde(default)]
     pub(crate) topics: usize,
-    /// Milliseconds since 1970; of several, the last one
+    /// Unix time of the last occurrence, in milliseconds
     pub(crate) created_at: u64,
 }
 

@@ -19,51 +19,51 @@ use crate::time;
 /// Values of a repeated parameter. More: refused.
 const VALUES_MAX: usize = 100;
 
-/// Which clients are wanted. Everything that is given has to hold.
+/// Filters, all of which must match.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ClientsQuery {
-    /// Where to begin: `cursor` of the page before
+    /// `cursor` of the previous page
     cursor: Option<String>,
-    /// Which page, from 1. Far ones take longer than by `cursor`
+    /// Page number, from 1. Slower than `cursor` for high numbers
     #[param(minimum = 1)]
     page: Option<u32>,
-    /// Rows of a page
+    /// Rows per page
     #[param(minimum = 1, maximum = 10_000, default = 100)]
     limit: Option<usize>,
     /// Only the clients of the node with this name
     pub(super) node: Option<String>,
-    /// Names of fields with commas between them: rows have these only. `all`: every field
+    /// Comma-separated fields to return, or `all`
     pub(super) fields: Option<String>,
-    /// The client id; may be repeated, and pages are then chosen by `page`
+    /// Client ID. May be repeated; then paginate with `page`
     #[serde(default)]
     clientid: Vec<String>,
-    /// A part of the client id
+    /// Part of the client ID
     like_clientid: Option<String>,
-    /// The user name. Clients that are away have none; may be repeated like `clientid`
+    /// User name, which offline sessions do not have. May be repeated like `clientid`
     #[serde(default)]
     username: Vec<String>,
-    /// A part of the user name
+    /// Part of the user name
     like_username: Option<String>,
-    /// Where the client is, without port
+    /// IP address, without port
     #[param(value_type = Option<String>)]
     ip_address: Option<IpAddr>,
-    /// The listener it came through, such as `tcp:default`
+    /// Listener ID, such as `tcp:default`
     listener: Option<String>,
-    /// Whether it is there
+    /// Connection state
     #[param(inline)]
     conn_state: Option<ConnectionState>,
-    /// What it speaks: 3 is MQTT 3.1, 4 is 3.1.1, 5 is 5.0
+    /// Protocol level: 3 is MQTT 3.1, 4 is 3.1.1, 5 is 5.0
     #[param(minimum = 3, maximum = 5)]
     proto_ver: Option<u8>,
-    /// Those that are there and came at this time or later, such as `2026-02-28T23:59:59Z`
+    /// Only clients that connected at or after this time, such as `2026-02-28T23:59:59Z`
     gte_connected_at: Option<String>,
-    /// Those that are there and came at this time or earlier
+    /// Only clients that connected at or before this time
     lte_connected_at: Option<String>,
 }
 
-/// Whether a client is there.
+/// Whether a client is connected.
 #[derive(Clone, Copy, Deserialize, PartialEq, Eq, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum ConnectionState {
@@ -170,5 +170,5 @@ impl ClientsQuery {
 fn version(level: u8) -> Result<Version, Problem> {
     let versions = [Version::V31, Version::V311, Version::V5];
     let version = versions.into_iter().find(|it| it.level() == level);
-    version.ok_or_else(|| Problem::bad_request("`proto_ver` is none of 3, 4 and 5"))
+    version.ok_or_else(|| Problem::bad_request("`proto_ver` must be 3, 4 or 5"))
 }

@@ -93,7 +93,7 @@ pub(super) async fn gather(call: &Call, has_cursor: bool) -> Result<Response, Pr
             .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
     {
         return Err(Problem::bad_request(
-            "`cursor` is none that an answer had, or comes with `page`",
+            "`cursor` is invalid, or is combined with `page`",
         ));
     }
     let mut targets: Vec<_> = call.targets.iter().collect();
@@ -148,7 +148,9 @@ pub(super) async fn gather(call: &Call, has_cursor: bool) -> Result<Response, Pr
 
 fn number<T: core::str::FromStr>(query: &mut Query, name: &str) -> Result<Option<T>, Problem> {
     let number = query.take(name).map(|text| text.parse()).transpose();
-    number.map_err(|_| Problem::bad_request(format!("`{name}` is no whole number in range")))
+    number.map_err(|_| {
+        Problem::bad_request(format!("`{name}` is not an integer in the allowed range"))
+    })
 }
 
 /// Reads `limit` rows from a node and its cursor on, after `skip` rows. `firsts` has each node's first row. Also returns the node

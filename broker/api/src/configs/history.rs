@@ -25,12 +25,12 @@ pub(crate) fn routes() -> OpenApiRouter<Desk> {
 /// A change of the configuration
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ConfigRevision {
-    /// The version that it made
+    /// The resulting version
     version: u64,
     /// The user or API key
     by: String,
     at: String,
-    /// The node that was asked
+    /// The node that received the request
     node: String,
     /// The keys that it set or reset; their values are not shown
     keys: Vec<String>,
@@ -62,7 +62,7 @@ pub(crate) async fn list_config_history(State(desk): State<Desk>) -> Json<Vec<Co
 pub(crate) struct Rollback {
     /// One of the history, or the one before its oldest
     version: u64,
-    /// Change nothing, and say what would follow
+    /// Validate and report the result without changing anything
     #[serde(default)]
     dry_run: bool,
 }
@@ -92,7 +92,7 @@ pub(crate) async fn roll_back_config(
 
 /// Restore a majority for the configuration after core nodes are lost for good
 ///
-/// The node that is asked becomes the first voter of a new group, with the newest configuration of the nodes that it can reach.
+/// The node that receives the request becomes the first voter of a new group, with the newest configuration of the nodes that it can reach.
 #[utoipa::path(post, path = "/cluster/recover", tag = "Nodes", responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn recover_cluster(
     State(desk): State<Desk>,

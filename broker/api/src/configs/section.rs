@@ -93,7 +93,7 @@ pub(crate) async fn show_section(
 
 /// Change values of a section
 ///
-/// What the body does not name stays as it is; otherwise as `PUT /configs`.
+/// Omitted keys keep their values; otherwise like `PUT /configs`.
 #[utoipa::path(put, path = "/configs/{section}", tag = "Configuration", params(("section" = String, Path,), ConfigQuery), request_body = BTreeMap<String, Value>, responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn change_section(
     State(desk): State<Desk>,

@@ -74,7 +74,7 @@ impl Group {
     ) -> Result<Json<Value>, Problem> {
         if let Some(key) = body.keys().find(|key| !self.contains(key)) {
             return Err(Problem::bad_request(format!(
-                "`{key}` is none of {}",
+                "`{key}` must be one of {}",
                 self.only.join(", ")
             )));
         }

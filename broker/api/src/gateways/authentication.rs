@@ -112,7 +112,8 @@ impl Gateway {
 }
 
 /// Show a gateway's authenticator, or the array of them if it has several
-#[utoipa::path(get, path = "/gateways/{name}/authentication", tag = "Gateways", params(("name" = String, Path,)), responses((status = 200, body = Value), (status = 204, description = "It has none")))]
+#[utoipa::path(get, path = "/gateways/{name}/authentication", tag = "Gateways", params(("name" = String, Path,)), responses((status = 200, body = Value), (status = 204, description = "The \
+ gateway has no authenticator")))]
 async fn show_gateway_chain(gateway: Gateway) -> Response {
     match shown(&gateway.settings()) {
         Some(chain) => Json(chain).into_response(),
@@ -147,7 +148,7 @@ async fn replace_gateway_chain(
 /// Delete a gateway's authenticators
 ///
 /// Its clients are then authenticated like MQTT clients.
-#[utoipa::path(delete, path = "/gateways/{name}/authentication", tag = "Gateways", params(("name" = String, Path,)), responses((status = 204, description = "It has none")))]
+#[utoipa::path(delete, path = "/gateways/{name}/authentication", tag = "Gateways", params(("name" = String, Path,)), responses((status = 204, description = "Deleted")))]
 async fn delete_gateway_chain(gateway: Gateway) -> Result<StatusCode, Problem> {
     if shown(&gateway.settings()).is_none() {
         return Ok(StatusCode::NO_CONTENT);

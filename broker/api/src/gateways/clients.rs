@@ -54,7 +54,7 @@ struct GatewayClientsQuery {
     /// Rows per page
     #[param(minimum = 1, maximum = 10_000, default = 100)]
     limit: Option<usize>,
-    /// The name of the node that is asked
+    /// Node name
     node: Option<String>,
     /// Client ID
     clientid: Option<String>,
@@ -249,7 +249,8 @@ async fn add_gateway_subscription(
 }
 
 /// End a subscription of a gateway's client
-#[utoipa::path(delete, path = "/gateways/{name}/clients/{clientid}/subscriptions/{topic}", tag = "Gateways", params(("name" = String, Path,), ("clientid" = String, Path,), ("topic" = String, Path,)), responses((status = 204, description = "It has no such subscription")))]
+#[utoipa::path(delete, path = "/gateways/{name}/clients/{clientid}/subscriptions/{topic}", tag = "Gateways", params(("name" = String, Path,), ("clientid" = String, Path,), ("topic" = String, Path,)), responses((status = 204, description = "The \
+ client no longer has the subscription")))]
 async fn delete_gateway_subscription(
     gateway: Gateway,
     Named((_, client, topic)): Named<(String, String, String)>,
@@ -259,7 +260,8 @@ async fn delete_gateway_subscription(
 }
 
 /// Show the latest result of an `LwM2M` command
-#[utoipa::path(get, path = "/gateways/{name}/clients/{clientid}/lookup", tag = "Gateways", params(("name" = String, Path,), ("clientid" = String, Path,), ("path" = Option<String>, Query, description = "Such as `/3/0/1`"), ("action" = Option<String>, Query, description = "The command, such as `read`")), responses((status = 200, body = Value), (status = 204, description = "There is none")))]
+#[utoipa::path(get, path = "/gateways/{name}/clients/{clientid}/lookup", tag = "Gateways", params(("name" = String, Path,), ("clientid" = String, Path,), ("path" = Option<String>, Query, description = "Such as `/3/0/1`"), ("action" = Option<String>, Query, description = "The command, such as `read`")), responses((status = 200, body = Value), (status = 204, description = "There \
+ is no result")))]
 async fn look_up_gateway_client(
     gateway: Gateway,
     Named((_, client)): Named<(String, String)>,
@@ -282,7 +284,8 @@ async fn command_gateway_client(
     let body = body.map_err(|error| unread(error.status(), error.body_text()))?;
     if !body.is_empty() {
         let members = serde_json::from_slice::<Map<String, Value>>(&body);
-        let refused = |error| Problem::bad_request(format!("the body is no JSON object: {error}"));
+        let refused =
+            |error| Problem::bad_request(format!("the body is not a JSON object: {error}"));
         arguments.extend(members.map_err(refused)?);
     }
     gateway.command(&client, &name, arguments).await

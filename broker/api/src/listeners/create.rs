@@ -24,7 +24,7 @@ pub(crate) struct ListenerTotals {
     ids: Vec<Box<str>>,
     /// Whether any is enabled
     enable: bool,
-    /// Their sums
+    /// Totals of these listeners
     status: ListenerStatus,
     node_status: [NodeListenerStatus; 1],
 }

@@ -9,15 +9,15 @@ use utoipa::IntoParams;
 use super::{LIMIT_MAX, PageMeta, Span};
 use crate::problem::Problem;
 
-/// Which page is wanted
+/// Pagination parameters
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct NamesQuery {
-    /// Where the page begins, from the answer before
+    /// `cursor` of the previous page
     cursor: Option<String>,
-    /// The number of the page, counted from 1
+    /// Page number, from 1
     page: Option<u32>,
-    /// Rows that it may have, 100 unless said otherwise, 10000 at the most
+    /// Rows per page: 100 by default, at most 10000
     limit: Option<usize>,
 }
 

@@ -40,11 +40,11 @@ const NULL_OWNER: &str = "`username` or `clientid` is null: name the owner, or l
 /// Those without which there is no rule.
 const REQUIRED: [&str; 3] = ["permission", "action", "topic"];
 
-/// How rules stand in a file
+/// The format of a file of ACL rules
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum FileForm {
-    /// A table with a rule in each line
+    /// CSV, with one rule per row
     Csv,
     /// A list of clients and users with their rules
     #[default]

@@ -12,7 +12,7 @@ use crate::audit::{About, Names};
 /// Longest name, bytes: MQTT has no longer ones.
 const NAME_BYTES_MAX: usize = 65_535;
 
-/// The rules of a client or a user, or of all: the first that fits decides
+/// The ACL rules of a client, of a user, or for all clients. The first match decides
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OwnRules {
@@ -36,38 +36,38 @@ impl About for OwnRules {
 
 /// A rule as it is shown; how one is read stands in [`BookRule::of_record`]
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(description = "A rule. Expressions match whole names")]
+#[schema(description = "An ACL rule. Regular expressions match whole names")]
 #[serde(deny_unknown_fields)]
 pub struct RuleRecord {
-    /// A topic filter, in which `${clientid}`, `${username}`, `${cert_common_name}`, `${cert_subject}`, `${client_attrs.NAME}`, `${zone}`,
-    /// `${listener}` and `${peerhost}` stand for the client's; `eq a/#` is that very filter
+    /// A topic filter. Placeholders: `${clientid}`, `${username}`, `${cert_common_name}`, `${cert_subject}`, `${client_attrs.NAME}`,
+    /// `${zone}`, `${listener}` and `${peerhost}`. `eq a/#` matches that filter literally
     topic: String,
     permission: RulePermission,
     action: RuleAction,
-    /// Qualities of service
+    /// QoS levels that the rule applies to
     #[schema(required = false)]
     qos: Vec<u8>,
-    /// `true`: only messages that are to be retained; `false`: only others; `all`
+    /// `true`: only messages with the RETAIN flag; `false`: only those without; `all`: both
     #[schema(required = false)]
     retain: RuleRetain,
-    /// Only for client ids that this regular expression matches
+    /// Only client IDs that match this regular expression
     #[serde(skip_serializing_if = "Option::is_none")]
     clientid_re: Option<String>,
-    /// Only for proved user names that this one matches
+    /// Only authenticated user names that match this regular expression
     #[serde(skip_serializing_if = "Option::is_none")]
     username_re: Option<String>,
-    /// Only from this address or network, or one of several with commas between them
+    /// Only clients from these comma-separated addresses or networks
     #[serde(skip_serializing_if = "Option::is_none")]
     ipaddr: Option<String>,
-    /// Only through listeners in a zone whose name this expression matches
+    /// Only clients in a zone whose name matches this regular expression
     #[serde(skip_serializing_if = "Option::is_none")]
     zone_re: Option<String>,
-    /// Only through listeners that this one matches: `ssl:.*`
+    /// Only clients of listeners that match this regular expression, such as `ssl:.*`
     #[serde(skip_serializing_if = "Option::is_none")]
     listener_re: Option<String>,
 }
 
-/// What a rule says
+/// Whether a rule allows or denies
 #[derive(Clone, Copy, Debug, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum RulePermission {
@@ -75,7 +75,7 @@ enum RulePermission {
     Deny,
 }
 
-/// What a rule is about
+/// The action that a rule applies to
 #[derive(Clone, Copy, Debug, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum RuleAction {
@@ -84,7 +84,7 @@ enum RuleAction {
     Subscribe,
 }
 
-/// Which messages a rule is about
+/// The RETAIN flag that a rule applies to
 #[derive(Clone, Copy, Debug, Serialize, ToSchema)]
 #[serde(untagged)]
 enum RuleRetain {
@@ -92,7 +92,7 @@ enum RuleRetain {
     Only(bool),
 }
 
-/// All of them
+/// Any message
 #[derive(Clone, Copy, Debug, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum AllMessages {
@@ -209,7 +209,7 @@ impl OwnRules {
             (None, Some(name)) => (Whose::User, "username", name.as_str()),
             (Some(name), None) => (Whose::Client, "clientid", name.as_str()),
             (Some(_), Some(_)) => {
-                return Err("rules are for a `clientid` or for a `username`".to_owned());
+                return Err("give either `clientid` or `username`, not both".to_owned());
             }
         };
         check(name).map_err(|why| format!("`{field}` {why}"))?;
@@ -346,7 +346,7 @@ mod tests {
             (json!({"username": "", "rules": []}), "`username` is empty"),
             (
                 json!({"username": "a", "clientid": "b", "rules": []}),
-                "or for a `username`",
+                "or `username`, not both",
             ),
         ] {
             let problem = read(rules).expect_err(told);

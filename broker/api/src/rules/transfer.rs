@@ -22,37 +22,37 @@ use crate::users::work;
 /// Largest file that is taken over, bytes: as many rules as there may be have room in it. More: refused.
 pub(crate) const FILE_BYTES_MAX: usize = 128 << 20;
 
-/// Which file is wanted
+/// Export options
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ExportQuery {
-    /// How rules stand there, `json` unless said otherwise
+    /// File format; default: `json`
     #[param(inline)]
     format: Option<FileForm>,
 }
 
-/// How a file is taken over
+/// Import options
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ImportQuery {
-    /// What becomes of rules that those have already who are named there; they go unless said otherwise
+    /// What to do if a client or user in the file already has rules; default: replace them
     #[param(inline)]
     existing: Option<Existing>,
-    /// Whether nothing is to be changed: the answer says what would follow, or why it can't be
+    /// Validate and report the result without changing anything
     #[serde(default)]
     dry_run: bool,
 }
 
-/// What a file of rules changes
+/// The result of an import of ACL rules
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ImportedRules {
     /// Rules in the file
     total: usize,
-    /// Rules that were not there. One that only changes its place among those of the same client or user counts here, and as removed
+    /// Rules added. A rule that only changes its position counts as both added and removed
     added: usize,
-    /// Rules that go
+    /// Rules removed
     removed: usize,
     /// What was ignored or may be unintended, each with its line
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -78,7 +78,7 @@ impl<S: Send + Sync> FromRequest<S> for SentFile {
             "application/json" => FileForm::Json,
             "text/csv" => FileForm::Csv,
             _ => {
-                let message = "`content-type` is `application/json` or `text/csv`";
+                let message = "`content-type` must be `application/json` or `text/csv`";
                 return Err(Problem::new(ErrorCode::UnsupportedMediaType, message));
             }
         };
@@ -110,9 +110,9 @@ impl SentFile {
     }
 }
 
-/// Write all rules into one file
+/// Export all ACL rules
 ///
-/// They are those of one moment, whatever changes meanwhile.
+/// The export is a consistent snapshot.
 #[utoipa::path(get, path = "/authorization/sources/built_in_database/export_rules", tag = "Rules", params(ExportQuery), responses((status = 200, content((Vec<OwnRules> = "application/json"), (String = "text/csv")))))]
 pub(crate) async fn export_rules(
     State(desk): State<Desk>,
@@ -137,10 +137,10 @@ pub(crate) async fn export_rules(
     Ok((head, Body::from_stream(parts)).into_response())
 }
 
-/// Take over rules from a file, all or none
+/// Import ACL rules atomically
 ///
-/// It is as `export_rules` writes it, or has one object a line. Whoever is named there has these rules and no others from then on,
-/// unless `existing` says otherwise; nobody else's change. Mistakes are told with their lines.
+/// The body is the output of `export_rules`, or has one JSON object per line. It replaces the rules of each client or user that it names,
+/// unless `existing` says otherwise; other rules stay. Errors are reported with their line numbers.
 #[utoipa::path(post, path = "/authorization/sources/built_in_database/import_rules", tag = "Rules", params(ImportQuery), request_body(content((Vec<OwnRules> = "application/json"), (String = "text/csv"))), responses((status = 200, body = ImportedRules)))]
 pub(crate) async fn import_rules(
     State(desk): State<Desk>,

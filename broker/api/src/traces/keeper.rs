@@ -89,7 +89,7 @@ impl Traces {
         let none = || {
             Problem::new(
                 ErrorCode::ServiceUnavailable,
-                "this broker has no data folder",
+                "this broker has no data directory",
             )
         };
         self.0.folder.as_deref().ok_or_else(none)
@@ -107,7 +107,7 @@ impl Traces {
         {
             let all = self.all();
             if all.contains_key(&spec.name) {
-                let message = "there is a trace of this name";
+                let message = "a trace with this name already exists";
                 return Err(Problem::new(ErrorCode::AlreadyExists, message));
             }
             if all.len() >= TRACES_MAX {
@@ -242,7 +242,7 @@ impl From<io::Error> for Problem {
     fn from(error: io::Error) -> Self {
         Self::new(
             ErrorCode::ServiceUnavailable,
-            format!("the disk says: {error}"),
+            format!("disk error: {error}"),
         )
     }
 }
@@ -268,7 +268,7 @@ fn read(path: &Path) -> Result<TraceSpec, String> {
     let spec: TraceSpec = serde_json::from_str(&text).map_err(|error| error.to_string())?;
     spec.check().map_err(|problem| problem.message)?;
     if path.file_stem() != Some(spec.name.as_ref()) {
-        return Err("it has another name than its file".to_owned());
+        return Err("its name differs from its file name".to_owned());
     }
     Ok(spec)
 }

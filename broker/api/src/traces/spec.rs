@@ -31,18 +31,18 @@ const RULE_BYTES_MAX: usize = 4096;
 /// Characters of a name at the most. It is that of files, too.
 const NAME_MAX: usize = 64;
 
-/// How packets are written
+/// The format of a trace's log
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Formatter {
-    /// A JSON object a line
+    /// One JSON object per line
     Json,
-    /// A line for people
+    /// Human-readable lines
     #[default]
     Text,
 }
 
-/// By what packets are chosen
+/// What a trace selects packets by
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum TraceType {
@@ -52,7 +52,7 @@ pub(crate) enum TraceType {
     Topic,
 }
 
-/// A trace that is wanted
+/// The settings of a trace
 #[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TraceSpec {
@@ -60,31 +60,31 @@ pub(crate) struct TraceSpec {
     pub(crate) name: String,
     #[serde(rename = "type")]
     pub(crate) kind: TraceType,
-    /// Whose packets, if `type` is `clientid`
+    /// Client ID, if `type` is `clientid`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     clientid: Option<String>,
-    /// Everybody's at this address, if `type` is `ip_address`
+    /// IP address, if `type` is `ip_address`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     ip_address: Option<IpAddr>,
-    /// Publishes that match this filter, whoever sends or gets them, if `type` is `topic`
+    /// Topic filter for PUBLISH packets in both directions, if `type` is `topic`
     #[serde(default, skip_serializing_if = "Option::is_none")]
     topic: Option<String>,
-    /// Publishes, subscriptions and wills that this rule has allowed or denied, if `type` is `rule`: its text, such as
-    /// `deny all publish secret/#`, its file and line, such as `acl:3`, or `no_match` for what no rule is about
+    /// The ACL rule whose decisions on publishes, subscriptions and wills are traced, if `type` is `rule`: its text, such as `deny all
+    /// publish secret/#`, its file and line, such as `acl:3`, or `no_match` for requests that match no rule
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rule: Option<String>,
-    /// When it begins, such as `2027-01-31T12:00:00Z`; missing: now
+    /// Start time, such as `2027-01-31T12:00:00Z`; default: now
     #[serde(default, skip_serializing_if = "Option::is_none")]
     start_at: Option<String>,
-    /// When it ends; missing: a day after it began
+    /// End time; default: one day after the start
     #[serde(default, skip_serializing_if = "Option::is_none")]
     end_at: Option<String>,
     #[serde(default)]
     pub(crate) formatter: Formatter,
     #[serde(default)]
     pub(crate) payload_encode: PayloadForm,
-    /// Bytes of a payload that are written at the most
+    /// Maximum number of payload bytes to record
     #[serde(default = "payload_bytes")]
     #[schema(default = 1024, maximum = 1_048_576)]
     pub(crate) payload_limit: usize,
@@ -107,7 +107,7 @@ impl TraceSpec {
         let begins = self.name.starts_with(|c: char| c.is_ascii_alphabetic());
         if !begins || !self.name.chars().all(is_fit) || self.name.len() > NAME_MAX {
             let message = format!(
-                "`name` has letters, digits, - and _, {NAME_MAX} at the most, a letter first"
+                "`name` must begin with a letter, and have at most {NAME_MAX} letters, digits, - and _"
             );
             return Err(Problem::bad_request(message));
         }
@@ -126,7 +126,7 @@ impl TraceSpec {
         let end = end.unwrap_or(UnixMillis(start.0.saturating_add(LASTS_MS)));
         if end <= start || end <= now {
             return Err(Problem::bad_request(
-                "`end_at` is over, or not after `start_at`",
+                "`end_at` is in the past, or not after `start_at`",
             ));
         }
         self.start_at = Some(time::whole(start));
@@ -143,8 +143,7 @@ impl TraceSpec {
             self.topic.is_some(),
         ];
         if given.iter().filter(|is_given| **is_given).count() != 1 {
-            let message =
-                "one of `clientid`, `ip_address`, `rule` and `topic` is wanted, and no other";
+            let message = "exactly one of `clientid`, `ip_address`, `rule` and `topic` is required";
             return Err(Problem::bad_request(message));
         }
         let watched = match self.kind {
@@ -162,7 +161,7 @@ impl TraceSpec {
                 None => None,
             },
         };
-        watched.ok_or_else(|| Problem::bad_request("`type` is not what is given"))
+        watched.ok_or_else(|| Problem::bad_request("`type` does not match the given field"))
     }
 
     /// When it begins and ends; a time that is not written out is over.
@@ -188,7 +187,7 @@ fn rule(text: &str) -> Result<Watched, Problem> {
     let text = text.trim();
     if text.is_empty() || text.len() > RULE_BYTES_MAX || text.contains(char::is_control) {
         let message =
-            "`rule` is no rule, such as `deny all publish secret/#`, `acl:3` or `no_match`";
+            "`rule` is not a rule such as `deny all publish secret/#`, `acl:3` or `no_match`";
         return Err(Problem::bad_request(message));
     }
     Ok(Watched::Rule(text.into()))
@@ -198,7 +197,7 @@ fn rule(text: &str) -> Result<Watched, Problem> {
 pub(crate) fn filter(text: &str) -> Result<TopicFilter, Problem> {
     let is_text = text.len() <= u16::MAX.into() && check_text(text.as_bytes()).is_ok();
     let filter = TopicFilter::try_from(text).ok().filter(|_| is_text);
-    filter.ok_or_else(|| Problem::bad_request("`topic` is no topic filter"))
+    filter.ok_or_else(|| Problem::bad_request("`topic` is not a valid topic filter"))
 }
 
 /// A trace, with how it is.
@@ -225,7 +224,7 @@ impl PartialSchema for Trace {
         if let RefOr::T(Schema::Object(object)) = &mut schema {
             let status = <String as PartialSchema>::schema();
             let sizes = <BTreeMap<String, u64> as PartialSchema>::schema();
-            object.description = Some("A trace, with how it is".to_owned());
+            object.description = Some("A trace with its status".to_owned());
             object.additional_properties = None;
             object.properties.insert("status".to_owned(), status);
             object.properties.insert("log_size".to_owned(), sizes);

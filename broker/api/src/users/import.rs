@@ -27,17 +27,17 @@ const HASHED_MAX: usize = 100;
 /// connect.
 static HASHING: Semaphore = Semaphore::const_new(1);
 
-/// A user with the password or its hash, as other brokers export them, too
+/// A user with a password or a password hash, in the export format of other brokers too
 #[derive(Deserialize, ToSchema)]
 pub(crate) struct ImportedUser {
     user_id: String,
-    /// As in a file of users, or the digits alone: then `password_hash_algorithm` of the authenticator says how they were made
+    /// A hash as in a user file, or a bare digest, which is interpreted by the authenticator's `password_hash_algorithm`
     #[serde(default)]
     password_hash: String,
-    /// What was hashed with the password, if it does not stand in the hash
+    /// The salt, if the hash does not include it
     #[serde(default)]
     salt: String,
-    /// In place of the hash: the password itself, which is hashed now
+    /// The plain password, in place of `password_hash`; it is hashed on import
     #[serde(default)]
     password: String,
     #[serde(default)]
@@ -85,7 +85,7 @@ impl<S: Send + Sync> FromRequest<S> for ImportedUsers {
     }
 }
 
-/// How many users came in
+/// The result of a user import
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Imported {
     total: usize,
@@ -154,10 +154,10 @@ impl DigestQuery {
     }
 }
 
-/// Take over users, all or none
+/// Import users atomically
 ///
-/// Those who are there already are replaced. With hashes there may be 10000 at once, with passwords that take time to hash 100.
-/// The body may also be a `multipart/form-data` upload of a CSV or JSON file.
+/// Existing users are replaced. A request may have 10000 users with hashes, or 100 with plain passwords if the hash algorithm is slow. The
+/// body may also be a `multipart/form-data` upload of a CSV or JSON file.
 #[utoipa::path(post, path = "/authentication/{id}/import_users", tag = "Users", params(("id" = String, Path,), DigestQuery), request_body = [ImportedUser], responses((status = 200, body = Imported)))]
 pub(crate) async fn import_users(
     State(desk): State<Desk>,

@@ -11,16 +11,16 @@ use wire_mqtt::{Frame, Packet, PacketId, PacketType, ReasonCode, Side, frame};
 
 use crate::time;
 
-/// How payloads are shown
+/// The encoding of payloads
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum PayloadForm {
-    /// As pairs of hexadecimal digits
+    /// Hexadecimal
     Hex,
-    /// Not at all
+    /// Payloads are omitted
     #[default]
     Hidden,
-    /// As UTF-8, with a mark for all that is none
+    /// UTF-8, with a replacement character for invalid bytes
     Text,
 }
 
@@ -35,7 +35,7 @@ impl PayloadForm {
     }
 }
 
-/// A packet that a client has sent or is being sent
+/// A packet from or to a client
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub(crate) struct SeenPacket {
     time: String,
@@ -43,15 +43,15 @@ pub(crate) struct SeenPacket {
     clientid: String,
     /// Address and port
     peername: String,
-    /// Who sent it: `client` or `broker`
+    /// The sender: `client` or `broker`
     from: &'static str,
-    /// Its kind, such as `PUBLISH`
+    /// Packet type, such as `PUBLISH`
     packet: &'static str,
-    /// Bytes of the whole packet
+    /// Size of the whole packet in bytes
     size: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     packet_id: Option<u16>,
-    /// Of PUBLISH. Empty if a topic alias stands for it
+    /// For PUBLISH; empty if a topic alias is used
     #[serde(skip_serializing_if = "Option::is_none")]
     topic: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -60,22 +60,22 @@ pub(crate) struct SeenPacket {
     retain: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     dup: Option<bool>,
-    /// The start of the payload, if that was asked for
+    /// The beginning of the payload, if requested
     #[serde(skip_serializing_if = "Option::is_none")]
     payload: Option<String>,
-    /// Of SUBSCRIBE and UNSUBSCRIBE
+    /// For SUBSCRIBE and UNSUBSCRIBE
     #[serde(skip_serializing_if = "Vec::is_empty")]
     topic_filters: Vec<String>,
-    /// What the answer says, by the numbers of MQTT 5.0
+    /// MQTT 5.0 reason codes of an acknowledgement
     #[serde(skip_serializing_if = "Vec::is_empty")]
     reason_codes: Vec<u8>,
-    /// Topics and filters in it that the rule has allowed for which it is shown
+    /// Topics and filters in the packet that the traced rule allowed
     #[serde(skip_serializing_if = "Vec::is_empty")]
     allowed: Vec<String>,
-    /// Those that the rule has denied
+    /// Topics and filters in the packet that the traced rule denied
     #[serde(skip_serializing_if = "Vec::is_empty")]
     denied: Vec<String>,
-    /// How many bursts of packets before this one are not shown, because there were too many
+    /// Number of packet bursts skipped before this packet because of too much traffic
     #[serde(skip_serializing_if = "is_zero")]
     missed: u64,
 }

@@ -365,7 +365,7 @@ async fn a_section_of_the_configuration_is_one_object() {
     for (listener, why) in [
         // Nobody reads the configuration here, but it was asked for.
         ("new", "shutting down"),
-        ("old", "close it"),
+        ("old", "stop it"),
         ("default", "no listener"),
     ] {
         let path = format!("/listeners/tcp:{listener}");

@@ -23,6 +23,6 @@ def test_a_browser_shows_the_reference(broker, tmp_path):
         return ran.stdout
 
     shown = page(f"{key}@")
-    assert "<title>Skein API</title>" in shown and "List clients, and sessions whose clients are away" in shown
+    assert "<title>Skein API</title>" in shown and "List connected clients and offline sessions" in shown
     assert shown.count("<h3>") > 50
-    assert "List clients" not in page("")
+    assert "List connected clients" not in page("")

@@ -123,7 +123,10 @@ fn mistakes_are_told_with_line_and_field() {
             "line 2: `ipaddr`: `home` is neither",
         ),
         ("u,,allow,all,,,\n", "line 2: the topic `` "),
-        ("u,c,allow,all,a,,\n", "line 2: rules are for"),
+        (
+            "u,c,allow,all,a,,\n",
+            "line 2: give either `clientid` or `username`",
+        ),
         (
             "u,,allow,all,a,\n",
             "line 2: there are 6 values for 7 columns",
