@@ -20,15 +20,15 @@ tests:
           - exp_labels: { severity: critical, job: skein, instance: a }
             exp_annotations:
               summary: a does not answer
-              description: See whether the process runs, with `systemctl status skein`, and what it said last, with `journalctl -u skein`.
+              description: Check the process with `systemctl status skein`, and its log with `journalctl -u skein`.
       - { eval_time: 5m, alertname: SkeinTakesNoClients, exp_alerts: [] }
       - eval_time: 8m
         alertname: SkeinTakesNoClients
         exp_alerts:
           - exp_labels: { severity: critical, instance: a }
             exp_annotations:
-              summary: a takes no clients
-              description: It starts, stops, or gives its clients to other nodes. The log says which.
+              summary: a is not ready
+              description: It is starting, stopping or being drained, or its store has failed. See the log.
 
   - name: What the broker notices by itself
     interval: 1m
@@ -42,7 +42,7 @@ tests:
           - exp_labels: { severity: warning, instance: a, name: store_full }
             exp_annotations:
               summary: "a: store_full"
-              description: "`skein alarms` says what is the matter; the guide's page on operating, what to do."
+              description: "Run `skein alarms` for details. The operating guide says what to do about each alarm."
 
   - name: Dropped messages, of many and of few
     interval: 1m
@@ -65,8 +65,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
             exp_annotations:
-              summary: a drops more than one of a hundred messages
-              description: Subscribers do not keep up. `skein slow` names them.
+              summary: a drops more than 1% of messages
+              description: Subscribers are too slow. `skein slow` lists them.
 
   - name: Clients that come back, and clients that are refused
     interval: 1m
@@ -93,15 +93,15 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
             exp_annotations:
-              summary: Clients of a connect again and again
-              description: "`skein why CLIENT` tells why the connections of one of them ended."
+              summary: Clients of a are reconnecting repeatedly
+              description: "`skein why CLIENT` shows why a client was disconnected."
       - eval_time: 30m
         alertname: SkeinRefusesClients
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
             exp_annotations:
-              summary: a refuses more clients than it takes
-              description: Somebody guesses at passwords, or a fleet has wrong ones.
+              summary: a refuses more clients than it accepts
+              description: This may be a brute-force attack, or devices with wrong credentials.
 
   - name: A fault of the broker
     interval: 1m
@@ -115,5 +115,5 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
             exp_annotations:
-              summary: a disconnected a client because of a fault of its own
+              summary: a disconnected a client because of an internal error
               description: The log has an error about it. Please report it.

@@ -10,7 +10,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          description: See whether the process runs, with `systemctl status skein`, and what it said last, with `journalctl -u skein`.
+          description: Check the process with `systemctl status skein`, and its log with `journalctl -u skein`.
 
       - alert: SkeinTakesNoClients
         expr: skein_ready == 0
@@ -18,8 +18,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} takes no clients"
-          description: It starts, stops, or gives its clients to other nodes. The log says which.
+          summary: "{{ $labels.instance }} is not ready"
+          description: It is starting, stopping or being drained, or its store has failed. See the log.
 
       - alert: SkeinAlarm
         expr: skein_alarm == 1
@@ -28,7 +28,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.name }}"
-          description: "`skein alarms` says what is the matter; the guide's page on operating, what to do."
+          description: "Run `skein alarms` for details. The operating guide says what to do about each alarm."
 
       - alert: SkeinDropsMessages
         expr: |
@@ -38,8 +38,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} drops more than one of a hundred messages"
-          description: Subscribers do not keep up. `skein slow` names them.
+          summary: "{{ $labels.instance }} drops more than 1% of messages"
+          description: Subscribers are too slow. `skein slow` lists them.
 
       - alert: SkeinClientsComeBack
         expr: increase(mqtt_client_connected_total[10m]) > 2 * mqtt_live_connections and mqtt_live_connections > 100
@@ -47,8 +47,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Clients of {{ $labels.instance }} connect again and again
-          description: "`skein why CLIENT` tells why the connections of one of them ended."
+          summary: Clients of {{ $labels.instance }} are reconnecting repeatedly
+          description: "`skein why CLIENT` shows why a client was disconnected."
 
       - alert: SkeinRefusesClients
         # Whoever has guessed too often has to wait, and is refused for that from then on.
@@ -59,13 +59,13 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} refuses more clients than it takes"
-          description: Somebody guesses at passwords, or a fleet has wrong ones.
+          summary: "{{ $labels.instance }} refuses more clients than it accepts"
+          description: This may be a brute-force attack, or devices with wrong credentials.
 
       - alert: SkeinFault
         expr: increase(mqtt_bugs_total[1h]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} disconnected a client because of a fault of its own"
+          summary: "{{ $labels.instance }} disconnected a client because of an internal error"
           description: The log has an error about it. Please report it.
