@@ -21,12 +21,11 @@ pub(crate) use run_options::{
 pub(crate) use scenarios::{Mode, Scenario};
 pub(crate) use transport_options::TransportOptions;
 
-/// Puts load on MQTT brokers and measures what they do with it.
+/// Generates load on MQTT brokers and measures the result.
 ///
-/// Every message has an intended time; latency counts from there, so a broker that stalls cannot hide
-/// it. Every message carries publisher, sequence number and checksum; loss, duplicates, reordering and
-/// corruption are counted, and end the program with exit code 2. What the generator itself spoiled, the
-/// report says.
+/// Latency is measured from each message's intended send time, which avoids coordinated omission. Every message carries its publisher, a
+/// sequence number and a checksum; loss, duplicates, reordering and corruption are counted, and cause exit code 2. The report says when the
+/// generator itself distorted the results.
 #[derive(Debug, Parser)]
 #[command(
     name = "loadgen",
@@ -81,15 +80,15 @@ Exit codes: 0 fine, 1 could not run, 2 the broker broke a promise,
 pub(crate) enum Command {
     #[command(flatten)]
     Scenario(Box<Scenario>),
-    /// List the scenario files that come with the program
+    /// List the built-in scenario files
     List,
-    /// Make a network device that leads back to this machine over a bad link, for any transport
+    /// Create a network device that emulates a lossy link back to this machine, for any transport
     Link(LinkArguments),
-    /// Pass datagrams on to a broker, and lose, delay and reorder some of them
+    /// Relay datagrams to a broker, with packet loss, delay and reordering
     Relay(RelayArguments),
     /// Show the report of a run, or compare several
     Report(ReportArguments),
-    /// A process of a run with several; led by its parent.
+    /// A worker process of a multi-process run, controlled by its parent.
     #[command(hide = true)]
     Worker,
 }
@@ -97,10 +96,10 @@ pub(crate) enum Command {
 /// Arguments of `report`.
 #[derive(Debug, Args)]
 pub(crate) struct ReportArguments {
-    /// Reports as written by --json; the first is what the others are compared with
+    /// Reports written by --json; the first is the baseline of a comparison
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
-    /// Write a page with charts, readable offline
+    /// Write a self-contained HTML report with charts
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
 }

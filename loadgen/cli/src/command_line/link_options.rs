@@ -9,15 +9,15 @@ use loadgen_plan::parse_duration;
 
 /// What happens to datagrams on their way.
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Bad link")]
+#[command(next_help_heading = "Link impairments")]
 pub(crate) struct LinkOptions {
-    /// Percent of the datagrams that are lost, in each direction
+    /// Packet loss in percent, in each direction
     #[arg(long = "link-loss", value_name = "PERCENT", default_value_t = 0.0, value_parser = percent)]
     pub(crate) loss: f64,
-    /// Time that datagrams take in each direction
+    /// Delay in each direction
     #[arg(long = "link-delay", value_name = "TIME", default_value = "0", value_parser = parse_duration)]
     pub(crate) delay: Duration,
-    /// Time that each may take beyond that, so that they overtake each other
+    /// Maximum additional random delay, which reorders packets
     #[arg(long = "link-jitter", value_name = "TIME", default_value = "0", value_parser = parse_duration)]
     pub(crate) jitter: Duration,
 }
@@ -25,13 +25,13 @@ pub(crate) struct LinkOptions {
 /// Arguments of `relay`.
 #[derive(Debug, Args)]
 pub(crate) struct RelayArguments {
-    /// Where the broker listens
+    /// Address of the broker
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) to: SocketAddr,
-    /// Where clients send to; port 0 is any
+    /// Listen address for clients; port 0 picks a free port
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0")]
     pub(crate) listen: SocketAddr,
-    /// Makes chance repeatable
+    /// Random seed, for repeatable runs
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     pub(crate) seed: u64,
     #[command(flatten)]
@@ -44,13 +44,13 @@ pub(crate) struct LinkArguments {
     /// Name of the network device
     #[arg(long, value_name = "NAME", default_value = "badlink")]
     pub(crate) device: String,
-    /// This machine's address on it
+    /// This machine's address on the device
     #[arg(long, value_name = "ADDRESS", default_value = "10.77.0.1")]
     pub(crate) near: Ipv4Addr,
-    /// The address under which this machine is reached through the link
+    /// The address at which this machine is reached through the link
     #[arg(long, value_name = "ADDRESS", default_value = "10.77.0.2")]
     pub(crate) far: Ipv4Addr,
-    /// Makes chance repeatable
+    /// Random seed, for repeatable runs
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     pub(crate) seed: u64,
     #[command(flatten)]
@@ -77,5 +77,5 @@ impl LinkOptions {
 fn percent(text: &str) -> Result<f64, String> {
     let number = text.trim_end_matches('%').parse::<f64>().ok();
     let number = number.filter(|number| (0.0..=100.0).contains(number));
-    number.ok_or_else(|| "a percentage is 0 to 100".to_owned())
+    number.ok_or_else(|| "a percentage must be from 0 to 100".to_owned())
 }

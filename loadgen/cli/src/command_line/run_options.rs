@@ -57,8 +57,8 @@ impl RunOptions {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Broker")]
 pub(crate) struct BrokerOptions {
-    /// Names, addresses or URLs of brokers, with a port or without; clients take them in turn. URLs begin
-    /// with mqtt://, mqtts://, ws://, wss:// or quic://
+    /// Host names, addresses or URLs of brokers, with optional ports; clients are assigned round robin. URLs begin with mqtt://, mqtts://,
+    /// ws://, wss:// or quic://
     #[arg(
         short,
         long,
@@ -72,13 +72,13 @@ pub(crate) struct BrokerOptions {
     /// wss:// 443]
     #[arg(short, long, value_name = "PORT")]
     pub(crate) port: Option<u16>,
-    /// Local addresses to connect from, e.g. 127.0.1.1-127.0.1.50: one has ports for 28,000 connections
+    /// Source addresses, e.g. 127.0.1.1-127.0.1.50; each has ports for 28,000 connections
     #[arg(long, value_name = "A[-B]")]
     pub(crate) source: Option<SourceRange>,
-    /// No MQTT handshake: the other side is a relay that moves bytes (`perf relay`)
+    /// Skip the MQTT handshake, for a target that only relays bytes (`perf relay`)
     #[arg(long)]
     pub(crate) raw: bool,
-    /// Process of the broker on this machine: reports its CPU time, switches and memory; repeatable
+    /// Process ID of a local broker, to report its CPU time, context switches and memory; repeatable
     #[arg(long, value_name = "PID")]
     pub(crate) broker_pid: Vec<u32>,
     #[command(flatten)]
@@ -92,7 +92,7 @@ pub(crate) struct ClientOptions {
     /// MQTT version: 3 (3.1), 4 (3.1.1) or 5 (5.0)
     #[arg(short = 'V', long, value_name = "VERSION", default_value = "5")]
     pub(crate) mqtt_version: VersionNumber,
-    /// User name; may hold variables like a topic
+    /// User name; may contain the same variables as a topic
     #[arg(short, long, value_name = "NAME")]
     pub(crate) username: Option<String>,
     /// Password
@@ -101,10 +101,10 @@ pub(crate) struct ClientOptions {
     /// Keep alive in seconds, 0 for none
     #[arg(short, long, value_name = "SECONDS", default_value_t = 60)]
     pub(crate) keep_alive: u16,
-    /// Whether clients start without their former sessions
+    /// Clean Start: discard existing sessions on connect
     #[arg(long, value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set)]
     pub(crate) clean_start: bool,
-    /// Seconds that sessions last without a connection (MQTT 5.0)
+    /// Session expiry interval in seconds (MQTT 5.0)
     #[arg(long, value_name = "SECONDS")]
     pub(crate) session_expiry: Option<u32>,
     /// Connections per second; 0 for all at once
@@ -120,7 +120,7 @@ pub(crate) struct LoadOptions {
     #[arg(short, long, value_name = "QOS", default_value_t = 0,
         value_parser = clap::value_parser!(u8).range(0..=2))]
     pub(crate) qos: u8,
-    /// Payload bytes, 16 at least: 256, or 64..1024 (any of), or 64:9,1024:1 (weighted)
+    /// Payload size in bytes, at least 16: 256, 64..1024 (a range), or 64:9,1024:1 (weighted)
     #[arg(short, long, value_name = "BYTES", default_value = "256")]
     pub(crate) size: Size,
     /// Topic instead of the scenario's; ${i} is the publisher's index, ${r} the run, ${rand:N} a number
@@ -130,7 +130,7 @@ pub(crate) struct LoadOptions {
     /// Open loop: messages per second of all publishers together (default 1000)
     #[arg(short, long, value_name = "PER_SECOND", conflicts_with = "window")]
     pub(crate) rate: Option<f64>,
-    /// Times of an open loop: constant, poisson, or ramp:N (to N per second by the end)
+    /// Send schedule of an open loop: constant, poisson, or ramp:N (to N per second by the end)
     #[arg(
         long,
         value_name = "KIND",
@@ -138,7 +138,7 @@ pub(crate) struct LoadOptions {
         conflicts_with = "window"
     )]
     pub(crate) schedule: ScheduleText,
-    /// Closed loop: messages under way per publisher; as fast as the broker lets it
+    /// Closed loop: messages in flight per publisher, sent as fast as the broker allows
     #[arg(short, long, value_name = "MESSAGES")]
     pub(crate) window: Option<u32>,
     /// Topic aliases instead of topics (MQTT 5.0)
@@ -159,10 +159,10 @@ pub(crate) struct TimeOptions {
     /// Length of the measured stage
     #[arg(short, long, value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
     pub(crate) duration: Duration,
-    /// Time before it in which the same is done and not counted
+    /// Unmeasured warm-up time before the measured stage
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_duration)]
     pub(crate) warm_up: Duration,
-    /// Time after it for what is under way, at most; over after 10 s in which nothing arrives
+    /// Maximum time to wait for in-flight messages afterwards; ends after 10 s without a delivery
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
     pub(crate) drain: Duration,
 }
@@ -171,13 +171,13 @@ pub(crate) struct TimeOptions {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Checks")]
 pub(crate) struct CheckOptions {
-    /// What counts as no violation: loss, duplicates, reordering, disconnects, refusals
+    /// Violations to tolerate: loss, duplicates, reordering, disconnects, refusals
     #[arg(long, value_name = "WHAT", value_delimiter = ',')]
     pub(crate) allow: Vec<Allowed>,
-    /// End with exit code 3 if the generator itself was the limit
+    /// Exit with code 3 if the generator itself was the bottleneck
     #[arg(long)]
     pub(crate) strict: bool,
-    /// Makes random choices repeatable; 1 if neither this nor a file says otherwise
+    /// Random seed, for repeatable runs; default: the scenario file's, or 1
     #[arg(long, value_name = "NUMBER")]
     pub(crate) seed: Option<u64>,
 }
@@ -186,15 +186,15 @@ pub(crate) struct CheckOptions {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Generator")]
 pub(crate) struct GeneratorOptions {
-    /// Threads of each process
+    /// Threads per process
     #[arg(long, value_name = "NUMBER", default_value_t = 1,
         value_parser = clap::value_parser!(u16).range(1..=64))]
     pub(crate) threads: u16,
-    /// Processes that form the run: each has its own limit on open files
+    /// Number of processes; each has its own open file limit
     #[arg(long, value_name = "NUMBER", default_value_t = 1,
         value_parser = clap::value_parser!(u16).range(1..=256))]
     pub(crate) processes: u16,
-    /// Processors that threads are bound to, in turn, e.g. 2,3; anywhere without it
+    /// CPUs to pin threads to, round robin, e.g. 2,3; default: no pinning
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub(crate) cpus: Vec<usize>,
 }
@@ -206,19 +206,19 @@ pub(crate) struct OutputOptions {
     /// Write the report as JSON, - for standard output instead of the summary
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
-    /// Write logs for the usual `HdrHistogram` tools into this folder, one per stage and figure
+    /// Write `HdrHistogram` logs into this directory, one per stage and metric
     #[arg(long, value_name = "FOLDER")]
     pub(crate) hdr: Option<PathBuf>,
-    /// Write a page with charts, readable offline
+    /// Write a self-contained HTML report with charts
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
     /// Serve metrics for Prometheus while it runs, e.g. 127.0.0.1:9400
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) prometheus: Option<SocketAddr>,
-    /// Length of the intervals of progress, charts and logs
+    /// Sampling interval of progress, charts and logs
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = interval::parse)]
     pub(crate) interval: Duration,
-    /// What the run is called in reports
+    /// Name of the run in reports
     #[arg(long, value_name = "TEXT")]
     pub(crate) name: Option<String>,
     /// No progress and no summary
@@ -251,15 +251,15 @@ impl clap::ValueEnum for VersionNumber {
 /// A kind of what usually is a violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Allowed {
-    /// Deliveries that never came.
+    /// Lost deliveries.
     Loss,
-    /// Deliveries that came twice.
+    /// Duplicate deliveries.
     Duplicates,
-    /// Deliveries behind later ones.
+    /// Deliveries out of order.
     Reordering,
-    /// Connections that end though the plan does not end them.
+    /// Unplanned disconnects.
     Disconnects,
-    /// Subscriptions that are refused, and clients that never get ready.
+    /// Refused subscriptions, and clients that never become ready.
     Refusals,
 }
 
@@ -284,7 +284,7 @@ impl FromStr for ScheduleText {
             ("constant", _) => Ok(Self::Constant),
             ("poisson", _) => Ok(Self::Poisson),
             (_, Some(to)) => Ok(Self::RampTo(to)),
-            _ => Err("a schedule is constant, poisson or ramp:N with N above zero".to_owned()),
+            _ => Err("a schedule must be constant, poisson or ramp:N with N above zero".to_owned()),
         }
     }
 }
@@ -292,7 +292,7 @@ impl FromStr for ScheduleText {
 fn pair(text: &str) -> Result<(String, String), String> {
     let (key, value) = text
         .split_once('=')
-        .ok_or_else(|| "a user property is KEY=VALUE".to_owned())?;
+        .ok_or_else(|| "a user property must be KEY=VALUE".to_owned())?;
     Ok((key.to_owned(), value.to_owned()))
 }
 

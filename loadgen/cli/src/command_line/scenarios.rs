@@ -10,35 +10,35 @@ use super::{Asked, FileArguments, RunOptions};
 /// What load to make.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Scenario {
-    /// Clients connect: at a rate, all at once, after a loss, or again and again
+    /// Connect clients: at a rate, all at once, in a reconnect storm, or in cycles
     Connect(ConnectArguments),
-    /// Many publishers and few subscribers, which get everything by a wildcard
+    /// Many publishers and a few wildcard subscribers that each get every message
     FanIn(FanInArguments),
-    /// Few publishers and many subscribers, which all get everything
+    /// A few publishers and many subscribers that each get every message
     FanOut(FanOutArguments),
-    /// Several topics that reach one subscriber, over a link that loses packets: what do those hold up?
+    /// Head-of-line blocking: several topics to one subscriber over a lossy link
     HeadOfLine(HeadOfLineArguments),
-    /// Connections that are held while something else runs
+    /// Hold idle connections, for example during another run
     Idle(IdleArguments),
-    /// Groups of clients as a scenario file describes them; the same as `run`
+    /// Client groups from a scenario file; the same as `run`
     Mixed(FileArguments),
     /// Publishers with one subscriber each
     P2p(P2pArguments),
-    /// Publishers and subscribers whose addresses change while messages go on
+    /// QUIC connection migration: clients change their address while messages flow
     QuicRebind(QuicRebindArguments),
-    /// Requests that are answered, measured there and back (MQTT 5.0)
+    /// Request and response, measured as round-trip time (MQTT 5.0)
     RequestResponse(RequestArguments),
-    /// Messages that are retained, then fetched by subscribers
+    /// Publish retained messages, then fetch them by subscribing
     Retained(RetainedArguments),
     /// Run a scenario file, or one of those that `list` names
     Run(FileArguments),
-    /// Messages that queue for clients which are away, then come back
+    /// Queue messages for offline clients, which then reconnect
     Session(SessionArguments),
-    /// Subscribers that share their messages in groups
+    /// Shared subscriptions
     Shared(SharedArguments),
-    /// Subscribers that read slowly, beside others that do not
+    /// Slow subscribers alongside fast ones
     Slow(SlowArguments),
-    /// TLS handshakes at a rate, beside messages whose latency is measured
+    /// TLS handshakes at a given rate, while message latency is measured
     TlsStorm(TlsStormArguments),
 }
 
@@ -67,13 +67,13 @@ impl Scenario {
 /// Arguments of `connect`.
 #[derive(Debug, Args)]
 pub(crate) struct ConnectArguments {
-    /// Clients
+    /// Number of clients
     #[arg(short, long, value_name = "NUMBER", default_value_t = 1000)]
     pub(crate) clients: u32,
-    /// How they come
+    /// Connection pattern
     #[arg(long, value_enum, value_name = "MODE", default_value_t = Mode::Ramp)]
     pub(crate) mode: Mode,
-    /// How long they stay when all are there
+    /// How long to hold the connections once all are established
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
     pub(crate) hold: Duration,
     #[command(flatten)]
@@ -87,9 +87,9 @@ pub(crate) enum Mode {
     Ramp,
     /// All at once
     Storm,
-    /// At --connect-rate; then all lose their connections and come back at once
+    /// At --connect-rate; then all drop their connections and reconnect at once
     ReconnectStorm,
-    /// Each connects, is accepted, disconnects, and again, for --duration
+    /// Each client connects and disconnects repeatedly, for --duration
     Cycle,
 }
 
@@ -132,13 +132,13 @@ pub(crate) struct HeadOfLineArguments {
 /// Arguments of `idle`.
 #[derive(Debug, Args)]
 pub(crate) struct IdleArguments {
-    /// Clients
+    /// Number of clients
     #[arg(short, long, value_name = "NUMBER", default_value_t = 1000)]
     pub(crate) clients: u32,
-    /// How long they stay when all are there
+    /// How long to hold the connections once all are established
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
     pub(crate) hold: Duration,
-    /// Each subscribes to a topic of its own
+    /// Subscribe each client to its own topic
     #[arg(long)]
     pub(crate) subscribe: bool,
     #[command(flatten)]
@@ -171,10 +171,10 @@ pub(crate) struct QuicRebindArguments {
 /// Arguments of `request-response`.
 #[derive(Debug, Args)]
 pub(crate) struct RequestArguments {
-    /// Clients that ask
+    /// Clients that send requests
     #[arg(long, value_name = "NUMBER", default_value_t = 50)]
     pub(crate) requesters: u32,
-    /// Clients that answer
+    /// Clients that send responses
     #[arg(long, value_name = "NUMBER", default_value_t = 10)]
     pub(crate) responders: u32,
     #[command(flatten)]
@@ -184,7 +184,7 @@ pub(crate) struct RequestArguments {
 /// Arguments of `retained`.
 #[derive(Debug, Args)]
 pub(crate) struct RetainedArguments {
-    /// Messages that the broker keeps, each under a topic of its own
+    /// Number of retained messages, each on its own topic
     #[arg(long, value_name = "NUMBER", default_value_t = 1000)]
     pub(crate) messages: u32,
     /// Subscribers, each of which fetches all of them
@@ -197,10 +197,10 @@ pub(crate) struct RetainedArguments {
 /// Arguments of `session`.
 #[derive(Debug, Args)]
 pub(crate) struct SessionArguments {
-    /// Clients that go away and come back
+    /// Clients that go offline and reconnect
     #[arg(short, long, value_name = "NUMBER", default_value_t = 100)]
     pub(crate) clients: u32,
-    /// Messages that queue for each of them
+    /// Messages queued for each client
     #[arg(long, value_name = "NUMBER", default_value_t = 100)]
     pub(crate) messages: u32,
     #[command(flatten)]
@@ -245,7 +245,7 @@ pub(crate) struct TlsStormArguments {
     /// Pairs of a publisher and its subscriber, whose messages are measured
     #[arg(long, value_name = "NUMBER", default_value_t = 10)]
     pub(crate) pairs: u32,
-    /// Clients that leave and come back, in turn
+    /// Clients that disconnect and reconnect in turn
     #[arg(short, long, value_name = "NUMBER", default_value_t = 1000)]
     pub(crate) clients: u32,
     /// Handshakes per second; resumed ones, or full ones with --tls-resumption false

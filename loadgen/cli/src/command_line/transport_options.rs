@@ -11,41 +11,41 @@ use loadgen_plan::{TlsVersion, TransportChoices};
 #[command(next_help_heading = "Transport (also by URL)")]
 #[expect(clippy::struct_excessive_bools, reason = "users say each by itself")]
 pub(crate) struct TransportOptions {
-    /// TLS; any other option about it implies this one
+    /// Use TLS; implied by any other TLS option
     #[arg(short = 'S', long, visible_alias = "tls")]
     pub(crate) ssl: bool,
-    /// WebSocket, at /mqtt if no URL says otherwise
+    /// Use WebSocket, at /mqtt unless a URL has a path
     #[arg(long)]
     pub(crate) ws: bool,
-    /// QUIC instead of TCP; TLS is part of it
+    /// Use QUIC, which includes TLS, instead of TCP
     #[arg(long)]
     pub(crate) quic: bool,
-    /// QUIC streams that each client opens for messages and subscriptions: the messages of a publisher take them in
-    /// turn, and each has an order of its own; 0 for one stream that carries everything [default: 0]
+    /// QUIC streams that each client opens for messages and subscriptions; a publisher uses them round robin, and order is kept per stream.
+    /// 0: one stream for everything [default: 0]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) quic_streams: Option<u16>,
     /// Ask the broker to open streams for subscriptions, as Skein does; needs --quic-streams
     #[arg(long)]
     pub(crate) quic_own_streams: bool,
-    /// Largest QUIC packet to try, bytes without the headers of IP and UDP [default: 1200, nothing is tried]
+    /// Largest QUIC packet size to probe, in bytes without IP and UDP headers [default: 1200, no probing]
     #[arg(long, value_name = "BYTES")]
     pub(crate) quic_datagram: Option<u16>,
-    /// Certificates (PEM) of those who may vouch for the broker, instead of those that the machine trusts
+    /// CA bundle (PEM) used to verify the broker, instead of the system's CAs
     #[arg(long, value_name = "FILE", alias = "cacertfile")]
     pub(crate) cafile: Option<PathBuf>,
-    /// Certificate (PEM) that all clients show, with those between it and its authority
+    /// Client certificate (PEM) for all clients, followed by its intermediate CAs
     #[arg(long, value_name = "FILE", alias = "certfile")]
     pub(crate) cert: Option<PathBuf>,
     /// Private key (PEM) of that certificate
     #[arg(long, value_name = "FILE", alias = "keyfile")]
     pub(crate) key: Option<PathBuf>,
-    /// Take any certificate: anybody could answer in the broker's place
+    /// Do not verify the broker's certificate (insecure)
     #[arg(long)]
     pub(crate) insecure: bool,
-    /// The only version of TLS to offer
+    /// Offer only this TLS version
     #[arg(long, value_enum, value_name = "VERSION")]
     pub(crate) tls_version: Option<TlsVersionText>,
-    /// Whether clients that come back resume their TLS sessions [default: true]
+    /// Resume TLS sessions on reconnect [default: true]
     #[arg(long, value_name = "BOOL")]
     pub(crate) tls_resumption: Option<bool>,
 }
