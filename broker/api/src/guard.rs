@@ -204,7 +204,7 @@ impl Door {
     fn recognise(&self, headers: &HeaderMap, address: Option<IpAddr>) -> Result<Opened, Problem> {
         if let Some(token) = bearer(headers) {
             let opened = self.holder(token);
-            let message = "the token is none, or has ended: log in again";
+            let message = "the token is invalid or has expired: log in again";
             return opened.ok_or_else(|| Problem::new(ErrorCode::BadApiKeyOrSecret, message));
         }
         let header = headers.get(header::AUTHORIZATION);
@@ -267,7 +267,7 @@ async fn admit(State(door): State<Door>, mut request: Request, next: Next) -> Re
 /// Runs a request to its end, also if the caller hangs up meanwhile.
 async fn finish(request: impl Future<Output = Response> + Send + 'static) -> Response {
     tokio::spawn(request).await.unwrap_or_else(|_| {
-        let message = "the broker is ending";
+        let message = "the broker is shutting down";
         Problem::new(ErrorCode::ServiceUnavailable, message).into_response()
     })
 }
@@ -314,7 +314,7 @@ async fn change(
     let wanted = wanted[..wanted.floor_char_boundary(PATH_BYTES_MAX)].to_owned();
     let response = answer(&opened, path, request, next).await;
     let (key, status) = (&opened.name, response.status());
-    info!(code = "api_change", key, %method, path, status = status.as_u16(), "An operator wanted a change");
+    info!(code = "api_change", key, %method, path, status = status.as_u16(), "Change requested through the API");
     let result = if status.is_success() {
         "success"
     } else {
