@@ -34,6 +34,9 @@ use crate::{cluster, router, time};
 /// What may be published with, and nothing else.
 const PUBLISHING: [&str; 2] = ["/api/v5/publish", "/api/v5/publish/bulk"];
 
+/// Not audited: it changes nothing, and an SQL editor calls it after every edit.
+const RULE_TEST: &str = "/api/v5/rule_test";
+
 /// What shows hashes of passwords, or all messages of all clients, which are nobody's business who only looks.
 const EXPORTS: [&str; 2] = [
     "/api/v5/authentication/{id}/export_users",
@@ -201,7 +204,7 @@ impl Door {
     fn recognise(&self, headers: &HeaderMap, address: Option<IpAddr>) -> Result<Opened, Problem> {
         if let Some(token) = bearer(headers) {
             let opened = self.holder(token);
-            let message = "the token is none, or has ended: log in again";
+            let message = "the token is invalid or has expired: log in again";
             return opened.ok_or_else(|| Problem::new(ErrorCode::BadApiKeyOrSecret, message));
         }
         let header = headers.get(header::AUTHORIZATION);
@@ -222,9 +225,11 @@ async fn admit(State(door): State<Door>, mut request: Request, next: Next) -> Re
     let address = address.map(|ConnectInfo(address)| address.ip());
     if STATES.contains(&path) {
         // A probe whose key has ended is answered like one without: it would take the broker out of service otherwise.
-        let opened = door.recognise(request.headers(), address).ok();
-        if opened.is_some_and(|opened| allows(opened.role, request.method(), path)) {
+        let opened = cluster::caller(&request);
+        let opened = opened.or_else(|| door.recognise(request.headers(), address).ok());
+        if let Some(opened) = opened.filter(|it| allows(it.role, request.method(), path)) {
             request.extensions_mut().insert(Insider);
+            request.extensions_mut().insert(opened);
         }
         return next.run(request).await;
     }
@@ -253,7 +258,7 @@ async fn admit(State(door): State<Door>, mut request: Request, next: Next) -> Re
         return problem.into_response();
     }
     request.extensions_mut().insert(opened.clone());
-    if request.method().is_safe() || PUBLISHING.contains(&path) {
+    if request.method().is_safe() || PUBLISHING.contains(&path) || path == RULE_TEST {
         return answer(&opened, path, request, next).await;
     }
     finish(change(door, opened, address, matched, request, next)).await
@@ -262,7 +267,7 @@ async fn admit(State(door): State<Door>, mut request: Request, next: Next) -> Re
 /// Runs a request to its end, also if the caller hangs up meanwhile.
 async fn finish(request: impl Future<Output = Response> + Send + 'static) -> Response {
     tokio::spawn(request).await.unwrap_or_else(|_| {
-        let message = "the broker is ending";
+        let message = "the broker is shutting down";
         Problem::new(ErrorCode::ServiceUnavailable, message).into_response()
     })
 }
@@ -309,7 +314,7 @@ async fn change(
     let wanted = wanted[..wanted.floor_char_boundary(PATH_BYTES_MAX)].to_owned();
     let response = answer(&opened, path, request, next).await;
     let (key, status) = (&opened.name, response.status());
-    info!(code = "api_change", key, %method, path, status = status.as_u16(), "An operator wanted a change");
+    info!(code = "api_change", key, %method, path, status = status.as_u16(), "Change requested through the API");
     let result = if status.is_success() {
         "success"
     } else {
