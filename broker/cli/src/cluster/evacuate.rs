@@ -25,7 +25,7 @@ pub(super) fn evacuate(
     let path = format!("/api/v5/load_rebalance/{}{process}", encoded(name));
     if arguments.stop {
         broker.ask("POST", &format!("{path}/stop"), "{}")?;
-        return Ok(format!("{name} takes clients\n"));
+        return Ok(format!("{name} accepts clients\n"));
     }
     let wanted = json!({
         "conn_evict_rate": arguments.rate,
@@ -44,7 +44,7 @@ pub(super) fn evacuate(
         return Ok(format!("{name} has moved its sessions\n"));
     }
     Ok(format!(
-        "{name} is not ready from now on, and tells clients to go in {} seconds; `skein cluster status` shows how many are left\n",
+        "{name} now reports not ready, and starts to disconnect clients in {} seconds; `skein cluster status` shows the progress\n",
         arguments.wait
     ))
 }

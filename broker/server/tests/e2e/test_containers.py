@@ -55,7 +55,7 @@ def node(tmp_path):
             "SKEIN__LISTENERS__TCP__DEFAULT__BIND": broker.settings["listeners.tcp.default.bind"],
             "SKEIN__API__BIND": broker.settings["api.bind"],
         }
-        broker.expect_log("io_uring_unavailable|A node is down")
+        broker.expect_log("io_uring_unavailable|node_down")
         made.append(confine(broker, "--docker"))
         return broker
 
