@@ -60,6 +60,10 @@ impl Desk {
         self.0.takes_clients()
     }
 
+    pub(crate) async fn shards_answer(&self) -> bool {
+        self.0.shards_answer().await
+    }
+
     pub(crate) fn has_store_failed(&self) -> bool {
         self.0.has_store_failed()
     }
@@ -134,7 +138,7 @@ impl Desk {
         let copied = copying.await;
         let copy = copied.map_err(|error| CheckpointError::Failed(error.to_string()))??;
         let path = copy.path.display().to_string();
-        tracing::info!(code = "store_copied", path, "The store is copied");
+        tracing::info!(code = "store_copied", path, "Checkpoint created");
         Ok(copy)
     }
 

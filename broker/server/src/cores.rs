@@ -13,9 +13,20 @@ const PROCESSORS_PER_RESERVED: usize = 16;
 pub(crate) struct Assignment {
     /// The processor of each shard, in the order of the shards.
     pub(crate) shards: Vec<usize>,
-    /// Those without a shard that shards may use while they have little to do. None if the operator names processors: then
+    /// Those without a shard that shards may use while they have little to do. None if the operator includes CPUs: then
     /// shards stay where they were put.
     pub(crate) free: Vec<usize>,
+    /// Whether shards are pinned to their processors.
+    pub(crate) is_pinned: bool,
+}
+
+/// [`assign`] for this process, within its cgroup's CPU quota. To be called on a thread that is not pinned.
+pub(crate) fn assign_here(node: &NodeConfig) -> anyhow::Result<Assignment> {
+    let available = shard_runtime::available_cores();
+    // The standard library reads the quotas of cgroup v1 and v2, ancestors included, and rounds down.
+    let usable = std::thread::available_parallelism().map_or(usize::MAX, usize::from);
+    let quota = (usable < available.len()).then_some(usable);
+    Ok(assign(node, &available)?.within(quota, node))
 }
 
 /// Gives each shard its processor.
@@ -31,7 +42,7 @@ pub(crate) fn assign(node: &NodeConfig, available: &[usize]) -> anyhow::Result<A
     let strange = named.iter().flatten().find(|cpu| !available.contains(cpu));
     if let Some(cpu) = strange {
         bail!(
-            "`node.cpus` names processor {cpu}, which this process may not use; it may use {available:?}"
+            "`node.cpus` includes CPU {cpu}, which this process may not use; it may use {available:?}"
         );
     }
     let unreserved = &available[reserved(available.len())..];
@@ -53,10 +64,24 @@ pub(crate) fn assign(node: &NodeConfig, available: &[usize]) -> anyhow::Result<A
     Ok(Assignment {
         free: free.collect(),
         shards,
+        is_pinned: true,
     })
 }
 
 impl Assignment {
+    /// Counts a CPU quota as that many processors, unless the operator names them. The process shares the machine then,
+    /// and pinned shards of several containers would all choose the same processors.
+    fn within(mut self, quota: Option<usize>, node: &NodeConfig) -> Self {
+        if let (Some(quota), Auto::Auto) = (quota, &node.cpus) {
+            if node.shards == Auto::Auto {
+                self.shards.truncate(quota - reserved(quota));
+            }
+            self.free.clear();
+            self.is_pinned = false;
+        }
+        self
+    }
+
     /// Where the control side runs, so that it leaves shards alone: at the free processors, or anywhere (none are named) if
     /// there are fewer than threads that check passwords.
     pub(crate) fn beside_shards(&self, checking: u8) -> Vec<usize> {
@@ -70,7 +95,7 @@ pub(crate) fn keep_to(processors: &[usize]) {
     if !processors.is_empty()
         && let Err(error) = shard_runtime::stay_at(processors)
     {
-        warn!(code = "control_wanders", %error, "The control side may take time from shards");
+        warn!(code = "control_wanders", %error, "Could not set the CPU affinity of the control thread; it may take CPU time from shards");
     }
 }
 
@@ -118,6 +143,23 @@ mod tests {
     }
 
     #[test]
+    fn a_cpu_quota_counts_as_processors_unless_they_are_named() {
+        let available: Vec<_> = (0..64).collect();
+        for (shards, cpus, quota, expected) in [
+            ("auto", "auto", None, (60, 4, true)),
+            ("auto", "auto", Some(1), (1, 0, false)),
+            ("auto", "auto", Some(4), (3, 0, false)),
+            ("8", "auto", Some(4), (8, 0, false)),
+            ("auto", "1-6", Some(4), (6, 0, true)),
+        ] {
+            let node = node(shards, cpus);
+            let found = assign(&node, &available).unwrap().within(quota, &node);
+            let found = (found.shards.len(), found.free.len(), found.is_pinned);
+            assert_eq!(found, expected, "{shards} {cpus} {quota:?}");
+        }
+    }
+
+    #[test]
     fn all_processors_that_are_named_get_a_shard() {
         let assigned = assign(&node("auto", "1-4"), &[1, 2, 3, 4, 5]).unwrap();
         assert_eq!(assigned.shards, [1, 2, 3, 4]);
@@ -145,9 +187,6 @@ mod tests {
         let error = assign(&node("auto", "\"0,9\""), &[0, 1])
             .unwrap_err()
             .to_string();
-        assert!(
-            error.starts_with("`node.cpus` names processor 9"),
-            "{error}"
-        );
+        assert!(error.starts_with("`node.cpus` includes CPU 9"), "{error}");
     }
 }

@@ -12,7 +12,7 @@ use std::time::SystemTime;
 use anyhow::{Context as _, anyhow, bail};
 use broker_api::ApiSettings;
 use broker_cli::{Outcome, RunArguments};
-use broker_config::value::{List, LogFormat, Network};
+use broker_config::value::{List, LogFormat, Network, NodeIo};
 use broker_config::{AlarmsConfig, Config, Loaded};
 use broker_control::{
     AlarmLimits, Checkpoints, Control, ControlSettings, GateSettings, Judges, LogLevels, Mailboxes,
@@ -21,6 +21,7 @@ use broker_control::{
 use broker_integration::Integration;
 use ipnet::IpNet;
 use shard_runtime::{ClusterPorts, Listeners, Shards, ShardsSettings, SharedTls, StartError};
+use shard_uring::{IoBackend, ProbeError};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -48,11 +49,11 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
     let file = arguments.config.as_deref();
     let load = || {
         let loaded = broker_config::load_in_force(file, environment());
-        loaded.map_err(|error| anyhow!("the configuration is refused\n{error}"))
+        loaded.map_err(|error| anyhow!("the configuration is invalid\n{error}"))
     };
-    let loaded = load()?;
+    let loaded = load().map_err(|error| crate::migration::with_hint(error, file))?;
     let config = &loaded.config;
-    let mut cores = cores::assign(&config.node, &shard_runtime::available_cores())?;
+    let mut cores = cores::assign_here(&config.node)?;
     data_dir::prepare(&config.node.data_dir)?;
     // The last records are sent when this function ends.
     let (tap, _last_records) = telemetry::log_tap(config)?.unzip();
@@ -63,7 +64,7 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
         .then(load)
         .transpose()?;
     if let Some(restored) = &restored {
-        cores = cores::assign(&restored.config.node, &shard_runtime::available_cores())?;
+        cores = cores::assign_here(&restored.config.node)?;
     }
     let loaded = restored.as_ref().unwrap_or(&loaded);
     // The first thread keeps all processors of the process: whoever asks for them looks there.
@@ -98,8 +99,9 @@ fn turn_on(
 ) -> anyhow::Result<()> {
     cores::keep_to(&cores.beside_shards(loaded.config.authentication_settings.threads));
     let node = node(&loaded.config);
-    startup_log::starting(&node, file, &cores.shards);
+    startup_log::starting(&node, file, &cores);
     data_dir::look(&loaded.config.node.data_dir);
+    crate::migration::warn_of_variables();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -118,8 +120,8 @@ async fn serve(
     log_levels: LogLevels,
 ) -> anyhow::Result<()> {
     // Before anything else, so that no signal finds the broker half built.
-    let mut signals = Signals::catch().context("catch signals")?;
-    let mut hangups = signal(SignalKind::hangup()).context("catch signals")?;
+    let mut signals = Signals::catch().context("install signal handlers")?;
+    let mut hangups = signal(SignalKind::hangup()).context("install signal handlers")?;
     let config = &loaded.config;
     let (transports, certificates) = transports(config, None)?;
     let membership = cluster::prepare(config, certificates.cluster())?;
@@ -169,7 +171,7 @@ async fn serve(
         never = service::show_life(&control) => never,
         signal = signals.next() => {
             let grace = config.shutdown.grace_period.0;
-            info!(code = "broker_stopping", signal, grace_s = grace.as_secs_f64(), "Skein stops; a second signal stops it at once");
+            info!(code = "broker_stopping", signal, grace_s = grace.as_secs_f64(), "Skein is shutting down; a second signal stops it immediately");
             service::stopping();
             control.set_ready(false);
             integration.stop().await;
@@ -177,8 +179,8 @@ async fn serve(
             end.come(&control).await
         }
         result = &mut ended => {
-            error!(code = "shard_ended", "A shard ended by itself");
-            joined(result).and_then(|()| bail!("the shards ended without being told to"))
+            error!(code = "shard_ended", "A shard exited unexpectedly");
+            joined(result).and_then(|()| bail!("the shards exited unexpectedly"))
         }
     }
 }
@@ -199,7 +201,7 @@ async fn start_shards(
     let started = tokio::select! {
         started = &mut started => started,
         signal = signals.next() => {
-            info!(code = "start_called_off", signal, "Skein stops while it starts; a second signal stops it at once");
+            info!(code = "start_called_off", signal, "Skein is shutting down during startup; a second signal stops it immediately");
             called_off.store(true, Ordering::Relaxed);
             let grace = config.shutdown.grace_period.0;
             return call_off(started, grace, signals).await.map(|()| None);
@@ -240,7 +242,7 @@ async fn call_off(
             Ok(())
         }
         _ = signals.next() => bail!(BY_SECOND_SIGNAL),
-        () = tokio::time::sleep(grace) => bail!("the start did not end within `shutdown.grace_period`"),
+        () = tokio::time::sleep(grace) => bail!("startup did not finish within `shutdown.grace_period`"),
     }
 }
 
@@ -255,9 +257,10 @@ async fn control(
 ) -> anyhow::Result<Control> {
     let scheme = if tls.is_some() { "https" } else { "http" };
     node.open_files_max = shards.open_files().limit;
+    node.io = shards.io();
     startup_log::limits(shards.open_files(), config);
     let mailboxes = Mailboxes::connect(shards.take_mailboxes(), shards.bell())
-        .context("listen to the shards")?;
+        .context("connect to the shards")?;
     let settings = ControlSettings {
         node: node.clone(),
         api: config.api.enable.then_some(config.api.bind.0),
@@ -356,6 +359,7 @@ fn node(config: &Config) -> Node {
         started: SystemTime::now(),
         listeners: Vec::new(),
         open_files_max: 0,
+        io: IoBackend::IoUring,
     }
 }
 
@@ -363,6 +367,11 @@ fn node(config: &Config) -> Node {
 fn start_error(error: StartError, config: &Config) -> anyhow::Error {
     if let StartError::Store(reason) = error {
         return anyhow!("`node.data_dir`: {reason}");
+    }
+    if config.node.io == NodeIo::IoUring
+        && matches!(&error, StartError::Probe(it) if !matches!(it, ProbeError::OpenFiles { .. }))
+    {
+        return anyhow!("{error}; or set `node.io = auto` to fall back to epoll");
     }
     let StartError::Listen { address, source } = &error else {
         return error.into();

@@ -90,7 +90,7 @@ class Broker:
             "api.bind": f"{HOST}:{self.api_port}",
             "node.data_dir": str(folder / "data"),
             "node.shards": int(os.environ.get("E2E_SHARDS", "1")),
-        } | (settings or {})
+        } | ({"node.io": os.environ["E2E_IO"]} if "E2E_IO" in os.environ else {}) | (settings or {})
         # Raw clients may come over another listener, with the same tests.
         self.kind = os.environ.get("E2E_TRANSPORT", "tcp")
         self.raw_port = None
@@ -99,7 +99,7 @@ class Broker:
             self.settings = transports.settings(self.kind, self.raw_port) | self.settings
         self.environment = environment or {}
         # Alarms tell what tests do to the broker, and what else keeps the machine busy; test_operating.py looks at them.
-        self.expected = [re.compile("An alarm has begun")]
+        self.expected = [re.compile("Alarm activated")]
         self.clients = []
         self.process = None
         self.log_path = folder / "log"
