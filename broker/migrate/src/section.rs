@@ -75,11 +75,11 @@ impl Section {
     pub(crate) fn take_sections(&mut self) -> Vec<(String, Self)> {
         let objects = self.fields.iter().filter(|(_, value)| value.is_object());
         let names: Vec<_> = objects.map(|(name, _)| name.clone()).collect();
-        let named = |name: String| {
+        let take = |name: String| {
             let section = self.take_section(&name);
             (name, section)
         };
-        names.into_iter().map(named).collect()
+        names.into_iter().map(take).collect()
     }
 
     /// Takes a list of objects, which may also be written as one object or with the keys 1, 2 and so on.

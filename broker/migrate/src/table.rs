@@ -69,14 +69,19 @@ fn perform(
 ) {
     let above = to.split_terminator('.').map(str::to_owned);
     let same = || above.clone().chain(path.iter().cloned()).collect();
-    let other = |key: &str| above.clone().chain(key.split('.').map(str::to_owned));
+    let other = |key: &str| -> Vec<String> {
+        above
+            .clone()
+            .chain(key.split('.').map(str::to_owned))
+            .collect()
+    };
     match action {
         Action::Keep => draft.put(same(), value.clone(), from, false),
         Action::KeepAs(convert) => draft.put(same(), convert(value), from, false),
         Action::Try => draft.put(same(), value.clone(), from, true),
-        Action::Move(key, convert) => draft.put(other(key).collect(), convert(value), from, false),
+        Action::Move(key, convert) => draft.put(other(key), convert(value), from, false),
         Action::TryMove(key, convert) => {
-            draft.put(other(key).collect(), convert(value), from, true);
+            draft.put(other(key), convert(value), from, true);
         }
         Action::Differs(action, how) => {
             perform(action, (from, value), (to, path), draft);

@@ -112,7 +112,7 @@ impl Integration<'_> {
             .take_text("local_topic")
             .or_else(|| local.take_text("topic"));
         // These forward without a rule in EMQX.
-        let rule = match (role, topic) {
+        let implied = match (role, topic) {
             ("actions", Some(topic)) => Some((topic, json!(id))),
             ("sources", Some(topic)) => {
                 local.insert("topic", topic);
@@ -122,11 +122,11 @@ impl Integration<'_> {
             }
             _ => None,
         };
-        if let Some((topic, action)) = rule {
-            let rule = json!({"sql": format!("SELECT * FROM \"{topic}\""), "actions": [action]});
+        if let Some((topic, action)) = implied {
+            let forward = json!({"sql": format!("SELECT * FROM \"{topic}\""), "actions": [action]});
             let key = format!("rule_engine.rules.{role}_{kind}_{name}");
             draft.differs(&from, &format!("its local topic has become `{key}`"));
-            draft.set(&key, rule, &from);
+            draft.set(&key, forward, &from);
         }
         if !parameters.fields.is_empty() {
             part.insert("parameters", parameters.fields);
