@@ -70,8 +70,8 @@ impl Driver {
         let send = *socket.unsent.front()?;
         let message = self.datagrams.sends[send as usize].message();
         // SAFETY: the message points into its own box, which is unchanged since it was queued.
-        let sent = unsafe { libc::sendmsg(descriptor.as_raw_fd(), message, libc::MSG_DONTWAIT) };
-        let result = match Errno::result(sent) {
+        let bytes = unsafe { libc::sendmsg(descriptor.as_raw_fd(), message, libc::MSG_DONTWAIT) };
+        let result = match Errno::result(bytes) {
             Ok(_) => 0,
             Err(Errno::EAGAIN) => {
                 self.set_blocked(index, true);
