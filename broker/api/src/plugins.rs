@@ -278,7 +278,8 @@ pub(crate) async fn move_plugin(
 ) -> Result<StatusCode, Problem> {
     edit(&documents, &name, |entries, (place, _)| {
         // A plugin's name has no `-`, so what follows one is the version.
-        let is_called = |it: &PluginEntry, name: &str| name.split('-').next() == Some(&it.name);
+        let is_called =
+            |it: &PluginEntry, name: &str| name.split('-').next() == Some(it.name.as_str());
         position.apply(entries, place, is_called)
     })
     .await

@@ -147,7 +147,7 @@ fn install(
     ]
     .concat();
     let kind = format!("multipart/form-data; boundary={boundary}");
-    broker.send("POST", &format!("{BASE}/install"), (&kind, &form))?;
+    broker.send("POST", &format!("{BASE}/install"), (kind.as_str(), &form))?;
     let plugin = broker.read(&format!("{BASE}/{}", package.manifest.name))?;
     let status = plugin["status"].as_str().unwrap_or_default();
     say(&format!("Installed {id} ({status})"), arguments, out)

@@ -128,7 +128,8 @@ impl Extensions {
 
     /// The running plugins.
     pub fn plugin_hooks(&self) -> impl Iterator<Item = Arc<dyn Hook>> {
-        self.running().map(|plugin| Arc::clone(plugin) as _)
+        self.running()
+            .map(|plugin| Arc::clone(plugin) as Arc<dyn Hook>)
     }
 
     /// Whether putting them into force after `former` would change nothing.

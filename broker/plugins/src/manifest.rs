@@ -56,7 +56,7 @@ impl Manifest {
         // First, because another ABI may have other fields.
         if let Some(abi) = json["abi"]
             .as_u64()
-            .filter(|abi| *abi != ABI_VERSION.into())
+            .filter(|abi| *abi != u64::from(ABI_VERSION))
         {
             return Err(PackageError::Abi(abi));
         }

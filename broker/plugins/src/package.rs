@@ -92,7 +92,7 @@ impl Package {
             return Err(TOO_LARGE);
         }
         let (folder, mut files) = entries?;
-        let mut take = |name| {
+        let mut take = |name: &'static str| {
             let content = files.remove(name).ok_or(PackageError::Missing(name))?;
             if name != MODULE && content.len() > TEXT_BYTES_MAX {
                 let why = format!("it has more than {TEXT_BYTES_MAX} bytes");
@@ -170,7 +170,7 @@ fn damaged(error: &io::Error) -> PackageError {
 
 /// The name of an archive's one folder, and the files below it.
 fn entries(tar: impl Read) -> Result<(String, BTreeMap<String, Vec<u8>>), PackageError> {
-    let (mut folder, mut files) = (None, BTreeMap::new());
+    let (mut folder, mut files) = (None::<String>, BTreeMap::new());
     let mut archive = Archive::new(tar);
     let entries = archive.entries().map_err(|error| damaged(&error))?;
     for (count, entry) in entries.enumerate() {

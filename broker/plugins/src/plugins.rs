@@ -155,7 +155,7 @@ impl Plugins {
     pub fn hooks(&self) -> Vec<Arc<dyn Hook>> {
         let extensions = self.extensions();
         let servers = Servers::new(&extensions, &self.0.node);
-        let servers = servers.map(|servers| Arc::new(servers) as _);
+        let servers = servers.map(|servers| Arc::new(servers) as Arc<dyn Hook>);
         extensions.plugin_hooks().chain(servers).collect()
     }
 
