@@ -171,8 +171,8 @@ async fn ask_hooks(
     let Some(hooks) = judges.hooks.as_ref().filter(|hooks| hooks.authorizes()) else {
         return (permission, is_sure);
     };
-    let asked = hooks.authorize(asker.clone(), wish.clone(), permission == Permission::Allow);
-    match asked.await.map(|decision| decision.outcome) {
+    let decision = hooks.authorize(asker.clone(), wish.clone(), permission == Permission::Allow);
+    match decision.await.map(|decision| decision.outcome) {
         None => (permission, is_sure),
         Some(HookOutcome::Allow | HookOutcome::Superuser) => (Permission::Allow, is_sure),
         Some(HookOutcome::Deny) => (judges.policy.deny(), is_sure),

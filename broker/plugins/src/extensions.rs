@@ -141,11 +141,10 @@ impl Extensions {
     }
 }
 
-pub(crate) fn are_same<T>(these: &[Arc<T>], those: &[Arc<T>]) -> bool {
-    these
-        .iter()
+pub(crate) fn are_same<T>(ours: &[Arc<T>], theirs: &[Arc<T>]) -> bool {
+    ours.iter()
         .map(Arc::as_ptr)
-        .eq(those.iter().map(Arc::as_ptr))
+        .eq(theirs.iter().map(Arc::as_ptr))
 }
 
 /// Compiles the items of a list, whose names must differ.

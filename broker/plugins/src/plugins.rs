@@ -14,7 +14,7 @@ use wire_message::{Expiry, Instant, MessageRef, PublisherId};
 use crate::chain::Chain;
 use crate::executor::{Executor, lock};
 use crate::exhook::Servers;
-use crate::{Extensions, Folder, PluginEntry, fetch, metrics, monitor};
+use crate::{Extensions, Folder, PluginEntry, Server, fetch, metrics, monitor};
 
 /// The plugins and ExHook servers of a node. Clones are the same.
 #[derive(Clone, Debug)]
@@ -172,9 +172,7 @@ impl Plugins {
     pub fn start(&self, desk: &Desk) {
         let (node, extensions) = (&self.0.node, self.0.extensions.subscribe());
         _ = node.desk.set(desk.clone());
-        self.extensions()
-            .enabled_servers()
-            .for_each(|it| it.start());
+        self.extensions().enabled_servers().for_each(Server::start);
         tokio::spawn(monitor::watch(desk.clone(), extensions.clone()));
         let alarms = desk.alarm_changes();
         let shown = monitor::show_alarms(Arc::downgrade(node), alarms, extensions.clone());
@@ -184,7 +182,7 @@ impl Plugins {
 
     /// Puts `extensions` into force for access control. The caller gives the shards their [`Self::hooks`].
     pub async fn apply(&self, extensions: &Arc<Extensions>) {
-        extensions.enabled_servers().for_each(|it| it.start());
+        extensions.enabled_servers().for_each(Server::start);
         join_all(extensions.enabled_servers().map(|it| it.first_attempt())).await;
         self.select(extensions);
         self.tell_access_control().await;

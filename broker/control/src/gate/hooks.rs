@@ -79,8 +79,7 @@ impl Visit {
     /// Whether the hooks have to be asked before `step` counts.
     pub(super) fn awaits_hooks(&self, step: &Step) -> bool {
         let is_open = match (self.hooks.without_chain, step) {
-            (Some(Err(ReasonCode::Banned)), _) => false,
-            (Some(_), _) => true,
+            (Some(word), _) => word != Err(ReasonCode::Banned),
             (None, Step::Done(Err(_))) => self.judges.chain.name_at(&self.progress).is_none(),
             (None, Step::Done(Ok(_)) | Step::Ask(..) | Step::Challenge(..)) => false,
         };
