@@ -72,7 +72,8 @@ const ROOT: &[Row] = &[
 #[rustfmt::skip]
 const MQTT: &[Row] = &[
     ("max_packet_size", KeepAs(packet_size)),
-    ("max_subscriptions max_awaiting_rel max_mqueue_len retry_interval", KeepAs(unlimited)),
+    ("max_subscriptions max_awaiting_rel max_mqueue_len", KeepAs(unlimited)),
+    ("retry_interval", TryMove("retry_interval", unlimited)),
     ("max_clientid_len max_qos_allowed retain_available wildcard_subscription shared_subscription \
       exclusive_subscription client_attrs_init", Keep),
     ("idle_timeout max_topic_levels max_topic_alias ignore_loop_deliver response_information server_keepalive \

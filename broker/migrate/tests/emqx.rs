@@ -191,8 +191,7 @@ fn the_implied_acl_file_is_translated() {
 }
 
 #[test]
-fn a_restriction_that_cannot_be_translated_is_an_error() {
-    let mutual = "listeners.ssl.default.ssl_options.verify = verify_peer\n";
+fn access_control_that_cannot_be_translated_is_an_error() {
     for (text, cause) in [
         (
             "authorization.sources = [{type = file, path = gone}]",
@@ -229,6 +228,15 @@ fn a_restriction_that_cannot_be_translated_is_an_error() {
             "authentication {mechanism = cinfo, checks = [{is_match = \"str_eq(password, 'a')\"}]}",
             "is_match",
         ),
+    ] {
+        assert_fails(try_emqx(text), cause);
+    }
+}
+
+#[test]
+fn any_other_restriction_that_cannot_be_translated_is_an_error() {
+    let mutual = "listeners.ssl.default.ssl_options.verify = verify_peer\n";
+    for (text, cause) in [
         (
             "listeners.tcp.default.enable_authn = quick_deny_anonymous",
             "enable_authn",

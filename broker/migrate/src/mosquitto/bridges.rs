@@ -164,6 +164,22 @@ fn connector(bridge: &mut Section, draft: &mut Draft) -> Fields {
     if bridge.get("start_type") == "manual" {
         to.insert("enable", false);
     }
+    let ssl = tls(bridge);
+    if ssl.has("enable") {
+        to.insert("ssl", ssl.fields);
+    }
+    for (option, name) in [
+        ("remote_clientid", "clientid_prefix"),
+        ("remote_password", "password"),
+        ("remote_username", "username"),
+    ] {
+        to.fields
+            .extend(bridge.take(option).map(|value| (name.to_owned(), value)));
+    }
+    to.fields
+}
+
+fn tls(bridge: &mut Section) -> Section {
     let mut ssl = Section::default();
     if bridge
         .get("bridge_capath")
@@ -184,18 +200,7 @@ fn connector(bridge: &mut Section, draft: &mut Draft) -> Fields {
             ssl.insert(name, file);
         }
     }
-    if ssl.has("enable") {
-        to.insert("ssl", ssl.fields);
-    }
-    for (option, name) in [
-        ("remote_clientid", "clientid_prefix"),
-        ("remote_password", "password"),
-        ("remote_username", "username"),
-    ] {
-        to.fields
-            .extend(bridge.take(option).map(|value| (name.to_owned(), value)));
-    }
-    to.fields
+    ssl
 }
 
 fn rules(name: &str, topics: &[(String, Topic)], retains: bool, draft: &mut Draft) {

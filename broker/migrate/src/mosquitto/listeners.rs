@@ -221,20 +221,7 @@ fn tls(listener: &mut Section, security: &mut Section, key: &str, draft: &mut Dr
             "the listener has no TLS",
         );
     }
-    // The option names the oldest version.
-    match listener.take_text("tls_version").as_deref() {
-        None | Some("tlsv1.2") => {}
-        Some("tlsv1.3") => set(draft, "versions", vec!["tlsv1.3"].into()),
-        Some("tlsv1.1" | "tlsv1") => {
-            draft.differs(&listener.key("tls_version"), "Skein needs TLS 1.2 or later")
-        }
-        Some(_) => draft.error(&listener.key("tls_version"), "is not a version of TLS"),
-    }
-    if listener.has("ciphers") || listener.has("ciphers_tls1.3") {
-        let mut suites = ciphers(listener, "ciphers_tls1.3", &TLS13_SUITES, draft);
-        suites.extend(ciphers(listener, "ciphers", &TLS12_SUITES, draft));
-        set(draft, "ciphers", suites.into());
-    }
+    protocol(listener, set, draft);
     let mut has_identity = false;
     for (option, part) in [
         ("use_subject_as_username", "dn"),
@@ -256,6 +243,24 @@ fn tls(listener: &mut Section, security: &mut Section, key: &str, draft: &mut Dr
         }
     }
     has_identity
+}
+
+/// Versions and cipher suites.
+fn protocol(listener: &mut Section, set: impl Fn(&mut Draft, &str, Value), draft: &mut Draft) {
+    // The option names the oldest version.
+    match listener.take_text("tls_version").as_deref() {
+        None | Some("tlsv1.2") => {}
+        Some("tlsv1.3") => set(draft, "versions", vec!["tlsv1.3"].into()),
+        Some("tlsv1.1" | "tlsv1") => {
+            draft.differs(&listener.key("tls_version"), "Skein needs TLS 1.2 or later");
+        }
+        Some(_) => draft.error(&listener.key("tls_version"), "is not a version of TLS"),
+    }
+    if listener.has("ciphers") || listener.has("ciphers_tls1.3") {
+        let mut suites = ciphers(listener, "ciphers_tls1.3", &TLS13_SUITES, draft);
+        suites.extend(ciphers(listener, "ciphers", &TLS12_SUITES, draft));
+        set(draft, "ciphers", suites.into());
+    }
 }
 
 /// The suites of an OpenSSL list that Skein has; all of them if the list names none, as `HIGH` does.

@@ -167,10 +167,9 @@ impl Options {
         };
         if is_among(REPEATED, name) {
             section.set_default(name, json!([]));
-            let items = section.fields.get_mut(name).and_then(Value::as_array_mut);
-            items
-                .into_iter()
-                .for_each(|items| items.push(value.clone()));
+            if let Some(Value::Array(items)) = section.fields.get_mut(name) {
+                items.push(value);
+            }
         } else if is_among(FILES, name) && section.has(name) && *section.get(name) != value {
             return Err(format!("`{name}` is given twice"));
         } else {
