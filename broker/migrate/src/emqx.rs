@@ -166,6 +166,9 @@ fn extensions(root: &mut Section, draft: &mut Draft) {
     for server in servers.extract_if(.., |server| !server.is_enabled()) {
         draft.dropped(&server.name(), "it is disabled");
     }
+    for server in &mut servers {
+        integration::tls(server, draft);
+    }
     // Hooks can refuse clients, so Skein must accept them as they are.
     if !servers.is_empty() {
         let servers: Vec<_> = servers.into_iter().map(|it| it.fields).collect();

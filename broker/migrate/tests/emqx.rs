@@ -173,6 +173,14 @@ fn only_listeners_without_an_authenticator_are_open() {
 }
 
 #[test]
+fn enabled_hook_servers_are_kept() {
+    let result = emqx(
+        r#"exhook.servers = [{name = a, url = "http://a:9", ssl.depth = 1}, {name = b, enable = false}]"#,
+    );
+    result.assert_has(&json!({"exhook.servers": [{"name": "a", "url": "http://a:9"}]}));
+}
+
+#[test]
 fn no_match_denies_without_any_source() {
     let result = emqx("authorization { no_match = deny, sources = [] }");
     result.assert_has(&json!({"authorization.sources": [{"type": "file", "rules": "deny all"}]}));

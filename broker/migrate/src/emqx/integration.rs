@@ -229,7 +229,7 @@ impl Integration<'_> {
 }
 
 /// Reduces `ssl` to the keys that Skein has.
-fn tls(part: &mut Section, draft: &mut Draft) {
+pub(super) fn tls(part: &mut Section, draft: &mut Draft) {
     let mut ssl = part.take_section("ssl");
     let is_https = text(part.get("url")).starts_with("https:");
     if ssl.take_flag("enable") != Some(true) && !is_https {
