@@ -7,6 +7,7 @@
 #![allow(clippy::disallowed_methods, reason = "tests drive real sockets")]
 
 use std::net::TcpStream;
+use std::os::fd::AsRawFd;
 use std::time::Duration;
 
 use super::harness::{LOOPBACK, driver_settings, turn_until};
@@ -22,8 +23,9 @@ fn a_listener_without_descriptors_rests_until_it_is_armed_again() {
         TcpStream::connect(address).unwrap(),
     ];
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
-    let used = std::fs::read_dir("/proc/self/fd").unwrap().count() as u64;
-    setrlimit(Resource::RLIMIT_NOFILE, used - 1, hard).unwrap();
+    // Not a count of the open ones: inherited descriptors may have high numbers.
+    let lowest_free = clients[0].try_clone().unwrap().as_raw_fd().unsigned_abs();
+    setrlimit(Resource::RLIMIT_NOFILE, lowest_free.into(), hard).unwrap();
     turn_until(&mut driver, |_, events| {
         events.iter().any(|event| {
             matches!(event, Event::AcceptFailed { listener: failed, .. } if *failed == listener)
