@@ -95,13 +95,14 @@ fn create(name: &str, out: &mut dyn Write) -> Result<(), Undone> {
 fn pack(folder: &Path, module: Option<&Path>, out: &mut dyn Write) -> Result<(), Undone> {
     let [manifest, own_module, readme, schema] = FILES.map(|name| folder.join(name));
     let manifest = read(&manifest)?;
-    let module = module.map(PathBuf::from).unwrap_or_else(|| {
+    let built = || {
         let json: Value = serde_json::from_slice(&manifest).unwrap_or_default();
         match json["name"].as_str().filter(|_| !own_module.exists()) {
             Some(name) => folder.join(format!("target/wasm32-unknown-unknown/release/{name}.wasm")),
             None => own_module,
         }
-    });
+    };
+    let module = module.map_or_else(built, PathBuf::from);
     let contents = [manifest, read(&module)?, read(&readme)?, read(&schema)?];
     let (package, archive) =
         Package::pack(&contents).map_err(|it| Undone::Refused(it.to_string()))?;

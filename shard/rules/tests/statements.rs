@@ -76,7 +76,7 @@ impl Case {
             now_ns: 1_708_933_353_472_123_456,
             utc_offset_s: 8 * 3600,
             variables: &Variables::new(variables.map(|(name, value)| (name.into(), value.into()))),
-            formats: None,
+            ..Environment::default()
         };
         match outputs(&mut scratch(), &rule, &event, &environment) {
             Err(error) => format!("error: {error}"),

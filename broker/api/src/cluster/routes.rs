@@ -66,10 +66,14 @@ fn query_spread(segments: &[&str], query: &Query) -> Spread {
         ["watch"] => Spread::Lines,
         ["rules", _, "errors"] => Spread::Gather(Merge::Errors),
         ["rules" | "actions" | "sources", _, "metrics"]
-        | ["connectors" | "actions" | "sources" | "listeners" | "listeners_status"]
-        | ["connectors" | "actions" | "sources" | "listeners", _]
-        | ["plugins" | "exhooks"]
-        | ["plugins" | "exhooks", _]
+        | [
+            "connectors" | "actions" | "sources" | "listeners" | "listeners_status" | "plugins"
+            | "exhooks",
+        ]
+        | [
+            "connectors" | "actions" | "sources" | "listeners" | "plugins" | "exhooks",
+            _,
+        ]
         | ["exhooks", _, "hooks"]
         | ["mqtt", "topic_metrics", ..]
         | ["authentication", _, "status"]
