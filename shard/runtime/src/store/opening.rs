@@ -125,7 +125,7 @@ mod tests {
         let folder = PathBuf::from("/data/store");
         assert_eq!(
             sentence(&FormatError::Newer { found: 9 }.into()),
-            "store in /data/store: store has format 9, this program reads up to 1"
+            "store in /data/store: store has format 9, this program reads up to 2"
         );
         let error = io::ErrorKind::PermissionDenied.into();
         assert_eq!(
