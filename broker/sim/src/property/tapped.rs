@@ -54,12 +54,18 @@ pub(crate) fn check(history: &History, outside: &Outside) -> Result<u64, Violati
     let (counts, mut owed) = (buffered(outside), 0);
     for (number, message) in history.published.iter().enumerate() {
         let id = PublishId(number);
+        let count = counts.get(&id).copied().unwrap_or(0);
+        if message.topic.starts_with('$') {
+            ensure(count == 0, "tapped", || {
+                format!("the filter `#` matched {message:?}")
+            })?;
+            continue;
+        }
         let is_promised = message.qos != Qos::AtMostOnce || outside.storage.is_none();
         let is_due = message.delay_s.is_none() && message.payload_bytes > 0;
         let least = usize::from(is_promised && is_due && message.is_certain());
         let most = history.copies(id)
             + history.starts_since(message.first_sent()) * message.transmissions.len().max(1);
-        let count = counts.get(&id).copied().unwrap_or(0);
         ensure((least..=most).contains(&count), "tapped", || {
             format!("rules saw {id:?} {count} times instead of {least} to {most}: {message:?}")
         })?;
