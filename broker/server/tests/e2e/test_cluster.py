@@ -494,14 +494,16 @@ def test_a_node_without_others_serves(start, tmp_path, idle):
     assert status(broker)["nodes"] == []
 
 
-def test_a_store_from_before_is_refused(idle):
-    idle.start()
-    assert idle.terminate() == 0
-    assert idle.cli("cluster", "keygen", "cluster.key").returncode == 0
-    idle.settings |= {"cluster.key_file": "cluster.key", "cluster.bind": f"127.0.0.1:{free_port()}"}
-    idle.spawn()
-    assert idle.process.wait(20) == 1
-    assert "`node.data_dir`: the store was not made in this cluster" in idle.log()
+def test_a_store_from_another_cluster_is_refused(start, tmp_path, idle):
+    node = form(start, tmp_path, idle)[-1]
+    assert node.terminate() == 0
+    assert node.cli("cluster", "keygen", "other.key").returncode == 0
+    key, node.settings["cluster.key_file"] = node.settings["cluster.key_file"], "other.key"
+    node.spawn()
+    assert node.process.wait(20) == 1
+    assert "`node.data_dir`: the store was not made in this cluster" in node.log()
+    node.settings["cluster.key_file"] = key
+    node.start()
 
 
 def test_a_broker_alone_has_no_cluster(broker):
