@@ -10,6 +10,7 @@
 )]
 
 use std::net::{Shutdown, SocketAddr};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::harness::{Client, Running, publish, settings};
@@ -54,7 +55,10 @@ fn come_and_go(address: SocketAddr, thread: usize, round: usize) {
 
 #[test]
 fn a_storm_of_comings_and_goings_leaves_nothing_behind() {
-    let running = Running::start(&settings(3)).unwrap();
+    let mut settings = settings(3);
+    // On a busy machine, overload protection would refuse some of the clients.
+    Arc::make_mut(&mut settings.engine).overload = None;
+    let running = Running::start(&settings).unwrap();
     let mut witness = running.client();
     witness.connect(4, "witness");
     let before = open_files();
