@@ -43,7 +43,7 @@ fn mistakes_name_their_key() {
         ),
         (
             "{coap {listeners.udp.a {}, authentication {file = f, listeners = \"tcp:default\"}}}",
-            "`gateway.coap.authentication[0].listeners` names `tcp:default`",
+            "`gateway.coap.authentication[0].listeners` refers to `tcp:default`",
         ),
     ] {
         let error = read(text).unwrap_err();

@@ -114,9 +114,9 @@ fn mistakes_are_told_with_line_and_field() {
     for (rows, told) in [
         (
             "u,,allow,all,a,,\nu,,yes,all,a,,\n",
-            "line 3: `permission` is",
+            "line 3: `permission` must be",
         ),
-        ("u,,allow,all,a,3,\n", "line 2: `qos` has"),
+        ("u,,allow,all,a,3,\n", "line 2: `qos` must be"),
         ("\nu,,allow,all,a,x,\n", "line 3: `qos`: `x`"),
         (
             "u,,allow,all,a,,home\n",
@@ -158,7 +158,7 @@ fn mistakes_are_told_with_line_and_field() {
     for (text, told) in [
         (
             format!("[\n{{\"rules\": [{rule},\n{{\"topic\": \"a\"}}]}}]"),
-            "line 3: `permission` is",
+            "line 3: `permission` must be",
         ),
         (
             format!("[\n{{\"rules\": [\n{rule}],\n\"user\": 1}}]"),
