@@ -223,7 +223,7 @@ def test_a_directory_can_show_hashes(start, running):
 
 def test_a_question_that_makes_no_sense_is_told(start, running, idle):
     broker = start({"authentication": [running("postgresql").authenticator(query="SELECT x FROM nowhere WHERE u = ${username}")]})
-    broker.expect_log('A backend's response is unusable, so a client is refused.*relation "nowhere" does not exist')
+    broker.expect_log('A backend\'s response is unusable, so a client is refused.*relation "nowhere" does not exist')
     assert code(broker, "alice") == SERVER_UNAVAILABLE
     until(lambda: "does not exist" in broker.log(), "the log says why")
     idle.settings["authentication"] = [running("postgresql").authenticator(query="SELECT 1 WHERE u = 'x-${username}'")]
