@@ -15,7 +15,7 @@ x-node: &node
 
 x-environment: &environment
   SKEIN__CLUSTER__KEY_FILE: /run/skein-cluster/cluster.key
-  SKEIN__CLUSTER__SEEDS: skein-1:7946,skein-2:7946,skein-3:7946
+  SKEIN__CLUSTER__SEEDS: '["skein-1:7946", "skein-2:7946", "skein-3:7946"]'
 
 services:
   skein-1:

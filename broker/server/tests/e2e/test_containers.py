@@ -123,7 +123,7 @@ def test_a_rolling_update_with_the_chart_keeps_sessions(tmp_path, node):
         references = [each for each in container["env"] if "valueFrom" in each]
         return {each["name"]: fields[each["valueFrom"]["fieldRef"]["fieldPath"]] for each in references} | {
             "SKEIN__CLUSTER__BIND": f"{address}:{port}",
-            "SKEIN__CLUSTER__SEEDS": f"127.0.0.1:{port},127.0.0.2:{port},127.0.0.11:{port}",
+            "SKEIN__CLUSTER__SEEDS": json.dumps([f"127.0.0.{last}:{port}" for last in (1, 2, 11)]),
         }
 
     pods = [node(config, variables(number, f"127.0.0.{number + 1}")).start() for number in range(2)]
