@@ -214,14 +214,7 @@ impl Import<'_, '_> {
             count,
             &format!("{ACL}/import_rules"),
             &lists.into(),
-        )?;
-        let sources = (self.skein)("/authorization/sources", None)?;
-        let mut sources = sources["sources"].as_array().into_iter().flatten();
-        if !sources.any(|source| is_built_in(source) && source["enable"] != false) {
-            let why = "ACL rules: they do not apply until `authorization.sources` has `{ type = built_in_database }`";
-            self.report.warnings.push(why.to_owned());
-        }
-        Ok(())
+        )
     }
 
     fn users(&mut self) -> Result<(), RequestError> {

@@ -181,6 +181,16 @@ fn enabled_hook_servers_are_kept() {
 }
 
 #[test]
+fn a_listener_on_the_usual_port_replaces_the_implied_one() {
+    for settings in ["bind = 1883", "enable = true"] {
+        emqx(&format!("listeners.tcp.own.{settings}")).assert_has(&json!({
+            "listeners.tcp.default": {"enable": false},
+            "listeners.tcp.own.bind": "0.0.0.0:1883",
+        }));
+    }
+}
+
+#[test]
 fn no_match_denies_without_any_source() {
     let result = emqx("authorization { no_match = deny, sources = [] }");
     result.assert_has(&json!({"authorization.sources": [{"type": "file", "rules": "deny all"}]}));
@@ -195,7 +205,7 @@ fn the_implied_acl_file_is_translated() {
     with(USERS)
         .unwrap()
         .assert_has(&json!({"authorization.sources.0.rules": rules}));
-    assert_fails(with(""), "denies a user name");
+    assert_fails(with("# Defaults"), "denies a user name");
 }
 
 #[test]
@@ -298,6 +308,7 @@ fn any_other_restriction_that_cannot_be_translated_is_an_error() {
         ("banned.bootstrap_file = \"bans.csv\"", "skein bans import"),
         ("include \"gone.conf\"", "gone.conf: can't be read"),
         ("allow_anonymous = false", "EMQX 4"),
+        ("\n", "the file is empty"),
         ("listener.tcp.external = 0.0.0.0:1883", "EMQX 4"),
         ("listener 1883", "--from mosquitto"),
     ] {

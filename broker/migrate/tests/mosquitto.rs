@@ -16,7 +16,7 @@ fn mosquitto(text: &str) -> Translated {
 #[test]
 fn only_a_broker_without_listeners_is_anonymous_by_default() {
     for (text, bind, is_anonymous) in [
-        ("", "127.0.0.1:1883", true),
+        ("# Defaults", "127.0.0.1:1883", true),
         ("allow_anonymous false", "127.0.0.1:1883", false),
         ("listener 1884 # all", "0.0.0.0:1884", false),
         ("port 1885\nbind_address localhost", "127.0.0.1:1885", false),
@@ -154,6 +154,7 @@ fn a_restriction_that_cannot_be_translated_is_an_error() {
         ("include_dir gone", "gone: can't be read"),
         ("\nacl_fiel acl", "mosquitto.conf:2: expected an option"),
         ("password_file", "has no value"),
+        ("", "the file is empty"),
         ("max_packet_size = 5", "expected an option"),
         ("address h", "must follow a `connection`"),
         ("listener 1\nrequire_certificate true", "needs `certfile`"),

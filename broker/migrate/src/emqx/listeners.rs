@@ -130,7 +130,9 @@ impl Listeners<'_> {
         for (kind, usual_port) in KINDS {
             let mut named = section.take_section(kind);
             // Beside a listener on its port, the implied one can't have been open.
-            if kind != "quic" && !taken.contains(&usual_port) {
+            let has_no_bind = |it: &Value| it.is_object() && it["bind"].is_null();
+            let is_taken = taken.contains(&usual_port) || named.fields.values().any(has_no_bind);
+            if kind != "quic" && !is_taken {
                 named.set_default("default", json!({}));
             }
             named.fields.retain(|_, listener| listener != DELETED);

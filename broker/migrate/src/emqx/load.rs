@@ -7,7 +7,7 @@ use broker_config::value::is_pem;
 use serde_json::{Value, json};
 
 use super::EmqxInput;
-use super::syntax::{Reader, merge, nest, read};
+use super::syntax::{Reader, merge, nest, read, refuse_empty};
 use crate::MigrationError;
 use crate::draft::Draft;
 use crate::limits::DEPTH_MAX;
@@ -111,6 +111,7 @@ pub(super) fn load<'a>(
     let variables = variables(input.environment, &mut reader, draft)?;
     let mut layers = Vec::new();
     for file in input.files {
+        refuse_empty(file)?;
         layers.push((rank(file), layer(file, &mut reader)?));
     }
     let main = paths.etc.join("emqx.conf");

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
+use crate::MigrationError;
 use crate::limits::{DEPTH_MAX, FILES_MAX, INPUT_BYTES_MAX};
 use crate::section::{Fields, indexed, scalar, text};
 
@@ -103,6 +104,14 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
     text.map_err(|error| format!("can't be read: {error}"))
 }
 
+/// An empty file is more likely a failed copy than a broker without any restriction.
+pub(crate) fn refuse_empty(path: &Path) -> Result<(), MigrationError> {
+    if read(path).is_ok_and(|text| text.trim().is_empty()) {
+        return Err(MigrationError::new(path.display(), "the file is empty"));
+    }
+    Ok(())
+}
+
 impl<'a> Parser<'a, '_> {
     /// Skips white space and comments.
     fn skip(&mut self) {
@@ -154,7 +163,7 @@ impl<'a> Parser<'a, '_> {
         }
         if !has_value {
             let what = format!("`=` after `{}`", path.join("."));
-            return Err(self.expected(&what));
+            return Err(self.expected(&what) + "; a value with spaces needs double quotes");
         }
         let value = self.value(depth + path.len())?;
         Ok(nest(&path, value))

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf, absolute};
 use serde_json::{Value, json};
 
 use crate::MigrationError;
-use crate::emqx::syntax::read;
+use crate::emqx::syntax::{read, refuse_empty};
 use crate::limits::{FILES_MAX, INPUT_BYTES_MAX};
 use crate::section::{Fields, Section, flag, scalar};
 
@@ -71,6 +71,7 @@ pub(crate) fn is_option(name: &str) -> bool {
 
 impl Options {
     pub(super) fn read(file: &Path) -> Result<Self, MigrationError> {
+        refuse_empty(file)?;
         let mut options = Self {
             folder: file.parent().unwrap_or(file).to_owned(),
             ..Self::default()

@@ -152,18 +152,21 @@ def test_every_page_of_everything_is_copied(emqx, start):
     assert len(ok(broker, "GET", f"{ACL}/users/u2")["rules"]) == 1
 
 
-def test_without_hashes_it_says_how_to_export_users(emqx, broker):
+def test_without_hashes_it_says_how_to_export_users(emqx, start):
+    broker = start(text=SETTINGS)
     done, counts = run_import(broker, emqx.url.replace("//", f"//{KEY}@") + "/api/v5/", key="")
     assert (done.returncode, counts["users"]) == (0, (0, 3, 0)), done.stderr
     assert "emqx eval" in done.stderr and "--hash-function sha256 --salt-position suffix" in done.stderr
-    assert "they do not apply until" in done.stderr and "s3cret" not in done.stderr
+    assert "s3cret" not in done.stderr
 
 
 def test_a_refused_item_is_named_and_the_others_are_copied(emqx, start):
     emqx.paged["/rules"][1]["sql"] = 'SELECT no_such_function(1) FROM "t"'
     emqx.paged[f"{ACL}/users"][0]["rules"][0]["novelty"] = 1
     del emqx.plain["/mqtt/retainer/message/c"]["payload"]
-    done, counts = run_import(start(text=SETTINGS), emqx.url)
+    broker = start(text=SETTINGS)
+    broker.expect_log("config_refused")
+    done, counts = run_import(broker, emqx.url)
     assert done.returncode == 1
     assert [counts[it] for it in ("acl_rules", "retained_messages", "rules_and_bridges")] == [
         (0, 0, 6),
