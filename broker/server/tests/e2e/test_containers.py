@@ -193,4 +193,4 @@ def test_the_nodes_of_the_compose_file_form_a_cluster(tmp_path, node):
     add_alice(nodes[0])
     until(lambda: has_alice(nodes[2]), "the user is replicated")
     serves(nodes[2], **ALICE)
-    nodes[2].dial().connect("stranger", code=0x86)
+    nodes[2].dial().connect("stranger", code=0x87)
