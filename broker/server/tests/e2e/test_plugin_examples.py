@@ -77,7 +77,7 @@ def test_the_authenticator_confines_devices(broker):
 def test_the_meter_decodes_its_frames_in_a_rule(broker):
     install(broker, "meter")
     run(broker, "plugins", "start", "meter")
-    rule(broker, "SELECT plugin_call('decode_meter', payload) AS m FROM \"meters/+\"", republish("out"))
+    rule(broker, "SELECT plugin_call('decode_meter', payload) AS m FROM \"meters/+\"", republish("out", payload="${.}"))
     client = subscriber(broker, "out")
     for frame in ["00", "0007000003e8fe"]:
         client.publish("meters/7", bytes.fromhex(frame))

@@ -177,7 +177,7 @@ def test_events_and_sql_functions_reach_a_plugin(broker):
     sql = "SELECT plugin_call('echo', 'Y', payload) AS v FROM \"in\" WHERE v.a = 1"
     context = {"event_type": "message_publish", "topic": "in", "payload": '{"a": 1}'}
     assert ok(broker, "POST", "/rule_test", {"sql": sql, "context": context}) == {"v": {"a": 1}}
-    rule(broker, sql, republish("out"))
+    rule(broker, sql, republish("out", payload="${.}"))
     client.publish("in", '{"a": 1}')
     assert client.payloads(2)[1] == b'{"v":{"a":1}}'
 
