@@ -28,10 +28,14 @@ interface Server extends Json {
 
 const pluginPath = ({ name }: Plugin) => url`/plugins/${name}`;
 const serverPath = ({ name }: Server) => url`/exhooks/${name}`;
-const failedAction = (): Field => ({ name: "failed_action", label: t("When a call fails"), options: ["deny", "ignore"] });
+const failedAction = (): Field => ({
+  name: "failed_action",
+  label: t("When a call fails"),
+  options: ["deny", "ignore"],
+});
 
 function hooksOf({ hooks, functions }: Plugin): string[] {
-  const declared = Object.entries(hooks).filter(([, it]) => (Array.isArray(it) ? it.length > 0 : it));
+  const declared = Object.entries<unknown>(hooks).filter(([, it]) => (Array.isArray(it) ? it.length > 0 : it));
   return [...declared.map(([name]) => name), ...functions.map((name) => `${name}()`)];
 }
 
@@ -87,8 +91,18 @@ function Order({ path, names, index }: { path: string; names: string[]; index: n
   const move = (position: string) => perform(() => send("POST", `${path}/move`, { position }));
   return (
     <>
-      <IconCommand label={t("Move up")} icon={<ArrowUp />} disabled={!before} onClick={() => move(`before:${before}`)} />
-      <IconCommand label={t("Move down")} icon={<ArrowDown />} disabled={!after} onClick={() => move(`after:${after}`)} />
+      <IconCommand
+        label={t("Move up")}
+        icon={<ArrowUp />}
+        disabled={!before}
+        onClick={() => move(`before:${before}`)}
+      />
+      <IconCommand
+        label={t("Move down")}
+        icon={<ArrowDown />}
+        disabled={!after}
+        onClick={() => move(`after:${after}`)}
+      />
     </>
   );
 }
@@ -190,7 +204,11 @@ function Servers() {
         [
           t("Enabled"),
           (row) => (
-            <Toggle name={row.name} on={row.enable} set={(enable) => send("PUT", serverPath(row), { ...row, enable })} />
+            <Toggle
+              name={row.name}
+              on={row.enable}
+              set={(enable) => send("PUT", serverPath(row), { ...row, enable })}
+            />
           ),
         ],
       ]}
@@ -209,13 +227,19 @@ export function Plugins() {
   return (
     <Page
       title={t("Plugins")}
-      about={t("Hooks are called from top to bottom. Before an upload, run skein plugins allow with the package's SHA-256 checksum on this node.")}
+      about={t(
+        "Hooks are called from top to bottom. Before an upload, run skein plugins allow with the package's SHA-256 checksum on this node.",
+      )}
       actions={<Install />}
     >
       <Card flush>
         <Installed />
       </Card>
-      <Card flush title={t("ExHook servers")} actions={<Command label={t("Add ExHook server")} onClick={() => editServer()} />}>
+      <Card
+        flush
+        title={t("ExHook servers")}
+        actions={<Command label={t("Add ExHook server")} onClick={() => editServer()} />}
+      >
         <Servers />
       </Card>
     </Page>
