@@ -37,11 +37,8 @@ fn measured(report: &Value) -> &Value {
 
 #[test]
 fn messages_pass_through_every_transport() {
+    // One after the other: unoptimised TLS at this rate needs most of a processor.
     through_every_transport("io_uring");
-}
-
-#[test]
-fn messages_pass_through_every_transport_with_epoll() {
     through_every_transport("epoll");
 }
 
