@@ -19,7 +19,10 @@ proto, services = grpc.protos_and_services("exhook.proto")
 HOOKS = [
     *(f"client.{name}" for name in ["connect", "connack", "connected", "disconnected", "authenticate", "authorize"]),
     *(f"client.{name}" for name in ["subscribe", "unsubscribe"]),
-    *(f"session.{name}" for name in ["created", "subscribed", "unsubscribed", "resumed", "discarded", "takenover", "terminated"]),
+    *(
+        f"session.{name}"
+        for name in ["created", "subscribed", "unsubscribed", "resumed", "discarded", "takenover", "terminated"]
+    ),
     *(f"message.{name}" for name in ["publish", "delivered", "dropped", "acked"]),
 ]
 VALUED = ["OnClientAuthenticate", "OnClientAuthorize", "OnMessagePublish"]
