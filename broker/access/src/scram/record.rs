@@ -117,7 +117,7 @@ mod tests {
         for (change, told) in [
             (json!({"salt": null}), "`salt` is"),
             (json!({"salt": "xy"}), "`salt` is"),
-            (json!({"salt": "0a".repeat(32)}), "`salt` has 32 bytes, and"),
+            (json!({"salt": "0a".repeat(32)}), "`salt` has 32 bytes, but"),
             (json!({"stored_key": "1b".repeat(20)}), "`stored_key` is"),
             (json!({"stored_key": "1b1"}), "`stored_key` is"),
             (json!({"server_key": "1b".repeat(64)}), "`server_key` is"),
