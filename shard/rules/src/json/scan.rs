@@ -69,10 +69,6 @@ impl Scanner<'_> {
 
     #[inline]
     fn skip_space(&self, mut at: usize) -> usize {
-        // Most payloads have no white space.
-        if self.byte(at) > b' ' {
-            return at;
-        }
         while matches!(self.byte(at), b' ' | b'\n' | b'\r' | b'\t') {
             at += 1;
         }
@@ -89,11 +85,7 @@ impl Scanner<'_> {
         });
     }
 
-    #[expect(
-        clippy::inline_always,
-        reason = "the recursion through `container` would otherwise cost a call per member"
-    )]
-    #[inline(always)]
+    #[inline]
     fn value(&mut self, at: usize, depth: usize) -> Result<usize, JsonError> {
         match self.byte(at) {
             b'"' => self.string(at),
@@ -106,7 +98,6 @@ impl Scanner<'_> {
         }
     }
 
-    #[inline(never)]
     fn container(
         &mut self,
         start: usize,
