@@ -23,7 +23,12 @@ impl Operator {
     /// The key: a name and its secret.
     pub(super) const KEY: &str = "perf:a-secret-of-this-run";
 
-    pub(super) const fn new(api: SocketAddr) -> Self {
+    /// Waits up to five seconds for the API, which opens after the MQTT listeners.
+    pub(super) fn new(api: SocketAddr) -> Self {
+        let start = Instant::now();
+        while Metrics::ask(api).is_err() && start.elapsed() < EACH * 5 {
+            thread::sleep(EACH / 50);
+        }
         Self { api }
     }
 

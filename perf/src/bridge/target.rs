@@ -113,7 +113,9 @@ impl Target {
 fn await_value(broker: &Running, metric: &str, least: f64, interrupt: &Interrupt) -> Result<()> {
     let started = Instant::now();
     loop {
-        let value = Metrics::ask(broker.others[0])?.value(metric)?;
+        // The API opens after the MQTT listeners, and a bridge's metrics appear later still.
+        let value = Metrics::ask(broker.others[0]).and_then(|metrics| metrics.value(metric));
+        let value = value.unwrap_or(0.0);
         if value >= least {
             return Ok(());
         }
