@@ -7,14 +7,13 @@
 use std::sync::LazyLock;
 
 use broker_access::{
-    Authenticator, Chain, Facts, Guest, Moment, Passwords, Progress, Purpose, RequestForm,
-    RequestTemplate, ScramHash, Step, TokenKey, TokenSettings, Tokens, UserKey, Users,
+    AuthContext, AuthRequest, Authenticator, Chain, Facts, Passwords, Progress, Purpose,
+    RequestForm, RequestTemplate, ScramHash, Step, TokenKey, TokenSettings, Tokens, UserKey, Users,
     scram_password,
 };
 use shard_engine::AuthenticationStep;
 use store_model::UnixMillis;
 use wire_message::Seed;
-use wire_mqtt::Version;
 
 /// Tokens, passwords, and both methods of steps. Nobody knows the secrets.
 static CHAIN: LazyLock<Chain> = LazyLock::new(|| {
@@ -61,28 +60,20 @@ pub fn clients(data: &[u8]) {
         return;
     };
     let steps = next();
-    let guest = Guest {
+    let auth = AuthRequest {
         client,
         username: Some(username),
         password: Some(password),
-        peer: ([192, 0, 2, 1], 5000).into(),
-        step: None,
-        listener: "tcp:default",
-        zone: "",
-        version: Version::V5,
-        certificate: None,
-        user_properties: &[],
-        attributes: None,
-        is_named: false,
+        ..AuthRequest::nobody()
     };
-    let moment = Moment {
+    let context = AuthContext {
         nonce: "chance",
         secret: b"chance that stays",
-        ..Moment::at(UnixMillis(1_700_000_000_000))
+        ..AuthContext::at(UnixMillis(1_700_000_000_000))
     };
-    let judge = |guest: &Guest<'_>| CHAIN.go_on(guest, &mut Progress::default(), &moment);
+    let judge = |auth: &AuthRequest<'_>| CHAIN.go_on(auth, &mut Progress::default(), &context);
     assert!(
-        !matches!(judge(&guest), Step::Done(Ok(_))),
+        !matches!(judge(&auth), Step::Done(Ok(_))),
         "a guess opens nothing"
     );
     for method in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
@@ -93,11 +84,11 @@ pub fn clients(data: &[u8]) {
                 data: said.into(),
                 memory: memory.take(),
             };
-            let guest = Guest {
+            let auth = AuthRequest {
                 step: Some(&step),
-                ..guest
+                ..auth
             };
-            let said = judge(&guest);
+            let said = judge(&auth);
             assert!(
                 !matches!(said, Step::Done(Ok(_)) | Step::Ask(..)),
                 "nothing is proved"

@@ -5,7 +5,7 @@
 
 use broker_access::{
     AttributeRules, Dialect, Expression, Facts, HashForm, LdapFilter, LdapForm, LdapTemplate,
-    MongoTemplate, Purpose, QuestionTemplate, RedisTemplate, Request, RequestForm, RequestTemplate,
+    MongoTemplate, Purpose, QueryTemplate, RedisTemplate, Request, RequestForm, RequestTemplate,
     SqlTemplate, parse_rules, rules_of_emqx, rules_of_mosquitto,
 };
 use serde_json::Value;
@@ -33,11 +33,11 @@ pub fn templates(data: &[u8]) {
 }
 
 /// All that a text can be the question of.
-fn questions(text: &str) -> Vec<QuestionTemplate> {
+fn questions(text: &str) -> Vec<QueryTemplate> {
     let purpose = Purpose::Authentication;
     let sql = [Dialect::MySql, Dialect::PostgreSql].map(|dialect| {
         let template = SqlTemplate::new(text, dialect, purpose, HashForm::default());
-        template.ok().map(QuestionTemplate::Sql)
+        template.ok().map(QueryTemplate::Sql)
     });
     let redis = RedisTemplate::new(text, purpose, HashForm::default());
     let form = LdapForm {
@@ -48,7 +48,7 @@ fn questions(text: &str) -> Vec<QuestionTemplate> {
     let ldap = LdapTemplate::new(&form, purpose);
     let mongo = serde_json::from_str(text).ok().and_then(|filter| {
         let template = MongoTemplate::new("c", &filter, purpose, HashForm::default());
-        template.ok().map(QuestionTemplate::Mongo)
+        template.ok().map(QueryTemplate::Mongo)
     });
     let form = RequestForm {
         url: text.to_owned(),
@@ -57,9 +57,9 @@ fn questions(text: &str) -> Vec<QuestionTemplate> {
     let http = RequestTemplate::new(&form, purpose);
     let others = [
         mongo,
-        redis.ok().map(QuestionTemplate::Redis),
-        ldap.ok().map(QuestionTemplate::Ldap),
-        http.ok().map(QuestionTemplate::Http),
+        redis.ok().map(QueryTemplate::Redis),
+        ldap.ok().map(QueryTemplate::Ldap),
+        http.ok().map(QueryTemplate::Http),
     ];
     sql.into_iter().chain(others).flatten().collect()
 }

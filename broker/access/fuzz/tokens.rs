@@ -5,14 +5,13 @@ use std::sync::LazyLock;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use broker_access::{
-    Authenticator, Chain, Guest, Moment, Progress, Step, TokenKey, TokenSettings, Tokens,
+    AuthContext, AuthRequest, Authenticator, Chain, Progress, Step, TokenKey, TokenSettings, Tokens,
 };
 use ring::hmac;
 use serde_json::Value;
 use shard_engine::{Intent, Permission, Who};
 use store_model::UnixMillis;
 use wire_message::Qos;
-use wire_mqtt::Version;
 
 const SECRET: &[u8] = b"a secret of thirty-two bytes or more";
 const NOW: UnixMillis = UnixMillis(1_700_000_000_000);
@@ -36,21 +35,12 @@ pub fn tokens(claims: &[u8]) {
     let key = hmac::Key::new(hmac::HMAC_SHA256, SECRET);
     let signature = URL_SAFE_NO_PAD.encode(hmac::sign(&key, signed.as_bytes()));
     let token = format!("{signed}.{signature}");
-    let guest = Guest {
-        client: "c",
+    let auth = AuthRequest {
         username: Some("alice"),
         password: Some(token.as_bytes()),
-        peer: ([192, 0, 2, 1], 5000).into(),
-        step: None,
-        listener: "tcp:default",
-        zone: "",
-        version: Version::V5,
-        certificate: None,
-        user_properties: &[],
-        attributes: None,
-        is_named: false,
+        ..AuthRequest::nobody()
     };
-    let step = CHAIN.go_on(&guest, &mut Progress::default(), &Moment::at(NOW));
+    let step = CHAIN.go_on(&auth, &mut Progress::default(), &AuthContext::at(NOW));
     let Step::Done(Ok(grant)) = step else {
         return;
     };

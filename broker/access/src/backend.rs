@@ -3,29 +3,29 @@
 //! Nothing here asks. What a client calls itself is a value in the question and never a part of its form.
 
 mod breaker;
+pub(crate) mod claims;
 mod ldap;
 mod mongo;
-mod question;
+mod query;
 mod record;
 mod redis;
 mod reply;
 mod request;
+mod scram;
 mod sql;
 mod template;
 
 use shard_engine::{Asker, Grant, Wish};
 
-use crate::chain::{Guest, Moment, Outcome, Refusal};
-use crate::password::Password;
-use crate::rule::Effect;
+use crate::acl::Effect;
+use crate::credentials::{AuthContext, AuthRequest, Outcome, Password, Refusal};
 
 pub use breaker::Breaker;
 pub use ldap::{Attributes, Comparison, LdapFilter, LdapForm, LdapRequest, LdapTemplate};
 pub use mongo::{MongoRequest, MongoTemplate};
-pub use question::{QuestionError, QuestionTemplate, Request};
-pub use record::{HashForm, ReplyError, Row};
+pub use query::{QueryError, QueryTemplate, Request};
+pub use record::{ReplyError, Row};
 pub use redis::{RedisRequest, RedisTemplate};
-pub(crate) use reply::grant;
 pub use reply::{Answer, StoredUser, read_answer};
 pub use request::{HttpRequest, Method, RequestError, RequestForm, RequestTemplate};
 pub use sql::{Dialect, SqlRequest, SqlTemplate};
@@ -33,7 +33,7 @@ pub use template::{Facts, Purpose, TemplateError};
 
 /// What holds if he does not answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Silence {
+pub enum OnTimeout {
     /// The client is refused.
     #[default]
     Deny,
@@ -47,43 +47,43 @@ pub struct BackendId(pub usize);
 
 /// How one backend is asked.
 #[derive(Debug)]
-pub struct Inquiry {
+pub struct BackendQuery {
     /// Who.
     pub backend: BackendId,
     /// What.
-    pub question: QuestionTemplate,
+    pub question: QueryTemplate,
     /// What no answer means.
-    pub silence: Silence,
+    pub on_timeout: OnTimeout,
     /// What the operator wrote: if that is the same, so is the backend.
     pub written: Box<str>,
 }
 
-impl Inquiry {
+impl BackendQuery {
     /// What to ask about a client, or what holds for one that can't be asked about.
     #[expect(
         clippy::result_large_err,
         reason = "it is made once for each client that connects"
     )]
-    pub(crate) fn question(&self, guest: &Guest<'_>) -> Result<Request, Outcome> {
+    pub(crate) fn question(&self, auth: &AuthRequest<'_>) -> Result<Request, Outcome> {
         // None is not the same as an empty one, which some servers take for anybody's.
-        if guest.password.is_none() && self.question.needs_password() {
+        if auth.password.is_none() && self.question.needs_password() {
             return Err(Outcome::Ignore);
         }
-        let password = guest.password.map(core::str::from_utf8).transpose();
+        let password = auth.password.map(core::str::from_utf8).transpose();
         let password = match password {
             Err(_) if self.question.sends_password() => return Err(Outcome::Ignore),
             other => other.unwrap_or_default(),
         };
         let facts = Facts {
-            client: guest.client,
-            username: guest.username,
+            client: auth.client,
+            username: auth.username,
             password,
-            peer: guest.peer,
+            peer: auth.peer,
             wish: None,
-            attributes: guest.attributes,
-            certificate: guest.certificate,
-            listener: guest.listener,
-            zone: guest.zone,
+            attributes: auth.attributes,
+            certificate: auth.certificate,
+            listener: auth.listener,
+            zone: auth.zone,
         };
         self.question.fill(&facts).ok_or(Outcome::Ignore)
     }
@@ -92,20 +92,20 @@ impl Inquiry {
     pub(crate) fn judge(
         &self,
         answer: Option<Answer>,
-        guest: &Guest<'_>,
-        moment: &Moment<'_>,
+        auth: &AuthRequest<'_>,
+        context: &AuthContext<'_>,
     ) -> Outcome {
         let is_user = self.question.names_user();
         match answer {
-            Some(Answer::Allow(grant)) if grant.expires_at.is_some_and(|at| at <= moment.now) => {
+            Some(Answer::Allow(grant)) if grant.expires_at.is_some_and(|at| at <= context.now) => {
                 Outcome::Deny(Refusal::OUTDATED)
             }
             Some(Answer::Allow(grant)) => Outcome::Allow(Grant { is_user, ..grant }),
             Some(Answer::Deny) => Outcome::Deny(Refusal::UNKNOWN),
             Some(Answer::User(user)) => {
                 let mut stored = core::iter::once(&user.password).chain(&user.alternatives);
-                let is = |given| stored.any(|stored| (moment.compare)(stored, given));
-                let is_right = guest.password.is_some_and(is);
+                let is = |given| stored.any(|stored| (context.compare)(stored, given));
+                let is_right = auth.password.is_some_and(is);
                 if !is_right {
                     return Outcome::Deny(Refusal::UNKNOWN);
                 }
@@ -119,11 +119,11 @@ impl Inquiry {
             Some(Answer::Keys(_) | Answer::Kept(..) | Answer::Rules(_) | Answer::Unusable) => {
                 Outcome::Deny(Refusal::UNANSWERED)
             }
-            None if self.silence == Silence::Deny => Outcome::Deny(Refusal::UNANSWERED),
+            None if self.on_timeout == OnTimeout::Deny => Outcome::Deny(Refusal::UNANSWERED),
             Some(Answer::Ignore) => {
                 // It takes as long as a wrong password, so that nobody learns who is there.
-                if let Some(password) = guest.password.filter(|_| self.question.is_compared()) {
-                    _ = (moment.compare)(&Password::decoy(), password);
+                if let Some(password) = auth.password.filter(|_| self.question.is_compared()) {
+                    _ = (context.compare)(&Password::decoy(), password);
                 }
                 Outcome::Ignore
             }
@@ -153,7 +153,7 @@ impl Inquiry {
         };
         let request = self.question.fill(&facts);
         // Databases know nothing of those who have no name.
-        let is_asked = matches!(self.question, QuestionTemplate::Http(_));
+        let is_asked = matches!(self.question, QueryTemplate::Http(_));
         request.ok_or(is_asked.then_some(Effect::Deny))
     }
 
@@ -177,7 +177,7 @@ impl Inquiry {
                 | Answer::Unusable
                 | Answer::User(_),
             ) => Some(Effect::Deny),
-            None if self.silence == Silence::Deny => Some(Effect::Deny),
+            None if self.on_timeout == OnTimeout::Deny => Some(Effect::Deny),
             Some(Answer::Ignore) | None => None,
         }
     }

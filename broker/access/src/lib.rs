@@ -7,60 +7,41 @@
 //! Invariants: the first rule that fits decides; what a client calls itself is compared, never parsed,
 //! so that no name widens a rule; what can't be decided is denied.
 //!
-//! Start with `rule.rs` for what a rule means, then `index.rs` for how it is found.
+//! Modules in import order: `acl`, `csv`, `credentials`, `backend`, `authn`, `policy`.
+//! Start with `acl/rule.rs` for what a rule means, then `acl/index.rs` for how it is found.
 
-mod amendment;
-mod attributes;
+mod acl;
+mod authn;
 mod backend;
-mod bans;
-mod chain;
-mod claims;
-mod expression;
-mod import;
-mod index;
-mod names;
-mod newcomer;
-mod password;
-mod pattern;
-mod penalties;
+mod credentials;
+mod csv;
 mod policy;
-mod record;
-mod rule;
-mod rulebook;
-mod rules;
-mod scram;
-mod syntax;
-mod table;
-mod token;
-mod users;
 
-pub use amendment::{Amendment, Told};
-pub use attributes::{AttributeRules, FormulaError};
+pub use acl::{
+    AclRule, Actions, BanFilter, BannedBy, Bans, Condition, DynamicAcl, DynamicAclError,
+    DynamicRule, Effect, Level, Names, NamesError, Pattern, PatternError, Placeholder, RuleError,
+    RuleList, RuleOrigin, RuleScope, RuleSet, Translation, parse_rules, rules_of_emqx,
+    rules_of_file, rules_of_mosquitto,
+};
+pub use authn::{
+    Attempt, AttributeRules, Authenticator, BackoffSettings, Chain, Check, Checks, Expression,
+    ExpressionError, FormulaError, Link, LoginBackoff, Passwords, Progress, ScramServer, Step,
+    TokenSettings, Tokens, UserSource,
+};
 pub use backend::{
-    Answer, Attributes, BackendId, Breaker, Comparison, Dialect, Facts, HashForm, HttpRequest,
-    Inquiry, LdapFilter, LdapForm, LdapRequest, LdapTemplate, Method, MongoRequest, MongoTemplate,
-    Purpose, QuestionError, QuestionTemplate, RedisRequest, RedisTemplate, ReplyError, Request,
-    RequestError, RequestForm, RequestTemplate, Row, Silence, SqlRequest, SqlTemplate, StoredUser,
+    Answer, Attributes, BackendId, BackendQuery, Breaker, Comparison, Dialect, Facts, HttpRequest,
+    LdapFilter, LdapForm, LdapRequest, LdapTemplate, Method, MongoRequest, MongoTemplate,
+    OnTimeout, Purpose, QueryError, QueryTemplate, RedisRequest, RedisTemplate, ReplyError,
+    Request, RequestError, RequestForm, RequestTemplate, Row, SqlRequest, SqlTemplate, StoredUser,
     TemplateError, read_answer,
 };
-pub use bans::{BannedBy, Bans, Barred};
-pub use chain::{
-    Authenticator, Chain, Check, Checks, Guest, Link, Moment, Passwords, Progress, Refusal, Roster,
-    ScramServer, Step,
+pub use credentials::{
+    Algorithm, AuthContext, AuthRequest, HashError, HashForm, HashMemory, ImportedUser, KeyError,
+    KeySet, Password, Refusal, ScramForm, ScramHash, Secret, TokenKey, User, UserImport, UserKey,
+    UserProblem, Users, UsersError, can_be_user, hash_password, scram_password,
 };
-pub use expression::{Expression, ExpressionError};
-pub use import::{Translation, rules_of_emqx, rules_of_mosquitto};
-pub use names::{Names, NamesError};
-pub use newcomer::{Newcomer, NewcomersFile, Secret};
-pub use password::{HashError, HashMemory, Password, hash_password};
-pub use pattern::{Level, Pattern, PatternError, Placeholder};
-pub use penalties::{Attempt, Penalties, PenaltySettings};
-pub use policy::{Anonymous, Ground, Policy, PolicySettings, Right, Source, Succession};
-pub use rule::{Actions, Condition, Effect, Rule, RuleOrigin};
-pub use rulebook::{BookRule, RuleList, Rulebook, RulebookError, Whose};
-pub use rules::RuleSet;
-pub use scram::{ScramForm, ScramHash, scram_password};
-pub use syntax::{RuleError, parse_rules, rules_of_file};
-pub use table::{Cells, Column, Table, TableRow, table_record};
-pub use token::{Algorithm, KeyError, KeySet, TokenKey, TokenSettings, Tokens};
-pub use users::{User, UserKey, UserProblem, Users, UsersError, can_be_user};
+pub use csv::{Cells, Column, Table, TableRow, table_record};
+pub use policy::{
+    Anonymous, AuthzStep, DecisionReason, Excerpt, Policy, PolicyDiff, PolicySettings,
+    PolicyTransition, Source,
+};

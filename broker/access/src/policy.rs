@@ -2,9 +2,10 @@
 
 mod admission;
 mod changes;
-mod edition;
-mod ground;
-mod succession;
+mod diff;
+mod reason;
+mod transition;
+mod version;
 
 use std::sync::Arc;
 
@@ -13,14 +14,13 @@ use shard_engine::{Access, Asker, Intent, Permission, Proof, Rules, Welcome, Who
 use store_model::UnixMillis;
 use wire_mqtt::ReasonCode;
 
-use crate::backend::{BackendId, Inquiry, Request};
-use crate::bans::Bans;
-use crate::chain::Progress;
-use crate::rule::{Effect, Rule};
-use crate::rulebook::{BookRule, Rulebook, Whose};
-use crate::rules::RuleSet;
+use crate::acl::{AclRule, Bans, DynamicAcl, DynamicRule, Effect, RuleScope, RuleSet};
+use crate::authn::Progress;
+use crate::backend::{BackendId, BackendQuery, Request};
 
-pub use succession::Succession;
+pub use transition::PolicyTransition;
+
+pub use self::diff::{Excerpt, PolicyDiff};
 
 /// Changes of rules that are remembered. More: what backends said before them is asked again.
 const CHANGES_MAX: usize = 8;
@@ -41,31 +41,31 @@ pub enum Anonymous {
 #[derive(Debug)]
 pub enum Source {
     /// A server elsewhere. What is left to it, and everything behind it, is decided on the control side.
-    Backend(Inquiry),
-    /// Rules that come and go while the broker runs: see [`Policy::with_rulebook`].
-    Rulebook,
+    Backend(BackendQuery),
+    /// Rules that come and go while the broker runs: see [`Policy::with_dynamic_acl`].
+    Dynamic,
     /// Rules.
     Rules(RuleSet),
 }
 
 /// What a decision rests on.
 #[derive(Clone, Copy, Debug)]
-pub enum Ground<'a> {
+pub enum DecisionReason<'a> {
     /// What a backend has said, or one behind it.
     Backend(BackendId),
     /// A rule that came while the broker was running, and whose it is.
-    Book(Whose, &'a BookRule),
+    Dynamic(RuleScope, &'a DynamicRule),
     /// Nobody has allowed it.
     NoMatch,
     /// A rule that the client has brought.
     Own,
     /// This rule.
-    Rule(&'a Rule),
+    Rule(&'a AclRule),
 }
 
 /// What follows for a client's wish.
 #[derive(Debug)]
-pub enum Right {
+pub enum AuthzStep {
     /// A backend has to be asked; then it goes on with [`Progress::hear`].
     Ask(BackendId, Request),
     /// This is so.
@@ -112,7 +112,7 @@ pub struct PolicySettings {
 #[derive(Debug, Default)]
 pub struct Policy {
     settings: Arc<PolicySettings>,
-    rulebook: Rulebook,
+    dynamic_acl: DynamicAcl,
     /// Whether somebody may be connected who has brought rules of his own.
     own_rules: bool,
     /// Which of those that have held one after the other.
@@ -128,7 +128,7 @@ impl Policy {
         Self {
             own_rules: settings.own_rules,
             settings: Arc::new(settings),
-            rulebook: Rulebook::default(),
+            dynamic_acl: DynamicAcl::default(),
             edition: 1,
             changes: Vec::new(),
         }
@@ -160,25 +160,25 @@ impl Policy {
 
     /// Goes on with what a client wants where its shard has left off, until that is clear or a backend has to be
     /// asked.
-    pub fn go_on(&self, asker: &Asker, wish: &Wish, progress: &mut Progress) -> Right {
+    pub fn go_on(&self, asker: &Asker, wish: &Wish, progress: &mut Progress) -> AuthzStep {
         let (who, intent) = (asker.who(), wish.intent());
         while let Some(source) = self.settings.sources.get(progress.place) {
             let effect = match source {
-                Source::Rulebook | Source::Rules(_) => self.say(source, &who, &intent),
-                Source::Backend(inquiry) => match progress.take() {
-                    Some(answer) => inquiry.effect(answer.as_ref(), asker, wish),
-                    None => match inquiry.question_about(asker, wish) {
-                        Ok(request) => return Right::Ask(inquiry.backend, request),
+                Source::Dynamic | Source::Rules(_) => self.say(source, &who, &intent),
+                Source::Backend(query) => match progress.take() {
+                    Some(answer) => query.effect(answer.as_ref(), asker, wish),
+                    None => match query.question_about(asker, wish) {
+                        Ok(request) => return AuthzStep::Ask(query.backend, request),
                         Err(effect) => effect,
                     },
                 },
             };
             if let Some(effect) = effect {
-                return Right::Known(self.permission(effect));
+                return AuthzStep::Known(self.permission(effect));
             }
             progress.pass(true);
         }
-        Right::Known(self.permission(self.settings.no_match))
+        AuthzStep::Known(self.permission(self.settings.no_match))
     }
 
     /// Whether no source has decided about a wish.
@@ -191,8 +191,8 @@ impl Policy {
     #[must_use]
     pub fn asked(&self, progress: &Progress) -> (Vec<BackendId>, Option<BackendId>) {
         let backend = |place: usize| match self.settings.sources.get(place)? {
-            Source::Backend(inquiry) => Some(inquiry.backend),
-            Source::Rulebook | Source::Rules(_) => None,
+            Source::Backend(query) => Some(query.backend),
+            Source::Dynamic | Source::Rules(_) => None,
         };
         let unsure = progress.unsure.iter();
         let unsure = unsure.filter_map(|place| backend(*place)).collect();
@@ -201,28 +201,28 @@ impl Policy {
 
     /// Why a client may not do what it wants. For people: decisions are made elsewhere.
     #[must_use]
-    pub fn ground(&self, who: &Who<'_>, intent: &Intent<'_>) -> Ground<'_> {
+    pub fn reason(&self, who: &Who<'_>, intent: &Intent<'_>) -> DecisionReason<'_> {
         let own = who.grant.and_then(|grant| grant.rules.as_ref());
         let own = own.map(|rules| rules.permit(who, intent));
         if own.is_some_and(|own| own != Permission::Undecided) {
-            return Ground::Own;
+            return DecisionReason::Own;
         }
         for source in &self.settings.sources {
             match source {
-                Source::Backend(inquiry) => return Ground::Backend(inquiry.backend),
-                Source::Rulebook => {
-                    if let Some((whose, rule)) = self.rulebook.decide(who, intent) {
-                        return Ground::Book(whose, rule);
+                Source::Backend(query) => return DecisionReason::Backend(query.backend),
+                Source::Dynamic => {
+                    if let Some((scope, rule)) = self.dynamic_acl.decide(who, intent) {
+                        return DecisionReason::Dynamic(scope, rule);
                     }
                 }
                 Source::Rules(rules) => {
                     if let Some((place, _)) = rules.decide(who, intent) {
-                        return Ground::Rule(&rules.rules()[place]);
+                        return DecisionReason::Rule(&rules.rules()[place]);
                     }
                 }
             }
         }
-        Ground::NoMatch
+        DecisionReason::NoMatch
     }
 
     /// The rules that stand in files, as they are written there.
@@ -230,7 +230,7 @@ impl Policy {
         let sources = self.settings.sources.iter();
         let rules = sources.filter_map(|source| match source {
             Source::Rules(rules) => Some(rules.rules()),
-            Source::Backend(_) | Source::Rulebook => None,
+            Source::Backend(_) | Source::Dynamic => None,
         });
         let origins = rules.flatten().filter_map(|rule| rule.origin.as_ref());
         origins.map(|origin| &*origin.text)
@@ -260,7 +260,7 @@ impl Policy {
     fn say(&self, source: &Source, who: &Who<'_>, intent: &Intent<'_>) -> Option<Effect> {
         match source {
             Source::Backend(_) => None,
-            Source::Rulebook => Some(self.rulebook.decide(who, intent)?.1.effect),
+            Source::Dynamic => Some(self.dynamic_acl.decide(who, intent)?.1.effect),
             Source::Rules(rules) => Some(rules.decide(who, intent)?.1),
         }
     }
@@ -347,7 +347,7 @@ impl Access for Policy {
     }
 
     fn rests_on(&self, rule: &str, who: &Who<'_>, intent: &Intent<'_>) -> bool {
-        self.is_asked(who) && self.ground(who, intent).is_called(rule, who)
+        self.is_asked(who) && self.reason(who, intent).is_called(rule, who)
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker_access::{
     Comparison, Dialect, Effect, Facts, HashForm, LdapFilter, LdapForm, LdapTemplate, Method,
-    MongoTemplate, Purpose, QuestionTemplate, RedisTemplate, Request, RequestForm, RequestTemplate,
+    MongoTemplate, Purpose, QueryTemplate, RedisTemplate, Request, RequestForm, RequestTemplate,
     RuleSet, SqlTemplate, parse_rules,
 };
 use proptest::prelude::*;
@@ -143,7 +143,7 @@ fn no_name_is_a_part_of_a_statement() {
                 "SELECT a FROM t WHERE a=${{username}} AND b = '${{clientid}}' OR c = {last}"
             );
             let template = SqlTemplate::new(&text, dialect, purpose, HashForm::default());
-            let template = QuestionTemplate::Sql(template.expect("valid"));
+            let template = QueryTemplate::Sql(template.expect("valid"));
             for name in attempts() {
                 let wish = publish(&name);
                 let wish = Some(&wish).filter(|_| purpose == Purpose::Authorization);
@@ -174,7 +174,7 @@ fn no_name_is_more_than_a_value_in_a_directory() {
         ..LdapForm::default()
     };
     let template = LdapTemplate::new(&form, Purpose::Authentication).expect("valid");
-    let template = QuestionTemplate::Ldap(template);
+    let template = QueryTemplate::Ldap(template);
     let equal = |attribute: &str, value: &str| {
         LdapFilter::Compares(attribute.to_owned(), Comparison::Equal, value.to_owned())
     };
@@ -203,7 +203,7 @@ fn no_name_is_more_than_a_value_in_a_directory() {
 fn no_name_is_a_command_or_another_key() {
     let text = "HMGET user:${username}:${clientid} password_hash is_superuser";
     let template = RedisTemplate::new(text, Purpose::Authentication, HashForm::default());
-    let template = QuestionTemplate::Redis(template.expect("valid"));
+    let template = QueryTemplate::Redis(template.expect("valid"));
     for name in attempts() {
         let Some(Request::Redis(request)) = template.fill(&facts(&name, None)) else {
             panic!("{name:?} can be asked about");
@@ -225,7 +225,7 @@ fn no_name_is_an_operator_or_a_field() {
     let asked = filter("${username}", "x/${clientid}");
     for purpose in [Purpose::Authentication, Purpose::Authorization] {
         let template = MongoTemplate::new("c", &asked, purpose, HashForm::default());
-        let template = QuestionTemplate::Mongo(template.expect("valid"));
+        let template = QueryTemplate::Mongo(template.expect("valid"));
         for name in attempts() {
             let Some(Request::Mongo(request)) = template.fill(&facts(&name, None)) else {
                 panic!("{name:?} can be asked about");
@@ -257,7 +257,7 @@ fn no_name_is_a_header_a_path_or_a_field() {
             body: pairs(&body),
         };
         let template = RequestTemplate::new(&form_of, Purpose::Authorization).expect("valid");
-        let template = QuestionTemplate::Http(template);
+        let template = QueryTemplate::Http(template);
         for name in attempts() {
             let wish = publish(&name);
             let Some(Request::Http(request)) = template.fill(&facts(&name, Some(&wish))) else {

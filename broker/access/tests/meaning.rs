@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use broker_access::{Actions, Condition, Effect, Names, Pattern, Rule, RuleSet};
+use broker_access::{AclRule, Actions, Condition, Effect, Names, Pattern, RuleSet};
 use proptest::prelude::*;
 use shard_engine::{Certificate, Grant, Intent, Who};
 use wire_message::{FilterRef, Qos, TopicRef};
 
-fn rule(effect: Effect, who: Vec<Condition>, actions: Actions, topics: Vec<Pattern>) -> Rule {
-    Rule {
+fn rule(effect: Effect, who: Vec<Condition>, actions: Actions, topics: Vec<Pattern>) -> AclRule {
+    AclRule {
         effect,
         who,
         actions,
@@ -111,7 +111,7 @@ fn condition() -> impl Strategy<Value = Condition> {
     ]
 }
 
-fn some_rule() -> impl Strategy<Value = Rule> {
+fn some_rule() -> impl Strategy<Value = AclRule> {
     let effect = prop::sample::select(vec![Effect::Allow, Effect::Deny]);
     let actions = (1..4_u8, 1..8_u8, prop::option::of(any::<bool>()));
     let actions = actions.prop_map(|(which, qos, retain)| Actions {

@@ -1,15 +1,13 @@
 //! Who wanted which change, and what clients may not: remembered in files of bounded size.
 
 mod denial;
-mod subjects;
 
 use core::cmp::Reverse;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use axum::{Extension, Json};
-use broker_control::Desk;
+use broker_control::BrokerHandle;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use store_model::UnixMillis;
@@ -18,15 +16,9 @@ use tracing::warn;
 use utoipa::{IntoParams, ToSchema};
 
 use denial::Denial;
-pub(crate) use subjects::{About, Names, Subjects};
 
-use crate::guard::Door;
-use crate::input::Parameters;
-use crate::keys::Role;
-use crate::lines::LogFiles;
-use crate::listing::{PageMeta, page_of};
-use crate::problem::Problem;
-use crate::time;
+use crate::auth::Role;
+use crate::request::{LogFiles, Problem, time};
 
 /// Bytes of all that is remembered, some 30,000 changes. Full: the oldest go.
 const BYTES_MAX: u64 = 8 << 20;
@@ -74,22 +66,22 @@ const fn is_zero(number: &u64) -> bool {
 #[derive(Clone, Debug)]
 pub(crate) struct Audit {
     /// None: it is only logged.
-    files: Option<Books>,
+    files: Option<AuditFiles>,
     entries: mpsc::Sender<(Role, AuditEntry)>,
     /// Held by who reads: each needs all of it in memory.
-    reading: Arc<Mutex<()>>,
+    pub(crate) reading: Arc<Mutex<()>>,
 }
 
 /// Where it is written.
 #[derive(Clone, Debug)]
-struct Books {
+struct AuditFiles {
     administrators: LogFiles,
     others: LogFiles,
     /// What clients may not. Apart, so that nobody can push changes out by trying.
     denials: LogFiles,
 }
 
-impl Books {
+impl AuditFiles {
     fn new(folder: &Path) -> Self {
         Self {
             administrators: LogFiles::new(folder, "audit", BYTES_MAX),
@@ -108,10 +100,10 @@ impl Books {
 
 impl Audit {
     /// Goes on with what is in the folder, on the current runtime.
-    pub(crate) fn open(folder: Option<&Path>, desk: &Desk) -> Self {
-        let files = folder.map(Books::new);
+    pub(crate) fn open(folder: Option<&Path>, broker: &BrokerHandle) -> Self {
+        let files = folder.map(AuditFiles::new);
         if let Some(files) = &files {
-            tokio::spawn(denial::write(files.denials.clone(), desk.denials()));
+            tokio::spawn(denial::write(files.denials.clone(), broker.denials()));
         }
         let (entries, waiting) = mpsc::channel(WAITING_MAX);
         tokio::spawn(write(files.clone(), waiting));
@@ -129,7 +121,7 @@ impl Audit {
     }
 
     /// All that is remembered and fits, the newest first.
-    async fn read(&self, query: AuditQuery) -> Result<Vec<Remembered>, Problem> {
+    pub(crate) async fn read(&self, query: AuditQuery) -> Result<Vec<AuditRecord>, Problem> {
         let span = query.span()?;
         let Some(files) = self.files.clone() else {
             return Ok(Vec::new());
@@ -139,10 +131,10 @@ impl Audit {
             if query.wants(Kind::Change) {
                 let mut changes = read(&files.others)?;
                 changes.extend(read(&files.administrators)?);
-                all.extend(changes.into_iter().map(Remembered::Change));
+                all.extend(changes.into_iter().map(AuditRecord::Change));
             }
             if query.wants(Kind::Denial) {
-                all.extend(read(&files.denials)?.into_iter().map(Remembered::Denial));
+                all.extend(read(&files.denials)?.into_iter().map(AuditRecord::Denial));
             }
             all.retain(|entry| query.fits(entry, span));
             all.sort_by_key(|entry| Reverse(entry.created_at()));
@@ -152,7 +144,7 @@ impl Audit {
     }
 }
 
-async fn write(files: Option<Books>, mut waiting: mpsc::Receiver<(Role, AuditEntry)>) {
+async fn write(files: Option<AuditFiles>, mut waiting: mpsc::Receiver<(Role, AuditEntry)>) {
     while let Some((role, entry)) = waiting.recv().await {
         let Some(files) = &files else { continue };
         if let Err(error) = files.of(role).note(&entry).await {
@@ -188,13 +180,14 @@ enum Kind {
 /// An attempted change, or a denial of a client's request
 #[derive(Serialize, ToSchema)]
 #[serde(untagged)]
-enum Remembered {
+#[schema(as = Remembered)]
+pub(crate) enum AuditRecord {
     Change(AuditEntry),
     Denial(Denial),
 }
 
-impl Remembered {
-    const fn created_at(&self) -> u64 {
+impl AuditRecord {
+    pub(crate) const fn created_at(&self) -> u64 {
         match self {
             Self::Change(change) => change.created_at,
             Self::Denial(denial) => denial.created_at,
@@ -209,10 +202,10 @@ impl Remembered {
 pub(crate) struct AuditQuery {
     /// Page number, from 1
     #[param(minimum = 1)]
-    page: Option<u32>,
+    pub(crate) page: Option<u32>,
     /// Rows per page
     #[param(minimum = 1, maximum = 10_000, default = 100)]
-    limit: Option<usize>,
+    pub(crate) limit: Option<usize>,
     /// Only changes, or only denials
     #[param(inline)]
     kind: Option<Kind>,
@@ -255,60 +248,22 @@ impl AuditQuery {
         is_possible && self.kind.is_none_or(|wanted| wanted == kind)
     }
 
-    fn fits(&self, entry: &Remembered, (first, last): Span) -> bool {
+    fn fits(&self, entry: &AuditRecord, (first, last): Span) -> bool {
         let is =
             |wanted: &Option<String>, found: &str| wanted.as_ref().is_none_or(|it| it == found);
         let part = self.http_request.as_ref();
         let created_at = entry.created_at();
         let is_meant = match entry {
-            Remembered::Change(change) => {
+            AuditRecord::Change(change) => {
                 is(&self.source, &change.source)
                     && is(&self.http_method, &change.http_method)
                     && is(&self.operation_result, &change.operation_result)
                     && part.is_none_or(|part| change.http_request.contains(part.as_str()))
             }
-            Remembered::Denial(denial) => is(&self.clientid, &denial.clientid),
+            AuditRecord::Denial(denial) => is(&self.clientid, &denial.clientid),
         };
         is_meant
             && first.is_none_or(|time| created_at >= time.0)
             && last.is_none_or(|time| created_at <= time.0)
     }
-}
-
-/// A change or a denial, with its time as text
-#[derive(Serialize, ToSchema)]
-pub(crate) struct AuditRow {
-    #[serde(flatten)]
-    entry: Remembered,
-    /// `created_at` in RFC 3339
-    time: String,
-}
-
-/// A page of changes and denials
-#[derive(Serialize, ToSchema)]
-pub(crate) struct AuditPage {
-    data: Vec<AuditRow>,
-    meta: PageMeta,
-}
-
-/// List the audit log of changes and denials, the newest first
-///
-/// Refused changes are included; publishing is not. Similar denials of one client are combined into one entry per minute, with their count.
-#[utoipa::path(get, path = "/audit", tag = "Audit", params(AuditQuery), responses((status = 200, body = AuditPage)))]
-pub(crate) async fn list_changes(
-    Extension(door): Extension<Door>,
-    Parameters(query): Parameters<AuditQuery>,
-) -> Result<Json<AuditPage>, Problem> {
-    let _reading = door.audit.reading.lock().await;
-    let (page, limit) = (query.page, query.limit);
-    let entries = door.audit.read(query).await?;
-    let (entries, meta) = page_of(entries, page, limit)?;
-    let row = |entry: Remembered| AuditRow {
-        time: time::text(UnixMillis(entry.created_at())),
-        entry,
-    };
-    Ok(Json(AuditPage {
-        data: entries.into_iter().map(row).collect(),
-        meta,
-    }))
 }

@@ -1,23 +1,23 @@
 //! One API for the whole cluster: a layer around handlers that know only their own node.
 //!
-//! `node=` sends a request to one node. Otherwise `routes.rs` says which nodes get it, and how their answers are combined. A node that
+//! `node=` sends a request to one node. Otherwise `cluster/routing.rs` says which nodes get it, and how their answers are combined. A node that
 //! fails is named in the reply. Between nodes the caller travels in a header, which counts only on their authenticated connections.
 
 mod call;
 mod merge;
 mod pages;
-mod routes;
+mod routing;
 mod streams;
 
 use core::cell::RefCell;
 
 use axum::RequestExt as _;
 use axum::body::{Body, to_bytes};
-use axum::extract::{MatchedPath, RawPathParams, Request, State};
+use axum::extract::{MatchedPath, RawPathParams, Request};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use broker_control::{Desk, FromNode, NodeFailure};
+use broker_control::{BrokerHandle, FromNode, NodeFailure};
 use serde_json::{Value, json};
 use utoipa::PartialSchema;
 use utoipa::openapi::Required;
@@ -25,9 +25,9 @@ use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
 
 pub(crate) use self::call::caller;
 use self::call::{ANSWER_BYTES_MAX, Call, Query, Target};
-use self::routes::Spread;
-use crate::keys::Opened;
-use crate::problem::{ErrorCode, Problem};
+use self::routing::FanOut;
+use crate::auth::Caller;
+use crate::request::{BASE, Problem};
 
 /// The header that lists the nodes that failed, as JSON.
 const FAILED_NODES: &str = "skein-failed-nodes";
@@ -75,14 +75,14 @@ pub(crate) fn describe(operation: &mut Operation) {
 }
 
 /// The layer.
-pub(crate) async fn spread(State(desk): State<Desk>, mut request: Request, next: Next) -> Response {
+pub(crate) async fn fan_out(broker: BrokerHandle, mut request: Request, next: Next) -> Response {
     let path = request.extensions().get::<MatchedPath>().cloned();
     // Routes outside the base path are about one node: only `node=` applies to them.
     let path = path.as_ref().map(|path| {
-        let below_base = path.as_str().strip_prefix(crate::router::BASE);
+        let below_base = path.as_str().strip_prefix(BASE);
         below_base.unwrap_or_default()
     });
-    let (Some(path), Some(_)) = (path, request.extensions().get::<Opened>()) else {
+    let (Some(path), Some(_)) = (path, request.extensions().get::<Caller>()) else {
         return next.run(request).await;
     };
     let mut query = Query::of(request.uri());
@@ -97,7 +97,7 @@ pub(crate) async fn spread(State(desk): State<Desk>, mut request: Request, next:
             next.run(request).await
         } else {
             *request.uri_mut() = query.behind(request.uri().path());
-            route(desk, (path, node), request, next)
+            route(broker, (path, node), request, next)
                 .await
                 .into_response()
         };
@@ -107,18 +107,18 @@ pub(crate) async fn spread(State(desk): State<Desk>, mut request: Request, next:
 }
 
 async fn route(
-    desk: Desk,
+    broker: BrokerHandle,
     (path, node): (&str, Option<String>),
     mut request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    let spread = routes::spread(request.method(), path, &Query::of(request.uri()));
-    if node.is_none() && (spread == Spread::Local || desk.cluster().is_none()) {
+    let fan_out = routing::fan_out(request.method(), path, &Query::of(request.uri()));
+    if node.is_none() && (fan_out == FanOut::Local || broker.cluster().is_none()) {
         return Ok(next.run(request).await);
     }
-    let targets = Target::all(&desk);
+    let targets = Target::all(&broker);
     let named = |name: &str| targets.iter().find(|target| target.name == name);
-    if spread == Spread::NamedInPath {
+    if fan_out == FanOut::NamedInPath {
         let parameters = request.extract_parts::<RawPathParams>().await.ok();
         let name = parameters
             .iter()
@@ -131,23 +131,22 @@ async fn route(
             .filter(|target| target.is_up || path != "/nodes/{node}");
         return target
             .unwrap_or(&targets[0])
-            .forward(&desk, request, next)
+            .forward(&broker, request, next)
             .await;
     }
     if let Some(name) = node {
-        let target = named(&name)
-            .ok_or_else(|| Problem::new(ErrorCode::NotFound, "no node has this name"))?;
-        return target.forward(&desk, request, next).await;
+        let target = named(&name).ok_or_else(|| Problem::not_found("no node has this name"))?;
+        return target.forward(&broker, request, next).await;
     }
-    let call = Call::new(desk, targets, request, next).await?;
-    Ok(match spread {
-        Spread::Owner => call.find().await,
-        Spread::Everywhere(merge) => call.broadcast(merge).await,
-        Spread::Gather(merge) => call.gather(merge).await,
-        Spread::Pages { has_cursor } => pages::gather(&call, has_cursor).await?,
-        Spread::Files => streams::concatenate(&call).await,
-        Spread::Lines => streams::interleave(&call).await,
-        Spread::Local | Spread::NamedInPath => call.local().await,
+    let call = Call::new(broker, targets, request, next).await?;
+    Ok(match fan_out {
+        FanOut::Owner => call.find().await,
+        FanOut::Everywhere(merge) => call.broadcast(merge).await,
+        FanOut::Gather(merge) => call.gather(merge).await,
+        FanOut::Pages { has_cursor } => pages::gather(&call, has_cursor).await?,
+        FanOut::Files => streams::concatenate(&call).await,
+        FanOut::Lines => streams::interleave(&call).await,
+        FanOut::Local | FanOut::NamedInPath => call.local().await,
     })
 }
 

@@ -8,9 +8,10 @@
 //! Names and shapes are those that scripts in the field use already. A field that the broker does not know is left
 //! out, never made up.
 //!
-//! Invariants: nothing but health checks, login and the dashboard's files answers without a key; whatever is refused has a code of the catalogue in `problem.rs`.
+//! Invariants: nothing but health checks, login and the dashboard's files answers without a key; whatever is refused has a code of the catalogue in `request/error.rs`.
 //!
-//! Start with `router.rs`, then `clients.rs`.
+//! Modules in import order: `request`, `auth`, `audit`, `cluster`, `middleware`, `routes`, `router`. Start with `router.rs`, then
+//! `routes/clients.rs`.
 
 #![allow(
     clippy::disallowed_methods,
@@ -21,69 +22,21 @@
     reason = "what describes parameters writes paths out"
 )]
 
-mod access;
-mod accounts;
-mod alarms;
-mod archives;
-mod arrivals;
 mod audit;
-mod bans;
-mod bridges;
-mod clients;
+mod auth;
 mod cluster;
-mod configs;
-mod delayed;
-mod departures;
-mod documents;
-mod evacuation;
-mod exhooks;
-mod figures;
-mod gateways;
-mod guard;
-mod input;
-mod keys;
-mod lines;
-mod listeners;
-mod listing;
-mod live;
-mod login;
-mod messages;
-mod monitor;
-mod nodes;
-mod pace;
-mod places;
-mod plugins;
-mod problem;
-mod publish;
-mod reference;
-mod retained;
+mod middleware;
+mod request;
 mod router;
-mod rule_engine;
-mod rules;
-mod schema_registry;
-mod scopes;
-mod slow;
-mod subscriptions;
-mod time;
-mod tokens;
-mod topic_metrics;
-mod topics;
-mod traces;
-mod upkeep;
-mod users;
-mod watch;
-mod why;
-mod wishes;
-mod witnesses;
+mod routes;
 
-pub use accounts::{AccountError, Accounts};
-pub use configs::{ConfigOrigin, ConfigValue};
-pub use guard::{ApiSettings, guard};
-pub use keys::{KeyLine, KeyProblem, KeyRing, Keys, Role};
-pub use live::LiveConfig;
-pub use problem::ErrorCode;
-pub use router::document;
-pub use rules::{OwnRules, RuleRecord, is_rules_table};
-pub use scopes::{Scope, Scopes};
-pub use time::text as time_text;
-pub use watch::packet_line;
+pub use auth::{
+    AccountError, Accounts, KeyLine, KeyProblem, KeyRing, Keys, LiveConfig, Role, Scope, Scopes,
+};
+pub use middleware::ApiSettings;
+pub use request::ErrorCode;
+pub use request::time::text as time_text;
+pub use router::{document, guard};
+pub use routes::access::acl::{OwnRules, RuleRecord, is_rules_table};
+pub use routes::monitoring::watch::packet_line;
+pub use routes::node::configs::{ConfigOrigin, ConfigValue};

@@ -1,12 +1,14 @@
 //! All paths, and the document that describes them.
 
 mod administration;
+mod reference;
 
-use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::http::header;
+use axum::middleware::from_fn_with_state;
 use axum::routing::get;
-use broker_control::Desk;
+use axum::{Extension, Router};
+use broker_control::{BrokerHandle, Guard};
 use utoipa::openapi::path::Operation;
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{
@@ -15,20 +17,22 @@ use utoipa::openapi::{
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouterExt as _};
 use utoipa_axum::routes;
 
-use crate::configs::section;
-use crate::problem::{ErrorCode, Problem};
-use crate::rules::transfer;
-use crate::scopes::Scope;
-use crate::users::import;
-use crate::{
-    alarms, archives, arrivals, audit, bans, clients, configs, delayed, departures, evacuation,
-    figures, listeners, login, messages, monitor, nodes, problem, publish, reference, retained,
-    rules, scopes, slow, subscriptions, topic_metrics, topics, traces, upkeep, users, watch, why,
-    wishes, witnesses,
-};
-
-/// What stands before every path.
-pub(crate) const BASE: &str = "/api/v5";
+use crate::auth::Scope;
+use crate::cluster;
+use crate::middleware::{ApiAuth, ApiSettings, admit};
+use crate::request::{BASE, ErrorCode, Problem, error};
+use crate::routes::access::acl::{self, transfer};
+use crate::routes::access::users::{self, import};
+use crate::routes::access::{bans, providers};
+use crate::routes::accounts::{api_keys, login};
+use crate::routes::clients::{self, messages, slow, subscribe, subscriptions, why};
+use crate::routes::cluster::{evacuation, join, leave, nodes};
+use crate::routes::messages::{delayed, publish, retained, topics};
+use crate::routes::monitoring::topic_metrics::{self, TopicCounter};
+use crate::routes::monitoring::traces::{self, Traces};
+use crate::routes::monitoring::{alarms, audit, metrics, monitor, watch};
+use crate::routes::node::configs::{self, section};
+use crate::routes::node::{archives, listeners, maintenance};
 
 /// Where people read what the document says.
 const PAGE: &str = "/api-docs";
@@ -40,8 +44,34 @@ const FAILURE: &str = "Failure";
 const KEY: &str = "api_key";
 const TOKEN: &str = "token";
 
+/// Puts the control side's endpoint behind API keys and adds the paths of this crate. To be called on a tokio runtime.
+#[must_use]
+pub fn guard(settings: ApiSettings) -> Guard {
+    Box::new(move |broker, endpoint| {
+        let folder = settings.data_dir.as_deref();
+        let traces = folder.map(|folder| folder.join("traces"));
+        let traces = Traces::open(broker.clone(), traces);
+        let counter = TopicCounter::open(broker.clone(), folder);
+        let auth = ApiAuth::new(broker.clone(), &settings);
+        let guarded = endpoint
+            .merge(routes(broker.clone()))
+            .layer(from_fn_with_state(broker, cluster::fan_out))
+            .layer(Extension(traces))
+            .layer(Extension(counter))
+            .layer(Extension(settings.integration))
+            .layer(Extension(auth.clone()))
+            .layer(DefaultBodyLimit::max(settings.body_bytes_max))
+            .layer(from_fn_with_state(auth, admit));
+        if settings.serves_dashboard {
+            guarded.fallback(broker_dashboard::serve)
+        } else {
+            guarded
+        }
+    })
+}
+
 /// All paths of this crate.
-pub(crate) fn routes(desk: Desk) -> Router {
+fn routes(broker: BrokerHandle) -> Router {
     let (routes, paths) = described().split_for_parts();
     let document = finished(paths);
     let page = reference::page(&serde_json::to_value(&document).unwrap_or_default());
@@ -50,12 +80,12 @@ pub(crate) fn routes(desk: Desk) -> Router {
     let document = move || async move { ([(header::CONTENT_TYPE, "application/json")], document) };
     let routes = routes
         .route("/openapi.json", get(document))
-        .fallback(async || Problem::new(ErrorCode::NotFound, "there is no such path"))
+        .fallback(async || Problem::not_found("there is no such path"))
         .method_not_allowed_fallback(async || {
             let message = "the path exists, but not with this method";
             Problem::new(ErrorCode::MethodNotAllowed, message)
         })
-        .with_state(desk);
+        .with_state(broker);
     Router::new().nest(BASE, routes).route(PAGE, get(page))
 }
 
@@ -65,16 +95,16 @@ pub fn document() -> OpenApi {
     finished(described().into_openapi())
 }
 
-fn described() -> OpenApiRouter<Desk> {
+fn described() -> OpenApiRouter<BrokerHandle> {
     OpenApiRouter::new()
         .routes(routes!(clients::list_clients))
         .routes(routes!(clients::show_client, clients::kick_client))
         .routes(routes!(clients::kick_clients))
         .routes(routes!(clients::list_client_subscriptions))
-        .routes(routes!(wishes::subscribe))
-        .routes(routes!(wishes::subscribe_bulk))
-        .routes(routes!(wishes::unsubscribe))
-        .routes(routes!(wishes::unsubscribe_bulk))
+        .routes(routes!(subscribe::subscribe))
+        .routes(routes!(subscribe::subscribe_bulk))
+        .routes(routes!(subscribe::unsubscribe))
+        .routes(routes!(subscribe::unsubscribe_bulk))
         .routes(routes!(messages::list_waiting))
         .routes(routes!(messages::list_inflight))
         .routes(routes!(why::why))
@@ -92,17 +122,17 @@ fn described() -> OpenApiRouter<Desk> {
         .routes(routes!(nodes::list_nodes))
         .routes(routes!(nodes::show_node))
         .routes(routes!(nodes::show_cluster))
-        .routes(routes!(arrivals::join_cluster))
-        .routes(routes!(departures::leave_cluster))
-        .routes(routes!(departures::remove_node))
+        .routes(routes!(join::join_cluster))
+        .routes(routes!(leave::leave_cluster))
+        .routes(routes!(leave::remove_node))
         .routes(routes!(evacuation::evacuate))
         .routes(routes!(evacuation::end_evacuation))
         .routes(routes!(evacuation::rebalance))
         .routes(routes!(evacuation::end_rebalance))
         .routes(routes!(evacuation::evacuation_status))
-        .routes(routes!(figures::metrics))
-        .routes(routes!(figures::stats))
-        .routes(routes!(figures::prometheus))
+        .routes(routes!(metrics::metrics))
+        .routes(routes!(metrics::stats))
+        .routes(routes!(metrics::prometheus))
         .routes(routes!(monitor::monitor))
         .routes(routes!(monitor::monitor_node))
         .routes(routes!(monitor::monitor_current))
@@ -130,26 +160,26 @@ fn described() -> OpenApiRouter<Desk> {
         ))
         .routes(routes!(login::login).layer(DefaultBodyLimit::max(login::LOGIN_BYTES_MAX)))
         .routes(routes!(login::logout))
-        .routes(routes!(scopes::list_scopes))
+        .routes(routes!(api_keys::list_scopes))
         .routes(routes!(clients::forget_rights))
         .routes(routes!(clients::forget_rights_of))
         .routes(routes!(audit::list_changes))
         .routes(routes!(nodes::status))
-        .routes(routes!(problem::error_codes))
+        .routes(routes!(error::error_codes))
 }
 
 /// Rules, bridges, gateways and extensions.
-fn integration() -> OpenApiRouter<Desk> {
-    crate::rule_engine::routes()
-        .merge(crate::schema_registry::routes())
-        .merge(crate::bridges::routes())
-        .merge(crate::gateways::routes())
-        .merge(crate::plugins::routes())
-        .merge(crate::exhooks::routes())
+fn integration() -> OpenApiRouter<BrokerHandle> {
+    crate::routes::integration::rule_engine::routes()
+        .merge(crate::routes::integration::schema_registry::routes())
+        .merge(crate::routes::integration::bridges::routes())
+        .merge(crate::routes::gateways::routes())
+        .merge(crate::routes::extensions::plugins::routes())
+        .merge(crate::routes::extensions::exhooks::routes())
 }
 
 /// What the broker is told to be like, and to do.
-fn process() -> OpenApiRouter<Desk> {
+fn process() -> OpenApiRouter<BrokerHandle> {
     configs::history::routes()
         .routes(routes!(configs::list_config, configs::change_config))
         .routes(routes!(section::show_section, section::change_section))
@@ -162,13 +192,16 @@ fn process() -> OpenApiRouter<Desk> {
         .routes(routes!(listeners::start_listener))
         .routes(routes!(listeners::stop_listener))
         .routes(routes!(listeners::restart_listener))
-        .routes(routes!(upkeep::show_log_level, upkeep::change_log_level))
-        .routes(routes!(upkeep::reload_config))
-        .routes(routes!(upkeep::copy_store))
+        .routes(routes!(
+            maintenance::show_log_level,
+            maintenance::change_log_level
+        ))
+        .routes(routes!(maintenance::reload_config))
+        .routes(routes!(maintenance::copy_store))
 }
 
 /// Messages that are kept, and archives of all that is.
-fn kept() -> OpenApiRouter<Desk> {
+fn kept() -> OpenApiRouter<BrokerHandle> {
     OpenApiRouter::new()
         .routes(routes!(retained::list_retained, retained::forget_matching))
         .routes(routes!(retained::show_retained, retained::forget_retained))
@@ -184,14 +217,14 @@ fn kept() -> OpenApiRouter<Desk> {
 }
 
 /// Who may connect, and what clients may do.
-fn access() -> OpenApiRouter<Desk> {
+fn access() -> OpenApiRouter<BrokerHandle> {
     OpenApiRouter::new()
-        .routes(routes!(witnesses::list_authenticators))
-        .routes(routes!(witnesses::show_authenticator))
-        .routes(routes!(witnesses::authenticator_status))
-        .routes(routes!(witnesses::list_sources))
-        .routes(routes!(witnesses::show_source))
-        .routes(routes!(witnesses::source_status))
+        .routes(routes!(providers::list_authenticators))
+        .routes(routes!(providers::show_authenticator))
+        .routes(routes!(providers::authenticator_status))
+        .routes(routes!(providers::list_sources))
+        .routes(routes!(providers::show_source))
+        .routes(routes!(providers::source_status))
         .routes(routes!(users::list_users, users::add_user))
         .routes(routes!(
             users::show_user,
@@ -201,17 +234,17 @@ fn access() -> OpenApiRouter<Desk> {
         .routes(routes!(import::import_users))
         .routes(routes!(users::export_users))
         .routes(routes!(
-            rules::show_rules_of_all,
-            rules::replace_rules_of_all,
-            rules::delete_rules_of_all
+            acl::show_rules_of_all,
+            acl::replace_rules_of_all,
+            acl::delete_rules_of_all
         ))
-        .routes(routes!(rules::list_rules, rules::add_rules))
+        .routes(routes!(acl::list_rules, acl::add_rules))
         .routes(routes!(
-            rules::show_rules,
-            rules::replace_rules,
-            rules::delete_rules
+            acl::show_rules,
+            acl::replace_rules,
+            acl::delete_rules
         ))
-        .routes(routes!(rules::delete_all_rules))
+        .routes(routes!(acl::delete_all_rules))
         .routes(routes!(transfer::export_rules))
         .routes(
             routes!(transfer::import_rules).layer(DefaultBodyLimit::max(transfer::FILE_BYTES_MAX)),
@@ -244,7 +277,7 @@ fn finished(paths: OpenApi) -> OpenApi {
         ];
         for operation in operations.into_iter().flatten() {
             may_fail(operation);
-            crate::cluster::describe(operation);
+            cluster::describe(operation);
             if let Some(scope) = scope {
                 let wanted = |name| SecurityRequirement::new(name, [scope.name()]);
                 operation.security = Some([KEY, TOKEN].map(wanted).into());

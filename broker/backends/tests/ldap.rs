@@ -15,7 +15,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 use broker_access::{
-    Answer, Attributes, Facts, LdapForm, LdapTemplate, Purpose, QuestionTemplate, Request,
+    Answer, Attributes, Facts, LdapForm, LdapTemplate, Purpose, QueryTemplate, Request,
 };
 use broker_backends::{
     Backend, BackendSettings, LdapServer, Login, Question, Secrecy, Service, Trust,
@@ -180,7 +180,7 @@ fn request(username: &str, password: &str) -> Request {
         listener: "tcp:default",
         zone: "",
     };
-    QuestionTemplate::Ldap(template).fill(&facts).unwrap()
+    QueryTemplate::Ldap(template).fill(&facts).unwrap()
 }
 
 fn ask(backend: &Backend, username: &str, password: &str) -> String {

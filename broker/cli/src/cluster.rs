@@ -19,7 +19,7 @@ use crate::{ClusterCommand, Outcome};
 /// Only if a stream fails.
 pub fn cluster(
     command: &ClusterCommand,
-    chance: [u8; 40],
+    random: [u8; 40],
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut dyn Write,
     errors: &mut dyn Write,
@@ -29,7 +29,7 @@ pub fn cluster(
         ClusterCommand::Join { address, broker } => join::join(address, broker, environment),
         ClusterCommand::Leave { broker } => depart::leave(broker, environment),
         ClusterCommand::Rebalance(arguments) => evacuate::evacuate(arguments, false, environment),
-        ClusterCommand::Keygen { file } => keygen::keygen(file, &chance).map_err(Undone::Unable),
+        ClusterCommand::Keygen { file } => keygen::keygen(file, &random).map_err(Undone::Unable),
         ClusterCommand::Recover { broker } => depart::recover(broker, environment),
         ClusterCommand::Remove { node, broker } => depart::remove(node, broker, environment),
         ClusterCommand::Status { config, json } => {

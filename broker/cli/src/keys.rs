@@ -13,7 +13,7 @@ use crate::{KeysCommand, Outcome};
 /// If a stream fails.
 pub fn keys(
     command: &KeysCommand,
-    chance: [u8; 32],
+    random: [u8; 32],
     out: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> io::Result<Outcome> {
@@ -24,7 +24,7 @@ pub fn keys(
         until,
     } = command;
     let rights = ((*role).into(), scopes.iter().copied().collect());
-    match KeyLine::new(name, rights, until.as_deref(), chance) {
+    match KeyLine::new(name, rights, until.as_deref(), random) {
         Ok((line, secret)) => {
             writeln!(out, "{line}")?;
             writeln!(errors, "The secret, which is shown only now: {secret}")?;

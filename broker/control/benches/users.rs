@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use broker_access::User;
-use broker_control::{Managed, ManagedUsers, UserChange};
+use broker_control::{DynamicAccess, UserChange, UserStore};
 
 /// As many as `skein users import` sends at once.
 const CHUNK: usize = 1000;
@@ -66,7 +66,7 @@ fn scattered(number: usize, count: usize) -> usize {
     number.wrapping_mul(2_654_435_761) % count
 }
 
-fn look(users: &ManagedUsers, count: usize) -> [Duration; 3] {
+fn look(users: &UserStore, count: usize) -> [Duration; 3] {
     spread(LOOKS, |number| {
         let found = users.find(&name(scattered(number, count)));
         assert!(found.expect("readable").is_some());
@@ -78,7 +78,7 @@ fn main() {
     let count: usize = number.unwrap_or(1_000_000);
     let place = tempfile::tempdir().expect("there is a place");
     let before = resident();
-    let users = Managed::open(place.path()).expect("a new one").users;
+    let users = DynamicAccess::open(place.path()).expect("a new one").users;
     let start = Instant::now();
     for first in (0..count).step_by(CHUNK) {
         let chunk: Vec<_> = (first..count.min(first + CHUNK)).map(user).collect();
@@ -134,7 +134,7 @@ fn main() {
     );
     drop(users);
     let start = Instant::now();
-    let users = Managed::open(place.path())
+    let users = DynamicAccess::open(place.path())
         .expect("as it was written")
         .users;
     println!(

@@ -1,25 +1,25 @@
 //! This process as a node of a cluster: it keeps in touch with the others and gives the shards their connections.
 //!
 //! Gossip says which nodes there are (`gossip.rs`). Every shard is to have a connection to every other node, which
-//! is made here (`dial.rs`) and accepted here (`door.rs`), sealed by TLS or with the cluster's key (`handshake.rs`), and then
+//! is made here (`dial.rs`) and accepted here (`acceptor.rs`), sealed by TLS or with the cluster's key (`handshake.rs`), and then
 //! belongs to a shard: no message passes through this thread. One more connection in each direction is for users, bans and rules, which
-//! are the same everywhere (`registers.rs`). Requests
+//! are the same everywhere (`replication.rs`). Requests
 //! for the API and for the configuration log use connections of their own (`rpc.rs`). All that these tasks know together stands in [`Nodes`].
 
+mod acceptor;
 mod dial;
-mod door;
 mod evacuation;
 mod gossip;
 mod handshake;
 mod join;
-mod line;
+mod local_node;
 mod mailbox;
 mod nodes;
-mod own;
-mod registers;
 mod replica;
+mod replication;
 mod rpc;
 mod seeds;
+mod stream;
 mod tls;
 mod view;
 
@@ -31,7 +31,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
-use broker_consensus::Consensus;
+use broker_consensus::{Consensus, Values};
 use cluster_link::NodeId;
 use cluster_link::membership::{Keyring, Profile, ProfileTooLong, Settings};
 use hyper::{Request, Response};
@@ -42,25 +42,26 @@ use tokio::task::spawn_blocking;
 use tracing::info;
 
 use self::evacuation::Evacuations;
-use self::gossip::{Gossip, Word};
-use self::nodes::{Nodes, companions};
-use self::own::Own;
+use self::gossip::{Gossip, GossipCommand};
+use self::local_node::LocalNode;
+use self::nodes::{Nodes, known_peers};
 use self::rpc::Rpc;
-use self::seeds::{Places, Search};
+use self::seeds::{SeedResolver, SeedSources};
 use self::tls::Tls;
-use crate::control::Shared;
-use crate::judges::wall_time;
+use crate::clock::wall_time;
+use crate::shards::LiveAccess;
 
 pub use self::evacuation::{EvacuationError, EvacuationOrder, EvacuationState, EvacuationView};
 pub use self::join::{JoinError, Joined};
 pub use self::nodes::DepartureError;
+pub(crate) use self::replica::APPLIED;
 pub use self::rpc::FromNode;
 pub use self::seeds::{Discovery, read_seeds};
-pub use self::tls::{ClusterTls, TlsTrouble};
+pub use self::tls::{ClusterTls, TlsFailure};
 pub use self::view::{ClusterView, ConfigGroup, MemberState, MemberView};
 
-/// Words for the gossip that wait. Full: who wants to say more waits, or does not say it.
-const WORDS_MAX: usize = 16;
+/// Commands for the gossip that wait. Full: who wants to say more waits, or does not say it.
+const COMMANDS_MAX: usize = 16;
 
 /// What a node is started with.
 #[derive(Debug)]
@@ -84,7 +85,7 @@ pub struct ClusterStart {
     /// Where to look for other nodes.
     pub discovery: Discovery,
     /// The file in which it remembers the others.
-    pub companions: PathBuf,
+    pub known_peers: PathBuf,
     /// Its share of clients, relative to others: at least 1.
     pub weight: u16,
     /// The cluster's keys.
@@ -125,15 +126,16 @@ pub enum ClusterError {
 #[derive(Debug)]
 pub struct Cluster {
     nodes: Arc<Nodes>,
-    words: mpsc::Sender<Word>,
-    places: watch::Sender<Places>,
+    commands: mpsc::Sender<GossipCommand>,
+    sources: watch::Sender<SeedSources>,
     evacuations: Arc<Evacuations>,
     rpc: Arc<Rpc>,
     pub(crate) consensus: Consensus,
 }
 
 impl Cluster {
-    /// Starts everything on the current tokio runtime. Nothing waits for other nodes.
+    /// Starts everything on the current tokio runtime. Nothing waits for other nodes. A new configuration log begins
+    /// with `values`, and `routes` answers the requests of other nodes.
     ///
     /// # Errors
     ///
@@ -141,7 +143,9 @@ impl Cluster {
     pub(crate) async fn start(
         start: ClusterStart,
         ports: ClusterPorts,
-        (shared, api): (Arc<Shared>, Router),
+        access: Arc<LiveAccess>,
+        values: impl Future<Output = Values>,
+        routes: Router,
     ) -> Result<Self, ClusterError> {
         let (listener, socket, address) = bind(&start).await?;
         let shards = ports.ports.len();
@@ -149,7 +153,7 @@ impl Cluster {
         let (orders, to_carry) = mpsc::unbounded_channel();
         let mut profile = Profile::new(&start.name, address);
         profile.weight = weigh(start.weight);
-        let own = Own {
+        let own = LocalNode {
             cluster: start.cluster.clone(),
             name: start.name.clone(),
             node: start.node,
@@ -159,22 +163,22 @@ impl Cluster {
             keys: start.keys.clone(),
             tls: Tls::new(start.tls),
         };
-        let (meetings, to_share) = mpsc::unbounded_channel();
-        let nodes = Nodes::new(own, profile.weight, shards, orders, meetings, figures);
+        let (replications, to_share) = mpsc::unbounded_channel();
+        let nodes = Nodes::new(own, profile.weight, shards, orders, replications, figures);
         let nodes = Arc::new(nodes);
         nodes.begin();
         mailbox::start(ports, to_carry, &nodes).map_err(ClusterError::Shards)?;
-        let former = start.companions.clone();
-        let former = spawn_blocking(move || companions::read(&former)).await;
+        let former = start.known_peers.clone();
+        let former = spawn_blocking(move || known_peers::read(&former)).await;
         nodes.recall(former.unwrap_or_default());
-        tokio::spawn(companions::keep(start.companions, Arc::clone(&nodes)));
+        tokio::spawn(known_peers::keep(start.known_peers, Arc::clone(&nodes)));
         let rpc = Rpc::new(Arc::clone(&nodes));
-        let consensus = replica::start(&rpc, (start.consensus, start.is_core), &shared).await;
+        let consensus = replica::start(&rpc, (start.consensus, start.is_core), values.await).await;
         let consensus = consensus.map_err(ClusterError::Consensus)?;
-        let (words, to_say) = mpsc::channel(WORDS_MAX);
+        let (commands, to_say) = mpsc::channel(COMMANDS_MAX);
         let evacuations = Arc::new(Evacuations::new(
             Arc::clone(&nodes),
-            words.clone(),
+            commands.clone(),
             start.server_reference,
             profile.weight,
         ));
@@ -189,17 +193,17 @@ impl Cluster {
             removed: Vec::new(),
         };
         let gossip = Gossip::new(settings, socket, Arc::clone(&nodes))?;
-        let (places, to_search) = watch::channel(Places::new(start.discovery));
+        let (sources, to_search) = watch::channel(SeedSources::new(start.discovery));
         let (found, addresses) = mpsc::channel(1);
-        tokio::spawn(Search::new(to_search, Arc::clone(&nodes)).run(found));
+        tokio::spawn(SeedResolver::new(to_search, Arc::clone(&nodes)).run(found));
         tokio::spawn(gossip.run(to_say, addresses));
-        let routes = replica::routes(consensus.clone(), Arc::clone(&shared), api);
-        tokio::spawn(door::serve(listener, Arc::clone(&nodes), routes));
-        tokio::spawn(registers::share(to_share, Arc::clone(&nodes), shared));
+        let routes = replica::routes(consensus.clone(), routes);
+        tokio::spawn(acceptor::serve(listener, Arc::clone(&nodes), routes));
+        tokio::spawn(replication::share(to_share, Arc::clone(&nodes), access));
         Ok(Self {
             nodes,
-            words,
-            places,
+            commands,
+            sources,
             evacuations,
             rpc,
             consensus,
@@ -260,9 +264,9 @@ impl Cluster {
 
     /// Looks for other nodes elsewhere from now on. Those that are known stay so.
     pub(crate) fn look_for_others(&self, discovery: Discovery) {
-        self.places.send_if_modified(|places| {
-            let is_news = places.discovery != discovery;
-            places.discovery = discovery;
+        self.sources.send_if_modified(|sources| {
+            let is_news = sources.discovery != discovery;
+            sources.discovery = discovery;
             is_news
         });
     }
@@ -280,7 +284,7 @@ impl Cluster {
 
     /// Says goodbye, so that others need not find out that this node is gone.
     pub async fn leave(&self) {
-        self.say(Word::Leave).await;
+        self.say(GossipCommand::Leave).await;
     }
 
     /// The same for a node that goes on alone, until it is started again.
@@ -298,7 +302,7 @@ impl Cluster {
         );
         // Without a majority, the others remove this node when they can.
         _ = self.consensus.retire().await;
-        self.say(Word::Part).await;
+        self.say(GossipCommand::Part).await;
         Ok(())
     }
 
@@ -311,9 +315,9 @@ impl Cluster {
         self.nodes.remove(name, wall_time())
     }
 
-    async fn say(&self, word: impl FnOnce(oneshot::Sender<()>) -> Word) {
+    async fn say(&self, command: impl FnOnce(oneshot::Sender<()>) -> GossipCommand) {
         let (said, is_said) = oneshot::channel();
-        if self.words.send(word(said)).await.is_ok() {
+        if self.commands.send(command(said)).await.is_ok() {
             // Fails only if the gossip is over already.
             _ = is_said.await;
         }

@@ -1,36 +1,31 @@
 //! The control side as a whole.
 
-mod shared;
-
 use core::net::SocketAddr;
 use core::time::Duration;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, LazyLock, Mutex, OnceLock, RwLock};
 use std::time::SystemTime;
 
 use axum::Router;
 use broker_access::Policy;
-use broker_backends::Backends;
 use broker_config::Effective;
-use shard_engine::Gauges;
-use shard_runtime::{BoundListener, ClusterPorts, SharedTls, StoreWatch, Turns};
+use shard_engine::{Inquiry, SlowSettings};
+use shard_runtime::{BoundListener, ClusterPorts, SharedTls, StoreWatch};
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-use crate::alarms::Alarms;
-use crate::archives::Archives;
-use crate::configuration::{self, Configuration};
-use crate::denials::Denials;
-use crate::gate::{Gate, GateSettings, Tally};
-use crate::hub::{self, HubHandle};
-use crate::rights::Court;
-use crate::sampler::{self, Memory};
-use crate::{
-    Checkpoints, Cluster, ClusterError, ClusterStart, ClusterTls, Desk, Discovery, Guard, Judges,
-    LogLevels, Mailboxes, Managed, Node, OperatingSettings, Pages, ReloadRequest, http, publisher,
-    warnings,
+use crate::access::{AccessChain, AuthSettings, AuthWorkers, Denials, ExternalAuthorizer};
+use crate::admin::{
+    BrokerHandle, Configuration, Guard, LogLevels, ReloadRequest, Shared, configuration,
 };
+use crate::backup::{Archives, Checkpoints};
+use crate::cluster::{Cluster, ClusterError, ClusterStart, ClusterTls, Discovery};
+use crate::http::{self, CorsPolicy};
+use crate::monitoring::{Alarms, MetricHistory, MonitoringSettings};
+use crate::shards::{LiveAccess, Mailboxes, Node, dispatcher, memory_limit};
+use crate::sync::{locked, write_locked};
+use crate::tasks::{publisher, sampler, warnings};
 
 /// What the control side is started with.
 pub struct ControlSettings {
@@ -43,15 +38,15 @@ pub struct ControlSettings {
     /// Who may use it for more than looking at the state.
     pub guard: Guard,
     /// Which web pages may.
-    pub pages: Pages,
+    pub cors: CorsPolicy,
     /// Time between two publications of figures; none: never.
     pub sys_msg_interval: Option<Duration>,
     /// Time between two heartbeats; none: never.
     pub sys_heartbeat_interval: Option<Duration>,
     /// To whom clients prove who they are.
-    pub judges: Judges,
+    pub access_chain: AccessChain,
     /// Where that is checked.
-    pub gate: GateSettings,
+    pub auth: AuthSettings,
     /// The log level.
     pub log_levels: LogLevels,
     /// Who reads the configuration again when asked.
@@ -61,7 +56,7 @@ pub struct ControlSettings {
     /// Where copies of it go.
     pub checkpoints: Checkpoints,
     /// What is remembered and told to operators.
-    pub operating: OperatingSettings,
+    pub monitoring: MonitoringSettings,
 }
 
 /// The control side could not start; nothing is left running.
@@ -93,45 +88,6 @@ pub struct Control {
 
 type LazyRouter = LazyLock<Router, Box<dyn FnOnce() -> Router + Send>>;
 
-/// What the tasks share.
-pub(crate) struct Shared {
-    node: RwLock<Node>,
-    ready: AtomicBool,
-    /// The most that was seen of everything.
-    most: Mutex<Gauges>,
-    hub: HubHandle,
-    turns: Vec<Arc<Turns>>,
-    visits: Arc<Tally>,
-    backends: RwLock<Arc<Backends>>,
-    /// Held while what decides about clients changes, so that the last change holds.
-    judging: tokio::sync::Mutex<Judging>,
-    pub(crate) managed: Managed,
-    /// When an operator last had all rights asked for again, on any node: milliseconds since 1970; 0: never.
-    clearances: watch::Sender<u64>,
-    pub(crate) shards: usize,
-    pub(crate) store: Option<StoreWatch>,
-    pub(crate) metrics_sources: Mutex<Vec<crate::MetricsSource>>,
-    checkpoints: Checkpoints,
-    pub(crate) archives: Archives,
-    pub(crate) memory: Memory,
-    pub(crate) alarms: Alarms,
-    pub(crate) denials: Denials,
-    pub(crate) log_levels: LogLevels,
-    pub(crate) reload: mpsc::Sender<ReloadRequest>,
-    /// Every value that holds.
-    pub(crate) config: RwLock<Arc<[Effective]>>,
-    pub(crate) configuration: Configuration,
-    /// Empty if the broker is alone.
-    pub(crate) cluster: OnceLock<Cluster>,
-}
-
-/// What decides about clients, but for what operators change while the broker runs.
-struct Judging {
-    /// What has held before, while listeners change.
-    before: Option<Arc<Policy>>,
-    judges: Judges,
-}
-
 impl Control {
     /// Starts everything on the current tokio runtime. Not ready yet: see [`Self::set_ready`].
     ///
@@ -150,48 +106,41 @@ impl Control {
             None => None,
         };
         let shards = mailboxes.shards;
-        let backends = RwLock::new(Arc::clone(&settings.judges.backends));
-        let managed = settings.judges.managed.clone();
-        let judging = tokio::sync::Mutex::new(Judging {
-            before: None,
-            judges: settings.judges.clone(),
-        });
-        let court = Court::new(mailboxes.to_shards.clone(), settings.gate.timeout);
-        let (denials, gatherer) = Denials::new();
-        tokio::spawn(gatherer.run());
-        let gate = Gate::open(
-            settings.gate,
-            settings.judges,
+        let authorizer =
+            ExternalAuthorizer::new(mailboxes.to_shards.clone(), settings.auth.timeout);
+        let (denials, aggregator) = Denials::new();
+        tokio::spawn(aggregator.run());
+        let auth = AuthWorkers::open(
+            settings.auth,
+            settings.access_chain.clone(),
             &mailboxes.to_shards,
             denials.clone(),
         );
-        let gate = gate.map_err(StartError::Thread)?;
+        let auth = auth.map_err(StartError::Thread)?;
+        let (turns, auth_counters) = (mailboxes.turns.clone(), auth.counters());
+        let dispatcher = dispatcher::start(mailboxes, auth, authorizer, denials.clone());
+        let access = LiveAccess::new(settings.access_chain, dispatcher.clone(), shards);
+        let data_dir = settings.monitoring.data_dir;
         let shared = Arc::new(Shared {
             node: RwLock::new(settings.node),
             ready: AtomicBool::new(false),
             most: Mutex::default(),
-            turns: mailboxes.turns.clone(),
-            visits: gate.tally(),
-            backends,
-            judging,
-            managed,
-            clearances: watch::Sender::new(0),
-            hub: hub::start(mailboxes, gate, court, denials.clone()),
+            turns,
+            auth_counters,
+            access: Arc::new(access),
+            dispatcher,
             denials,
             shards,
             store: settings.store,
             metrics_sources: Mutex::default(),
             checkpoints: settings.checkpoints,
-            archives: Archives::new(settings.operating.data_dir.as_deref()),
-            memory: Memory::open(settings.operating.data_dir.as_deref()),
-            alarms: Alarms::open(
-                settings.operating.data_dir.as_deref(),
-                settings.operating.alarms,
-            ),
+            archives: Archives::new(data_dir.as_deref()),
+            history: MetricHistory::open(data_dir.as_deref()),
+            alarms: Alarms::open(data_dir.as_deref(), settings.monitoring.alarms),
             log_levels: settings.log_levels,
             reload: settings.reload,
             config: RwLock::new(Arc::new([])),
-            configuration: Configuration::new(settings.operating.data_dir),
+            configuration: Configuration::new(data_dir),
             cluster: OnceLock::new(),
         });
         publisher::start(
@@ -201,13 +150,13 @@ impl Control {
         );
         warnings::start(&shared);
         sampler::start(&shared);
-        let desk = Desk::new(Arc::clone(&shared));
-        let router = LazyRouter::new(Box::new(|| http::router(desk, settings.guard)));
+        let broker = BrokerHandle::new(Arc::clone(&shared));
+        let router = LazyRouter::new(Box::new(|| http::router(broker, settings.guard)));
         Ok(Self::serve(
             shared,
             router,
             listener.map(|it| (it, settings.tls)),
-            settings.pages,
+            settings.cors,
         ))
     }
 
@@ -215,13 +164,13 @@ impl Control {
         shared: Arc<Shared>,
         router: LazyRouter,
         endpoint: Option<(TcpListener, Option<SharedTls>)>,
-        pages: Pages,
+        cors: CorsPolicy,
     ) -> Self {
         let api = endpoint
             .as_ref()
             .and_then(|(listener, _)| listener.local_addr().ok());
         if let Some(endpoint) = endpoint {
-            tokio::spawn(http::serve(endpoint, pages.guard(router.clone())));
+            tokio::spawn(http::serve(endpoint, cors.guard(router.clone())));
         }
         Self {
             shared,
@@ -233,63 +182,48 @@ impl Control {
 
     /// A way to the running broker, for those who serve operators.
     #[must_use]
-    pub fn desk(&self) -> Desk {
-        Desk::new(Arc::clone(&self.shared))
+    pub fn broker(&self) -> BrokerHandle {
+        BrokerHandle::new(Arc::clone(&self.shared))
     }
 
     /// Says which values of the configuration hold from now on.
     pub fn set_config(&self, values: Vec<Effective>) {
-        let config = self.shared.config.write();
-        *config.unwrap_or_else(PoisonError::into_inner) = values.into();
+        *write_locked(&self.shared.config) = values.into();
     }
 
     /// Stops the tasks that have pushed metrics and spans so far, and remembers these in their place.
     pub fn set_exporters(&self, tasks: Vec<AbortHandle>) {
-        let mut exporters = self
-            .exporters
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut exporters = locked(&self.exporters);
         for former in core::mem::replace(&mut *exporters, tasks) {
             former.abort();
         }
     }
 
-    /// The level that the log has.
-    #[must_use]
-    pub fn log_level(&self) -> String {
-        (self.shared.log_levels.current)()
-    }
-
-    /// Has the log have this level.
-    ///
-    /// # Errors
-    ///
-    /// In one sentence why it can't.
-    pub fn set_log_level(&self, level: &str) -> Result<(), String> {
-        (self.shared.log_levels.change)(level)
-    }
-
     /// Says which listeners are open from now on.
     pub fn set_listeners(&self, listeners: Vec<BoundListener>) {
-        let node = self.shared.node.write();
-        node.unwrap_or_else(PoisonError::into_inner).listeners = listeners;
+        write_locked(&self.shared.node).listeners = listeners;
     }
 
     /// Has these decide about clients, also about those that are connected. When this is over, every shard does,
     /// unless it has been silent for a second. While listeners change, `before` is what has held until then: see
-    /// [`broker_access::Succession`].
-    pub async fn change_access(&self, before: Option<Arc<Policy>>, judges: Judges) {
-        self.shared.show(&judges.backends);
-        let mut judging = self.shared.judging.lock().await;
-        let hooks = judging.judges.hooks.take();
-        let judges = Judges { hooks, ..judges };
-        *judging = Judging { before, judges };
-        self.shared.judge(&judging).await;
+    /// [`broker_access::PolicyTransition`].
+    pub async fn change_access(&self, before: Option<Arc<Policy>>, access_chain: AccessChain) {
+        self.shared.access.change(before, access_chain).await;
+    }
+
+    /// Has slow subscribers be kept from now on, or not. A shard that is silent for a second learns of it later.
+    pub async fn keep_slow(&self, settings: Option<SlowSettings>) {
+        let broker = self.broker();
+        for shard in broker.shards() {
+            let wish = Inquiry::KeepSlow(settings.clone());
+            // Whatever it answers, it does so.
+            _ = broker.inquire(shard, wish).await;
+        }
     }
 
     /// Keeps the process's memory below `budget` bytes from now on.
     pub fn limit_memory(&self, budget: u64) {
-        tokio::spawn(crate::memory_limit::watch(self.shared.hub.clone(), budget));
+        tokio::spawn(memory_limit::watch(self.shared.dispatcher.clone(), budget));
     }
 
     /// Says when the certificates of listeners end.
@@ -307,12 +241,10 @@ impl Control {
         start: ClusterStart,
         ports: ClusterPorts,
     ) -> Result<SocketAddr, ClusterError> {
-        let cluster = Cluster::start(
-            start,
-            ports,
-            (Arc::clone(&self.shared), self.router.clone()),
-        )
-        .await?;
+        let access = Arc::clone(&self.shared.access);
+        let values = self.shared.configuration.cluster_values();
+        let routes = configuration::routes(Arc::clone(&self.shared), self.router.clone());
+        let cluster = Cluster::start(start, ports, access, values, routes).await?;
         tokio::spawn(configuration::follow(
             Arc::clone(&self.shared),
             cluster.consensus.clone(),

@@ -3,7 +3,7 @@
 //! | request | answer |
 //! | --- | --- |
 //! | `GET /status` | the state as text, `?format=json` as JSON; 503 while the broker is not ready or gives its clients away, and after the store has failed. To those without a key nothing else |
-//! | `GET /health/live`, `GET /health/ready` | probes, outside the guard: see `health.rs` |
+//! | `GET /health/live`, `GET /health/ready` | probes, outside the guard: see `http/health.rs` |
 //! | `GET /metrics` | all figures as Prometheus text, or in its binary form for who accepts that |
 //! | `GET /cluster` | the nodes of the cluster as text, `?format=json` as JSON; 404 if the broker is alone |
 //! | `GET /log/level` | the log level in force |
@@ -15,9 +15,14 @@
 //! `{"code": ..., "message": ...}`.
 //!
 //! All of them are behind the guard that the control side was started with, and so is what that adds; anybody who gets here may ask the
-//! first. Web pages are kept out but for some: see `pages.rs`.
+//! first. Web pages are kept out but for some: see `http/cors.rs`.
 
-use axum::extract::{RawQuery, State};
+mod connections;
+mod cors;
+mod health;
+mod tls;
+
+use axum::extract::RawQuery;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, put};
@@ -26,15 +31,17 @@ use serde_json::json;
 use shard_runtime::SharedTls;
 use tokio::net::TcpListener;
 
-use crate::checkpoints::CheckpointError;
-use crate::desk::{Desk, Guard, Insider};
-use crate::endpoint_tls::TlsListener;
-use crate::{connections, health, metrics, status};
+use self::tls::TlsListener;
+use crate::admin::{Authenticated, BrokerHandle, Guard};
+use crate::backup::CheckpointError;
+use crate::monitoring::{metrics, status};
+
+pub use self::cors::CorsPolicy;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
 /// All routes, behind `guard`.
-pub(crate) fn router(desk: Desk, guard: Guard) -> Router {
+pub(crate) fn router(broker: BrokerHandle, guard: Guard) -> Router {
     let guarded = Router::new()
         .route("/status", get(status_page))
         .route("/metrics", get(metrics_page))
@@ -42,9 +49,9 @@ pub(crate) fn router(desk: Desk, guard: Guard) -> Router {
         .route("/log/level", get(log_level).put(change_log_level))
         .route("/config/reload", put(reload_config))
         .route("/store/checkpoints", put(copy_store))
-        .with_state(desk.clone());
+        .with_state(broker.clone());
     // What there is not is no secret: it is told to everybody, by the unguarded router.
-    guard(desk.clone(), guarded).merge(health::routes(desk))
+    guard(broker.clone(), guarded).merge(health::routes(broker))
 }
 
 /// Serves until the runtime ends.
@@ -57,13 +64,13 @@ pub(crate) async fn serve((listener, tls): (TcpListener, Option<SharedTls>), rou
 }
 
 async fn status_page(
-    State(desk): State<Desk>,
-    insider: Option<Extension<Insider>>,
+    broker: BrokerHandle,
+    is_authenticated: Option<Extension<Authenticated>>,
     RawQuery(query): RawQuery,
 ) -> Response {
-    let is_ready = desk.is_ready();
-    let snapshot = match insider {
-        Some(_) => Some(desk.snapshot().await),
+    let is_ready = broker.is_ready();
+    let snapshot = match is_authenticated {
+        Some(_) => Some(broker.snapshot().await),
         None => None,
     };
     let code = if is_ready {
@@ -72,8 +79,8 @@ async fn status_page(
         StatusCode::SERVICE_UNAVAILABLE
     };
     let (kind, body) = match (wants_json(query), snapshot) {
-        (true, None) if desk.has_store_failed() => ("application/json", status::json_failed()),
-        (false, None) if desk.has_store_failed() => (TEXT, status::text_failed()),
+        (true, None) if broker.has_store_failed() => ("application/json", status::json_failed()),
+        (false, None) if broker.has_store_failed() => (TEXT, status::text_failed()),
         (true, Some(snapshot)) => ("application/json", status::json(&snapshot)),
         (true, None) => ("application/json", status::json_for_all(is_ready)),
         (false, Some(snapshot)) => (TEXT, status::text(&snapshot)),
@@ -82,8 +89,8 @@ async fn status_page(
     (code, [(header::CONTENT_TYPE, kind)], body).into_response()
 }
 
-async fn metrics_page(State(desk): State<Desk>, headers: HeaderMap) -> Response {
-    let families = desk.scrape().await;
+async fn metrics_page(broker: BrokerHandle, headers: HeaderMap) -> Response {
+    let families = broker.scrape().await;
     let accepted = headers.get_all(header::ACCEPT).iter();
     let accepted: Vec<_> = accepted.filter_map(|value| value.to_str().ok()).collect();
     if metrics::wants_protobuf(&accepted.join(",")) {
@@ -94,8 +101,8 @@ async fn metrics_page(State(desk): State<Desk>, headers: HeaderMap) -> Response 
     (kind, metrics::text(&families)).into_response()
 }
 
-async fn cluster_page(State(desk): State<Desk>, RawQuery(query): RawQuery) -> Response {
-    let Some(view) = desk.cluster() else {
+async fn cluster_page(broker: BrokerHandle, RawQuery(query): RawQuery) -> Response {
+    let Some(view) = broker.cluster() else {
         let why = "this broker is not in a cluster: `cluster.key_file` is not set";
         return refused(StatusCode::NOT_FOUND, "NOT_FOUND", why);
     };
@@ -111,26 +118,26 @@ fn wants_json(query: Option<String>) -> bool {
     query.is_some_and(|query| query.split('&').any(|pair| pair == "format=json"))
 }
 
-async fn log_level(State(desk): State<Desk>) -> String {
-    desk.log_level() + "\n"
+async fn log_level(broker: BrokerHandle) -> String {
+    broker.log_level() + "\n"
 }
 
-async fn change_log_level(State(desk): State<Desk>, body: String) -> Response {
-    match desk.set_log_level(body.trim()) {
-        Ok(()) => (desk.log_level() + "\n").into_response(),
+async fn change_log_level(broker: BrokerHandle, body: String) -> Response {
+    match broker.set_log_level(body.trim()) {
+        Ok(()) => (broker.log_level() + "\n").into_response(),
         Err(why) => refused(StatusCode::BAD_REQUEST, "BAD_REQUEST", &why),
     }
 }
 
-async fn reload_config(State(desk): State<Desk>) -> Response {
-    match desk.reload_config().await {
+async fn reload_config(broker: BrokerHandle) -> Response {
+    match broker.reload_config().await {
         Ok(report) => (report + "\n").into_response(),
         Err(why) => refused(StatusCode::CONFLICT, "UPDATE_FAILED", &why),
     }
 }
 
-async fn copy_store(State(desk): State<Desk>, name: String) -> Response {
-    match desk.copy_store(name.trim().to_owned()).await {
+async fn copy_store(broker: BrokerHandle, name: String) -> Response {
+    match broker.copy_store(name.trim().to_owned()).await {
         Ok(copy) => {
             let path = copy.path.display().to_string();
             let said = json!({ "path": path, "bytes": copy.bytes, "records": copy.records });

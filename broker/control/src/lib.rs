@@ -2,87 +2,65 @@
 //! changes of the configuration, and who else belongs to the cluster.
 //!
 //! It lives on one thread of its own, a tokio runtime that the binary drives, and meets the shards
-//! only through their mailboxes ([`Mailboxes`], `mailbox.rs`): it asks each for its counters and
+//! only through their mailboxes ([`Mailboxes`], `shards/mailbox.rs`): it asks each for its counters and
 //! hands it messages to publish. Nothing here is on the path of a message, and a slow scrape delays
 //! nobody. What is shown is made by pure functions ([`metrics`], [`status`], [`sys_topics`]) of one
 //! [`Snapshot`]; the rest does the asking and the serving.
 //!
-//! Start with [`Control`], then `hub.rs`.
+//! Modules in import order: the leaves (`clock`, `files`, `notified`, `process`, `rng`, `sync`), `access`, `shards`, `cluster`,
+//! `backup`, `monitoring`, `admin`, `tasks`, `http`, `control`. Start with [`Control`], then `shards/dispatcher.rs`.
 
 #![allow(
     clippy::disallowed_methods,
     reason = "drives I/O: HTTP, wall time, /proc"
 )]
 
-mod alarms;
-mod archives;
-mod chance;
-mod checkpoints;
+mod access;
+mod admin;
+mod backup;
+mod clock;
 mod cluster;
-mod configuration;
-mod connections;
 mod control;
-mod denials;
-mod desk;
-mod endpoint_tls;
-mod gate;
-mod health;
-mod hooks;
+mod files;
 mod http;
-mod hub;
-mod judges;
-mod log_level;
-mod mailbox;
-mod managed;
-mod memory_limit;
-pub mod metrics;
-mod operating;
-mod pages;
+mod monitoring;
+mod notified;
 mod process;
-mod publisher;
-mod reload;
-mod rights;
-mod ringing;
-mod roll;
-mod sampler;
-mod slow;
-mod snapshot;
-pub mod status;
-pub mod sys_topics;
-mod tenants;
-mod warnings;
-mod watchers;
+mod rng;
+mod shards;
+mod sync;
+mod tasks;
 
-pub use alarms::{Alarm, AlarmLimits};
-pub use archives::{Archive, ArchiveError, read_chosen_archive};
+pub use access::{
+    AccessChain, AccessHooks, AuthSettings, AuthStats, Ban, BanError, BanStore, Decision,
+    DenialEvent, DynamicAccess, HookOutcome, OnExisting, Provider, ProviderStats, Providers, Rates,
+    RuleStore, RulesChange, RulesDifference, RulesError, Secret, Tenants, UserChange, UserStore,
+};
+pub use admin::{
+    Authenticated, BrokerHandle, ChangeError, Changed, ConfigAction, ConfigChange, Guard,
+    LogLevels, MetricsSource, NodeFailure, NodeHistory, ReloadRequest, SharedConfig, changes_of,
+    values_of,
+};
+pub use backup::{
+    Archive, ArchiveError, Checkpoint, CheckpointError, Checkpoints, read_chosen_archive,
+};
 pub use broker_consensus::Values;
-pub use chance::chance;
-pub use checkpoints::{Checkpoint, CheckpointError, Checkpoints};
+pub use clock::wall_time;
 pub use cluster::{
     Cluster, ClusterError, ClusterStart, ClusterTls, ClusterView, ConfigGroup, DepartureError,
     Discovery, EvacuationError, EvacuationOrder, EvacuationState, EvacuationView, FromNode,
-    JoinError, Joined, MemberState, MemberView, TlsTrouble, read_seeds,
+    JoinError, Joined, MemberState, MemberView, TlsFailure, read_seeds,
 };
 pub use cluster_link::NodeId;
-pub use configuration::{ChangeError, Changed, NodeFailure, NodeHistory, changes_of, values_of};
 pub use control::{Control, ControlSettings, StartError};
-pub use denials::DenialEvent;
-pub use desk::{Desk, Guard, Insider, MetricsSource};
-pub use gate::{GateSettings, VisitFigures};
-pub use hooks::{AccessHooks, Decision, HookOutcome};
-pub use judges::Judges;
-pub use log_level::LogLevels;
-pub use mailbox::Mailboxes;
-pub use managed::{
-    Ban, BanError, Known, Managed, ManagedBans, ManagedRules, ManagedUsers, RulesChange,
-    RulesDifference, RulesError, Secret, UserChange, write_private,
+pub use files::write_private;
+pub use http::CorsPolicy;
+pub use monitoring::{Alarm, AlarmLimits, MonitoringSettings, metrics, status, sys_topics};
+pub use process::ProcessMetrics;
+pub use rng::random_bytes;
+pub use shards::{
+    LoopMetrics, Mailboxes, Node, ShardMetrics, Snapshot, TraceEvents, TraceSender,
+    default_memory_budget,
 };
-pub use memory_limit::default_memory_budget;
-pub use operating::OperatingSettings;
-pub use pages::Pages;
-pub use reload::{ConfigChange, ConfigWish, ReloadRequest, SharedConfig};
-pub use roll::{Rates, Roll, Witness, Words};
-pub use snapshot::{LoopFigures, Node, ProcessFigures, ShardFigures, Snapshot};
 pub use store_rocks::prepare_to_join;
-pub use tenants::Tenants;
-pub use watchers::{Eyes, Sights};
+pub use sync::{locked, read_locked, write_locked};

@@ -4,11 +4,9 @@ use core::time::Duration;
 use std::fs;
 use std::path::Path;
 
-use crate::ProcessFigures;
-
 /// What the kernel says of the machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct MachineFigures {
+pub(crate) struct MachineMetrics {
     /// Time that processors were in use, added up, in hundredths of a second.
     pub(crate) cpu_busy: u64,
     /// The same of all time.
@@ -21,11 +19,22 @@ pub(crate) struct MachineFigures {
     pub(crate) process_bytes_max: u64,
 }
 
+/// What the kernel says of the process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ProcessMetrics {
+    /// Resident memory, bytes.
+    pub resident_bytes: u64,
+    /// Open file descriptors.
+    pub open_files: u64,
+    /// Processor time used, user and system.
+    pub cpu: Duration,
+}
+
 /// Memory, open files and processor time; what can't be read is zero.
-pub(crate) fn figures() -> ProcessFigures {
+pub(crate) fn metrics() -> ProcessMetrics {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    ProcessFigures {
+    ProcessMetrics {
         resident_bytes: resident_bytes(&status).unwrap_or_default(),
         open_files: open_files(),
         cpu: cpu(&stat).unwrap_or_default(),
@@ -75,7 +84,7 @@ pub(crate) fn load() -> [f64; 3] {
 }
 
 /// Memory and processor time of the machine; what can't be read is zero.
-pub(crate) fn machine() -> MachineFigures {
+pub(crate) fn machine() -> MachineMetrics {
     let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
     let (cpu_busy, cpu_total) = processors(&stat).unwrap_or_default();
@@ -83,7 +92,7 @@ pub(crate) fn machine() -> MachineFigures {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let limit = |file: &Path| fs::read_to_string(file).ok()?.trim().parse().ok();
     let limits = groups.lines().filter_map(|line| group_limit(line, limit));
-    MachineFigures {
+    MachineMetrics {
         cpu_busy,
         cpu_total,
         memory_bytes,
@@ -174,7 +183,7 @@ mod tests {
 
     #[test]
     fn this_process_has_memory_and_files() {
-        let figures = figures();
+        let figures = metrics();
         assert!(
             figures.resident_bytes > 100_000 && figures.open_files >= 3,
             "{figures:?}"

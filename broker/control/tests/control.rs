@@ -12,10 +12,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::Extension;
-use broker_access::PenaltySettings;
+use broker_access::BackoffSettings;
 use broker_control::{
-    AlarmLimits, Checkpoints, Control, ControlSettings, GateSettings, Insider, Judges, LogLevels,
-    Mailboxes, Node, OperatingSettings, Pages, StartError,
+    AccessChain, AlarmLimits, AuthSettings, Authenticated, Checkpoints, Control, ControlSettings,
+    CorsPolicy, LogLevels, Mailboxes, MonitoringSettings, Node, StartError,
 };
 use broker_history::{History, Opening};
 use shard_engine::{ControlInput, ControlOutput, Counters, Gauges};
@@ -58,26 +58,26 @@ fn log_levels() -> LogLevels {
     }
 }
 
-fn settings() -> ControlSettings {
+pub(crate) fn settings() -> ControlSettings {
     ControlSettings {
         node: node(),
         api: Some("127.0.0.1:0".parse().unwrap()),
-        guard: Box::new(|_, routes| routes.layer(Extension(Insider))),
-        pages: Pages::default(),
+        guard: Box::new(|_, routes| routes.layer(Extension(Authenticated))),
+        cors: CorsPolicy::default(),
         tls: None,
         sys_msg_interval: None,
         sys_heartbeat_interval: None,
-        judges: Judges::default(),
-        gate: GateSettings {
+        access_chain: AccessChain::default(),
+        auth: AuthSettings {
             threads: NonZeroUsize::MIN,
             timeout: Duration::from_secs(5),
-            penalties: PenaltySettings::default(),
+            backoff: BackoffSettings::default(),
         },
         log_levels: log_levels(),
         reload: mpsc::channel(1).0,
         store: None,
         checkpoints: Checkpoints::new(PathBuf::from("checkpoints"), 0),
-        operating: OperatingSettings::default(),
+        monitoring: MonitoringSettings::default(),
     }
 }
 
@@ -340,7 +340,7 @@ async fn nothing_is_changed_for_a_web_page() {
 async fn a_page_that_is_known_is_served() {
     let page = "https://dashboard.example.org";
     let settings = ControlSettings {
-        pages: Pages::of(&[page.to_owned()]),
+        cors: CorsPolicy::of(&[page.to_owned()]),
         ..settings()
     };
     let control = Control::start(settings, shards(&[]).0).await.unwrap();
@@ -407,7 +407,7 @@ async fn system_topics_are_published_at_once_and_again() {
 async fn what_is_the_matter_is_told_to_everybody() {
     let (mailboxes, mut publishes) = shards(&[]);
     let settings = ControlSettings {
-        operating: OperatingSettings {
+        monitoring: MonitoringSettings {
             data_dir: None,
             alarms: Some(AlarmLimits {
                 cpu: 101,
@@ -441,7 +441,7 @@ fn what_happened_is_known_after_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     for _ in 0..2 {
         let settings = ControlSettings {
-            operating: OperatingSettings {
+            monitoring: MonitoringSettings {
                 data_dir: Some(folder.path().to_owned()),
                 alarms: None,
             },

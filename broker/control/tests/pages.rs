@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use broker_backends::BackendFigures;
 use broker_control::{
-    LoopFigures, Node, ProcessFigures, ShardFigures, Snapshot, VisitFigures, metrics, status,
+    AuthStats, LoopMetrics, Node, ProcessMetrics, ShardMetrics, Snapshot, metrics, status,
     sys_topics,
 };
 use shard_engine::{Counters, Delays, Gauges};
@@ -42,7 +42,7 @@ fn store() -> StoreFigures {
 
 fn snapshot() -> Snapshot {
     let shard = |received| {
-        Some(ShardFigures {
+        Some(ShardMetrics {
             counters: Counters {
                 packets_publish_received: received,
                 ..Counters::default()
@@ -72,18 +72,18 @@ fn snapshot() -> Snapshot {
         shards: vec![shard(10), None, shard(5)],
         late: BTreeMap::new(),
         loops: vec![
-            LoopFigures {
+            LoopMetrics {
                 turns: 9,
                 sleeps: 4,
                 handshakes: 2,
                 handshakes_refused: 1,
-                ..LoopFigures::default()
+                ..LoopMetrics::default()
             };
             3
         ],
-        visits: VisitFigures {
+        auth_stats: AuthStats {
             delayed: 5,
-            ..VisitFigures::default()
+            ..AuthStats::default()
         },
         backends: vec![(
             "authentication[0]".into(),
@@ -93,7 +93,7 @@ fn snapshot() -> Snapshot {
                 ..BackendFigures::default()
             },
         )],
-        process: ProcessFigures {
+        process: ProcessMetrics {
             resident_bytes: 4096,
             open_files: 7,
             cpu: Duration::from_millis(1500),

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use async_trait::async_trait;
 use broker_connectors::{Buffer, Depth, Entry};
-use broker_control::Desk;
+use broker_control::BrokerHandle;
 use bytes::Bytes;
 use shard_engine::BufferLevel;
 use shard_runtime::StoreWatch;
@@ -103,22 +103,22 @@ impl Buffers {
     }
 
     /// Has the store remove finished entries, for ever.
-    pub(crate) async fn remove_released(&self, desk: &Desk) {
+    pub(crate) async fn remove_released(&self, broker: &BrokerHandle) {
         loop {
             self.backing.released.notified().await;
             tokio::time::sleep(RELEASE_DELAY).await;
-            self.flush(desk).await;
+            self.flush(broker).await;
         }
     }
 
     /// Has the store remove the entries that are finished by now.
-    pub(crate) async fn flush(&self, desk: &Desk) {
+    pub(crate) async fn flush(&self, broker: &BrokerHandle) {
         let queues: Vec<_> = lock(&self.queues).values().cloned().collect();
         for queue in queues {
             let finished = core::mem::take(&mut lock(&queue.state).finished);
             for positions in finished.chunks(RELEASED_MAX) {
                 let (action, positions) = (Arc::clone(&queue.name), positions.into());
-                desk.release_entries(Release { action, positions }).await;
+                broker.release_entries(Release { action, positions }).await;
             }
         }
     }

@@ -100,9 +100,9 @@ impl Host for BridgeHost {
 
     fn alarm(&self, name: &str, message: Option<String>) {
         if let Some(shared) = self.shared.upgrade()
-            && let Some(desk) = shared.desk.get()
+            && let Some(broker) = shared.broker.get()
         {
-            desk.set_alarm(name, message);
+            broker.set_alarm(name, message);
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use broker_config::Config;
 use broker_connectors::{Bridges, BufferFull};
-use broker_control::Desk;
+use broker_control::BrokerHandle;
 use broker_formats::JqPool;
 use broker_plugins::Plugins;
 use shard_engine::{
@@ -43,7 +43,7 @@ pub(crate) struct Shared {
     pub(crate) buffers: Arc<Buffers>,
     bridges: Bridges,
     pub(crate) trials: Trials,
-    pub(crate) desk: OnceLock<Desk>,
+    pub(crate) broker: OnceLock<BrokerHandle>,
     /// The tasks of deferred rules by the name of their buffer. Locked while shards are told, so that the last set holds.
     deferred: tokio::sync::Mutex<BTreeMap<String, AbortHandle>>,
     editing: tokio::sync::Mutex<()>,
@@ -91,7 +91,7 @@ impl Integration {
                 worker_set: Mutex::default(),
                 buffers,
                 trials: Trials::default(),
-                desk: OnceLock::new(),
+                broker: OnceLock::new(),
                 deferred: tokio::sync::Mutex::default(),
                 editing: tokio::sync::Mutex::default(),
             }
@@ -105,22 +105,22 @@ impl Integration {
     }
 
     /// Starts the workers and the bridges on the current runtime.
-    pub async fn start(&self, desk: Desk) {
+    pub async fn start(&self, broker: BrokerHandle) {
         let shared = &self.0;
-        if let Some(store) = desk.store() {
+        if let Some(store) = broker.store() {
             shared.buffers.attach(store);
         }
-        reports::start(shared, &desk);
+        reports::start(shared, &broker);
         let catalogs = shared.catalog.subscribe();
-        desk.add_metrics(Box::new(move || metrics::families(&catalogs.borrow())));
-        // The desk must not keep alive what owns it.
+        broker.add_metrics(Box::new(move || metrics::families(&catalogs.borrow())));
+        // The broker handle must not keep alive what owns it.
         let weak = Arc::downgrade(shared);
         let families = |shared: Arc<Shared>| crate::bridge_metrics::families(&shared.bridges);
-        desk.add_metrics(Box::new(move || {
+        broker.add_metrics(Box::new(move || {
             weak.upgrade().map(families).unwrap_or_default()
         }));
-        self.plugins().start(&desk);
-        _ = shared.desk.set(desk);
+        self.plugins().start(&broker);
+        _ = shared.broker.set(broker);
         tokio::spawn(reports::follow_registrations(self.clone()));
         shared.run(&self.catalog()).await;
     }
@@ -171,10 +171,10 @@ impl Integration {
     pub async fn stop(&self) {
         self.0.bridges.shutdown();
         self.plugins().stop().await;
-        if let Some(desk) = self.0.desk.get() {
-            self.0.buffers.flush(desk).await;
+        if let Some(broker) = self.0.broker.get() {
+            self.0.buffers.flush(broker).await;
             // The shards have taken the removals when they answer.
-            desk.snapshot().await;
+            broker.snapshot().await;
         }
     }
 
@@ -245,19 +245,19 @@ impl Shared {
         let _one_at_a_time = self.deferred.lock().await;
         let catalog = self.catalog();
         *lock(&self.worker_set) = self.rule_set(&catalog, false);
-        if let Some(desk) = self.desk.get() {
-            desk.set_rules(self.rule_set(&catalog, true)).await;
+        if let Some(broker) = self.broker.get() {
+            broker.set_rules(self.rule_set(&catalog, true)).await;
         }
     }
 
     /// Has a shard apply `effects`, and returns when they are durable. Those of one `stream` use one shard.
     pub(crate) async fn submit(&self, stream: &str, effects: RuleEffects) -> Result<(), String> {
         let shard = Seed(0).hash(stream.as_bytes()) % self.compiler.shards.max(1) as u64;
-        let (desk, shard) = (
-            self.desk.get().ok_or(STOPPING)?,
+        let (broker, shard) = (
+            self.broker.get().ok_or(STOPPING)?,
             ShardId(u8::try_from(shard).unwrap_or(0)),
         );
-        let is_done = effects.is_empty() || desk.apply_effects(shard, effects).await;
+        let is_done = effects.is_empty() || broker.apply_effects(shard, effects).await;
         is_done.then_some(()).ok_or_else(|| STOPPING.to_owned())
     }
 

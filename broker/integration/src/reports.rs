@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use broker_control::{Alarm, Desk};
+use broker_control::{Alarm, BrokerHandle};
 use shard_engine::RuleReport;
 use tokio::sync::broadcast::{self, error::RecvError};
 use tokio::time::{Instant, sleep};
@@ -16,8 +16,8 @@ use crate::{Integration, RuleError, now_ns};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(crate) fn start(shared: &Arc<Shared>, desk: &Desk) {
-    if let Some(mut reports) = desk.take_rule_reports() {
+pub(crate) fn start(shared: &Arc<Shared>, broker: &BrokerHandle) {
+    if let Some(mut reports) = broker.take_rule_reports() {
         let shared = Arc::clone(shared);
         tokio::spawn(async move {
             while let Some(report) = reports.recv().await {
@@ -25,9 +25,12 @@ pub(crate) fn start(shared: &Arc<Shared>, desk: &Desk) {
             }
         });
     }
-    let (buffers, releasing) = (Arc::clone(&shared.buffers), desk.clone());
+    let (buffers, releasing) = (Arc::clone(&shared.buffers), broker.clone());
     tokio::spawn(async move { buffers.remove_released(&releasing).await });
-    tokio::spawn(raise_alarm_events(Arc::clone(shared), desk.alarm_changes()));
+    tokio::spawn(raise_alarm_events(
+        Arc::clone(shared),
+        broker.alarm_changes(),
+    ));
     tokio::spawn(sample(Arc::clone(shared)));
 }
 

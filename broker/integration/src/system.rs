@@ -16,5 +16,5 @@ pub(crate) fn now_ns() -> i64 {
 
 /// A seed for the random functions of rules.
 pub(crate) fn seed() -> [u8; 32] {
-    broker_control::chance().expect("the system had randomness when the broker started")
+    broker_control::random_bytes().expect("the system had randomness when the broker started")
 }

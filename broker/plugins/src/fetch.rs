@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
-use broker_control::{Desk, MemberState, NodeId};
+use broker_control::{BrokerHandle, MemberState, NodeId};
 use http::Request;
 use tokio::time::timeout;
 
@@ -17,22 +17,22 @@ pub const PACKAGES_PATH: &str = "/api/v5/plugin_packages";
 const FETCH_TIME: Duration = Duration::from_secs(20);
 
 /// The package from the first node that has it.
-pub(crate) async fn fetch(desk: &Desk, sha256: &str) -> Option<Bytes> {
-    let mut members = desk.cluster()?.members;
+pub(crate) async fn fetch(broker: &BrokerHandle, sha256: &str) -> Option<Bytes> {
+    let mut members = broker.cluster()?.members;
     members.retain(|member| member.state != MemberState::Gone);
     members.sort_by_key(|member| member.state != MemberState::Up);
     for member in members {
-        if let Ok(Some(archive)) = timeout(FETCH_TIME, ask(desk, member.id, sha256)).await {
+        if let Ok(Some(archive)) = timeout(FETCH_TIME, ask(broker, member.id, sha256)).await {
             return Some(archive);
         }
     }
     None
 }
 
-async fn ask(desk: &Desk, node: NodeId, sha256: &str) -> Option<Bytes> {
+async fn ask(broker: &BrokerHandle, node: NodeId, sha256: &str) -> Option<Bytes> {
     let request = Request::get(format!("{PACKAGES_PATH}/{sha256}"));
     let request = request.body(Body::empty()).ok()?;
-    let body = desk.ask_node(node, request).await.ok()?.into_body();
+    let body = broker.ask_node(node, request).await.ok()?.into_body();
     let archive = to_bytes(body, PACKAGE_BYTES_MAX).await.ok()?;
     (checksum(&archive) == sha256).then_some(archive)
 }

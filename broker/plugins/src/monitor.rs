@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use broker_control::{Alarm, Desk};
+use broker_control::{Alarm, BrokerHandle};
 use shard_plugins::{LogLevel, LogLine};
 use shard_rules::{Environment, Event, EventKind, HookContext, Scratch};
 use tokio::sync::broadcast::{self, error::RecvError};
@@ -22,7 +22,7 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const ALARM_TIME: Duration = Duration::from_mins(1);
 
 /// Looks at the extensions several times a second. Sleeps while none runs.
-pub(crate) async fn watch(desk: Desk, mut extensions: watch::Receiver<Arc<Extensions>>) {
+pub(crate) async fn watch(broker: BrokerHandle, mut extensions: watch::Receiver<Arc<Extensions>>) {
     let mut raised = BTreeMap::<String, String>::new();
     loop {
         let current = Arc::clone(&extensions.borrow_and_update());
@@ -38,10 +38,10 @@ pub(crate) async fn watch(desk: Desk, mut extensions: watch::Receiver<Arc<Extens
         });
         let alarms: BTreeMap<_, _> = of_plugins.chain(of_servers).collect();
         for name in raised.keys().filter(|name| !alarms.contains_key(*name)) {
-            desk.set_alarm(name, None);
+            broker.set_alarm(name, None);
         }
         for (name, message) in &alarms {
-            desk.set_alarm(name, Some(message.clone()));
+            broker.set_alarm(name, Some(message.clone()));
         }
         raised = alarms;
         let is_idle = current.running().count() + current.enabled_servers().count() == 0;

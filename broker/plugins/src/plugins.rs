@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::SystemTime;
 
 use broker_config::Config;
-use broker_control::{AccessHooks, Desk};
+use broker_control::{AccessHooks, BrokerHandle};
 use futures_util::future::join_all;
 use shard_rules::{Hook, HookMessage};
 use tokio::sync::{Notify, watch};
@@ -38,7 +38,7 @@ pub(crate) struct Node {
     pub(crate) shards: usize,
     pub(crate) folder: Folder,
     pub(crate) executor: Executor,
-    pub(crate) desk: OnceLock<Desk>,
+    pub(crate) broker: OnceLock<BrokerHandle>,
     /// Told when an ExHook server has registered other hooks than before.
     pub(crate) registered: Notify,
 }
@@ -63,8 +63,8 @@ impl Node {
                 received_at: Instant::ZERO,
                 publisher: PublisherId::BROKER,
             };
-            if let Some(desk) = self.desk.get() {
-                desk.publish(message.to_message()).await;
+            if let Some(broker) = self.broker.get() {
+                broker.publish(message.to_message()).await;
             }
         }
     }
@@ -81,7 +81,7 @@ impl Plugins {
             shards,
             folder: Folder::new(&config.node.data_dir),
             executor: Executor::default(),
-            desk: OnceLock::new(),
+            broker: OnceLock::new(),
             registered: Notify::new(),
         };
         Self(Arc::new(Shared {
@@ -119,7 +119,7 @@ impl Plugins {
     ///
     /// One could not be stored. That no node has one is reported by [`Self::compile`].
     pub async fn fetch_missing(&self, config: &Config) -> Result<(), String> {
-        let (Some(desk), extensions) = (self.0.node.desk.get(), self.extensions()) else {
+        let (Some(broker), extensions) = (self.0.node.broker.get(), self.extensions()) else {
             return Ok(());
         };
         for document in &config.plugins.installed.0 {
@@ -133,7 +133,7 @@ impl Plugins {
             let (folder, sha256) = (self.folder().clone(), entry.sha256.clone());
             let is_there = spawn_blocking(move || folder.archive(&sha256).is_ok()).await;
             if is_there.is_ok_and(|is_there| !is_there)
-                && let Some(archive) = fetch::fetch(desk, &entry.sha256).await
+                && let Some(archive) = fetch::fetch(broker, &entry.sha256).await
             {
                 let folder = self.folder().clone();
                 let stored = spawn_blocking(move || folder.store(&archive)).await;
@@ -169,15 +169,15 @@ impl Plugins {
     }
 
     /// Connects to the ExHook servers, and starts to report logs, alarms and metrics.
-    pub fn start(&self, desk: &Desk) {
+    pub fn start(&self, broker: &BrokerHandle) {
         let (node, extensions) = (&self.0.node, self.0.extensions.subscribe());
-        _ = node.desk.set(desk.clone());
+        _ = node.broker.set(broker.clone());
         self.extensions().enabled_servers().for_each(Server::start);
-        tokio::spawn(monitor::watch(desk.clone(), extensions.clone()));
-        let alarms = desk.alarm_changes();
+        tokio::spawn(monitor::watch(broker.clone(), extensions.clone()));
+        let alarms = broker.alarm_changes();
         let shown = monitor::show_alarms(Arc::downgrade(node), alarms, extensions.clone());
         tokio::spawn(shown);
-        desk.add_metrics(Box::new(move || metrics::families(&extensions.borrow())));
+        broker.add_metrics(Box::new(move || metrics::families(&extensions.borrow())));
     }
 
     /// Puts `extensions` into force for access control. The caller gives the shards their [`Self::hooks`].
@@ -199,8 +199,8 @@ impl Plugins {
         let former = told.take().or_else(|| lock(&self.0.first).take());
         let chain = Arc::new(Chain::new(&self.extensions(), &self.0.node));
         let is_same = former.map_or(chain.is_empty(), |former| chain.is_like(&former));
-        if let Some(desk) = self.0.node.desk.get().filter(|_| !is_same) {
-            desk.set_access_hooks(Arc::clone(&chain) as _).await;
+        if let Some(broker) = self.0.node.broker.get().filter(|_| !is_same) {
+            broker.set_access_hooks(Arc::clone(&chain) as _).await;
         }
         *told = Some(chain);
     }

@@ -12,9 +12,9 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
 use broker_access::{
-    Anonymous, AttributeRules, Authenticator, Bans, Chain, Check, Checks, Effect, Expression, Link,
-    Passwords, PenaltySettings, Policy, PolicySettings, Purpose, Roster, TokenKey, TokenSettings,
-    Tokens, UserKey, Users,
+    Anonymous, AttributeRules, Authenticator, BackoffSettings, Bans, Chain, Check, Checks, Effect,
+    Expression, Link, Passwords, Policy, PolicySettings, Purpose, TokenKey, TokenSettings, Tokens,
+    UserKey, UserSource, Users,
 };
 use broker_backends::Backends;
 use broker_config::value::{
@@ -22,7 +22,7 @@ use broker_config::value::{
     TokenPlace, UserIdType, Verdict,
 };
 use broker_config::{AuthenticationConfig, Config};
-use broker_control::{Judges, Managed, Roll, Tenants};
+use broker_control::{AccessChain, DynamicAccess, Providers, Tenants};
 use tracing::{info, warn};
 use wire_message::Seed;
 
@@ -39,7 +39,7 @@ pub(crate) struct Access {
     /// With the shards.
     pub(crate) policy: Arc<Policy>,
     /// On this side.
-    pub(crate) judges: Judges,
+    pub(crate) access_chain: AccessChain,
 }
 
 /// Reads everything and starts what asks backends. `former` is what has held until now. Nothing has changed if that fails. The tables need no secret seed: clients look into them,
@@ -50,7 +50,7 @@ pub(crate) struct Access {
 /// In one sentence which key names a file that can't be used, and why.
 pub(crate) fn load(
     config: &Config,
-    managed: &Managed,
+    dynamic: &DynamicAccess,
     former: Option<&Policy>,
 ) -> anyhow::Result<Access> {
     let chain = config.authenticators();
@@ -87,10 +87,10 @@ pub(crate) fn load(
         Some(former) => policy.after(former),
         None => policy,
     };
-    let policy = Arc::new(policy.with_rulebook(managed.rules.rulebook()));
+    let policy = Arc::new(policy.with_dynamic_acl(dynamic.rules.dynamic_acl()));
     Ok(Access {
         policy: Arc::clone(&policy),
-        judges: Judges {
+        access_chain: AccessChain {
             chain: Arc::new(chain),
             policy,
             backends: Arc::new(backends),
@@ -100,19 +100,19 @@ pub(crate) fn load(
                 Duration::ZERO
             },
             asked_each_time: asked_each_time(cache)?,
-            managed: managed.clone(),
+            dynamic: dynamic.clone(),
             kept: beginning::kept(config),
             attributes: Arc::new(attributes),
             tenants: Arc::new(tenants(config)),
-            roll: Arc::new(roll(config)),
+            providers: Arc::new(providers(config)),
             hooks: None,
         },
     })
 }
 
 /// Everybody who is asked about clients, and those who could be.
-fn roll(config: &Config) -> Roll {
-    let mut roll = Roll::default();
+fn providers(config: &Config) -> Providers {
+    let mut providers = Providers::default();
     for (index, way) in config.authentication.iter().enumerate() {
         let (mechanism, key) = (way.mechanism, format!("authentication[{index}]"));
         let kind = if matches!(mechanism, Mechanism::Cinfo | Mechanism::Jwt) {
@@ -120,14 +120,14 @@ fn roll(config: &Config) -> Roll {
         } else {
             format!("{mechanism}:{}", way.backend)
         };
-        roll.add(Purpose::Authentication, &kind, &key, way.enable);
+        providers.add(Purpose::Authentication, &kind, &key, way.enable);
     }
     for (index, source) in config.authorization.sources.iter().enumerate() {
         let key = format!("authorization.sources[{index}]");
         let kind = source.r#type.to_string();
-        roll.add(Purpose::Authorization, &kind, &key, source.enable);
+        providers.add(Purpose::Authorization, &kind, &key, source.enable);
     }
-    roll
+    providers
 }
 
 /// How what else is known of clients is made.
@@ -159,10 +159,10 @@ pub(crate) fn anonymous(config: &Config) -> Anonymous {
 }
 
 /// What wrong passwords cost.
-pub(crate) fn penalties(config: &Config) -> PenaltySettings {
+pub(crate) fn backoff(config: &Config) -> BackoffSettings {
     let config = &config.authentication_settings.wrong_passwords;
     let shared = config.shared_networks.0.iter();
-    PenaltySettings {
+    BackoffSettings {
         free: config.free.into(),
         delay: config.delay.0,
         delay_max: config.delay_max.0,
@@ -241,7 +241,7 @@ fn authenticator(
         return Ok(Authenticator::Tokens(tokens(config, &mut place)?));
     }
     let kind = match config.backend {
-        PasswordBackend::BuiltInDatabase => return Ok(passwords(config, Roster::Managed)),
+        PasswordBackend::BuiltInDatabase => return Ok(passwords(config, UserSource::Dynamic)),
         PasswordBackend::File => {
             let key = format!("{path}.file");
             let text = read(&key, &config.file)?;
@@ -253,7 +253,7 @@ fn authenticator(
                 users = users.len(),
                 "Users loaded"
             );
-            return Ok(passwords(config, Roster::Listed(users)));
+            return Ok(passwords(config, UserSource::Listed(users)));
         }
         PasswordBackend::Http if config.mechanism == Mechanism::Scram => {
             let server = place.scram(&config.http, &config.password_hash_algorithm);
@@ -263,25 +263,25 @@ fn authenticator(
         PasswordBackend::Ldap => return place.ldap(&config.ldap).map(Authenticator::Backend),
         PasswordBackend::MongoDb => {
             let hash = &config.password_hash_algorithm;
-            let inquiry = place.mongodb(&config.database, Some(hash));
-            return inquiry.map(Authenticator::Backend);
+            let query = place.mongodb(&config.database, Some(hash));
+            return query.map(Authenticator::Backend);
         }
         PasswordBackend::MySql => Database::MySql,
         PasswordBackend::PostgreSql => Database::PostgreSql,
         PasswordBackend::Redis => Database::Redis,
     };
     let hash = Some(&config.password_hash_algorithm);
-    let inquiry = place.database(kind, &config.database, hash);
-    inquiry.map(Authenticator::Backend)
+    let query = place.database(kind, &config.database, hash);
+    query.map(Authenticator::Backend)
 }
 
-fn passwords(config: &AuthenticationConfig, roster: Roster) -> Authenticator {
+fn passwords(config: &AuthenticationConfig, source: UserSource) -> Authenticator {
     Authenticator::Passwords(Passwords {
         known_by: match config.user_id_type {
             UserIdType::ClientId => UserKey::ClientId,
             UserIdType::Username => UserKey::Username,
         },
-        roster,
+        source,
         only_by_scram: config.mechanism == Mechanism::Scram,
     })
 }

@@ -30,9 +30,9 @@ impl ApiKeys {
     /// # Errors
     ///
     /// In one sentence what is wrong with the file.
-    pub(crate) fn new(config: &Config, chance: [u8; 32]) -> anyhow::Result<Self> {
+    pub(crate) fn new(config: &Config, random: [u8; 32]) -> anyhow::Result<Self> {
         let (own, secret) =
-            KeyLine::new(OWN, (Role::Administrator, Scopes::default()), None, chance)?;
+            KeyLine::new(OWN, (Role::Administrator, Scopes::default()), None, random)?;
         let keys = Self {
             own,
             secret,

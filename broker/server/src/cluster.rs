@@ -11,7 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::Context as _;
 use broker_config::Config;
 use broker_config::value::NodeRole;
-use broker_control::{ClusterStart, ClusterTls, Control, Discovery, Secret, chance};
+use broker_control::{ClusterStart, ClusterTls, Control, Discovery, Secret, random_bytes};
 use cluster_link::{KeyFile, NodeId};
 use shard_runtime::{ClusterPorts, ClusterSettings, SharedTls};
 use tracing::info;
@@ -129,11 +129,11 @@ impl Membership {
             is_core: config.node.role == NodeRole::Core,
             consensus: Path::new(&config.node.data_dir).join("consensus"),
             discovery: discovery(config),
-            companions: Path::new(&config.node.data_dir).join("nodes"),
+            known_peers: Path::new(&config.node.data_dir).join("nodes"),
             weight: config.node.weight,
             keys: self.keys.keys,
             tls: tls(config, self.certificates),
-            salt: chance()?,
+            salt: random_bytes()?,
             session_wait: config.cluster.session_wait.0,
             server_reference: Some(config.cluster.server_reference.as_str())
                 .filter(|reference| !reference.is_empty())
@@ -168,7 +168,7 @@ fn identify(file: &Path) -> anyhow::Result<Identity> {
             run: now.max(run + RUNS_APART),
         },
         None => Identity {
-            node: NodeId(chance()?),
+            node: NodeId(random_bytes()?),
             run: now,
         },
     };

@@ -3,6 +3,7 @@
 mod file;
 mod files;
 mod levels;
+mod moved;
 mod throttle;
 
 use std::io::{self, IsTerminal as _};

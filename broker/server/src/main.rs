@@ -40,7 +40,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use broker_cli::{Cli, Command, Escaped, Outcome};
-use broker_control::chance;
+use broker_control::random_bytes;
 use clap::Parser as _;
 
 fn main() -> ExitCode {
@@ -75,7 +75,7 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
         Command::Bridges(command) => broker_cli::bridges(&command, environment(), out, errors),
         Command::Clients(command) => broker_cli::clients(&command, environment(), out, errors),
         Command::Cluster(command) => {
-            broker_cli::cluster(&command, chance()?, environment(), out, errors)
+            broker_cli::cluster(&command, random_bytes()?, environment(), out, errors)
         }
         Command::Config(command) => {
             let check = config_check::problems;
@@ -86,7 +86,7 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
         Command::Gateways(arguments) => {
             broker_cli::gateways(&arguments, environment(), out, errors)
         }
-        Command::Keys(command) => broker_cli::keys(&command, chance()?, out, errors),
+        Command::Keys(command) => broker_cli::keys(&command, random_bytes()?, out, errors),
         Command::Listeners(arguments) => {
             broker_cli::listeners(&arguments, environment(), out, errors)
         }
@@ -107,7 +107,7 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
         }
         Command::Users(command) => broker_cli::users(
             &command,
-            chance()?,
+            random_bytes()?,
             environment(),
             &mut io::stdin().lock(),
             out,

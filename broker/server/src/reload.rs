@@ -16,10 +16,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
-use broker_access::Amendment;
+use broker_access::PolicyDiff;
 use broker_api::{Accounts, Keys};
 use broker_config::{Changes, Config, Effective, Loaded, NodeConfig, Written};
-use broker_control::{ConfigWish, Control, ReloadRequest};
+use broker_control::{ConfigAction, Control, ReloadRequest};
 use broker_integration::Integration;
 use shard_runtime::{BoundListener, ListenerPlan, Listeners};
 use tokio::signal::unix::Signal;
@@ -122,7 +122,7 @@ impl Reload {
                     self.certificates.write_secrets();
                     self.tidy().await;
                 }
-                _ = hangups.recv() => drop(self.serve(ConfigWish::Read, control).await),
+                _ = hangups.recv() => drop(self.serve(ConfigAction::Read, control).await),
                 // Whoever went away needs no answer.
                 Some(request) = requests.recv() => drop(request.answer.send(self.serve(request.wish, control).await)),
             }
@@ -178,17 +178,17 @@ impl Reload {
             return Ok(self.access.clone());
         }
         let config = config.clone();
-        let managed = self.access.judges.managed.clone();
+        let dynamic = self.access.access_chain.dynamic.clone();
         let former = Arc::clone(&self.access.policy);
         let read =
-            tokio::task::spawn_blocking(move || access::load(&config, &managed, Some(&former)));
+            tokio::task::spawn_blocking(move || access::load(&config, &dynamic, Some(&former)));
         read.await?
     }
 
     /// Has the first users be there, if they have not been yet.
     async fn begin(&self, config: &Config) -> anyhow::Result<()> {
-        let (config, managed) = (config.clone(), self.access.judges.managed.clone());
-        tokio::task::spawn_blocking(move || access::begin(&config, &managed.users)).await?
+        let (config, dynamic) = (config.clone(), self.access.access_chain.dynamic.clone());
+        tokio::task::spawn_blocking(move || access::begin(&config, &dynamic.users)).await?
     }
 
     /// API keys, if they are to be read.
@@ -233,14 +233,14 @@ impl Reload {
         let mut access = self.read_access(&config, named).await?;
         self.begin(&config).await?;
         if !Arc::ptr_eq(&access.policy, &self.access.policy) {
-            access.judges.inherit(&self.access.judges);
+            access.access_chain.inherit(&self.access.access_chain);
         }
         let log_level = config.log.level.to_string();
         let slow = config.slow_subs.settings();
         if let Some(plans) = planned {
             let before = Arc::clone(&self.access.policy);
-            let judges = access.judges.clone();
-            control.change_access(Some(before), judges).await;
+            let access_chain = access.access_chain.clone();
+            control.change_access(Some(before), access_chain).await;
             let changed = self.change(plans).await;
             if changed.is_err() {
                 self.decide(control).await;
@@ -266,7 +266,7 @@ impl Reload {
         control.keep_slow(slow).await;
         self.change_cluster(control);
         if log_level != self.log_level {
-            let changed = control.set_log_level(&log_level);
+            let changed = control.broker().set_log_level(&log_level);
             changed.map_err(|problem| anyhow!("`log.level`: {problem}"))?;
             self.log_level = log_level;
         }
@@ -283,8 +283,8 @@ impl Reload {
 
     /// Has [`Self::access`] decide about clients.
     async fn decide(&self, control: &Control) {
-        let judges = self.access.judges.clone();
-        control.change_access(None, judges).await;
+        let access_chain = self.access.access_chain.clone();
+        control.change_access(None, access_chain).await;
     }
 
     /// Changes the listeners, which takes a while, without holding this thread up.
@@ -322,14 +322,14 @@ fn replace(former: Access, present: Access) {
 /// Who changes a file leaves no other trace here.
 fn tell_amendments(former: &Access, present: &Access) {
     let policies = (&*former.policy, &*present.policy);
-    let chains = (&*former.judges.chain, &*present.judges.chain);
-    for (what, amendment) in [
-        ("bans", Amendment::of_bans(policies.0, policies.1)),
-        ("rules", Amendment::of_rules(policies.0, policies.1)),
-        ("users", Amendment::of_users(chains.0, chains.1)),
+    let chains = (&*former.access_chain.chain, &*present.access_chain.chain);
+    for (what, diff) in [
+        ("bans", PolicyDiff::of_bans(policies.0, policies.1)),
+        ("rules", PolicyDiff::of_rules(policies.0, policies.1)),
+        ("users", PolicyDiff::of_users(chains.0, chains.1)),
     ] {
-        if !amendment.is_empty() {
-            let Amendment { new, gone } = amendment;
+        if !diff.is_empty() {
+            let PolicyDiff { new, gone } = diff;
             info!(code = "access_changed", what, %new, %gone, "Users, ACL rules or bans in files have changed");
         }
     }

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use anyhow::Context as _;
-use broker_control::{chance, write_private};
+use broker_control::{random_bytes, write_private};
 use shard_runtime::ResetSecret;
 
 /// Its name in the data folder.
@@ -25,7 +25,7 @@ pub(crate) fn reset_secret(data_dir: &Path) -> anyhow::Result<ResetSecret> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(error).with_context(|| format!("read {}", path.display())),
     }
-    let secret = chance()?;
+    let secret = random_bytes()?;
     write_private(&path, &secret).with_context(|| format!("write {}", path.display()))?;
     Ok(ResetSecret(secret))
 }

@@ -15,8 +15,8 @@ use broker_cli::{Outcome, RunArguments};
 use broker_config::value::{List, LogFormat, Network, NodeIo};
 use broker_config::{AlarmsConfig, Config, Loaded};
 use broker_control::{
-    AlarmLimits, Checkpoints, Control, ControlSettings, GateSettings, Judges, LogLevels, Mailboxes,
-    Managed, Node, OperatingSettings, Pages, ReloadRequest, chance,
+    AccessChain, AlarmLimits, AuthSettings, Checkpoints, Control, ControlSettings, CorsPolicy,
+    DynamicAccess, LogLevels, Mailboxes, MonitoringSettings, Node, ReloadRequest, random_bytes,
 };
 use broker_integration::Integration;
 use ipnet::IpNet;
@@ -125,15 +125,17 @@ async fn serve(
     let config = &loaded.config;
     let (transports, certificates) = transports(config, None)?;
     let membership = cluster::prepare(config, certificates.cluster())?;
-    let managed = managed(config, membership.as_ref())?;
-    let mut access = access::load(config, &managed, None)?;
-    let api_keys = ApiKeys::new(config, chance()?)?;
+    let dynamic = dynamic(config, membership.as_ref())?;
+    let mut access = access::load(config, &dynamic, None)?;
+    let api_keys = ApiKeys::new(config, random_bytes()?)?;
     let integration =
         Integration::new(config, cores.shards.len(), environment()).map_err(anyhow::Error::msg)?;
-    access.judges.hooks = integration.plugins().access_hooks();
-    let decides = managed
-        .bans
-        .before(access.judges.with_hooks(Arc::clone(&access.policy) as _));
+    access.access_chain.hooks = integration.plugins().access_hooks();
+    let decides = dynamic.bans.before(
+        access
+            .access_chain
+            .with_hooks(Arc::clone(&access.policy) as _),
+    );
     let mut settings =
         shards_settings(config, cores, transports, (decides, integration.rule_set()))?;
     settings.cluster = membership.as_ref().map(|it| it.settings(config));
@@ -144,7 +146,7 @@ async fn serve(
     let listeners = shards.take_listeners();
     node.listeners = listeners.iter().flat_map(Listeners::bound).collect();
     let (reload, mut reloads) = mpsc::channel(1);
-    let asking = (reload, access.judges.clone());
+    let asking = (reload, access.access_chain.clone());
     let ports = membership.zip(shards.take_cluster());
     let guarding = (&api_keys, certificates.endpoint(), &integration);
     let started = control(config, node, log_levels, asking, guarding, &mut shards);
@@ -161,7 +163,7 @@ async fn serve(
     };
     let decides = (access, api_keys, certificates);
     let reload = Reload::new(file, loaded, decides, (listeners, integration.clone()));
-    integration.start(control.desk()).await;
+    integration.start(control.broker()).await;
     control.set_config(loaded.values.clone());
     control.set_ready(true);
     info!(code = "broker_ready", "Skein is ready");
@@ -214,13 +216,14 @@ async fn start_shards(
 }
 
 /// What is changed while the broker runs. All nodes of a cluster have one secret.
-fn managed(config: &Config, membership: Option<&Membership>) -> anyhow::Result<Managed> {
-    let mut managed = Managed::open(config.node.data_dir.as_ref()).context("`node.data_dir`")?;
+fn dynamic(config: &Config, membership: Option<&Membership>) -> anyhow::Result<DynamicAccess> {
+    let mut dynamic =
+        DynamicAccess::open(config.node.data_dir.as_ref()).context("`node.data_dir`")?;
     if let Some(membership) = membership {
-        managed.secret = membership.secret();
+        dynamic.secret = membership.secret();
     }
-    access::begin(config, &managed.users)?;
-    Ok(managed)
+    access::begin(config, &dynamic.users)?;
+    Ok(dynamic)
 }
 
 /// Waits until a start that is called off has ended. Nobody was served, so nothing can be lost.
@@ -251,7 +254,7 @@ async fn control(
     config: &Config,
     mut node: Node,
     log_levels: LogLevels,
-    (reload, judges): (mpsc::Sender<ReloadRequest>, Judges),
+    (reload, access_chain): (mpsc::Sender<ReloadRequest>, AccessChain),
     (api_keys, tls, integration): (&ApiKeys, Option<SharedTls>, &Integration),
     shards: &mut Shards,
 ) -> anyhow::Result<Control> {
@@ -271,11 +274,11 @@ async fn control(
             serves_dashboard: config.dashboard.enable,
             body_bytes_max: usize::try_from(config.api.max_request_size.0).unwrap_or(usize::MAX),
             request_rate: config.api.request_rate(),
-            figures_for: networks(&config.api.metrics_without_key),
+            metrics_for: networks(&config.api.metrics_without_key),
             data_dir: Some(config.node.data_dir.clone().into()),
         }),
         tls,
-        pages: Pages::of(&config.api.allowed_origins.0),
+        cors: CorsPolicy::of(&config.api.allowed_origins.0),
         sys_msg_interval: config
             .sys_topics
             .sys_msg_interval
@@ -286,12 +289,12 @@ async fn control(
             .sys_heartbeat_interval
             .finite()
             .map(|interval| interval.0),
-        judges,
-        gate: GateSettings {
+        access_chain,
+        auth: AuthSettings {
             threads: NonZeroUsize::new(config.authentication_settings.threads.into())
                 .unwrap_or(NonZeroUsize::MIN),
             timeout: config.authentication_settings.timeout.0,
-            penalties: access::penalties(config),
+            backoff: access::backoff(config),
         },
         log_levels,
         reload,
@@ -300,7 +303,7 @@ async fn control(
             Path::new(&config.node.data_dir).join("checkpoints"),
             config.store.checkpoints_max.into(),
         ),
-        operating: OperatingSettings {
+        monitoring: MonitoringSettings {
             data_dir: Some(config.node.data_dir.clone().into()),
             alarms: Some(alarm_limits(&config.alarms)),
         },

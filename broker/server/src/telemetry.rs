@@ -59,15 +59,15 @@ pub(crate) fn start(config: &Config, control: &Control, is_change: bool) -> anyh
     let mut tasks = Vec::new();
     let metrics = &config.opentelemetry.metrics;
     if metrics.enable {
-        tasks.push(collector(config)?.tell_figures(control.desk(), metrics.interval.0));
+        tasks.push(collector(config)?.tell_figures(control.broker(), metrics.interval.0));
     }
     for text in &config.opentelemetry.trace_topics.0 {
         let topics =
             TopicFilter::try_from(text.as_str()).context("`opentelemetry.trace_topics`")?;
-        tasks.push(collector(config)?.tell_spans(control.desk(), topics));
+        tasks.push(collector(config)?.tell_spans(control.broker(), topics));
     }
     if config.statsd.enable {
-        tasks.push(statsd(&config.statsd).start(control.desk(), is_change));
+        tasks.push(statsd(&config.statsd).start(control.broker(), is_change));
     }
     control.set_exporters(tasks);
     Ok(())

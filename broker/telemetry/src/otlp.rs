@@ -10,7 +10,7 @@ use core::time::Duration;
 use std::time::SystemTime;
 
 use broker_backends::{Trust, agent};
-use broker_control::{Desk, Sights};
+use broker_control::{BrokerHandle, TraceEvents};
 use serde_json::{Value, json};
 use shard_engine::{Sight, Watched};
 use tokio::task::AbortHandle;
@@ -77,15 +77,15 @@ impl Collector {
 
     /// Tells it all figures from now on, on the current tokio runtime, until the task is aborted.
     #[must_use]
-    pub fn tell_figures(self, desk: Desk, every: Duration) -> AbortHandle {
+    pub fn tell_figures(self, broker: BrokerHandle, every: Duration) -> AbortHandle {
         let task = tokio::spawn(async move {
             let mut reach = Reach::new(self.endpoint.clone());
             let mut beat = interval(every);
             beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 beat.tick().await;
-                let families = desk.figures().await;
-                let span = (desk.node().started, SystemTime::now());
+                let families = broker.metrics().await;
+                let span = (broker.node().started, SystemTime::now());
                 let said = figures::request(&families, &self.resource, span);
                 self.tell("/v1/metrics", said, &mut reach).await;
             }
@@ -96,14 +96,14 @@ impl Collector {
     /// Tells it, on the current tokio runtime, how messages of these topics pass through the broker, if their publishers
     /// take part in a trace. Whatever is published is looked at more closely then.
     #[must_use]
-    pub fn tell_spans(self, desk: Desk, topics: TopicFilter) -> AbortHandle {
+    pub fn tell_spans(self, broker: BrokerHandle, topics: TopicFilter) -> AbortHandle {
         let task = tokio::spawn(async move {
             let mut reach = Reach::new(self.endpoint.clone());
             let mut spans = Spans::default();
             loop {
-                if let Some(mut sights) = desk.watch(Watched::Topic(topics.clone())).await {
-                    while let Some(sight) = sights.recv().await {
-                        let seen = fill(&mut spans, &sight, &mut sights).await;
+                if let Some(mut events) = broker.watch(Watched::Topic(topics.clone())).await {
+                    while let Some(sight) = events.recv().await {
+                        let seen = fill(&mut spans, &sight, &mut events).await;
                         if !seen.is_empty() {
                             let said = spans::request(&seen, &self.resource);
                             self.tell("/v1/traces", said, &mut reach).await;
@@ -143,11 +143,11 @@ impl Collector {
 }
 
 /// Spans for a request, until it is full or time is up.
-async fn fill(spans: &mut Spans, first: &Sight, sights: &mut Sights) -> Vec<Value> {
+async fn fill(spans: &mut Spans, first: &Sight, events: &mut TraceEvents) -> Vec<Value> {
     let until = Instant::now() + FILLING;
     let mut seen = Vec::from_iter(spans.see(first));
     while seen.len() < REQUEST_MAX
-        && let Ok(Some(sight)) = timeout_at(until, sights.recv()).await
+        && let Ok(Some(sight)) = timeout_at(until, events.recv()).await
     {
         seen.extend(spans.see(&sight));
     }

@@ -6,7 +6,7 @@ use core::time::Duration;
 use std::io;
 use std::net::SocketAddr;
 
-use broker_control::Desk;
+use broker_control::BrokerHandle;
 use tokio::net::{UdpSocket, lookup_host};
 use tokio::task::AbortHandle;
 use tokio::time::{MissedTickBehavior, interval, sleep};
@@ -34,14 +34,14 @@ impl Statsd {
     ///
     /// With `skips_past`, what was counted so far is left out: an earlier task may have sent it.
     #[must_use]
-    pub fn start(self, desk: Desk, skips_past: bool) -> AbortHandle {
-        tokio::spawn(self.run(desk, skips_past)).abort_handle()
+    pub fn start(self, broker: BrokerHandle, skips_past: bool) -> AbortHandle {
+        tokio::spawn(self.run(broker, skips_past)).abort_handle()
     }
 
-    async fn run(self, desk: Desk, skips_past: bool) {
+    async fn run(self, broker: BrokerHandle, skips_past: bool) {
         let mut teller = Teller::new(self.form);
         if skips_past {
-            let (_, stand) = teller.tell(&desk.figures().await);
+            let (_, stand) = teller.tell(&broker.metrics().await);
             teller.told(stand);
         }
         let mut reach = Reach::new(self.server.clone());
@@ -49,7 +49,7 @@ impl Statsd {
         beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             beat.tick().await;
-            let (datagrams, stand) = teller.tell(&desk.figures().await);
+            let (datagrams, stand) = teller.tell(&broker.metrics().await);
             let sent = send(&self.server, &datagrams).await;
             reach.note(&sent);
             // What nobody took is told the next time.

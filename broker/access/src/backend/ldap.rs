@@ -7,12 +7,12 @@ use std::sync::Arc;
 use serde_json::Value;
 use shard_engine::Grant;
 
-use super::QuestionError;
+use super::QueryError;
 use super::record::{ReplyError, Row, allowance, deny_first};
 use super::reply::{Answer, StoredUser};
 use super::template::{Fact, Facts, Part, Purpose, Template};
-use crate::password::Password;
-use crate::record::{rules_of_records, truth};
+use crate::acl::{rules_of_records, truth};
+use crate::credentials::Password;
 
 pub use filter::{Comparison, LdapFilter};
 
@@ -95,9 +95,9 @@ impl LdapTemplate {
     ///
     /// # Errors
     ///
-    /// [`QuestionError::Template`], and [`QuestionError::Filter`] if it is none, everybody's entry would be found, or a name
+    /// [`QueryError::Template`], and [`QueryError::Filter`] if it is none, everybody's entry would be found, or a name
     /// stands elsewhere than in a value.
-    pub fn new(form: &LdapForm, purpose: Purpose) -> Result<Self, QuestionError> {
+    pub fn new(form: &LdapForm, purpose: Purpose) -> Result<Self, QueryError> {
         let (base, filter) = (&form.base, &form.filter);
         let template = Self {
             base: Template::parse(base, purpose)?,
@@ -114,10 +114,10 @@ impl LdapTemplate {
         });
         let is_filter = LdapFilter::parse(&sample.collect::<String>()).is_some();
         if !is_filter || !template.has(is_name) {
-            return Err(QuestionError::Filter(filter.clone()));
+            return Err(QueryError::Filter(filter.clone()));
         }
         if template.has(Fact::is_password) {
-            return Err(QuestionError::Filter(filter.clone()));
+            return Err(QueryError::Filter(filter.clone()));
         }
         Ok(template)
     }
@@ -262,7 +262,7 @@ fn values<'a>(entry: &'a Row, wanted: &'a str) -> impl Iterator<Item = &'a str> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rule::Effect;
+    use crate::acl::Effect;
 
     fn form(binds: bool) -> LdapForm {
         LdapForm {

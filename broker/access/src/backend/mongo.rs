@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-use super::QuestionError;
-use super::record::{Exactly, HashForm, Reading, ReplyError, Row};
+use super::QueryError;
+use super::claims::text;
+use super::record::{ExactMatch, Reading, ReplyError, Row};
 use super::reply::Answer;
 use super::template::{Fact, Facts, Purpose, Template};
-use crate::claims::{RULES_MAX, text};
+use crate::acl::RULES_MAX;
+use crate::credentials::HashForm;
 
 /// Operators below which a text is a value. Others take it for code, an expression or the name of a field.
 const COMPARISONS: [&str; 14] = [
@@ -57,7 +59,7 @@ pub struct MongoRequest {
     /// For which documents.
     pub filter: Map<String, Value>,
     reading: Reading,
-    whom: Exactly,
+    whom: ExactMatch,
 }
 
 impl MongoTemplate {
@@ -65,14 +67,14 @@ impl MongoTemplate {
     ///
     /// # Errors
     ///
-    /// [`QuestionError::Template`]; [`QuestionError::Operator`] if a place would be more than a value;
-    /// [`QuestionError::Everybody`] if a search for a user has no place for who he is.
+    /// [`QueryError::Template`]; [`QueryError::Operator`] if a place would be more than a value;
+    /// [`QueryError::Everybody`] if a search for a user has no place for who he is.
     pub fn new(
         collection: &str,
         filter: &Map<String, Value>,
         purpose: Purpose,
         hash: HashForm,
-    ) -> Result<Self, QuestionError> {
+    ) -> Result<Self, QueryError> {
         let template = Self {
             collection: collection.into(),
             filter: fields(filter, purpose)?,
@@ -87,7 +89,7 @@ impl MongoTemplate {
         let is_for_one = purpose == Purpose::Authorization || template.has(is_name);
         // It would be compared with hashes.
         if !is_for_one || template.has(Fact::is_password) {
-            return Err(QuestionError::Everybody);
+            return Err(QueryError::Everybody);
         }
         Ok(template)
     }
@@ -103,14 +105,14 @@ impl MongoTemplate {
             filter: filled(&self.filter, facts)?,
             reading: self.reading,
             whom: match self.reading {
-                Reading::Rules => Exactly {
+                Reading::Rules => ExactMatch {
                     client: facts.client.to_owned(),
                     username: facts.username.map(ToOwned::to_owned),
                     named: &["clientid", "username"],
                     is_lax: false,
                 },
                 // The server has compared them, and does so to the letter.
-                Reading::User(..) => Exactly::default(),
+                Reading::User(..) => ExactMatch::default(),
             },
         })
     }
@@ -119,14 +121,14 @@ impl MongoTemplate {
 fn fields(
     fields: &Map<String, Value>,
     purpose: Purpose,
-) -> Result<Vec<(String, Term)>, QuestionError> {
+) -> Result<Vec<(String, Term)>, QueryError> {
     let terms = fields.iter().map(|(name, value)| {
         let term = Term::new(value, purpose)?;
         let is_value = !name.starts_with('$') || COMPARISONS.contains(&&**name);
         // Names end with a zero on their way.
         let is_name = !name.contains("${") && !name.contains('\0');
         if !is_name || !is_value && term.has(|_| true) {
-            return Err(QuestionError::Operator(name.clone()));
+            return Err(QueryError::Operator(name.clone()));
         }
         Ok((name.clone(), term))
     });
@@ -141,7 +143,7 @@ fn filled(fields: &[(String, Term)], facts: &Facts<'_>) -> Option<Map<String, Va
 }
 
 impl Term {
-    fn new(value: &Value, purpose: Purpose) -> Result<Self, QuestionError> {
+    fn new(value: &Value, purpose: Purpose) -> Result<Self, QueryError> {
         Ok(match value {
             Value::Array(items) => {
                 let items = items.iter().map(|item| Self::new(item, purpose));

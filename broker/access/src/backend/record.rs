@@ -3,18 +3,17 @@
 use serde_json::{Map, Value};
 use shard_engine::Grant;
 
+use super::claims::own_rules;
 use super::reply::{Answer, StoredUser};
-use crate::claims::own_rules;
-use crate::password::{HashError, Password, speaks};
-use crate::record::{record_of_texts, rule_of_record, truth};
-use crate::rule::{Effect, Rule};
+use crate::acl::{AclRule, Effect, record_of_texts, rule_of_record, truth};
+use crate::credentials::{HashError, HashForm};
 
 /// Names and values; what is not there is left out.
 pub type Row = Vec<(Box<str>, String)>;
 
 /// Who is asked about, to be compared with who was found: many databases take `ALICE` for `alice`, and rules don't.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Exactly {
+pub(crate) struct ExactMatch {
     pub(crate) client: String,
     pub(crate) username: Option<String>,
     /// The columns with the names that were asked for.
@@ -23,7 +22,7 @@ pub(crate) struct Exactly {
     pub(crate) is_lax: bool,
 }
 
-impl Exactly {
+impl ExactMatch {
     /// Whether a row is about the client, and not about somebody with a similar name.
     fn is_meant(&self, row: &Row) -> Result<bool, ReplyError> {
         let shows = |name: &str| {
@@ -43,20 +42,6 @@ impl Exactly {
             }
         }))
     }
-}
-
-/// How passwords are kept whose hash does not say so itself.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HashForm {
-    /// `md5`, `sha1`, `sha256`, `sha512`, `sm3`, `pbkdf2` or `plain`; for new passwords also `argon2id`, `bcrypt`, `scrypt`, `scram_sha256` or
-    /// `scram_sha512`. `None`: every hash says what it is, and new ones are of Argon2id.
-    pub function: Option<&'static str>,
-    /// For `pbkdf2`: `sha1`, `sha256`, `sha384` or `sha512`, and how often.
-    pub rounds: (&'static str, u32),
-    /// For `bcrypt`: the binary logarithm of how often, from 4 to 31.
-    pub cost: u8,
-    /// Where the salt goes: `prefix`, `suffix` or `none`.
-    pub salt: &'static str,
 }
 
 /// What rows are read for.
@@ -107,32 +92,9 @@ pub enum ReplyError {
     Truth(String),
 }
 
-impl HashForm {
-    pub(crate) fn password(self, hash: &str, salt: &str) -> Result<Password, HashError> {
-        let speaks = speaks(hash);
-        match (self.function, self.salt) {
-            // A plain password may begin like a hash.
-            (Some("plain"), _) => {
-                Password::new(hash).or_else(|_| Password::new(&format!("$plain${hash}")))
-            }
-            (Some("pbkdf2"), _) if !speaks => {
-                let (function, rounds) = self.rounds;
-                Password::new(&format!("$pbkdf2${function}${rounds}${salt}${hash}"))
-            }
-            (Some(function), "none") if !speaks => {
-                Password::new(&format!("${function}$none$${hash}"))
-            }
-            (Some(function), position) if !speaks => {
-                Password::new(&format!("${function}${position}${salt}${hash}"))
-            }
-            _ => Password::new(hash),
-        }
-    }
-}
-
 impl Reading {
     /// What the rows say.
-    pub(crate) fn read(self, rows: &[Row], whom: &Exactly) -> Result<Answer, ReplyError> {
+    pub(crate) fn read(self, rows: &[Row], whom: &ExactMatch) -> Result<Answer, ReplyError> {
         let rows = rows.iter().filter(|row| !row.is_empty());
         match self {
             Self::Rules => {
@@ -155,7 +117,12 @@ impl Reading {
     }
 }
 
-fn user(row: &Row, whom: &Exactly, form: HashForm, is_proved: bool) -> Result<Answer, ReplyError> {
+fn user(
+    row: &Row,
+    whom: &ExactMatch,
+    form: HashForm,
+    is_proved: bool,
+) -> Result<Answer, ReplyError> {
     if !whom.is_meant(row)? {
         return Ok(Answer::Ignore);
     }
@@ -189,7 +156,7 @@ fn user(row: &Row, whom: &Exactly, form: HashForm, is_proved: bool) -> Result<An
 }
 
 /// Several rules, in their order; none: others may know some.
-fn rules(rules: Vec<Rule>) -> Result<Answer, ReplyError> {
+fn rules(rules: Vec<AclRule>) -> Result<Answer, ReplyError> {
     if rules.is_empty() {
         return Ok(Answer::Ignore);
     }
@@ -199,7 +166,7 @@ fn rules(rules: Vec<Rule>) -> Result<Answer, ReplyError> {
 /// Rules from a source without an order: a Redis hash or LDAP attributes. Each group is one stored value and keeps its inner
 /// order. Groups that only deny come first and those that only allow last, so the result does not depend on the server's order
 /// as long as the caller sorts the groups that do both.
-pub(super) fn deny_first(mut groups: Vec<Vec<Rule>>) -> Result<Answer, ReplyError> {
+pub(super) fn deny_first(mut groups: Vec<Vec<AclRule>>) -> Result<Answer, ReplyError> {
     groups.sort_by_key(|group| {
         let has = |effect| group.iter().any(|rule| rule.effect == effect);
         (has(Effect::Allow), !has(Effect::Deny))
@@ -208,7 +175,7 @@ pub(super) fn deny_first(mut groups: Vec<Vec<Rule>>) -> Result<Answer, ReplyErro
 }
 
 /// A row as a rule. It may show the names that were asked for.
-fn rule_of(row: &Row, whom: &Exactly) -> Result<Rule, ReplyError> {
+fn rule_of(row: &Row, whom: &ExactMatch) -> Result<AclRule, ReplyError> {
     let columns = row
         .iter()
         .map(|(name, text)| (name.to_ascii_lowercase(), text));
@@ -221,7 +188,7 @@ fn rule_of(row: &Row, whom: &Exactly) -> Result<Rule, ReplyError> {
 }
 
 /// What is allowed on a topic: an action, or a JSON object with one and with conditions.
-pub(super) fn allowance(topic: &str, text: &str) -> Result<Rule, ReplyError> {
+pub(super) fn allowance(topic: &str, text: &str) -> Result<AclRule, ReplyError> {
     let mut fields = if text.starts_with('{') {
         serde_json::from_str(text).map_err(|error| ReplyError::Rule(error.to_string()))?
     } else {

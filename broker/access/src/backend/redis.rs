@@ -1,9 +1,10 @@
 //! Commands for Redis. What a client calls itself stays within its word.
 
-use super::QuestionError;
-use super::record::{Exactly, HashForm, Reading, ReplyError, Row, allowance, deny_first};
+use super::QueryError;
+use super::record::{ExactMatch, Reading, ReplyError, Row, allowance, deny_first};
 use super::reply::Answer;
 use super::template::{Fact, Facts, Purpose, Template};
+use crate::credentials::HashForm;
 
 /// What a reply consists of.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,10 +43,10 @@ impl RedisTemplate {
     ///
     /// # Errors
     ///
-    /// [`QuestionError::Template`] and [`QuestionError::Command`].
-    pub fn new(text: &str, purpose: Purpose, hash: HashForm) -> Result<Self, QuestionError> {
+    /// [`QueryError::Template`] and [`QueryError::Command`].
+    pub fn new(text: &str, purpose: Purpose, hash: HashForm) -> Result<Self, QueryError> {
         let words: Vec<_> = text.split_whitespace().collect();
-        let wrong = || QuestionError::Command(text.to_owned());
+        let wrong = || QueryError::Command(text.to_owned());
         let (command, key, fields) = match words[..] {
             [command, key, ref fields @ ..] => (command.to_ascii_uppercase(), key, fields),
             _ => return Err(wrong()),
@@ -116,7 +117,7 @@ impl RedisRequest {
         match self.purpose {
             Purpose::Authentication => {
                 // Keys are compared byte by byte.
-                Reading::User(self.hash, false).read(&[row], &Exactly::default())
+                Reading::User(self.hash, false).read(&[row], &ExactMatch::default())
             }
             Purpose::Authorization => {
                 let all = row.iter();
@@ -131,7 +132,7 @@ impl RedisRequest {
 mod tests {
     use super::super::template::tests::facts;
     use super::*;
-    use crate::rule::Effect;
+    use crate::acl::Effect;
 
     fn request(text: &str, purpose: Purpose) -> RedisRequest {
         let template = RedisTemplate::new(text, purpose, HashForm::default());

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use serde_json::{Map, Value};
 use shard_engine::Grant;
 
+use super::claims::Claims;
 use super::record::ReplyError;
-use crate::claims::Claims;
-use crate::password::Password;
-use crate::rules::RuleSet;
-use crate::token::KeySet;
+use crate::acl::RuleSet;
+use crate::credentials::{KeySet, Password};
 
 /// What somebody outside says.
 #[derive(Clone, Debug)]

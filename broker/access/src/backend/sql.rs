@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use super::QuestionError;
-use super::record::{Exactly, HashForm, Reading, ReplyError, Row};
+use super::QueryError;
+use super::record::{ExactMatch, Reading, ReplyError, Row};
 use super::reply::Answer;
 use super::template::{Fact, Facts, Part, Purpose, Template};
+use crate::credentials::HashForm;
 
 /// How a statement says that a value belongs there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +35,7 @@ pub struct SqlRequest {
     /// For its places, in order; `None` is NULL.
     pub values: Vec<Option<String>>,
     reading: Reading,
-    whom: Exactly,
+    whom: ExactMatch,
 }
 
 impl SqlTemplate {
@@ -42,13 +43,13 @@ impl SqlTemplate {
     ///
     /// # Errors
     ///
-    /// [`QuestionError::Template`], and [`QuestionError::Quoted`] if a place is a part of a text.
+    /// [`QueryError::Template`], and [`QueryError::Quoted`] if a place is a part of a text.
     pub fn new(
         text: &str,
         dialect: Dialect,
         purpose: Purpose,
         hash: HashForm,
-    ) -> Result<Self, QuestionError> {
+    ) -> Result<Self, QueryError> {
         let Template(parts) = Template::parse(&bare(text), purpose)?;
         let (mut statement, mut values) = (String::new(), Vec::new());
         let mut quote = None;
@@ -58,7 +59,7 @@ impl SqlTemplate {
                     quote = text.chars().fold(quote, after);
                     statement.push_str(text);
                 }
-                Part::Fact(_) if quote.is_some() => return Err(QuestionError::Quoted),
+                Part::Fact(_) if quote.is_some() => return Err(QueryError::Quoted),
                 Part::Fact(fact) => {
                     values.push(fact.clone());
                     let place = match dialect {
@@ -94,7 +95,7 @@ impl SqlTemplate {
             statement: Arc::clone(&self.statement),
             values,
             reading: self.reading,
-            whom: Exactly {
+            whom: ExactMatch {
                 client: facts.client.to_owned(),
                 username: facts.username.map(ToOwned::to_owned),
                 named: match (self.has(Fact::is_client_id), self.has(Fact::is_username)) {
@@ -164,7 +165,7 @@ mod tests {
     use super::super::template::tests::facts;
     use super::*;
 
-    fn template(text: &str, dialect: Dialect) -> Result<SqlTemplate, QuestionError> {
+    fn template(text: &str, dialect: Dialect) -> Result<SqlTemplate, QueryError> {
         let purpose = Purpose::Authentication;
         SqlTemplate::new(text, dialect, purpose, HashForm::default())
     }
@@ -294,7 +295,7 @@ mod tests {
             "SELECT 1 WHERE u = '${username}${clientid}'",
         ] {
             let error = template(text, Dialect::PostgreSql).map(|_| ());
-            assert_eq!(error, Err(QuestionError::Quoted), "{text}");
+            assert_eq!(error, Err(QueryError::Quoted), "{text}");
         }
         assert!(template("SELECT ${topic}", Dialect::MySql).is_err());
     }

@@ -2,19 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::backend::Inquiry;
-use crate::rule::{Condition, Rule};
-use crate::rules::RuleSet;
-
 use super::{PolicySettings, Source};
+use crate::acl::{AclRule, Condition, RuleSet};
+use crate::backend::BackendQuery;
 
 /// Something in a policy's list of sources.
 #[derive(Clone, Copy)]
 enum Item<'a> {
-    Backend(&'a Inquiry),
-    Rule(&'a Rule),
+    Backend(&'a BackendQuery),
+    Rule(&'a AclRule),
     /// What stands in it has editions of its own.
-    Rulebook,
+    Dynamic,
 }
 
 /// Whether it is a rule, what is written, and the listeners that each of its conditions names.
@@ -25,9 +23,9 @@ impl<'a> Item<'a> {
     /// both means the same. `None`: nobody wrote it.
     fn text(&self) -> Option<Text<'a>> {
         let rule = match self {
-            Self::Backend(inquiry) => return Some((false, &inquiry.written, Vec::new())),
+            Self::Backend(query) => return Some((false, &query.written, Vec::new())),
             Self::Rule(rule) => rule,
-            Self::Rulebook => return Some((false, "built_in_database", Vec::new())),
+            Self::Dynamic => return Some((false, "built_in_database", Vec::new())),
         };
         let mut listeners = Vec::new();
         for condition in &rule.who {
@@ -43,8 +41,8 @@ fn items(settings: &PolicySettings) -> Vec<Item<'_>> {
     let mut items = Vec::new();
     for source in &settings.sources {
         match source {
-            Source::Backend(inquiry) => items.push(Item::Backend(inquiry)),
-            Source::Rulebook => items.push(Item::Rulebook),
+            Source::Backend(query) => items.push(Item::Backend(query)),
+            Source::Dynamic => items.push(Item::Dynamic),
             Source::Rules(rules) => items.extend(rules.rules().iter().map(Item::Rule)),
         }
     }
@@ -78,7 +76,7 @@ pub(super) fn between(before: &PolicySettings, after: &PolicySettings) -> Option
     let gone = before.iter().zip(is_kept).filter(|(_, is_kept)| !is_kept);
     let changed = changed.into_iter().chain(gone.map(|(item, _)| item));
     let changed = changed.map(|item| match item {
-        Item::Backend(_) | Item::Rulebook => None,
+        Item::Backend(_) | Item::Dynamic => None,
         Item::Rule(rule) => Some((*rule).clone()),
     });
     changed.collect::<Option<_>>().map(RuleSet::new)

@@ -4,12 +4,10 @@ use shard_engine::Grant;
 use wire_message::{ClientId, Qos, Seed};
 
 use super::*;
+use crate::acl::{Condition, Names, parse_rules, rules_of_file};
 use crate::backend::{
-    Answer, Purpose, QuestionTemplate, Request, RequestForm, RequestTemplate, Silence,
+    Answer, OnTimeout, Purpose, QueryTemplate, Request, RequestForm, RequestTemplate,
 };
-use crate::names::Names;
-use crate::rule::Condition;
-use crate::syntax::{parse_rules, rules_of_file};
 
 const T0: UnixMillis = UnixMillis(0);
 
@@ -146,7 +144,7 @@ fn who_has_brought_rules_is_bound_by_them_when_nobody_can_bring_any_more() {
     let later = policy(false).after(&policy(true)).after(&policy(false));
     let after = policy(false)
         .after(&later)
-        .with_rulebook(Rulebook::default());
+        .with_dynamic_acl(DynamicAcl::default());
     assert!(!later.permits_all() && !after.permits_all());
 }
 
@@ -170,8 +168,8 @@ fn while_one_policy_follows_another_nobody_comes_in_by_either_alone() {
         let who = who("192.0.2.1", username);
         for (before, after) in [(&open, &closed), (&closed, &open)] {
             let (before, after) = (Arc::clone(before), Arc::clone(after));
-            let succession = Succession { before, after };
-            assert_eq!(succession.welcome(&who, proof, T0), expected);
+            let transition = PolicyTransition { before, after };
+            assert_eq!(transition.welcome(&who, proof, T0), expected);
         }
     }
 }
@@ -321,24 +319,24 @@ fn a_name_without_proof_is_nobody_to_a_rule() {
 }
 
 /// Rules, a backend, and rules behind it.
-fn question() -> QuestionTemplate {
+fn question() -> QueryTemplate {
     let form = RequestForm {
         url: "http://h/${topic}".to_owned(),
         ..RequestForm::default()
     };
     let request = RequestTemplate::new(&form, Purpose::Authorization);
-    QuestionTemplate::Http(request.expect("valid"))
+    QueryTemplate::Http(request.expect("valid"))
 }
 
-fn with_backend(silence: Silence, deny_disconnects: bool) -> Policy {
+fn with_backend(on_timeout: OnTimeout, deny_disconnects: bool) -> Policy {
     let rules = |text| Source::Rules(RuleSet::new(parse_rules(text).expect("valid")));
     Policy::new(PolicySettings {
         sources: vec![
             rules("allow all publish first\ndeny all publish never"),
-            Source::Backend(Inquiry {
+            Source::Backend(BackendQuery {
                 backend: BackendId(1),
                 question: question(),
-                silence,
+                on_timeout,
                 written: Box::default(),
             }),
             rules("allow all publish behind"),
@@ -381,16 +379,16 @@ fn what_a_backend_said_holds_where_no_changed_rule_is_about_it() {
     let policy = |text: &str, no_match| {
         let before = parse_rules("allow all publish first").expect("valid");
         let rules = parse_rules(text).expect("valid");
-        let inquiry = Inquiry {
+        let query = BackendQuery {
             backend: BackendId(0),
             question: question(),
-            silence: Silence::Deny,
+            on_timeout: OnTimeout::Deny,
             written: "http".into(),
         };
         Policy::new(PolicySettings {
             sources: vec![
                 Source::Rules(RuleSet::new(before)),
-                Source::Backend(inquiry),
+                Source::Backend(query),
                 Source::Rules(RuleSet::new(rules)),
             ],
             no_match,
@@ -478,18 +476,18 @@ fn a_backend_stands_in_line_with_rules() {
         zone: "".into(),
         grant: None,
     };
-    for (silence, topic, answer, expected) in [
-        (Silence::Deny, "x", known, allow),
-        (Silence::Deny, "x", Some(Answer::Deny), deny),
-        (Silence::Deny, "x", Some(Answer::Ignore), deny),
-        (Silence::Deny, "x", None, deny),
-        (Silence::Deny, "behind", Some(Answer::Ignore), allow),
-        (Silence::Deny, "behind", Some(Answer::Deny), deny),
-        (Silence::Deny, "behind", None, deny),
-        (Silence::Ignore, "behind", None, allow),
-        (Silence::Ignore, "x", None, deny),
+    for (on_timeout, topic, answer, expected) in [
+        (OnTimeout::Deny, "x", known, allow),
+        (OnTimeout::Deny, "x", Some(Answer::Deny), deny),
+        (OnTimeout::Deny, "x", Some(Answer::Ignore), deny),
+        (OnTimeout::Deny, "x", None, deny),
+        (OnTimeout::Deny, "behind", Some(Answer::Ignore), allow),
+        (OnTimeout::Deny, "behind", Some(Answer::Deny), deny),
+        (OnTimeout::Deny, "behind", None, deny),
+        (OnTimeout::Ignore, "behind", None, allow),
+        (OnTimeout::Ignore, "x", None, deny),
     ] {
-        let policy = with_backend(silence, false);
+        let policy = with_backend(on_timeout, false);
         let wish = Wish::Publish {
             topic: topic.into(),
             qos: Qos::AtMostOnce,
@@ -499,16 +497,16 @@ fn a_backend_stands_in_line_with_rules() {
         assert_eq!(on_shard, Permission::Undecided);
         let mut progress = Progress::default();
         let right = policy.go_on(&asker, &wish, &mut progress);
-        let Right::Ask(BackendId(1), Request::Http(request)) = right else {
+        let AuthzStep::Ask(BackendId(1), Request::Http(request)) = right else {
             panic!("the backend has to be asked");
         };
         assert_eq!(request.url, format!("http://h/{topic}"));
         progress.hear(answer.clone());
         let right = policy.go_on(&asker, &wish, &mut progress);
-        let is_expected = matches!(right, Right::Known(found) if found == expected);
-        assert!(is_expected, "{silence:?} {topic} {answer:?}: {right:?}");
+        let is_expected = matches!(right, AuthzStep::Known(found) if found == expected);
+        assert!(is_expected, "{on_timeout:?} {topic} {answer:?}: {right:?}");
     }
-    let policy = with_backend(Silence::Deny, true);
+    let policy = with_backend(OnTimeout::Deny, true);
     for (topic, expected) in [("first", allow), ("never", Permission::Disconnect)] {
         let (qos, retain) = (Qos::AtMostOnce, false);
         let intent = Intent::Publish { topic, qos, retain };
@@ -522,12 +520,12 @@ fn a_backend_stands_in_line_with_rules() {
     policy.go_on(&asker, &wish, &mut progress);
     progress.hear(None);
     let right = policy.go_on(&asker, &wish, &mut progress);
-    assert!(matches!(right, Right::Known(Permission::Disconnect)));
+    assert!(matches!(right, AuthzStep::Known(Permission::Disconnect)));
     // Whoever wants to be asked about elsewhere is not.
     let wish = Wish::Subscribe {
         filter: "..".into(),
         qos: Qos::AtMostOnce,
     };
     let right = policy.go_on(&asker, &wish, &mut Progress::default());
-    assert!(matches!(right, Right::Known(Permission::Disconnect)));
+    assert!(matches!(right, AuthzStep::Known(Permission::Disconnect)));
 }

@@ -10,7 +10,7 @@ use tokio::sync::broadcast::error::RecvError;
 use tracing::warn;
 use utoipa::ToSchema;
 
-use crate::lines::LogFiles;
+use crate::request::LogFiles;
 
 /// A denial of a client's request, possibly repeated
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]

@@ -9,15 +9,15 @@ use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Json, extract};
-use broker_control::{Desk, FromNode, MemberState, NodeFailure, NodeId};
+use broker_control::{BrokerHandle, FromNode, MemberState, NodeFailure, NodeId};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::merge::Merge;
 use super::{ascii, report};
-use crate::keys::Opened;
-use crate::problem::{ErrorCode, Problem};
+use crate::auth::{Caller, Scope};
+use crate::request::{ErrorCode, Problem};
 
 /// Bytes of one node's answer that is combined with others. Full: the node is reported as failed.
 pub(super) const ANSWER_BYTES_MAX: usize = 256 << 20;
@@ -32,18 +32,18 @@ const FORWARD_TIME: Duration = Duration::from_mins(10);
 const CALLER: &str = "skein-caller";
 
 /// The caller that another node has authenticated, if the request comes from one.
-pub(crate) fn caller(request: &Request) -> Option<Opened> {
+pub(crate) fn caller(request: &Request) -> Option<Caller> {
     request.extensions().get::<FromNode>()?;
     let header = request.headers().get(CALLER)?.as_bytes();
     let (name, role, scopes, is_user): (String, String, Vec<String>, bool) =
         serde_json::from_slice(header).ok()?;
-    let mut opened = Opened::user(&name, role.parse().ok()?, [0; 32]);
-    opened.scopes = scopes
+    let mut caller = Caller::user(&name, role.parse().ok()?, [0; 32]);
+    caller.scopes = scopes
         .iter()
         .map(|scope| scope.parse().ok())
         .collect::<Option<_>>()?;
-    opened.is_user = is_user;
-    Some(opened)
+    caller.is_user = is_user;
+    Some(caller)
 }
 
 /// The parameters of a request, still percent-encoded.
@@ -104,10 +104,10 @@ pub(super) struct Target {
 
 impl Target {
     /// This node, and then the others that are up or expected back.
-    pub(super) fn all(desk: &Desk) -> Vec<Self> {
-        let view = desk.cluster();
+    pub(super) fn all(broker: &BrokerHandle) -> Vec<Self> {
+        let view = broker.cluster();
         let own = Self {
-            name: desk.node().name,
+            name: broker.node().name,
             key: view
                 .as_ref()
                 .map(|view| view.id.to_string())
@@ -133,14 +133,14 @@ impl Target {
     /// Has this node alone answer a request.
     pub(super) async fn forward(
         &self,
-        desk: &Desk,
+        broker: &BrokerHandle,
         request: Request,
         next: Next,
     ) -> Result<Response, Problem> {
-        let sent = self.send(desk, request, next, FORWARD_TIME).await;
+        let sent = self.send(broker, request, next, FORWARD_TIME).await;
         sent.map_err(|reason| {
             self.fail(reason);
-            Problem::new(ErrorCode::ServiceUnavailable, "the node did not answer")
+            Problem::unavailable("the node did not answer")
         })
     }
 
@@ -152,7 +152,7 @@ impl Target {
 
     async fn send(
         &self,
-        desk: &Desk,
+        broker: &BrokerHandle,
         request: Request,
         next: Next,
         time: Duration,
@@ -164,10 +164,10 @@ impl Target {
             return Err("it is down".to_owned());
         }
         let (mut parts, body) = request.into_parts();
-        let caller = parts.extensions.get::<Opened>().map(|opened| {
-            let scopes = opened.scopes.iter().filter(|_| !opened.scopes.are_all());
-            let scopes: Vec<_> = scopes.map(crate::Scope::name).collect();
-            json!([opened.name, opened.role.name(), scopes, opened.is_user])
+        let caller = parts.extensions.get::<Caller>().map(|caller| {
+            let scopes = caller.scopes.iter().filter(|_| !caller.scopes.are_all());
+            let scopes: Vec<_> = scopes.map(Scope::name).collect();
+            json!([caller.name, caller.role.name(), scopes, caller.is_user])
         });
         let caller = HeaderValue::try_from(ascii(&json!(caller).to_string()))
             .map_err(|error| error.to_string())?;
@@ -181,7 +181,7 @@ impl Target {
         }
         parts.headers.insert(CALLER, caller);
         parts.version = axum::http::Version::HTTP_11;
-        let response = timeout(time, desk.ask_node(id, Request::from_parts(parts, body))).await;
+        let response = timeout(time, broker.ask_node(id, Request::from_parts(parts, body))).await;
         let mut response = response
             .map_err(|_| late())?
             .map_err(|error| error.to_string())?;
@@ -229,7 +229,7 @@ impl Answer {
 
 /// A request that can be sent again and again.
 pub(super) struct Call {
-    desk: Desk,
+    broker: BrokerHandle,
     /// This node first.
     pub(super) targets: Vec<Target>,
     pub(super) query: Query,
@@ -240,7 +240,7 @@ pub(super) struct Call {
 
 impl Call {
     pub(super) async fn new(
-        desk: Desk,
+        broker: BrokerHandle,
         targets: Vec<Target>,
         request: Request,
         next: Next,
@@ -255,7 +255,7 @@ impl Call {
         })?;
         let query = Query::of(&parts.uri);
         Ok(Self {
-            desk,
+            broker,
             targets,
             query,
             parts,
@@ -279,7 +279,7 @@ impl Call {
     pub(super) async fn open(&self, target: &Target, query: &Query) -> Result<Response, String> {
         target
             .send(
-                &self.desk,
+                &self.broker,
                 self.request(query),
                 self.next.clone(),
                 PART_TIME,
@@ -357,7 +357,7 @@ impl Call {
                 merge.apply(&mut answer.json, others.into_iter().map(|other| other.json));
                 answer.into_response()
             }
-            Err(reason) => Problem::new(ErrorCode::ServiceUnavailable, reason).into_response(),
+            Err(reason) => Problem::unavailable(reason).into_response(),
         }
     }
 }

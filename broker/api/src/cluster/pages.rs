@@ -8,8 +8,7 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::call::{Call, Query, Target};
-use crate::listing::{Cursor, Span};
-use crate::problem::Problem;
+use crate::request::{Cursor, Problem, Span};
 
 /// A page of one node.
 #[derive(Debug, Default)]

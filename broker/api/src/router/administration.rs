@@ -1,25 +1,27 @@
 //! The routes for accounts, for the settings of access control and monitoring, and those that scripts for EMQX expect.
 
 use axum::extract::DefaultBodyLimit;
-use broker_control::Desk;
+use broker_control::BrokerHandle;
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouterExt as _};
 use utoipa_axum::routes;
 
-use crate::access::{authenticators, sources, tester};
-use crate::accounts::{api_keys, setup, users};
-use crate::configs::settings;
-use crate::listeners::create;
-use crate::login::LOGIN_BYTES_MAX;
-use crate::{bans, clients, figures, nodes};
+use crate::routes::access::{authenticators, bans, sources, tester};
+use crate::routes::accounts::login::LOGIN_BYTES_MAX;
+use crate::routes::accounts::{api_keys, setup, users};
+use crate::routes::clients;
+use crate::routes::cluster::nodes;
+use crate::routes::monitoring::metrics;
+use crate::routes::node::configs::settings;
+use crate::routes::node::listeners::create;
 
-pub(super) fn all() -> OpenApiRouter<Desk> {
+pub(super) fn all() -> OpenApiRouter<BrokerHandle> {
     accounts()
         .merge(security())
         .merge(monitoring())
         .merge(compatibility())
 }
 
-fn accounts() -> OpenApiRouter<Desk> {
+fn accounts() -> OpenApiRouter<BrokerHandle> {
     OpenApiRouter::new()
         .routes(
             routes!(setup::show_setup, setup::set_up).layer(DefaultBodyLimit::max(LOGIN_BYTES_MAX)),
@@ -43,7 +45,7 @@ fn accounts() -> OpenApiRouter<Desk> {
         ))
 }
 
-fn security() -> OpenApiRouter<Desk> {
+fn security() -> OpenApiRouter<BrokerHandle> {
     OpenApiRouter::new()
         .routes(routes!(authenticators::create_authenticator))
         .routes(routes!(
@@ -66,7 +68,7 @@ fn security() -> OpenApiRouter<Desk> {
         .routes(routes!(tester::check_acl))
 }
 
-fn monitoring() -> OpenApiRouter<Desk> {
+fn monitoring() -> OpenApiRouter<BrokerHandle> {
     OpenApiRouter::new()
         .routes(routes!(
             settings::show_prometheus_settings,
@@ -80,18 +82,18 @@ fn monitoring() -> OpenApiRouter<Desk> {
             settings::show_opentelemetry_settings,
             settings::change_opentelemetry_settings
         ))
-        .routes(routes!(figures::prometheus_auth))
-        .routes(routes!(figures::grafana_dashboard))
+        .routes(routes!(metrics::prometheus_auth))
+        .routes(routes!(metrics::grafana_dashboard))
 }
 
-fn compatibility() -> OpenApiRouter<Desk> {
+fn compatibility() -> OpenApiRouter<BrokerHandle> {
     OpenApiRouter::new()
         .routes(routes!(bans::unban_all))
         .routes(routes!(clients::list_clients_v2))
         .routes(routes!(create::create_listener))
         .routes(routes!(create::list_listener_totals))
-        .routes(routes!(figures::node_metrics))
-        .routes(routes!(figures::node_stats))
+        .routes(routes!(metrics::node_metrics))
+        .routes(routes!(metrics::node_stats))
         .routes(routes!(nodes::availability_check))
         .routes(routes!(
             settings::show_global_zone,

@@ -8,11 +8,11 @@ use std::time::{Duration, SystemTime};
 use super::shards::Shards;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_access::{PenaltySettings, Purpose};
+use broker_access::{BackoffSettings, Purpose};
 use broker_api::{ApiSettings, Keys, LiveConfig, Scope, guard};
 use broker_control::{
-    AlarmLimits, Checkpoints, Control, ControlSettings, GateSettings, Judges, LogLevels, Node,
-    OperatingSettings, Pages, Roll,
+    AccessChain, AlarmLimits, AuthSettings, Checkpoints, Control, ControlSettings, CorsPolicy,
+    LogLevels, MonitoringSettings, Node, Providers,
 };
 use serde_json::Value;
 use shard_runtime::{BoundListener, ListenAddress};
@@ -32,14 +32,14 @@ fn keys() -> String {
 }
 
 /// Who could be asked about clients.
-fn roll() -> Roll {
-    let mut roll = Roll::default();
+fn providers() -> Providers {
+    let mut providers = Providers::default();
     let (clients, rights) = (Purpose::Authentication, Purpose::Authorization);
-    roll.add(clients, "jwt", "authentication[0]", true);
-    roll.add(clients, "password_based:http", "authentication[1]", false);
-    roll.add(rights, "file", "authorization.sources[0]", true);
-    roll.add(rights, "file", "authorization.sources[1]", true);
-    roll
+    providers.add(clients, "jwt", "authentication[0]", true);
+    providers.add(clients, "password_based:http", "authentication[1]", false);
+    providers.add(rights, "file", "authorization.sources[0]", true);
+    providers.add(rights, "file", "authorization.sources[1]", true);
+    providers
 }
 
 pub(crate) struct Broker {
@@ -72,21 +72,21 @@ pub(crate) async fn start(shards: Shards, silent: &'static [u8]) -> Broker {
             serves_dashboard: true,
             body_bytes_max: 10_000,
             request_rate: None,
-            figures_for: Vec::new(),
+            metrics_for: Vec::new(),
             data_dir: Some(folder.path().to_owned()),
         }),
-        pages: Pages::default(),
+        cors: CorsPolicy::default(),
         tls: None,
         sys_msg_interval: Some(Duration::from_mins(1)),
         sys_heartbeat_interval: None,
-        judges: Judges {
-            roll: Arc::new(roll()),
-            ..Judges::default()
+        access_chain: AccessChain {
+            providers: Arc::new(providers()),
+            ..AccessChain::default()
         },
-        gate: GateSettings {
+        auth: AuthSettings {
             threads: NonZeroUsize::MIN,
             timeout: Duration::from_secs(5),
-            penalties: PenaltySettings::default(),
+            backoff: BackoffSettings::default(),
         },
         log_levels: LogLevels {
             left_out: Arc::new(|| 0),
@@ -96,7 +96,7 @@ pub(crate) async fn start(shards: Shards, silent: &'static [u8]) -> Broker {
         reload: mpsc::channel(1).0,
         store: None,
         checkpoints: Checkpoints::new(PathBuf::from("checkpoints"), 0),
-        operating: OperatingSettings {
+        monitoring: MonitoringSettings {
             data_dir: None,
             alarms: Some(AlarmLimits {
                 cpu: 101,

@@ -33,9 +33,9 @@ const TEXTS: [&str; 20] = [
 ];
 
 /// Numbers that are the same in every run.
-struct Chance(u64);
+struct Rng(u64);
 
-impl Chance {
+impl Rng {
     fn below(&mut self, limit: usize) -> usize {
         self.0 = self
             .0
@@ -146,17 +146,17 @@ async fn whatever_is_asked_the_answer_is_an_answer() {
         .ok()
         .and_then(|text| text.parse().ok());
     let (start, wanted) = (Instant::now(), Duration::from_secs(seconds.unwrap_or(0)));
-    let (mut chance, mut asked, mut done) = (Chance(1), 0, 0);
+    let (mut random, mut asked, mut done) = (Rng(1), 0, 0);
     while asked < operations.len() * 12 || start.elapsed() < wanted {
         let (method, path, operation) = &operations[asked % operations.len()];
-        let path = chance.path(path, operation);
+        let path = random.path(path, operation);
         let content = operation["requestBody"]["content"].as_object();
         let form = content.and_then(|content| content.values().next());
         let mut body = form.map_or_else(String::new, |form| {
-            chance.value(&document, &form["schema"], 0).to_string()
+            random.value(&document, &form["schema"], 0).to_string()
         });
-        if chance.below(10) == 0 {
-            body.truncate(body.floor_char_boundary(chance.below(body.len())));
+        if random.below(10) == 0 {
+            body.truncate(body.floor_char_boundary(random.below(body.len())));
         }
         let (status, said) = broker.json(method, &path, &body).await;
         let question = format!("{method} {path} {body}: {status} {said}");

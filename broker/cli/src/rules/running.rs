@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use broker_access::{BookRule, Effect, Pattern, Whose, parse_rules};
+use broker_access::{DynamicRule, Effect, Pattern, RuleScope, parse_rules};
 use broker_api::{OwnRules, is_rules_table};
 use serde_json::Value;
 
@@ -16,7 +16,7 @@ const EXPORT: &str = "/api/v5/authorization/sources/built_in_database/export_rul
 const IMPORT: &str = "/api/v5/authorization/sources/built_in_database/import_rules";
 
 /// Rules by whose they are.
-type Lists = BTreeMap<(Whose, Box<str>), Vec<BookRule>>;
+type Lists = BTreeMap<(RuleScope, Box<str>), Vec<DynamicRule>>;
 
 /// Changes or lists rules.
 pub(super) fn rules(
@@ -44,12 +44,12 @@ pub(super) fn rules(
             broker.ask("DELETE", &path, "").map(drop)
         }
         RulesCommand::Delete {
-            whose,
+            whose: scope,
             name,
             broker,
         } => {
             let name = name.as_deref();
-            let path = match (whose, name) {
+            let path = match (scope, name) {
                 (RulesOf::Client, Some(name)) => format!("{PATH}/clients/{}", encoded(name)),
                 (RulesOf::User, Some(name)) => format!("{PATH}/users/{}", encoded(name)),
                 (RulesOf::All, None) => format!("{PATH}/all"),
@@ -106,8 +106,8 @@ fn list(broker: &Broker, json: bool, out: &mut impl Write) -> Result<(), Undone>
         let own = serde_json::from_value::<OwnRules>(row.clone());
         let own = own.map_err(|error| error.to_string());
         match own.as_ref().map_err(Clone::clone).and_then(OwnRules::read) {
-            Ok((whose, name, rules)) => {
-                let mut lines = rules.iter().map(|rule| rule.line(whose, name));
+            Ok((scope, name, rules)) => {
+                let mut lines = rules.iter().map(|rule| rule.line(scope, name));
                 lines.try_for_each(|line| writeln!(out, "{line}"))
             }
             Err(why) => {
@@ -180,7 +180,7 @@ fn kind_of(text: &str) -> Option<&'static str> {
 /// Has rules take effect, all or none.
 fn send(broker: &Broker, lists: &Lists, query: &Query) -> Result<String, Undone> {
     let lists = lists.iter();
-    let lists = lists.map(|((whose, name), rules)| OwnRules::new(*whose, name, rules));
+    let lists = lists.map(|((scope, name), rules)| OwnRules::new(*scope, name, rules));
     let body = serde_json::to_string(&lists.collect::<Vec<_>>());
     let body = body.map_err(|error| refused(error.to_string()))?;
     broker.ask("POST", &query.behind(IMPORT), &body)
@@ -211,22 +211,22 @@ fn of_lines(text: &str) -> Result<(Lists, Vec<String>), Undone> {
     let mut last = BTreeMap::new();
     for rule in rules {
         let line = rule.origin.as_ref().map_or(0, |origin| origin.line);
-        let of = BookRule::of(&rule).map_err(|why| refused(format!("line {line}: {why}")))?;
-        if let Some((whose, ..)) = of.first() {
+        let of = DynamicRule::of(&rule).map_err(|why| refused(format!("line {line}: {why}")))?;
+        if let Some((scope, ..)) = of.first() {
             let denies = rule.effect == Effect::Deny;
             let mut earlier = last.iter();
-            let overtaken = earlier.find(|((other, denied), _)| other > whose && *denied != denies);
+            let overtaken = earlier.find(|((other, denied), _)| other > scope && *denied != denies);
             warnings.extend(overtaken.map(|(_, earlier)| {
                 format!(
                     "line {line}: where both match, this rule wins over line {earlier}: the built-in \
                      database evaluates the rules of clients, then of users, then of all"
                 )
             }));
-            last.insert((*whose, denies), line);
+            last.insert((*scope, denies), line);
         }
-        for (whose, name, rules) in of {
+        for (scope, name, rules) in of {
             // The API would take it for that very topic.
-            let is_strange = |rule: &BookRule| {
+            let is_strange = |rule: &DynamicRule| {
                 matches!(&rule.topic, Pattern::Filter(_))
                     && rule.topic.to_string().starts_with("eq ")
             };
@@ -235,7 +235,7 @@ fn of_lines(text: &str) -> Result<(Lists, Vec<String>), Undone> {
                     "line {line}: topics that begin with `eq ` are supported only in an ACL file"
                 )));
             }
-            lists.entry((whose, name)).or_default().extend(rules);
+            lists.entry((scope, name)).or_default().extend(rules);
         }
     }
     Ok((lists, warnings))
@@ -248,7 +248,7 @@ mod tests {
     fn shown(lists: &Lists) -> Vec<String> {
         let lines = lists
             .iter()
-            .flat_map(|((whose, name), rules)| rules.iter().map(|rule| rule.line(*whose, name)));
+            .flat_map(|((scope, name), rules)| rules.iter().map(|rule| rule.line(*scope, name)));
         lines.collect()
     }
 

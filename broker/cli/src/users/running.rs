@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, Write};
 
-use broker_access::{Newcomer, NewcomersFile, table_record};
+use broker_access::{ImportedUser, UserImport, table_record};
 use serde_json::{Value, json};
 
 use super::{line, password};
@@ -132,9 +132,9 @@ struct Cargo<'a> {
 }
 
 impl Cargo<'_> {
-    fn add(&mut self, newcomer: &Newcomer) -> Result<(), Undone> {
-        self.chunk.push(newcomer.to_record());
-        self.plain += usize::from(newcomer.is_plain());
+    fn add(&mut self, imported: &ImportedUser) -> Result<(), Undone> {
+        self.chunk.push(imported.to_record());
+        self.plain += usize::from(imported.is_plain());
         if self.chunk.len() < CHUNK && self.plain < PLAIN_CHUNK {
             return Ok(());
         }
@@ -165,7 +165,7 @@ fn import(
     out: &mut impl Write,
     progress: &mut impl Write,
 ) -> Result<(), Undone> {
-    let open = || NewcomersFile::new(&file.text).map_err(|error| file.refused(error));
+    let open = || UserImport::new(&file.text).map_err(|error| file.refused(error));
     let (mut users, mut count, mut first_bare) = (open()?, 0, None);
     for found in &mut users {
         let (line, user) = found.map_err(|error| file.refused(error))?;
@@ -186,9 +186,9 @@ fn import(
         total: 0,
     };
     let mut told = 0;
-    for (_, newcomer) in open()?.flatten() {
-        cargo.add(&newcomer).map_err(|undone| file.blame(undone))?;
-        if newcomer.is_plain() && cargo.total >= told + TOLD {
+    for (_, imported) in open()?.flatten() {
+        cargo.add(&imported).map_err(|undone| file.blame(undone))?;
+        if imported.is_plain() && cargo.total >= told + TOLD {
             told = cargo.total;
             writeln!(progress, "{told} users so far")?;
         }

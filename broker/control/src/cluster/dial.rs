@@ -26,7 +26,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Where a node is, for those who connect to it again and again.
 #[derive(Debug)]
-pub(super) struct Whereabouts {
+pub(super) struct NodeAddress {
     /// None: it is not to be looked for.
     address: watch::Receiver<Option<SocketAddr>>,
     /// Told when a connection without TLS may be one with it from now on.
@@ -34,7 +34,7 @@ pub(super) struct Whereabouts {
     pause: Duration,
 }
 
-impl Whereabouts {
+impl NodeAddress {
     pub(super) const fn new(
         address: watch::Receiver<Option<SocketAddr>>,
         secure: watch::Receiver<()>,
@@ -82,14 +82,14 @@ impl Whereabouts {
 pub(super) struct Dial {
     pub(super) node: NodeId,
     pub(super) shard: ShardId,
-    pub(super) whereabouts: Whereabouts,
+    pub(super) node_address: NodeAddress,
     /// Told when the shard has lost its connection.
     pub(super) lost: Arc<Notify>,
 }
 
 impl Dial {
     pub(super) async fn run(mut self, nodes: Arc<Nodes>, peer: Peer) {
-        while let Some(address) = self.whereabouts.next().await {
+        while let Some(address) = self.node_address.next().await {
             let connecting = self.connect(&nodes, address);
             let connected = tokio::time::timeout(HANDSHAKE_TIME, connecting).await;
             match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
@@ -103,15 +103,15 @@ impl Dial {
                     tokio::select! {
                         () = self.lost.notified() => {}
                         // The next connection takes the place of this one, and nothing is lost.
-                        () = self.whereabouts.can_be_secure(is_tls) => {}
+                        () = self.node_address.can_be_secure(is_tls) => {}
                     }
                     nodes.set_open(peer, self.shard, None);
-                    self.whereabouts.is_right();
+                    self.node_address.is_right();
                 }
                 Err(error) => {
                     nodes.own.tls.note(address, &error);
                     debug!(code = "node_unreachable", node = %self.node, %address, %error, "A node can't be reached");
-                    self.whereabouts.rest().await;
+                    self.node_address.rest().await;
                 }
             }
         }
@@ -120,11 +120,11 @@ impl Dial {
     async fn connect(&self, nodes: &Arc<Nodes>, address: SocketAddr) -> io::Result<NodeConnection> {
         let socket = TcpStream::connect(address).await?;
         let greeting = nodes.greeting(self.shard);
-        let shaken = handshake::greet(socket, &nodes.own, greeting, Purpose::Link).await?;
-        let is_right = shaken.greeting.node == self.node;
-        let partner = nodes.partner(&shaken.greeting).filter(|_| is_right);
+        let peer = handshake::greet(socket, &nodes.own, greeting, Purpose::Link).await?;
+        let is_right = peer.greeting.node == self.node;
+        let partner = nodes.partner(&peer.greeting).filter(|_| is_right);
         let partner =
             partner.ok_or_else(|| io::Error::other("a different node is at this address"))?;
-        shaken.into_connection(partner)
+        peer.into_connection(partner)
     }
 }

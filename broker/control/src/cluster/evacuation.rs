@@ -2,7 +2,7 @@
 
 use core::sync::atomic::{AtomicU16, Ordering};
 use core::time::Duration;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use shard_engine::Evacuation;
@@ -11,8 +11,9 @@ use tokio::sync::mpsc;
 use tracing::info;
 use wire_mqtt::ReasonCode;
 
-use super::gossip::Word;
+use super::gossip::GossipCommand;
 use super::nodes::Nodes;
+use crate::sync::locked;
 
 /// How often it is looked whether everybody has left.
 const LOOK: Duration = Duration::from_secs(1);
@@ -94,7 +95,7 @@ pub struct EvacuationView {
 #[derive(Debug)]
 pub(super) struct Evacuations {
     nodes: Arc<Nodes>,
-    words: mpsc::Sender<Word>,
+    commands: mpsc::Sender<GossipCommand>,
     /// Where clients go if an order does not say.
     server_reference: Option<Box<str>>,
     /// Of this node while it takes clients.
@@ -113,13 +114,13 @@ struct Current {
 impl Evacuations {
     pub(super) fn new(
         nodes: Arc<Nodes>,
-        words: mpsc::Sender<Word>,
+        commands: mpsc::Sender<GossipCommand>,
         server_reference: Option<Box<str>>,
         weight: u16,
     ) -> Self {
         Self {
             nodes,
-            words,
+            commands,
             server_reference,
             weight: AtomicU16::new(weight),
             current: Mutex::new((0, None)),
@@ -131,7 +132,7 @@ impl Evacuations {
         if reference.len() > REFERENCE_BYTES_MAX || reference.contains(char::is_control) {
             return Err(EvacuationError::Reference);
         }
-        let mut guard = self.current();
+        let mut guard = locked(&self.current);
         let (last, current) = &mut *guard;
         if current.is_some() {
             return Err(EvacuationError::UnderWay);
@@ -158,7 +159,7 @@ impl Evacuations {
 
     /// Ends it; false if there is none. Clients may come again.
     pub(super) fn end(&self) -> bool {
-        let mut current = self.current();
+        let mut current = locked(&self.current);
         let ended = current.1.take();
         if let Some(ended) = &ended {
             self.stay(&ended.order);
@@ -171,7 +172,7 @@ impl Evacuations {
     }
 
     pub(super) fn view(&self) -> Option<EvacuationView> {
-        let current = self.current();
+        let current = locked(&self.current);
         let current = current.1.as_ref()?;
         Some(EvacuationView {
             is_whole: current.order.is_whole,
@@ -194,7 +195,7 @@ impl Evacuations {
 
     /// Has the shards begin, unless the order is over.
     fn leave(&self, number: u64) {
-        let mut current = self.current();
+        let mut current = locked(&self.current);
         let current = current.1.as_mut();
         let Some(current) = current.filter(|current| current.number == number) else {
             return;
@@ -222,7 +223,7 @@ impl Evacuations {
 
     /// Looks whether everybody has left; true if nobody need look again.
     fn look(&self, number: u64) -> bool {
-        let mut guard = self.current();
+        let mut guard = locked(&self.current);
         let current = guard.1.as_mut();
         let Some(current) = current.filter(|current| current.number == number) else {
             return true;
@@ -264,7 +265,7 @@ impl Evacuations {
     /// Changes which share of clients this node takes, or will take again if it gives all away now.
     pub(super) fn set_weight(&self, weight: u16) {
         // Nobody begins or ends it meanwhile.
-        let current = self.current();
+        let current = locked(&self.current);
         let is_news = self.weight.swap(weight, Ordering::Relaxed) != weight;
         let order = current.1.as_ref().map(|current| &current.order);
         if is_news && !order.is_some_and(|order| order.is_whole) {
@@ -276,11 +277,7 @@ impl Evacuations {
     fn weigh(&self, weight: u16) {
         self.nodes.set_weight(weight);
         // Without gossip the node is about to end.
-        _ = self.words.try_send(Word::Weight(weight));
-    }
-
-    fn current(&self) -> MutexGuard<'_, (u64, Option<Current>)> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        _ = self.commands.try_send(GossipCommand::Weight(weight));
     }
 }
 

@@ -38,7 +38,7 @@ pub(super) struct Gossip {
 
 /// What the gossip is to say.
 #[derive(Debug)]
-pub(super) enum Word {
+pub(super) enum GossipCommand {
     /// That this node is there, to whoever is at an address.
     Greet(SocketAddr),
     /// That this node leaves; it answers when that is said.
@@ -68,7 +68,7 @@ impl Gossip {
     /// Runs until the node leaves, or the runtime ends. `addresses`: where others may be, whenever somebody has looked.
     pub(super) async fn run(
         mut self,
-        mut words: mpsc::Receiver<Word>,
+        mut commands: mpsc::Receiver<GossipCommand>,
         mut addresses: mpsc::Receiver<Vec<SocketAddr>>,
     ) {
         let mut buffer = [0; DATAGRAM_BYTES];
@@ -103,7 +103,7 @@ impl Gossip {
                     self.nodes.forget_absent();
                     self.nodes.take_missed(self.membership.members());
                 }
-                word = words.recv() => if self.say(word) {
+                command = commands.recv() => if self.say(command) {
                     return;
                 },
                 () = core::future::ready(()), if heard == DATAGRAMS_AT_ONCE => heard = 0,
@@ -113,9 +113,9 @@ impl Gossip {
     }
 
     /// Says what is to be said; true if that was the last word.
-    fn say(&mut self, word: Option<Word>) -> bool {
+    fn say(&mut self, command: Option<GossipCommand>) -> bool {
         let now = self.now();
-        if let Some(Word::Weight(weight)) = word {
+        if let Some(GossipCommand::Weight(weight)) = command {
             self.profile.weight = weight;
             let profile = self.profile.clone();
             if let Err(error) = self.membership.set_profile(profile, now, &mut self.out) {
@@ -123,17 +123,17 @@ impl Gossip {
             }
             return false;
         }
-        if let Some(Word::Greet(address)) = word {
+        if let Some(GossipCommand::Greet(address)) = command {
             self.membership.greet(address, now, &mut self.out);
             return false;
         }
         self.membership.leave(now, &mut self.out);
         self.perform();
-        let goes_on = matches!(word, Some(Word::Part(_)));
+        let goes_on = matches!(command, Some(GossipCommand::Part(_)));
         if goes_on {
             self.nodes.part();
         }
-        if let Some(Word::Leave(left) | Word::Part(left)) = word {
+        if let Some(GossipCommand::Leave(left) | GossipCommand::Part(left)) = command {
             // Whoever asked may be gone.
             _ = left.send(());
         }

@@ -27,9 +27,9 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use wire_message::ShardId;
 
-use super::line::Line;
-use super::own::Own;
-use super::tls::TlsTrouble;
+use super::local_node::LocalNode;
+use super::stream::PeerStream;
+use super::tls::TlsFailure;
 
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub(super) enum Purpose {
     /// Messages from a shard to a node.
     Link,
     /// To read what the other node knows of clients.
-    Registers,
+    Replication,
     /// HTTP requests to the other node.
     Requests,
 }
@@ -49,17 +49,17 @@ impl Purpose {
     const fn magic(self) -> [u8; 8] {
         match self {
             Self::Link => *b"skein \x00\x01",
-            Self::Registers => *b"skein \x01\x01",
+            Self::Replication => *b"skein \x01\x01",
             Self::Introduction => *b"skein \x02\x01",
             Self::Requests => *b"skein \x03\x01",
         }
     }
 
     /// The name that the connection is sealed with.
-    const fn cluster(self, own: &Own) -> &str {
+    const fn cluster(self, own: &LocalNode) -> &str {
         match self {
             Self::Introduction => "",
-            Self::Link | Self::Registers | Self::Requests => &own.cluster,
+            Self::Link | Self::Replication | Self::Requests => &own.cluster,
         }
     }
 }
@@ -81,7 +81,7 @@ const GREETING_BYTES_MAX: usize = 1024;
 
 /// A connection whose ends know each other.
 #[derive(Debug)]
-pub(super) struct Shaken {
+pub(super) struct PeerConnection {
     pub(super) greeting: Greeting,
     pub(super) purpose: Purpose,
     socket: TcpStream,
@@ -96,7 +96,7 @@ struct Offers {
     secret: Vec<u8>,
 }
 
-impl Shaken {
+impl PeerConnection {
     /// The connection for this side.
     pub(super) fn into_parts(self) -> (TcpStream, NodeStream) {
         (self.socket, self.stream)
@@ -107,7 +107,7 @@ impl Shaken {
         self.stream.is_tls()
     }
 
-    fn new(greeting: Greeting, purpose: Purpose, line: Line, stream: SealedStream) -> Self {
+    fn new(greeting: Greeting, purpose: Purpose, line: PeerStream, stream: SealedStream) -> Self {
         let (socket, stream) = line.into_parts(NodeStream::Key(Box::new(stream)));
         Self {
             greeting,
@@ -133,14 +133,14 @@ impl Shaken {
 /// Greets the node at the other end of a connection that was made. Without TLS if need be and nothing forbids it.
 pub(super) async fn greet(
     mut socket: TcpStream,
-    own: &Own,
+    own: &LocalNode,
     greeting: Greeting,
     purpose: Purpose,
-) -> io::Result<Shaken> {
+) -> io::Result<PeerConnection> {
     prepare(&socket)?;
     if let Some(tls) = own.tls.current() {
         let address = socket.peer_addr()?;
-        let greeted = match Line::secure(socket, &tls, Side::Connected).await {
+        let greeted = match PeerStream::secure(socket, &tls, Side::Connected).await {
             Ok(line) => greet_on(line, own, greeting, purpose).await,
             Err(error) => Err(error),
         };
@@ -150,15 +150,15 @@ pub(super) async fn greet(
         socket = TcpStream::connect(address).await?;
         prepare(&socket)?;
     }
-    greet_on(Line::bare(socket), own, greeting, purpose).await
+    greet_on(PeerStream::bare(socket), own, greeting, purpose).await
 }
 
 async fn greet_on(
-    mut line: Line,
-    own: &Own,
+    mut line: PeerStream,
+    own: &LocalNode,
     greeting: Greeting,
     purpose: Purpose,
-) -> io::Result<Shaken> {
+) -> io::Result<PeerConnection> {
     let offers = offer(&mut line, Some(purpose)).await?;
     let exchange = Exchange {
         cluster: &own.cluster,
@@ -170,7 +170,7 @@ async fn greet_on(
     let sealed = receive(&mut line).await?;
     let plain = open(&mut stream, &sealed).ok_or_else(stranger)?;
     let greeting = Greeting::read(&plain).ok_or_else(stranger)?;
-    Ok(Shaken::new(greeting, purpose, line, stream))
+    Ok(PeerConnection::new(greeting, purpose, line, stream))
 }
 
 /// Asks the node at the other end of a connection that was made who it is; `None` if it has another key.
@@ -178,10 +178,13 @@ async fn greet_on(
 /// # Errors
 ///
 /// If no node is there.
-pub(super) async fn ask(mut socket: TcpStream, own: &Own) -> io::Result<Option<Introduction>> {
+pub(super) async fn ask(
+    mut socket: TcpStream,
+    own: &LocalNode,
+) -> io::Result<Option<Introduction>> {
     if let Some(tls) = own.tls.current() {
         let address = socket.peer_addr()?;
-        let asked = match Line::secure(socket, &tls, Side::Connected).await {
+        let asked = match PeerStream::secure(socket, &tls, Side::Connected).await {
             Ok(line) => ask_on(line, own).await,
             Err(error) => Err(error),
         };
@@ -190,10 +193,10 @@ pub(super) async fn ask(mut socket: TcpStream, own: &Own) -> io::Result<Option<I
         }
         socket = TcpStream::connect(address).await?;
     }
-    ask_on(Line::bare(socket), own).await
+    ask_on(PeerStream::bare(socket), own).await
 }
 
-async fn ask_on(mut line: Line, own: &Own) -> io::Result<Option<Introduction>> {
+async fn ask_on(mut line: PeerStream, own: &LocalNode) -> io::Result<Option<Introduction>> {
     let purpose = Purpose::Introduction;
     let offers = offer(&mut line, Some(purpose)).await?;
     let exchange = Exchange {
@@ -216,16 +219,16 @@ async fn ask_on(mut line: Line, own: &Own) -> io::Result<Option<Introduction>> {
 /// gets no greeting takes that for a failure, and tries again later.
 pub(super) async fn answer(
     socket: TcpStream,
-    own: &Own,
+    own: &LocalNode,
     has_left: bool,
     greeting: impl FnOnce(&Greeting) -> Option<Greeting>,
-) -> io::Result<Option<Shaken>> {
+) -> io::Result<Option<PeerConnection>> {
     prepare(&socket)?;
     let tls = own.tls.current();
-    let mut line = Line::accept(socket, tls.as_ref()).await?;
+    let mut line = PeerStream::accept(socket, tls.as_ref()).await?;
     if !line.is_tls() && tls.is_some_and(|tls| tls.required) {
         line.refuse(&TLS_ONLY).await;
-        return Err(TlsTrouble::OtherWithout.into());
+        return Err(TlsFailure::OtherWithout.into());
     }
     let offers = offer(&mut line, None).await?;
     let exchange = Exchange {
@@ -251,7 +254,12 @@ pub(super) async fn answer(
     let greeting =
         greeting.ok_or_else(|| io::Error::other("the node was forgotten or replaced"))?;
     send(&mut line, &mut stream, |out| greeting.write(out)).await?;
-    Ok(Some(Shaken::new(other, offers.purpose, line, stream)))
+    Ok(Some(PeerConnection::new(
+        other,
+        offers.purpose,
+        line,
+        stream,
+    )))
 }
 
 fn prepare(socket: &TcpStream) -> io::Result<()> {
@@ -263,7 +271,7 @@ fn prepare(socket: &TcpStream) -> io::Result<()> {
 }
 
 /// Draws a pair of keys, exchanges the public halves, and finds what follows from both pairs. Who connects says what for.
-async fn offer(line: &mut Line, purpose: Option<Purpose>) -> io::Result<Offers> {
+async fn offer(line: &mut PeerStream, purpose: Option<Purpose>) -> io::Result<Offers> {
     let private = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new());
     let private =
         private.map_err(|_| io::Error::other("the system's random number generator failed"))?;
@@ -276,12 +284,12 @@ async fn offer(line: &mut Line, purpose: Option<Purpose>) -> io::Result<Offers> 
     let mut magic = [0; 8];
     line.receive(&mut magic).await?;
     if purpose.is_some() && magic == TLS_ONLY {
-        return Err(TlsTrouble::OwnWithout.into());
+        return Err(TlsFailure::OwnWithout.into());
     }
     let purposes = [
         Purpose::Introduction,
         Purpose::Link,
-        Purpose::Registers,
+        Purpose::Replication,
         Purpose::Requests,
     ];
     let mut said = purposes.into_iter();
@@ -306,7 +314,7 @@ async fn offer(line: &mut Line, purpose: Option<Purpose>) -> io::Result<Offers> 
 }
 
 async fn send(
-    line: &mut Line,
+    line: &mut PeerStream,
     stream: &mut SealedStream,
     write: impl FnOnce(&mut Vec<u8>),
 ) -> io::Result<()> {
@@ -317,7 +325,7 @@ async fn send(
 }
 
 /// Reads one sealed record, and no byte more: what follows is the shard's.
-async fn receive(line: &mut Line) -> io::Result<Vec<u8>> {
+async fn receive(line: &mut PeerStream) -> io::Result<Vec<u8>> {
     let mut head = [0; 4];
     line.receive(&mut head).await?;
     let length = usize::try_from(u32::from_le_bytes(head)).map_err(|_| stranger())?;

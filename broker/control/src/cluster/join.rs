@@ -10,8 +10,8 @@ use tokio::time::timeout;
 use tracing::info;
 
 use super::dial::HANDSHAKE_TIME;
-use super::gossip::Word;
-use super::tls::TlsTrouble;
+use super::gossip::GossipCommand;
+use super::tls::TlsFailure;
 use super::{Cluster, handshake};
 
 /// How long a node that has answered may take to be up. Datagrams get lost, and are sent again after some seconds.
@@ -57,7 +57,7 @@ pub enum JoinError {
         /// Where it is.
         address: SocketAddr,
         /// What is wrong.
-        trouble: TlsTrouble,
+        trouble: TlsFailure,
     },
     /// Only half of what is sent arrives.
     #[error("the node at {0} is reachable over TCP but not over UDP: open the port for both")]
@@ -132,7 +132,7 @@ impl Cluster {
             Ok(Some(other)) => other,
             Ok(None) => return Err(JoinError::Key(address)),
             Err(error) => {
-                let trouble = TlsTrouble::of(&error).cloned();
+                let trouble = TlsFailure::of(&error).cloned();
                 let error = trouble.map(|trouble| JoinError::Tls { address, trouble });
                 return Err(error.unwrap_or(JoinError::NoNode(address)));
             }
@@ -151,13 +151,13 @@ impl Cluster {
         if other.has_left {
             return Err(JoinError::HasLeft(address));
         }
-        self.places.send_modify(|places| places.name(address));
+        self.sources.send_modify(|sources| sources.name(address));
         // Without gossip this node is about to end.
-        _ = self.words.send(Word::Greet(address)).await;
-        let mut companions = self.nodes.companions();
-        let is_up = companions.wait_for(|companions| {
-            let mut up = companions.iter().filter(|companion| companion.is_up);
-            up.any(|companion| companion.id == other.node)
+        _ = self.commands.send(GossipCommand::Greet(address)).await;
+        let mut known_peers = self.nodes.known_peers();
+        let is_up = known_peers.wait_for(|known_peers| {
+            let mut up = known_peers.iter().filter(|peer| peer.is_up);
+            up.any(|peer| peer.id == other.node)
         });
         let is_up = timeout(MEETING_TIME, is_up).await;
         is_up.map_err(|_| JoinError::Silent(address)).map(drop)?;

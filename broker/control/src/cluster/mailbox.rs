@@ -11,13 +11,13 @@ use tokio::sync::mpsc;
 use wire_message::ShardId;
 
 use super::nodes::Nodes;
-use crate::ringing::Ringing;
+use crate::notified::Notified;
 
 /// Pause before a shard that has too many orders is tried again.
 const RETRY: Duration = Duration::from_millis(10);
 
 /// One shard's port, and what found no room there.
-struct Outlet {
+struct ShardPort {
     port: ClusterPort,
     waiting: VecDeque<ClusterOrder>,
 }
@@ -28,19 +28,19 @@ pub(super) fn start(
     orders: mpsc::UnboundedReceiver<(ShardId, ClusterOrder)>,
     nodes: &Arc<Nodes>,
 ) -> io::Result<()> {
-    let bell = Ringing::watch(ports.bell)?;
-    let outlet = |port| Outlet {
+    let notifier = Notified::watch(ports.bell)?;
+    let outlet = |port| ShardPort {
         port,
         waiting: VecDeque::new(),
     };
     let outlets = ports.ports.into_iter().map(outlet).collect();
-    tokio::spawn(carry(outlets, bell, orders, Arc::clone(nodes)));
+    tokio::spawn(carry(outlets, notifier, orders, Arc::clone(nodes)));
     Ok(())
 }
 
 async fn carry(
-    mut outlets: Vec<Outlet>,
-    bell: AsyncFd<Ringing>,
+    mut outlets: Vec<ShardPort>,
+    notifier: AsyncFd<Notified>,
     mut orders: mpsc::UnboundedReceiver<(ShardId, ClusterOrder)>,
     nodes: Arc<Nodes>,
 ) {
@@ -56,7 +56,7 @@ async fn carry(
                 }
                 None => return,
             },
-            rung = Ringing::rings(&bell) => {
+            rung = Notified::wait(&notifier) => {
                 if rung.is_err() {
                     return;
                 }
@@ -67,13 +67,13 @@ async fn carry(
                 }
             }
             () = tokio::time::sleep(RETRY), if waits => {
-                outlets.iter_mut().for_each(Outlet::deliver);
+                outlets.iter_mut().for_each(ShardPort::deliver);
             }
         }
     }
 }
 
-impl Outlet {
+impl ShardPort {
     /// Gives the shard what waits, in order, as far as there is room.
     fn deliver(&mut self) {
         while let Some(order) = self.waiting.pop_front() {

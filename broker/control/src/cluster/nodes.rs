@@ -1,13 +1,13 @@
 //! What the tasks of a node know together: which other nodes there are, and which connections stand.
 
 mod absent;
-pub(super) mod companions;
+pub(super) mod known_peers;
 mod numbers;
 mod security;
 
 use core::net::SocketAddr;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
 use cluster_link::link::Greeting;
@@ -19,29 +19,30 @@ use tokio::sync::{Notify, mpsc, watch};
 use tracing::{error, info, warn};
 use wire_message::ShardId;
 
-use super::dial::{self, Whereabouts};
-use super::own::Own;
-use super::registers::Meeting;
+use super::dial::{self, NodeAddress};
+use super::local_node::LocalNode;
+use super::replication::ReplicationPeer;
 use super::view::{ClusterView, MemberState, MemberView};
+use crate::sync::locked;
 
 pub use self::absent::DepartureError;
 pub(super) use self::absent::Removal;
-use self::companions::Companion;
+use self::known_peers::KnownPeer;
 
 /// All nodes, this one included.
 #[derive(Debug)]
 pub(super) struct Nodes {
-    pub(super) own: Own,
+    pub(super) own: LocalNode,
     shards: usize,
     orders: mpsc::UnboundedSender<(ShardId, ClusterOrder)>,
-    meetings: mpsc::UnboundedSender<Meeting>,
+    replications: mpsc::UnboundedSender<ReplicationPeer>,
     figures: Vec<Arc<ClusterFigures>>,
     /// Those that operators have removed.
     removals: watch::Sender<Vec<Removal>>,
     /// Whether the others go on without this node. Changes while the table is held.
     parted: watch::Sender<bool>,
     /// The other nodes that are there or waited for.
-    companions: watch::Sender<Vec<Companion>>,
+    known_peers: watch::Sender<Vec<KnownPeer>>,
     table: Mutex<Table>,
 }
 
@@ -80,22 +81,22 @@ struct LinkState {
 
 impl Nodes {
     pub(super) fn new(
-        own: Own,
+        own: LocalNode,
         weight: u16,
         shards: usize,
         orders: mpsc::UnboundedSender<(ShardId, ClusterOrder)>,
-        meetings: mpsc::UnboundedSender<Meeting>,
+        replications: mpsc::UnboundedSender<ReplicationPeer>,
         figures: Vec<Arc<ClusterFigures>>,
     ) -> Self {
         Self {
             own,
             shards,
             orders,
-            meetings,
+            replications,
             figures,
             removals: watch::Sender::default(),
             parted: watch::Sender::default(),
-            companions: watch::Sender::default(),
+            known_peers: watch::Sender::default(),
             table: Mutex::new(Table {
                 weight,
                 numbers: BTreeMap::new(),
@@ -127,9 +128,9 @@ impl Nodes {
     }
 
     /// Tells those who share what all nodes are to know alike.
-    pub(super) fn meet(&self, meeting: Meeting) {
+    pub(super) fn meet(&self, replication: ReplicationPeer) {
         // Fails only when the process ends.
-        _ = self.meetings.send(meeting);
+        _ = self.replications.send(replication);
     }
 
     /// Has each shard do something.
@@ -204,7 +205,7 @@ impl Nodes {
         let dials = dials.map(|(shard, link)| dial::Dial {
             node,
             shard,
-            whereabouts: Whereabouts::new(addresses.clone(), securing.clone()),
+            node_address: NodeAddress::new(addresses.clone(), securing.clone()),
             lost: Arc::clone(&link.lost),
         });
         let dials: Vec<dial::Dial> = dials.collect();
@@ -231,7 +232,10 @@ impl Nodes {
         for dial in dials {
             tokio::spawn(dial.run(Arc::clone(self), peer));
         }
-        self.meet(Meeting::Known(node, Whereabouts::new(addresses, securing)));
+        self.meet(ReplicationPeer::Known(
+            node,
+            NodeAddress::new(addresses, securing),
+        ));
         Some(peer)
     }
 
@@ -269,9 +273,9 @@ impl Nodes {
             (voter, node.state == MemberState::Up)
         });
         let others: Vec<_> = others.collect();
-        let roster = Arc::new(Roster::new(own, &others, self.own.session_wait));
-        self.order_all(|| ClusterOrder::Roster(Arc::clone(&roster)));
-        self.tell_companions(table);
+        let source = Arc::new(Roster::new(own, &others, self.own.session_wait));
+        self.order_all(|| ClusterOrder::Roster(Arc::clone(&source)));
+        self.publish_known_peers(table);
     }
 
     /// Tells all shards that they belong to a cluster, before anybody else is known.
@@ -387,7 +391,7 @@ impl Nodes {
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.table)
     }
 }
 

@@ -10,36 +10,30 @@ use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::post;
-use broker_config::Scope;
 use broker_consensus::limits::MESSAGE_BYTES_MAX;
-use broker_consensus::{Consensus, Host, Peer, Settings, State};
+use broker_consensus::{Consensus, Host, Peer, Settings, State, Values};
 use cluster_link::NodeId;
 use hyper::Request;
 
 use super::rpc::Rpc;
 use super::{Cluster, ClusterView, ConfigGroup, MemberState};
-use crate::control::Shared;
-use crate::judges::wall_time;
-use crate::{chance, configuration};
+use crate::clock::wall_time;
+use crate::rng::random_bytes;
 
 /// Takes the requests of `broker_consensus`.
 const CONSENSUS: &str = "/node/consensus";
 
 /// Answers when a version of the configuration is in force, or says why it is not.
-const APPLIED: &str = "/node/applied";
+pub(crate) const APPLIED: &str = "/node/applied";
 
-/// Starts the member. A new one begins with the values that the broker had for a cluster while it was alone.
+/// Starts the member. A new one begins with `values`.
 pub(super) async fn start(
     rpc: &Arc<Rpc>,
     (folder, is_core): (PathBuf, bool),
-    shared: &Shared,
+    values: Values,
 ) -> io::Result<Consensus> {
-    let mut changes = configuration::read_changes(shared.configuration.data_dir.clone()).await;
-    changes
-        .0
-        .retain(|_, change| matches!(change.scope, Scope::Cluster(_)));
     let mut initial = State::default();
-    initial.values = configuration::values_of(&changes);
+    initial.values = values;
     let node = rpc.nodes.own.node.to_string();
     Consensus::start(
         Settings {
@@ -105,7 +99,9 @@ impl Host for NodeHost {
     }
 
     fn random(&self) -> u64 {
-        u64::from_le_bytes(chance().expect("the system had randomness when the broker started"))
+        u64::from_le_bytes(
+            random_bytes().expect("the system had randomness when the broker started"),
+        )
     }
 }
 
@@ -120,21 +116,15 @@ async fn call(rpc: &Arc<Rpc>, node: NodeId, path: &str, body: Vec<u8>) -> io::Re
 }
 
 impl Cluster {
-    /// Passes `question` to [`configuration::confirm`] on `node`.
+    /// Passes `question` to [`APPLIED`] on `node`.
     pub(crate) async fn ask_applied(&self, node: NodeId, question: Vec<u8>) -> io::Result<Bytes> {
         call(&self.rpc, node, APPLIED, question).await
     }
 }
 
-/// These routes, and the API behind them.
-pub(super) fn routes(consensus: Consensus, shared: Arc<Shared>, api: Router) -> Router {
+/// Adds the route of the configuration log.
+pub(super) fn routes(consensus: Consensus, routes: Router) -> Router {
     let handle = move |body: Bytes| async move { consensus.handle(&body).await };
-    let confirm = move |body: Bytes| async move { configuration::confirm(&shared, &body).await };
-    Router::new()
-        .route(
-            CONSENSUS,
-            post(handle).layer(DefaultBodyLimit::max(MESSAGE_BYTES_MAX)),
-        )
-        .route(APPLIED, post(confirm))
-        .fallback_service(api)
+    let handle = post(handle).layer(DefaultBodyLimit::max(MESSAGE_BYTES_MAX));
+    routes.route(CONSENSUS, handle)
 }

@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use axum::Router;
 use axum::body::Body;
@@ -22,8 +22,9 @@ use tokio::time::timeout;
 use wire_message::ShardId;
 
 use super::dial::HANDSHAKE_TIME;
-use super::handshake::{self, Purpose, Shaken};
+use super::handshake::{self, PeerConnection, Purpose};
 use super::nodes::Nodes;
+use crate::sync::locked;
 
 /// Idle connections to one node. Full: another is closed.
 const IDLE_MAX: usize = 2;
@@ -73,7 +74,7 @@ impl Rpc {
         let rpc = Arc::clone(self);
         tokio::spawn(async move {
             if connection.sender.ready().await.is_ok() {
-                let mut idle = rpc.idle();
+                let mut idle = locked(&rpc.idle);
                 let idle = idle.entry(node).or_default();
                 idle.extend((idle.len() < IDLE_MAX).then_some(connection));
             }
@@ -81,14 +82,10 @@ impl Rpc {
         Ok(response.map(Body::new))
     }
 
-    fn idle(&self) -> MutexGuard<'_, BTreeMap<NodeId, Vec<Connection>>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// An idle connection. One without TLS is not reused by a node that has TLS.
     fn take(&self, node: NodeId) -> Option<Connection> {
         let has_tls = self.nodes.own.tls.current().is_some();
-        let mut idle = self.idle();
+        let mut idle = locked(&self.idle);
         idle.retain(|_, idle| {
             idle.retain(|connection| {
                 connection.sender.is_ready() && (connection.is_tls || !has_tls)
@@ -105,8 +102,8 @@ impl Rpc {
             .and_then(|member| member.address);
         let socket = TcpStream::connect(address.ok_or(io::ErrorKind::HostUnreachable)?).await?;
         let greeting = self.nodes.greeting(ShardId(0));
-        let shaken = handshake::greet(socket, &self.nodes.own, greeting, Purpose::Requests).await;
-        let shaken = shaken.map_err(|error| {
+        let peer = handshake::greet(socket, &self.nodes.own, greeting, Purpose::Requests).await;
+        let peer = peer.map_err(|error| {
             if matches!(
                 error.kind(),
                 io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof
@@ -117,11 +114,11 @@ impl Rpc {
             }
             error
         })?;
-        if shaken.greeting.node != node {
+        if peer.greeting.node != node {
             return Err(io::Error::other("another node is at its address"));
         }
-        let is_tls = shaken.is_tls();
-        let stream = TokioIo::new(plaintext(shaken, Arc::clone(&self.nodes)));
+        let is_tls = peer.is_tls();
+        let stream = TokioIo::new(plaintext(peer, Arc::clone(&self.nodes)));
         let (mut sender, connection) = client::handshake(stream).await.map_err(io::Error::other)?;
         // A failure reaches whoever sent the request.
         tokio::spawn(async { _ = connection.await });
@@ -131,13 +128,13 @@ impl Rpc {
 }
 
 /// Answers the requests of the node at the other end, until it closes the connection.
-pub(super) async fn serve(shaken: Shaken, nodes: Arc<Nodes>, router: Router) {
+pub(super) async fn serve(peer: PeerConnection, nodes: Arc<Nodes>, router: Router) {
     let service = TowerToHyperService::new(router);
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(FromNode);
         service.call(request)
     });
-    let stream = TokioIo::new(plaintext(shaken, nodes));
+    let stream = TokioIo::new(plaintext(peer, nodes));
     // How it ends is the other node's business.
     _ = server::Builder::new()
         .serve_connection(stream, service)
@@ -145,14 +142,14 @@ pub(super) async fn serve(shaken: Shaken, nodes: Arc<Nodes>, router: Router) {
 }
 
 /// The decrypted stream of a connection. It ends when this node leaves the cluster.
-fn plaintext(shaken: Shaken, nodes: Arc<Nodes>) -> DuplexStream {
+fn plaintext(peer: PeerConnection, nodes: Arc<Nodes>) -> DuplexStream {
     let (outer, inner) = tokio::io::duplex(BUFFER_BYTES);
-    let (mut socket, stream) = shaken.into_parts();
+    let (mut socket, stream) = peer.into_parts();
     // Without it, a slow download is cut off sooner.
     _ = SockRef::from(&socket).set_tcp_user_timeout(Some(UNREAD_TIME));
     tokio::spawn(async move {
         let stream = Mutex::new(stream);
-        let stream = || stream.lock().unwrap_or_else(PoisonError::into_inner);
+        let stream = || locked(&stream);
         let ((mut from_node, mut to_node), (mut from_here, mut to_here)) =
             (socket.split(), tokio::io::split(inner));
         let receive = async {

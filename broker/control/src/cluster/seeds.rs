@@ -40,12 +40,12 @@ pub struct Discovery {
 
 /// The same with what operators have said since the start.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Places {
+pub(super) struct SeedSources {
     pub(super) discovery: Discovery,
     named: Vec<SocketAddr>,
 }
 
-impl Places {
+impl SeedSources {
     pub(super) const fn new(discovery: Discovery) -> Self {
         let named = Vec::new();
         Self { discovery, named }
@@ -62,19 +62,19 @@ impl Places {
 }
 
 /// Looks up where other nodes may be, again and again.
-pub(super) struct Search {
-    places: watch::Receiver<Places>,
+pub(super) struct SeedResolver {
+    sources: watch::Receiver<SeedSources>,
     nodes: Arc<Nodes>,
     file: Option<SeedsFile>,
     /// Names whose last lookup failed. A failure is logged once, until the name resolves again.
     unresolved: BTreeSet<String>,
 }
 
-impl Search {
-    pub(super) const fn new(places: watch::Receiver<Places>, nodes: Arc<Nodes>) -> Self {
+impl SeedResolver {
+    pub(super) const fn new(sources: watch::Receiver<SeedSources>, nodes: Arc<Nodes>) -> Self {
         let file = None;
         Self {
-            places,
+            sources,
             nodes,
             file,
             unresolved: BTreeSet::new(),
@@ -92,7 +92,7 @@ impl Search {
     }
 
     async fn look_up(&mut self) -> Vec<SocketAddr> {
-        let Places { discovery, named } = self.places.borrow_and_update().clone();
+        let SeedSources { discovery, named } = self.sources.borrow_and_update().clone();
         let path = discovery.file;
         if self.file.as_ref().map(SeedsFile::path) != path.as_deref() {
             self.file = path.map(SeedsFile::new);
@@ -115,10 +115,10 @@ impl Search {
             }
         }
         // Those that an earlier run of this process knew; of others gossip knows.
-        let companions = self.nodes.companions().borrow().clone();
-        let away = companions.into_iter().filter(|companion| !companion.is_up);
+        let known_peers = self.nodes.known_peers().borrow().clone();
+        let away = known_peers.into_iter().filter(|peer| !peer.is_up);
         let mut addresses = named;
-        addresses.extend(away.map(|companion| companion.address));
+        addresses.extend(away.map(|peer| peer.address));
         for seed in &seeds {
             match lookup_host(seed).await {
                 Ok(more) => addresses.extend(more),
@@ -137,7 +137,7 @@ impl Search {
         loop {
             let look = due.min(Moment::now() + LOOK);
             tokio::select! {
-                changed = self.places.changed() => return changed.is_ok(),
+                changed = self.sources.changed() => return changed.is_ok(),
                 () = tokio::time::sleep_until(look) => {}
             }
             let has_changed = match &mut self.file {

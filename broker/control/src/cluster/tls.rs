@@ -5,12 +5,14 @@ use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Instant;
 
 use shard_runtime::SharedTls;
 use shard_tls::TlsError;
 use tracing::warn;
+
+use crate::sync::locked;
 
 /// How long nothing more is said of a machine with which something is wrong.
 const SILENCE: Duration = Duration::from_mins(1);
@@ -31,14 +33,14 @@ pub struct ClusterTls {
 #[derive(Debug, Default)]
 pub(super) struct Tls {
     settings: Mutex<Option<ClusterTls>>,
-    /// By [`TlsTrouble::place`].
-    failures: [AtomicU64; TlsTrouble::NAMES.len()],
+    /// By [`TlsFailure::place`].
+    failures: [AtomicU64; TlsFailure::NAMES.len()],
     told: Mutex<BTreeMap<(IpAddr, usize), Instant>>,
 }
 
 /// Why there is no TLS between two nodes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum TlsTrouble {
+pub enum TlsFailure {
     /// One of them breaks the rules, or this node's own settings are of no use.
     #[error("the handshake failed: {0}")]
     Broken(String),
@@ -56,7 +58,7 @@ pub enum TlsTrouble {
     Refused(String),
 }
 
-impl TlsTrouble {
+impl TlsFailure {
     /// In the order of [`Self::place`].
     const NAMES: [&str; 5] = [
         "broken",
@@ -82,7 +84,7 @@ impl TlsTrouble {
     }
 }
 
-impl From<TlsError> for TlsTrouble {
+impl From<TlsError> for TlsFailure {
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "all other errors are breaches of the protocol"
@@ -96,8 +98,8 @@ impl From<TlsError> for TlsTrouble {
     }
 }
 
-impl From<TlsTrouble> for io::Error {
-    fn from(trouble: TlsTrouble) -> Self {
+impl From<TlsFailure> for io::Error {
+    fn from(trouble: TlsFailure) -> Self {
         Self::other(trouble)
     }
 }
@@ -112,12 +114,11 @@ impl Tls {
 
     /// What new connections go by; `None`: this node has no certificate.
     pub(super) fn current(&self) -> Option<ClusterTls> {
-        let settings = self.settings.lock();
-        settings.unwrap_or_else(PoisonError::into_inner).clone()
+        locked(&self.settings).clone()
     }
 
     pub(super) fn set(&self, settings: Option<ClusterTls>) {
-        *self.settings.lock().unwrap_or_else(PoisonError::into_inner) = settings;
+        *locked(&self.settings) = settings;
     }
 
     /// Whether an attempt with TLS has failed, and one without may follow: nodes of earlier versions just close the connection.
@@ -138,20 +139,20 @@ impl Tls {
 
     /// Counts a failure if it has to do with TLS, and tells the operator, once a minute for each machine.
     pub(super) fn note(&self, address: SocketAddr, error: &io::Error) {
-        let Some(trouble) = TlsTrouble::of(error) else {
+        let Some(trouble) = TlsFailure::of(error) else {
             return;
         };
         let place = trouble.place();
         self.failures[place].fetch_add(1, Ordering::Relaxed);
         let address = address.ip();
         if self.is_news((address, place), Instant::now()) {
-            let reason = TlsTrouble::NAMES[place];
+            let reason = TlsFailure::NAMES[place];
             warn!(code = "node_tls_failed", %address, reason, error = %trouble, "TLS with another node failed");
         }
     }
 
     fn is_news(&self, what: (IpAddr, usize), now: Instant) -> bool {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut told = locked(&self.told);
         told.retain(|_, at| now.saturating_duration_since(*at) < SILENCE);
         let is_news = told.len() < TOLD_MAX && !told.contains_key(&what);
         if is_news {
@@ -161,10 +162,10 @@ impl Tls {
     }
 
     /// How often there was no TLS, by the reason.
-    pub(super) fn failures(&self) -> [(&'static str, u64); TlsTrouble::NAMES.len()] {
+    pub(super) fn failures(&self) -> [(&'static str, u64); TlsFailure::NAMES.len()] {
         core::array::from_fn(|place| {
             let count = self.failures[place].load(Ordering::Relaxed);
-            (TlsTrouble::NAMES[place], count)
+            (TlsFailure::NAMES[place], count)
         })
     }
 }
@@ -187,8 +188,8 @@ mod tests {
     fn failures_are_counted_by_what_went_wrong() {
         let (tls, address) = (Tls::default(), SocketAddr::from(([10, 0, 0, 1], 7946)));
         let expired = TlsError::ClientCertificate("it expired".to_owned());
-        tls.note(address, &TlsTrouble::from(expired).into());
-        tls.note(address, &TlsTrouble::OtherWithout.into());
+        tls.note(address, &TlsFailure::from(expired).into());
+        tls.note(address, &TlsFailure::OtherWithout.into());
         tls.note(address, &io::ErrorKind::ConnectionRefused.into());
         let failures = tls.failures().into_iter().filter(|(_, count)| *count > 0);
         let failures: Vec<_> = failures.collect();

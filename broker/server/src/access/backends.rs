@@ -8,9 +8,9 @@ use core::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use broker_access::{
-    Attributes, BackendId, Dialect, HashForm, HttpRequest, Inquiry, LdapForm, LdapTemplate, Method,
-    Purpose, QuestionTemplate, RedisTemplate, RequestForm, RequestTemplate, ScramForm, ScramServer,
-    Silence, SqlTemplate,
+    Attributes, BackendId, BackendQuery, Dialect, HashForm, HttpRequest, LdapForm, LdapTemplate,
+    Method, OnTimeout, Purpose, QueryTemplate, RedisTemplate, RequestForm, RequestTemplate,
+    ScramForm, ScramServer, SqlTemplate,
 };
 use broker_backends::{
     Backend, BackendSettings, Backends, LdapServer, Login, Secrecy, Server, Service, Site, Trust,
@@ -67,15 +67,15 @@ pub(super) struct Place<'a> {
 
 impl Place<'_> {
     /// Starts a backend that is asked this.
-    fn open(&mut self, question: QuestionTemplate, service: Service) -> anyhow::Result<Inquiry> {
+    fn open(&mut self, question: QueryTemplate, service: Service) -> anyhow::Result<BackendQuery> {
         let ttl = self.questions.cache_ttl.0;
         let is_remembered = self.purpose == Purpose::Authorization;
-        Ok(Inquiry {
+        Ok(BackendQuery {
             backend: self.start(service, ttl, is_remembered)?,
             question,
-            silence: match self.questions.no_answer {
-                value::Silence::Deny => Silence::Deny,
-                value::Silence::Ignore => Silence::Ignore,
+            on_timeout: match self.questions.no_answer {
+                value::Silence::Deny => OnTimeout::Deny,
+                value::Silence::Ignore => OnTimeout::Ignore,
             },
             written: Box::default(),
         })
@@ -109,7 +109,7 @@ impl Place<'_> {
     /// # Errors
     ///
     /// In one sentence which key can't be used, and why. The same for the others.
-    pub(super) fn http(&mut self, config: &HttpConfig) -> anyhow::Result<Inquiry> {
+    pub(super) fn http(&mut self, config: &HttpConfig) -> anyhow::Result<BackendQuery> {
         self.http_telling(config, usual(self.purpose))
     }
 
@@ -123,13 +123,13 @@ impl Place<'_> {
             iterations: NonZeroU32::new(hash.iterations).unwrap_or(NonZeroU32::MIN),
             salt_bytes: hash.salt_bytes,
         };
-        let inquiry = self.http_telling(config, &["clientid", "username", "peerhost"])?;
+        let query = self.http_telling(config, &["clientid", "username", "peerhost"])?;
         let path = self.path;
-        ScramServer::new(inquiry, form).map_err(|why| anyhow!("`{path}.http`: {why}"))
+        ScramServer::new(query, form).map_err(|why| anyhow!("`{path}.http`: {why}"))
     }
 
     /// The same; `told` is what it is told if the operator does not say.
-    fn http_telling(&mut self, config: &HttpConfig, told: &[&str]) -> anyhow::Result<Inquiry> {
+    fn http_telling(&mut self, config: &HttpConfig, told: &[&str]) -> anyhow::Result<BackendQuery> {
         let mut form = RequestForm {
             method: match config.method {
                 HttpMethod::Get => Method::Get,
@@ -151,7 +151,7 @@ impl Place<'_> {
         let trust = trust_in_site(path, &config.url, config)?;
         let root = root(&config.url);
         let service = Service::Http(Site { root, trust });
-        self.open(QuestionTemplate::Http(request), service)
+        self.open(QueryTemplate::Http(request), service)
     }
 
     /// Who publishes keys at `url`, and what it is asked.
@@ -187,7 +187,7 @@ impl Place<'_> {
         kind: Database,
         config: &DatabaseConfig,
         hash: Option<&HashConfig>,
-    ) -> anyhow::Result<Inquiry> {
+    ) -> anyhow::Result<BackendQuery> {
         let (path, purpose) = (self.path, self.purpose);
         let query = match config.query.as_str() {
             "" => usual_query(kind, purpose),
@@ -196,13 +196,12 @@ impl Place<'_> {
         let hash = hash.map_or_else(HashForm::default, hash_form);
         let question = match kind {
             Database::MySql => {
-                SqlTemplate::new(query, Dialect::MySql, purpose, hash).map(QuestionTemplate::Sql)
+                SqlTemplate::new(query, Dialect::MySql, purpose, hash).map(QueryTemplate::Sql)
             }
-            Database::PostgreSql => SqlTemplate::new(query, Dialect::PostgreSql, purpose, hash)
-                .map(QuestionTemplate::Sql),
-            Database::Redis => {
-                RedisTemplate::new(query, purpose, hash).map(QuestionTemplate::Redis)
+            Database::PostgreSql => {
+                SqlTemplate::new(query, Dialect::PostgreSql, purpose, hash).map(QueryTemplate::Sql)
             }
+            Database::Redis => RedisTemplate::new(query, purpose, hash).map(QueryTemplate::Redis),
         };
         let question = question.map_err(|error| anyhow!("`{path}.database.query`: {error}"))?;
         let service = match kind {
@@ -217,7 +216,7 @@ impl Place<'_> {
     }
 
     /// A directory.
-    pub(super) fn ldap(&mut self, config: &LdapConfig) -> anyhow::Result<Inquiry> {
+    pub(super) fn ldap(&mut self, config: &LdapConfig) -> anyhow::Result<BackendQuery> {
         let path = self.path;
         let form = LdapForm {
             base: config.base_dn.clone(),
@@ -256,7 +255,7 @@ impl Place<'_> {
                 (false, false) => Secrecy::Plain,
             },
         };
-        self.open(QuestionTemplate::Ldap(question), Service::Ldap(server))
+        self.open(QueryTemplate::Ldap(question), Service::Ldap(server))
     }
 }
 

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail};
-use broker_access::{HashForm, Newcomer, NewcomersFile, RuleError, User};
+use broker_access::{HashForm, ImportedUser, RuleError, User, UserImport};
 use broker_config::value::{Mechanism, PasswordBackend};
 use broker_config::{AuthenticationConfig, Config};
-use broker_control::{ManagedUsers, UserChange, chance};
+use broker_control::{UserChange, UserStore, random_bytes};
 use tracing::{info, warn};
 
 use super::backends::hash_form;
@@ -21,7 +21,7 @@ const HASHED_MAX: usize = 1000;
 
 /// Somebody, and where he stands.
 struct Named<'a> {
-    newcomer: Newcomer,
+    imported: ImportedUser,
     file: &'a str,
     line: usize,
 }
@@ -52,8 +52,8 @@ pub(super) fn kept(config: &Config) -> HashForm {
 /// # Errors
 ///
 /// In one sentence which key names a file that can't be used, and what is wrong in which line. Then nobody is there.
-pub(crate) fn begin(config: &Config, managed: &ManagedUsers) -> anyhow::Result<()> {
-    if files(config).next().is_none() || !managed.are_new()? {
+pub(crate) fn begin(config: &Config, dynamic: &UserStore) -> anyhow::Result<()> {
+    if files(config).next().is_none() || !dynamic.are_new()? {
         return Ok(());
     }
     let (form, mut warnings, mut assumed) = (kept(config), Vec::new(), BTreeSet::new());
@@ -61,7 +61,7 @@ pub(crate) fn begin(config: &Config, managed: &ManagedUsers) -> anyhow::Result<(
         .into_iter()
         .map(|(name, it)| {
             let user = it.user(form)?;
-            assumed.extend(it.newcomer.assumed_hash(&user));
+            assumed.extend(it.imported.assumed_hash(&user));
             Ok(UserChange::Set(name, user))
         });
     let users = users.collect::<anyhow::Result<Vec<_>>>()?;
@@ -71,7 +71,7 @@ pub(crate) fn begin(config: &Config, managed: &ManagedUsers) -> anyhow::Result<(
             warning, "Part of the bootstrap file was ignored or may be unintended"
         );
     }
-    if let Some(users) = managed.begin_with(&users)? {
+    if let Some(users) = dynamic.begin_with(&users)? {
         let assumed_hashes = Vec::from_iter(assumed).join(", ");
         info!(
             code = "users_begun",
@@ -98,13 +98,13 @@ pub(super) fn check(config: &Config, warnings: &mut Vec<String>) -> anyhow::Resu
     let form = kept(config);
     let users = read_all(config, warnings)?;
     // Hashing passwords takes long.
-    let mut hashed = users.values().filter(|it| !it.newcomer.is_plain());
+    let mut hashed = users.values().filter(|it| !it.imported.is_plain());
     hashed.try_for_each(|it| it.user(form).map(drop))
 }
 
 impl Named<'_> {
     fn user(&self, form: HashForm) -> anyhow::Result<User> {
-        let user = self.newcomer.user(form, &chance()?);
+        let user = self.imported.user(form, &random_bytes()?);
         user.map_err(|why| anyhow!("`bootstrap_file`: {}: line {}: {why}", self.file, self.line))
     }
 }
@@ -123,19 +123,19 @@ fn read_all<'a>(
     config: &'a Config,
     warnings: &mut Vec<String>,
 ) -> anyhow::Result<BTreeMap<Box<str>, Named<'a>>> {
-    let (form, mut newcomers) = (kept(config), BTreeMap::new());
+    let (form, mut imported_users) = (kept(config), BTreeMap::new());
     for (place, file) in files(config) {
-        let more = read(file, &mut newcomers).with_context(|| place.clone())?;
+        let more = read(file, &mut imported_users).with_context(|| place.clone())?;
         warnings.extend(more.iter().map(|warning| format!("{place}: {warning}")));
     }
-    let plain = newcomers.values().filter(|it| it.newcomer.is_plain());
+    let plain = imported_users.values().filter(|it| it.imported.is_plain());
     if form.is_slow() && plain.count() > HASHED_MAX {
         bail!(
             "`bootstrap_file`: more than {HASHED_MAX} passwords have to be hashed; `skein users import` takes any number, and then \
              `skein users export` writes a list with their hashes"
         );
     }
-    Ok(newcomers)
+    Ok(imported_users)
 }
 
 /// Adds the users of a file, and returns its warnings.
@@ -144,15 +144,15 @@ fn read<'a>(
     all: &mut BTreeMap<Box<str>, Named<'a>>,
 ) -> anyhow::Result<Vec<RuleError>> {
     let text = broker_config::read_text(file).context("it can't be read")?;
-    let mut newcomers = NewcomersFile::new(&text)?;
-    for newcomer in &mut newcomers {
-        let (line, newcomer) = newcomer?;
+    let mut imported_users = UserImport::new(&text)?;
+    for imported in &mut imported_users {
+        let (line, imported) = imported?;
         if all.len() == USERS_MAX {
             bail!("there are more than {USERS_MAX} users; `skein users import` takes any number");
         }
-        let name = newcomer.name().into();
+        let name = imported.name().into();
         let named = Named {
-            newcomer,
+            imported,
             file,
             line,
         };
@@ -160,14 +160,14 @@ fn read<'a>(
             bail!("line {line}: `user_id`: duplicate user");
         }
     }
-    Ok(newcomers.into_warnings())
+    Ok(imported_users.into_warnings())
 }
 
 #[cfg(test)]
 mod tests {
     use std::fs;
 
-    use broker_control::Managed;
+    use broker_control::DynamicAccess;
     use tempfile::TempDir;
 
     use super::*;
@@ -176,7 +176,7 @@ mod tests {
     struct Place {
         _folder: TempDir,
         outcome: Result<(), String>,
-        managed: Managed,
+        dynamic: DynamicAccess,
     }
 
     fn begun(list: &str, more: &str) -> Place {
@@ -190,16 +190,16 @@ mod tests {
         let written = folder.path().join("skein.conf");
         fs::write(&written, text).unwrap();
         let config = broker_config::load(Some(&written), []).unwrap().config;
-        let managed = Managed::open(folder.path()).unwrap();
-        let outcome = begin(&config, &managed.users).map_err(|error| format!("{error:#}"));
+        let dynamic = DynamicAccess::open(folder.path()).unwrap();
+        let outcome = begin(&config, &dynamic.users).map_err(|error| format!("{error:#}"));
         if outcome.is_ok() {
             fs::remove_file(file).unwrap();
-            begin(&config, &managed.users).expect("nobody looks at it again");
+            begin(&config, &dynamic.users).expect("nobody looks at it again");
         }
         Place {
             _folder: folder,
             outcome,
-            managed,
+            dynamic,
         }
     }
 
@@ -220,7 +220,7 @@ mod tests {
         ] {
             let place = begun(list, more);
             assert_eq!(place.outcome, Ok(()));
-            let find = |name| place.managed.users.find(name).unwrap().unwrap();
+            let find = |name| place.dynamic.users.find(name).unwrap().unwrap();
             let (first, bob) = (find("00:1a"), find("bob"));
             assert!(first.superuser && first.password.is(b"open"));
             assert!(!bob.superuser && bob.password.is(b" shut "));
@@ -252,7 +252,7 @@ mod tests {
             let error = place.outcome.expect_err("it has a mistake");
             assert!(error.contains("bootstrap_file`: "), "{error}");
             assert!(error.contains(expected), "{error}");
-            assert!(place.managed.users.are_new().unwrap(), "nobody is there");
+            assert!(place.dynamic.users.are_new().unwrap(), "nobody is there");
         }
     }
 }

@@ -2,14 +2,14 @@
 
 use broker_backends::Backends;
 use broker_config::Config;
-use broker_control::Managed;
+use broker_control::DynamicAccess;
 
 use super::{attributes, bans_of, beginning, link, load, sources};
 
 /// What a start would refuse. Unlike a start, this goes on after the first unusable entry.
 pub(crate) fn problems(config: &Config, warnings: &mut Vec<String>) -> Vec<anyhow::Error> {
     let mut problems = Vec::from_iter(beginning::check(config, warnings).err());
-    let Err(first) = load(config, &Managed::default(), None) else {
+    let Err(first) = load(config, &DynamicAccess::default(), None) else {
         return problems;
     };
     problems.push(first);

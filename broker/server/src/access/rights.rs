@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
 use broker_access::{
-    Actions, Condition, Effect, Inquiry, Pattern, Purpose, Rule, RuleSet, Source, rules_of_file,
+    AclRule, Actions, BackendQuery, Condition, Effect, Pattern, Purpose, RuleSet, Source,
+    rules_of_file,
 };
 use broker_backends::Backends;
 use broker_config::value::SourceType;
@@ -18,7 +19,7 @@ use super::{mistakes, read};
 pub(super) fn sources(config: &Config, backends: &mut Backends) -> anyhow::Result<Vec<Source>> {
     let mut all = Vec::new();
     // Files that follow each other are one set: it takes no longer to look into.
-    let mut rules: Option<Vec<Rule>> = None;
+    let mut rules: Option<Vec<AclRule>> = None;
     let sources = config.authorization.sources.iter().enumerate();
     for (index, source) in sources.filter(|(_, source)| source.enable) {
         let path = format!("authorization.sources[{index}]");
@@ -32,7 +33,7 @@ pub(super) fn sources(config: &Config, backends: &mut Backends) -> anyhow::Resul
             // There are no passwords among rules.
             place.database(kind, &source.database, None)
         };
-        let inquiry = match source.r#type {
+        let query = match source.r#type {
             SourceType::File => {
                 let (file, more) = (&source.path, rules_of(config, index)?);
                 let count = more.len();
@@ -42,7 +43,7 @@ pub(super) fn sources(config: &Config, backends: &mut Backends) -> anyhow::Resul
             }
             SourceType::BuiltInDatabase => {
                 all.extend(rules.take().map(RuleSet::new).map(Source::Rules));
-                all.push(Source::Rulebook);
+                all.push(Source::Dynamic);
                 continue;
             }
             SourceType::MongoDb => place.mongodb(&source.database, None)?,
@@ -54,7 +55,7 @@ pub(super) fn sources(config: &Config, backends: &mut Backends) -> anyhow::Resul
         };
         all.extend(rules.take().map(RuleSet::new).map(Source::Rules));
         let written = format!("{source:?}").into();
-        all.push(Source::Backend(Inquiry { written, ..inquiry }));
+        all.push(Source::Backend(BackendQuery { written, ..query }));
     }
     all.extend(rules.map(RuleSet::new).map(Source::Rules));
     Ok(all)
@@ -63,14 +64,14 @@ pub(super) fn sources(config: &Config, backends: &mut Backends) -> anyhow::Resul
 /// A rule that fits whatever touches a topic about which nothing is remembered.
 pub(super) fn asked_each_time(
     cache: &AuthorizationCacheConfig,
-) -> anyhow::Result<Option<Arc<Rule>>> {
+) -> anyhow::Result<Option<Arc<AclRule>>> {
     let filters = &cache.excludes.0;
     if filters.is_empty() {
         return Ok(None);
     }
     let topics = filters.iter().map(|filter| Pattern::parse(filter));
     let topics = topics.collect::<Result<_, _>>();
-    Ok(Some(Arc::new(Rule {
+    Ok(Some(Arc::new(AclRule {
         effect: Effect::Deny,
         who: Vec::new(),
         actions: Actions::ALL,
@@ -81,7 +82,7 @@ pub(super) fn asked_each_time(
 }
 
 /// The rules in the file of a source.
-pub(super) fn rules_of(config: &Config, source: usize) -> anyhow::Result<Vec<Rule>> {
+pub(super) fn rules_of(config: &Config, source: usize) -> anyhow::Result<Vec<AclRule>> {
     let entry = &config.authorization.sources[source];
     let (key, file, rules) = if entry.path.is_empty() {
         let key = format!("authorization.sources[{source}].rules");

@@ -7,6 +7,8 @@ use broker_config::value::LogLevel;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
 
+use super::moved;
+
 /// How the names of our crates start; `log.level` is about them.
 const OURS: [&str; 5] = ["broker", "shard", "skein", "store", "wire"];
 
@@ -31,14 +33,14 @@ impl Levels {
     /// of every stranger that speaks something else, and none of those for LDAP and Raft, whose errors are told where they end.
     pub(super) fn targets(&self) -> Targets {
         let level = level_filter(self.all);
-        let parts = self.parts.iter();
+        let parts = moved::present(&self.parts).chain(self.parts.iter().cloned());
         Targets::new()
             .with_default(level.min(LevelFilter::WARN))
             .with_target("rustls", level.min(LevelFilter::ERROR))
             .with_target("ldap3_proto", LevelFilter::OFF)
             .with_target("openraft", LevelFilter::OFF)
             .with_targets(OURS.map(|name| (name, level)))
-            .with_targets(parts.map(|(path, level)| (path.clone(), level_filter(*level))))
+            .with_targets(parts.map(|(path, level)| (path, level_filter(level))))
     }
 }
 
@@ -116,9 +118,33 @@ mod tests {
         let targets = levels.targets();
         assert!(targets.would_enable("shard_engine::connect::accept", &Level::DEBUG));
         assert!(!targets.would_enable("shard_engine::publish", &Level::INFO));
-        assert!(!targets.would_enable("broker_api::guard", &Level::ERROR));
+        assert!(!targets.would_enable("broker_api::middleware", &Level::ERROR));
         for wrong in ["", "loud", "info,shard_engine", "info,shard_engine=loud"] {
             assert!(wrong.parse::<Levels>().is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_released_path_selects_the_module_where_it_is_now() {
+        let text = "info,broker_control::gate=debug,broker_control::managed=trace,\
+                    broker_control::managed::bans=off,broker_control=error,broker_control::tasks=debug";
+        let levels: Levels = text.parse().expect("it is right");
+        assert_eq!(levels.to_string(), text);
+        let targets = levels.targets();
+        for (module, level, is_enabled) in [
+            ("access::authenticate", Level::DEBUG, true),
+            ("access::authenticate", Level::TRACE, false),
+            ("access::dynamic::users", Level::TRACE, true),
+            ("access::dynamic::bans", Level::ERROR, false),
+            ("access::denials", Level::WARN, false),
+            ("tasks::warnings", Level::DEBUG, true),
+        ] {
+            let target = format!("broker_control::{module}");
+            assert_eq!(
+                targets.would_enable(&target, &level),
+                is_enabled,
+                "{module} {level}"
+            );
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Serving a request about the configuration, and logging what came of it.
 
-use broker_control::{ConfigWish, Control};
+use broker_control::{ConfigAction, Control};
 use tracing::{info, warn};
 
 use super::{Reload, Report};
@@ -16,24 +16,26 @@ impl Reload {
     /// What has changed, or why nothing has.
     pub(super) async fn serve(
         &mut self,
-        wish: ConfigWish,
+        wish: ConfigAction,
         control: &Control,
     ) -> Result<String, String> {
         let report = match wish {
-            ConfigWish::Apply(config) => return text(self.apply_shared(&config, control).await),
-            ConfigWish::Change(change) if change.is_trial => {
+            ConfigAction::Apply(config) => return text(self.apply_shared(&config, control).await),
+            ConfigAction::Change(change) if change.is_trial => {
                 return text(self.try_out(&change).await);
             }
-            ConfigWish::Plan(config, planned) => {
+            ConfigAction::Plan(config, planned) => {
                 let plan = self.plan(&config).await;
                 return text(plan.map(|(report, values)| {
                     _ = planned.send(values);
                     report
                 }));
             }
-            ConfigWish::Change(change) => self.begin_reload().change_values(&change, control).await,
-            ConfigWish::Read => self.begin_reload().reload(control).await,
-            ConfigWish::Restart(name) => self.begin_reload().restart(&name, control).await,
+            ConfigAction::Change(change) => {
+                self.begin_reload().change_values(&change, control).await
+            }
+            ConfigAction::Read => self.begin_reload().reload(control).await,
+            ConfigAction::Restart(name) => self.begin_reload().restart(&name, control).await,
         };
         let outcome = text(report);
         match &outcome {

@@ -72,6 +72,6 @@ impl Reload {
                 self.brought.len()
             )
         });
-        control.desk().set_alarm(ALARM, message);
+        control.broker().set_alarm(ALARM, message);
     }
 }

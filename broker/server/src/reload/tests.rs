@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use broker_control::{ConfigChange, Managed};
+use broker_control::{ConfigChange, DynamicAccess};
 use tempfile::TempDir;
 
 use super::*;
@@ -29,8 +29,8 @@ impl Place {
         fs::write(&file, text).unwrap();
         let loaded = broker_config::load(Some(&file), []).unwrap();
         let config = &loaded.config;
-        let managed = Managed::open(folder.path()).unwrap();
-        let access = access::load(config, &managed, None).unwrap();
+        let dynamic = DynamicAccess::open(folder.path()).unwrap();
+        let access = access::load(config, &dynamic, None).unwrap();
         let keys = ApiKeys::new(config, [7; 32]).unwrap();
         let (_, certificates) = transports(config, None).unwrap();
         let integration = Integration::new(&loaded.config, 1, []).unwrap();

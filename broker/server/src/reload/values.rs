@@ -97,7 +97,7 @@ impl Reload {
         let log_level = self.log_level.clone();
         if changes::names(wanted, "log.level") {
             // Somebody may have changed it until the next start: this change holds over that.
-            self.log_level = control.log_level();
+            self.log_level = control.broker().log_level();
         }
         let outcome = self.follow(possible.loaded, Named::Stay, control).await;
         if outcome.is_err() {

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use broker_control::metrics::{Family, Figure, Kind, Sample};
+use broker_control::metrics::{Family, Kind, Sample, SampleValue};
 use serde_json::{Value, json};
 
 use super::{attribute, nanoseconds};
@@ -56,9 +56,9 @@ fn point(sample: &Sample, (start, now): &(String, String)) -> Value {
     let mut point =
         json!({ "attributes": labels, "startTimeUnixNano": start, "timeUnixNano": now });
     match &sample.figure {
-        Figure::Whole(value) => point["asInt"] = value.to_string().into(),
-        Figure::Real(value) => point["asDouble"] = (*value).into(),
-        Figure::Spread(spread) => {
+        SampleValue::Whole(value) => point["asInt"] = value.to_string().into(),
+        SampleValue::Real(value) => point["asDouble"] = (*value).into(),
+        SampleValue::Distribution(spread) => {
             // Prometheus counts all up to a bound, OTLP those between two.
             let (mut counts, mut before) = (Vec::new(), 0);
             let bounds = spread.up_to.iter().map(|(_, count)| *count);
@@ -80,7 +80,7 @@ fn point(sample: &Sample, (start, now): &(String, String)) -> Value {
 mod tests {
     use core::time::Duration;
 
-    use broker_control::metrics::Spread;
+    use broker_control::metrics::Distribution;
     use shard_engine::Steps;
 
     use super::*;
@@ -97,7 +97,7 @@ mod tests {
             help: "What it is".to_owned(),
             samples: vec![sample(figure)],
         };
-        let spread = Spread {
+        let spread = Distribution {
             up_to: vec![(0.1, 2), (0.5, 5)],
             count: 6,
             sum: 1.5,
@@ -105,12 +105,20 @@ mod tests {
         };
         let empty = Family {
             samples: Vec::new(),
-            ..family("none", Kind::Gauge, Figure::Whole(0))
+            ..family("none", Kind::Gauge, SampleValue::Whole(0))
         };
         let families = [
-            family("sent_bytes_total", Kind::Counter, Figure::Whole(u64::MAX)),
-            family("up_seconds", Kind::Gauge, Figure::Real(2.5)),
-            family("took_seconds", Kind::Histogram, Figure::Spread(spread)),
+            family(
+                "sent_bytes_total",
+                Kind::Counter,
+                SampleValue::Whole(u64::MAX),
+            ),
+            family("up_seconds", Kind::Gauge, SampleValue::Real(2.5)),
+            family(
+                "took_seconds",
+                Kind::Histogram,
+                SampleValue::Distribution(spread),
+            ),
             empty,
         ];
         let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);

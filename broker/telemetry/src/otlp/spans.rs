@@ -70,7 +70,7 @@ pub(super) struct Spans {
     /// When messages came, and the spans that were made of that.
     known: BTreeMap<Parent, (UnixMillis, String)>,
     oldest: VecDeque<Parent>,
-    chance: RandomState,
+    random: RandomState,
     made: u64,
 }
 
@@ -81,7 +81,7 @@ impl Spans {
         let topic = sight.topic.as_ref()?.as_str();
         self.made += 1;
         // Zero would be none.
-        let id = format!("{:016x}", self.chance.hash_one(self.made).max(1));
+        let id = format!("{:016x}", self.random.hash_one(self.made).max(1));
         let (name, kind, start, above) = if sight.is_from_client {
             self.remember(&parent, (sight.at, id.clone()));
             // As OTLP numbers one that takes a message, and one that sends one.

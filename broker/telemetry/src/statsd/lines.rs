@@ -3,7 +3,7 @@
 use core::fmt::Write as _;
 use std::collections::BTreeMap;
 
-use broker_control::metrics::{Family, Figure, Kind, Sample};
+use broker_control::metrics::{Family, Kind, Sample, SampleValue};
 
 /// Bytes of a datagram that every network passes on whole. A line that is longer goes alone.
 const DATAGRAM_BYTES_MAX: usize = 1432;
@@ -64,17 +64,17 @@ impl Teller {
             }
         };
         match (&sample.figure, family.kind) {
-            (Figure::Spread(spread), _) => {
+            (SampleValue::Distribution(spread), _) => {
                 count("_count", real(spread.count));
                 count("_sum", spread.sum);
             }
-            (Figure::Whole(value), Kind::Counter) => count("", real(*value)),
-            (Figure::Real(value), Kind::Counter) => count("", *value),
-            (Figure::Whole(value), _) => {
+            (SampleValue::Whole(value), Kind::Counter) => count("", real(*value)),
+            (SampleValue::Real(value), Kind::Counter) => count("", *value),
+            (SampleValue::Whole(value), _) => {
                 let (name, tags) = self.named(name, sample);
                 add(to, &format!("{name}:{value}|g{tags}"));
             }
-            (Figure::Real(value), _) => {
+            (SampleValue::Real(value), _) => {
                 let (name, tags) = self.named(name, sample);
                 add(to, &format!("{name}:{value}|g{tags}"));
             }
@@ -134,12 +134,17 @@ const fn real(value: u64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use broker_control::metrics::Spread;
+    use broker_control::metrics::Distribution;
     use shard_engine::Steps;
 
     use super::*;
 
-    fn family(name: &str, kind: Kind, labels: &[(&'static str, &str)], figure: Figure) -> Family {
+    fn family(
+        name: &str,
+        kind: Kind,
+        labels: &[(&'static str, &str)],
+        figure: SampleValue,
+    ) -> Family {
         let labels = labels
             .iter()
             .map(|(name, value)| (*name, (*value).to_owned()));
@@ -155,7 +160,7 @@ mod tests {
     }
 
     fn families(received: u64) -> [Family; 3] {
-        let spread = Spread {
+        let spread = Distribution {
             up_to: vec![(0.5, received)],
             count: received,
             sum: 0.25,
@@ -166,15 +171,20 @@ mod tests {
                 "mqtt_messages_received_total",
                 Kind::Counter,
                 &[],
-                Figure::Whole(received),
+                SampleValue::Whole(received),
             ),
             family(
                 "skein_listener_connections",
                 Kind::Gauge,
                 &[("listener", "tcp:a|b")],
-                Figure::Whole(7),
+                SampleValue::Whole(7),
             ),
-            family("took_seconds", Kind::Histogram, &[], Figure::Spread(spread)),
+            family(
+                "took_seconds",
+                Kind::Histogram,
+                &[],
+                SampleValue::Distribution(spread),
+            ),
         ]
     }
 

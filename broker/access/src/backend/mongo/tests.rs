@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::super::template::tests::facts;
 use super::*;
-use crate::rule::Effect;
+use crate::acl::Effect;
 
 fn object(value: Value) -> Map<String, Value> {
     let Value::Object(fields) = value else {
@@ -13,7 +13,7 @@ fn object(value: Value) -> Map<String, Value> {
     fields
 }
 
-fn template(filter: Value, purpose: Purpose) -> Result<MongoTemplate, QuestionError> {
+fn template(filter: Value, purpose: Purpose) -> Result<MongoTemplate, QueryError> {
     MongoTemplate::new("c", &object(filter), purpose, HashForm::default())
 }
 
@@ -60,7 +60,7 @@ fn filters_in_which_a_name_could_be_more_are_refused() {
     ] {
         for purpose in [Purpose::Authentication, Purpose::Authorization] {
             let error = template(filter.clone(), purpose).map(|_| ());
-            assert!(matches!(error, Err(QuestionError::Operator(_))), "{filter}");
+            assert!(matches!(error, Err(QueryError::Operator(_))), "{filter}");
         }
     }
     // What no client has a say in is the operator's own.
@@ -77,7 +77,7 @@ fn a_user_is_found_by_who_he_is() {
         json!({"username": "${username}", "password": "${password}"}),
     ] {
         let found = template(filter.clone(), Purpose::Authentication).map(|_| ());
-        assert_eq!(found, Err(QuestionError::Everybody), "{filter}");
+        assert_eq!(found, Err(QueryError::Everybody), "{filter}");
     }
     assert!(template(json!({}), Purpose::Authorization).is_ok());
     assert!(template(json!({"a": "${topic"}), Purpose::Authorization).is_err());

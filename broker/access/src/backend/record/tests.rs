@@ -1,7 +1,7 @@
 //! Rows that are users or rules, and rows that are neither.
 
 use super::*;
-use crate::claims::RULES_MAX;
+use crate::acl::RULES_MAX;
 
 fn row(pairs: &[(&str, &str)]) -> Row {
     let pairs = pairs.iter();
@@ -10,11 +10,11 @@ fn row(pairs: &[(&str, &str)]) -> Row {
         .collect()
 }
 
-fn alice() -> Exactly {
-    Exactly {
+fn alice() -> ExactMatch {
+    ExactMatch {
         client: "c".to_owned(),
         username: Some("alice".to_owned()),
-        ..Exactly::default()
+        ..ExactMatch::default()
     }
 }
 

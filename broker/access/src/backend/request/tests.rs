@@ -4,7 +4,7 @@ use shard_engine::{Certificate, Wish};
 use wire_message::Qos;
 
 use super::*;
-use crate::backend::Request;
+use crate::backend::query::Request;
 
 fn pairs(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
     let pairs = pairs.iter();

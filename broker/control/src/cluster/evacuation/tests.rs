@@ -12,18 +12,23 @@ struct Node {
     evacuations: Arc<Evacuations>,
     nodes: Arc<Nodes>,
     orders: UnboundedReceiver<(ShardId, ClusterOrder)>,
-    words: mpsc::Receiver<Word>,
+    commands: mpsc::Receiver<GossipCommand>,
 }
 
 fn node() -> Node {
-    let (words, said) = mpsc::channel(16);
+    let (commands, said) = mpsc::channel(16);
     let (nodes, ordered) = nodes();
     let reference = Some("configured:1883".into());
     Node {
-        evacuations: Arc::new(Evacuations::new(Arc::clone(&nodes), words, reference, 100)),
+        evacuations: Arc::new(Evacuations::new(
+            Arc::clone(&nodes),
+            commands,
+            reference,
+            100,
+        )),
         nodes,
         orders: ordered,
-        words: said,
+        commands: said,
     }
 }
 
@@ -52,8 +57,8 @@ impl Node {
                 orders.push(None);
             }
         }
-        while let Ok(word) = self.words.try_recv() {
-            if let Word::Weight(weight) = word {
+        while let Ok(command) = self.commands.try_recv() {
+            if let GossipCommand::Weight(weight) = command {
                 weights.push(weight);
             }
         }

@@ -65,7 +65,7 @@ impl Nodes {
             node.address.send_replace(None);
             self.order_all(|| ClusterOrder::Forget(peer));
         }
-        self.tell_companions(&table);
+        self.publish_known_peers(&table);
     }
 
     /// Removes the nodes of this name or id that are away. There may be several: machines that one after the other had the same

@@ -20,7 +20,7 @@ const NOW: UnixMillis = UnixMillis(1000);
 /// A node that knows nobody, and the orders to its shards.
 pub(in crate::cluster) fn nodes() -> (Arc<Nodes>, UnboundedReceiver<(ShardId, ClusterOrder)>) {
     let (orders, ordered) = mpsc::unbounded_channel();
-    let own = Own {
+    let own = LocalNode {
         cluster: "c".into(),
         name: "n".into(),
         node: NodeId([1; 16]),

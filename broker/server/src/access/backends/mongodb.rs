@@ -1,7 +1,7 @@
 //! `MongoDB` from the configuration.
 
 use anyhow::anyhow;
-use broker_access::{HashForm, Inquiry, MongoTemplate, Purpose, QuestionTemplate};
+use broker_access::{BackendQuery, HashForm, MongoTemplate, Purpose, QueryTemplate};
 use broker_backends::{MongoServers, Service};
 use broker_config::{DatabaseConfig, HashConfig};
 
@@ -26,7 +26,7 @@ impl Place<'_> {
         &mut self,
         config: &DatabaseConfig,
         hash: Option<&HashConfig>,
-    ) -> anyhow::Result<Inquiry> {
+    ) -> anyhow::Result<BackendQuery> {
         let (path, purpose) = (self.path, self.purpose);
         if !config.query.is_empty() {
             return Err(anyhow!(
@@ -52,6 +52,6 @@ impl Place<'_> {
             database: or(&config.name, "mqtt").to_owned(),
             trust: trust_in_database(path, config)?,
         };
-        self.open(QuestionTemplate::Mongo(question), Service::MongoDb(servers))
+        self.open(QueryTemplate::Mongo(question), Service::MongoDb(servers))
     }
 }

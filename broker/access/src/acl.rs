@@ -1,0 +1,26 @@
+//! ACL rules and bans: their meaning, syntax and index.
+
+mod bans;
+mod dynamic;
+mod import;
+mod index;
+mod names;
+mod pattern;
+mod record;
+pub(crate) mod rule;
+mod rule_set;
+mod syntax;
+
+pub use self::bans::{BanFilter, BannedBy, Bans};
+pub use self::dynamic::{DynamicAcl, DynamicAclError, DynamicRule, RuleList, RuleScope};
+pub use self::import::{Translation, rules_of_emqx, rules_of_mosquitto};
+pub(crate) use self::names::last_line;
+pub use self::names::{Names, NamesError};
+pub use self::pattern::{Level, Pattern, PatternError, Placeholder};
+pub(crate) use self::record::{
+    PATTERNS_BYTES_MAX, RULES_MAX, pattern, record_of_texts, rule_of_record, rules_of_records,
+    truth,
+};
+pub use self::rule::{AclRule, Actions, Condition, Effect, RuleOrigin};
+pub use self::rule_set::RuleSet;
+pub use self::syntax::{RuleError, parse_rules, rules_of_file};

@@ -1,0 +1,63 @@
+//! Where a translated rule behaves differently in Skein than in the broker that it comes from.
+
+use crate::acl::pattern::{Level, Pattern};
+use crate::acl::rule::{AclRule, Condition, Effect};
+
+const DENY_BY_NAME: &str = "this rule denies only authenticated users: a client that merely sends \
+    the user name is not denied. Configure `authentication`";
+pub(super) const ALLOW_BY_NAME: &str = "here and in all other rules, a user name counts only after \
+    authentication: a client that merely sends one is anonymous. Configure `authentication`";
+const DENY_OVERLAP: &str = "a wildcard subscription that overlaps these topics (such as `#`) is \
+    refused as a whole";
+const DENY_PLACEHOLDER: &str = "for a client that has no usable value for the placeholder, this \
+    rule denies every topic from that level on";
+const ALLOW_WIDER: &str = "a subscription wider than this topic (such as `#`) is refused, where \
+    Mosquitto accepts it and delivers the permitted messages";
+const ALLOW_LAST_PLUS: &str = "a subscription with `#` in place of the last `+` is not covered by \
+    this rule, although EMQX may accept it";
+
+/// The broker whose rules are translated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    Emqx,
+    Mosquitto,
+}
+
+/// The warnings about one rule.
+pub(super) fn of(rule: &AclRule, origin: Origin) -> impl Iterator<Item = &'static str> {
+    let is_by_name = |it: &Condition| matches!(it, Condition::User(_) | Condition::Anonymous);
+    let by_name = rule.who.iter().any(is_by_name);
+    let by_user = rule.who.iter().any(|it| matches!(it, Condition::User(_)));
+    let any_filter = |test: fn(&[Level]) -> bool| {
+        let mut topics = rule.topics.iter();
+        topics.any(|topic| matches!(topic, Pattern::Filter(levels) if test(levels)))
+    };
+    let has_placeholder =
+        any_filter(|levels| levels.iter().any(|it| matches!(it, Level::Filled(..))));
+    let can_be_exceeded = rule.actions.subscribe && any_filter(|levels| !is_widest(levels));
+    let ends_with_plus =
+        rule.actions.subscribe && any_filter(|levels| levels.last() == Some(&Level::One));
+    let denies = rule.effect == Effect::Deny;
+    let differences = [
+        (denies && by_user, DENY_BY_NAME),
+        (denies && can_be_exceeded, DENY_OVERLAP),
+        (denies && has_placeholder, DENY_PLACEHOLDER),
+        (by_name && !(denies && by_user), ALLOW_BY_NAME),
+        (
+            !denies && origin == Origin::Mosquitto && can_be_exceeded,
+            ALLOW_WIDER,
+        ),
+        (
+            !denies && origin == Origin::Emqx && ends_with_plus,
+            ALLOW_LAST_PLUS,
+        ),
+    ];
+    let differences = differences.into_iter();
+    differences.filter_map(|(applies, warning)| applies.then_some(warning))
+}
+
+/// Whether every filter that overlaps this one lies within it: `#` and `$SYS/#`.
+fn is_widest(levels: &[Level]) -> bool {
+    matches!(levels, [Level::Rest])
+        || matches!(levels, [Level::Literal(first), Level::Rest] if first.starts_with('$'))
+}

@@ -1,0 +1,521 @@
+//! Tokens of other software, and what must not pass for one.
+
+mod providers;
+
+use core::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use base64::Engine as _;
+use proptest::prelude::*;
+use ring::hmac;
+use serde_json::json;
+use shard_engine::{Intent, Permission, Who};
+use wire_message::Qos;
+
+use super::*;
+use crate::credentials::{Algorithm, KeyError, KeySet};
+
+const SECRET: &[u8; 32] = b"a secret of thirty-two bytes....";
+const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 5000);
+const NOW: UnixMillis = UnixMillis(1_000_000);
+
+fn settings() -> TokenSettings {
+    TokenSettings {
+        in_username: false,
+        claims: Vec::new(),
+        acl_claim: "acl".into(),
+        is_required: false,
+        disconnect_after_expire: true,
+        nbf_leeway: Duration::ZERO,
+    }
+}
+
+fn sign(header: &Value, claims: &Value) -> String {
+    let encode = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
+    let signed = format!("{}.{}", encode(header), encode(claims));
+    let tag = hmac::sign(
+        &hmac::Key::new(hmac::HMAC_SHA256, SECRET),
+        signed.as_bytes(),
+    );
+    format!("{signed}.{}", URL_SAFE_NO_PAD.encode(tag))
+}
+
+fn judge(settings: TokenSettings, token: &str) -> Outcome {
+    let tokens = Tokens::new(TokenKey::secret(SECRET).expect("long enough"), settings);
+    let auth = AuthRequest {
+        username: Some("u"),
+        password: Some(token.as_bytes()),
+        peer: PEER,
+        ..AuthRequest::nobody()
+    };
+    decided(&tokens, &auth)
+}
+
+/// What comes of tokens whose keys are known.
+fn decided(tokens: &Tokens, auth: &AuthRequest<'_>) -> Outcome {
+    let judged = tokens.judge(auth, &mut Progress::default(), NOW);
+    judged.unwrap_or_else(|_| panic!("nobody has to be asked"))
+}
+
+/// The claims of a token that a key proves.
+fn open(key: &TokenKey, token: &str) -> Option<Map<String, Value>> {
+    Token::parse(token)?.open(|it| key.proves(it.name(), it.bytes(), &it.signature))
+}
+
+fn with(claims: &Value) -> Outcome {
+    judge(settings(), &sign(&json!({"alg": "HS256"}), claims))
+}
+
+#[test]
+fn tokens_of_other_software_are_understood() {
+    let keys = [
+        ("rsa", include_str!("tests/rsa.pub"), Algorithm::Rsa),
+        ("p256", include_str!("tests/p256.pub"), Algorithm::EcdsaP256),
+        ("p384", include_str!("tests/p384.pub"), Algorithm::EcdsaP384),
+        (
+            "ed25519",
+            include_str!("tests/ed25519.pub"),
+            Algorithm::Ed25519,
+        ),
+    ];
+    let lines = include_str!("tests/tokens.tsv").lines();
+    for line in lines.filter(|line| !line.starts_with('#')) {
+        let fields: Vec<_> = line.split('\t').collect();
+        let token = fields[2];
+        for (name, pem, algorithm) in keys {
+            let key = TokenKey::public(pem).expect("valid");
+            assert_eq!(key.algorithm(), algorithm);
+            let claims = open(&key, token);
+            assert_eq!(claims.is_some(), name == fields[0], "{name} {}", fields[1]);
+        }
+        // One bit of the claims or of the signature.
+        for at in [token.find('.').expect("there") + 3, token.len() - 5] {
+            let mut bytes = token.as_bytes().to_vec();
+            bytes[at] = if bytes[at] == b'A' { b'B' } else { b'A' };
+            let changed = String::from_utf8(bytes).expect("text");
+            let key = keys.iter().find(|key| key.0 == fields[0]).expect("listed");
+            let key = TokenKey::public(key.1).expect("valid");
+            assert!(open(&key, &changed).is_none(), "{}", fields[1]);
+        }
+    }
+}
+
+#[test]
+fn a_token_does_not_choose_how_it_is_checked() {
+    let claims = json!({});
+    for header in [
+        json!({"alg": "none"}),
+        json!({"alg": "HS512"}),
+        json!({"alg": "RS256"}),
+        json!({"alg": 256}),
+        json!({}),
+        json!({"alg": "HS256", "crit": ["b64"], "b64": false}),
+    ] {
+        let outcome = judge(settings(), &sign(&header, &claims));
+        assert!(matches!(outcome, Outcome::Ignore), "{header}");
+    }
+    // The public key as if it were the secret.
+    let pem = include_str!("tests/rsa.pub");
+    let signed = sign(&json!({"alg": "HS256"}), &claims);
+    assert!(open(&TokenKey::public(pem).expect("valid"), &signed).is_none());
+    for nonsense in [
+        "",
+        ".",
+        "..",
+        "a.b.c",
+        "e30.e30.",
+        "eyJhbGciOiJub25lIn0.e30.",
+    ] {
+        assert!(
+            matches!(judge(settings(), nonsense), Outcome::Ignore),
+            "{nonsense}"
+        );
+    }
+}
+
+#[test]
+fn times_hold_and_a_time_that_is_none_is_refused() {
+    for (claims, expected) in [
+        (json!({}), Some(None)),
+        (json!({"exp": 1001}), Some(Some(UnixMillis(1_001_000)))),
+        (json!({"exp": 1000.5}), Some(Some(UnixMillis(1_000_500)))),
+        (json!({"exp": 1000}), None),
+        (json!({"exp": "1001"}), None),
+        (json!({"exp": null}), Some(None)),
+        (json!({"exp": -1}), None),
+        (json!({"nbf": 1000}), Some(None)),
+        (json!({"nbf": 1001}), None),
+        (json!({"nbf": "999"}), None),
+    ] {
+        let granted = match with(&claims) {
+            Outcome::Allow(grant) => Some(grant.expires_at),
+            Outcome::Deny(Refusal::OUTDATED) => None,
+            other @ (Outcome::Deny(_) | Outcome::Ignore) => panic!("{other:?}"),
+        };
+        assert_eq!(granted, expected, "{claims}");
+    }
+    let lasting = TokenSettings {
+        is_required: false,
+        disconnect_after_expire: false,
+        ..settings()
+    };
+    let token = sign(&json!({"alg": "HS256"}), &json!({"exp": 1001}));
+    assert!(matches!(judge(lasting, &token), Outcome::Allow(grant) if grant.expires_at.is_none()));
+}
+
+#[test]
+fn claims_have_to_name_the_client() {
+    let wanting = |name: &str, text: &str| TokenSettings {
+        claims: vec![(name.into(), text.into())],
+        ..settings()
+    };
+    for (claims, allowed) in [
+        (json!({"sub": "id-c-u"}), true),
+        (json!({"sub": "id-c-x"}), false),
+        (json!({"sub": ["id-c-u"]}), false),
+        (json!({}), false),
+    ] {
+        let token = sign(&json!({"alg": "HS256"}), &claims);
+        let outcome = judge(wanting("sub", "id-${clientid}-${username}"), &token);
+        assert_eq!(matches!(outcome, Outcome::Allow(_)), allowed, "{claims}");
+    }
+}
+
+#[test]
+fn who_is_named_together_with_something_else_is_not_known_by_name() {
+    for (template, sub, is_user) in [
+        ("${username}", "u", true),
+        ("id-${username}", "id-u", true),
+        ("${clientid}-${username}", "c-u", false),
+        ("${clientid}", "c", false),
+    ] {
+        let settings = TokenSettings {
+            claims: vec![("sub".into(), template.into())],
+            ..settings()
+        };
+        let token = sign(&json!({"alg": "HS256"}), &json!({"sub": sub}));
+        let Outcome::Allow(grant) = judge(settings, &token) else {
+            panic!("{template} is filled");
+        };
+        assert_eq!(
+            (grant.is_user, grant.username),
+            (is_user, None),
+            "{template}"
+        );
+    }
+}
+
+#[test]
+fn a_token_in_the_user_name_says_who_the_user_is() {
+    let settings = TokenSettings {
+        in_username: true,
+        ..settings()
+    };
+    let tokens = Tokens::new(TokenKey::secret(SECRET).expect("long enough"), settings);
+    for (claims, username) in [(json!({"sub": "alice"}), "alice"), (json!({}), "")] {
+        let token = sign(&json!({"alg": "HS256"}), &claims);
+        let auth = AuthRequest {
+            username: Some(&token),
+            peer: PEER,
+            ..AuthRequest::nobody()
+        };
+        let Outcome::Allow(grant) = decided(&tokens, &auth) else {
+            panic!("{claims} is fine");
+        };
+        assert_eq!(grant.username.as_deref(), Some(username));
+        assert_eq!(grant.is_user, !username.is_empty());
+    }
+}
+
+#[test]
+fn a_claim_that_is_missing_names_nobody() {
+    let settings = TokenSettings {
+        claims: vec![("sub".into(), "${username}".into())],
+        ..settings()
+    };
+    let tokens = Tokens::new(TokenKey::secret(SECRET).expect("long enough"), settings);
+    let token = sign(&json!({"alg": "HS256"}), &json!({}));
+    let nameless = AuthRequest {
+        password: Some(token.as_bytes()),
+        peer: PEER,
+        ..AuthRequest::nobody()
+    };
+    assert!(matches!(decided(&tokens, &nameless), Outcome::Deny(_)));
+}
+
+#[test]
+fn a_token_brings_rules_in_either_form() {
+    let each = json!({"acl": [
+        {"permission": "deny", "action": "publish", "topic": "a/x", "retain": 1},
+        {"permission": "allow", "action": "publish", "topic": "a/#", "qos": [0, 1]},
+        {"permission": "allow", "action": "all", "topic": "own/${clientid}", "retain": "all"},
+    ]});
+    let lists = json!({"acl": {"pub": ["a/#"], "sub": [], "all": ["own/${clientid}"]}});
+    let publish = |topic, qos, retain| Intent::Publish { topic, qos, retain };
+    let (allow, deny, open) = (Permission::Allow, Permission::Deny, Permission::Undecided);
+    let (qos0, qos2) = (Qos::AtMostOnce, Qos::ExactlyOnce);
+    let table = [
+        (publish("a/x", qos0, false), allow, allow),
+        (publish("a/x", qos0, true), deny, allow),
+        (publish("a/y", qos2, false), open, allow),
+        (publish("own/c", qos2, false), allow, allow),
+        (publish("own/d", qos2, false), open, open),
+        (
+            Intent::Subscribe {
+                filter: "own/c",
+                qos: qos2,
+            },
+            allow,
+            allow,
+        ),
+        (
+            Intent::Subscribe {
+                filter: "a/#",
+                qos: qos0,
+            },
+            open,
+            open,
+        ),
+    ];
+    for (claims, second) in [(each, false), (lists, true)] {
+        let Outcome::Allow(grant) = with(&claims) else {
+            panic!("{claims} is fine");
+        };
+        let who = Who {
+            client: "c",
+            username: None,
+            is_user: true,
+            address: [127, 0, 0, 1].into(),
+            listener: "tcp:default",
+            zone: "",
+            grant: None,
+        };
+        let rules = grant.rules.expect("it has some");
+        for (intent, first, other) in table {
+            let expected = if second { other } else { first };
+            assert_eq!(rules.permit(&who, &intent), expected, "{intent:?}");
+        }
+    }
+}
+
+#[test]
+fn rules_of_a_token_can_be_for_a_network() {
+    for (network, expected) in [
+        ("192.0.2.0/24", Permission::Allow),
+        ("192.0.2.2", Permission::Undecided),
+    ] {
+        let rule =
+            json!({"permission": "allow", "action": "publish", "topic": "a", "ipaddr": network});
+        let Outcome::Allow(grant) = with(&json!({"acl": [rule]})) else {
+            panic!("{network} is fine");
+        };
+        let who = Who {
+            client: "c",
+            username: None,
+            is_user: false,
+            address: [192, 0, 2, 1].into(),
+            listener: "tcp:default",
+            zone: "",
+            grant: None,
+        };
+        let intent = Intent::Publish {
+            topic: "a",
+            qos: Qos::AtMostOnce,
+            retain: false,
+        };
+        let rules = grant.rules.expect("it has some");
+        assert_eq!(rules.permit(&who, &intent), expected, "{network}");
+    }
+}
+
+#[test]
+fn rules_that_are_not_understood_refuse_the_token() {
+    for acl in [
+        json!("all"),
+        json!([{"permission": "allow", "action": "publish"}]),
+        json!([{"permission": "allow", "action": "write", "topic": "a"}]),
+        json!([{"permission": "allow", "action": "publish", "topic": "a/#/b"}]),
+        json!([{"permission": "allow", "action": "publish", "topic": "a", "qos": 3}]),
+        json!([{"permission": "allow", "action": "publish", "topic": "a", "clientid_re": "("}]),
+        json!([{"permission": "allow", "action": "publish", "topic": "a", "ipaddr": "here"}]),
+        json!([{"permission": "allow", "action": "publish", "topic": "a", "cert": "x"}]),
+        json!({"read": ["a"]}),
+        json!({"pub": "a"}),
+    ] {
+        let outcome = with(&json!({"acl": acl}));
+        assert!(matches!(outcome, Outcome::Deny(_)), "{acl}");
+    }
+    assert!(matches!(
+        with(&json!({"is_superuser": "yes"})),
+        Outcome::Deny(_)
+    ));
+    assert!(matches!(with(&json!({"is_superuser": true})), Outcome::Allow(g) if g.superuser));
+}
+
+/// A token that names its key, which is not there: nothing else matters here.
+fn naming(id: &str) -> String {
+    sign(&json!({"alg": "RS256", "kid": id}), &json!({"sub": "c"}))
+}
+
+#[test]
+fn published_keys_prove_the_tokens_of_their_kind() {
+    let set = KeySet::parse(include_bytes!("tests/keys.json")).expect("valid");
+    assert_eq!(
+        set.len(),
+        4,
+        "no secret, and none that is for something else"
+    );
+    let lines = include_str!("tests/tokens.tsv").lines();
+    for line in lines.filter(|line| !line.starts_with('#')) {
+        let fields: Vec<_> = line.split('\t').collect();
+        let token = Token::parse(fields[2]).expect("valid");
+        for (id, expected) in [
+            (None, true),
+            (Some(fields[0]), true),
+            (Some("other"), false),
+        ] {
+            let proves = |it: &Token<'_>| set.proves(id, it.name(), it.bytes(), &it.signature);
+            assert_eq!(
+                token.open(proves).is_some(),
+                expected,
+                "{} {id:?}",
+                fields[1]
+            );
+        }
+    }
+    for text in ["", "[]", "{}", r#"{"keys": {}}"#] {
+        assert!(KeySet::parse(text.as_bytes()).is_none(), "{text}");
+    }
+    let empty =
+        KeySet::parse(br#"{"keys": [{"kty": "EC", "crv": "P-256", "x": "AA", "y": "AA"}]}"#);
+    assert!(empty.expect("a set").is_empty());
+}
+
+#[test]
+fn keys_are_fetched_and_fetched_again_for_a_new_one() {
+    let request = HttpRequest {
+        url: "https://h/keys".to_owned(),
+        headers: Vec::new(),
+        body: None,
+    };
+    let tokens = Tokens::published(BackendId(2), request, settings());
+    let set = Arc::new(KeySet::parse(include_bytes!("tests/keys.json")).expect("valid"));
+    let lines = include_str!("tests/tokens.tsv").lines();
+    let known = lines
+        .last()
+        .and_then(|line| line.split('\t').nth(2))
+        .expect("there is one");
+    let unknown = naming("new");
+    for (token, answer, urgent, outcome) in [
+        (known, Some(Answer::Keys(Arc::clone(&set))), false, "allow"),
+        (&unknown, Some(Answer::Keys(set)), true, "ignore"),
+        (known, None, false, "deny"),
+    ] {
+        let auth = AuthRequest {
+            password: Some(token.as_bytes()),
+            peer: PEER,
+            ..AuthRequest::nobody()
+        };
+        let (mut progress, mut asked) = (Progress::default(), Vec::new());
+        let found = loop {
+            match tokens.judge(&auth, &mut progress, NOW) {
+                Ok(outcome) => break outcome,
+                Err((BackendId(2), Request::Keys(_, is_urgent))) => asked.push(is_urgent),
+                Err(question) => panic!("{question:?}"),
+            }
+            progress.hear(answer.clone());
+        };
+        let expected: &[bool] = if urgent { &[false, true] } else { &[false] };
+        assert_eq!(asked, expected);
+        let found = match found {
+            Outcome::Allow(_) => "allow",
+            Outcome::Deny(refusal) if refusal == Refusal::UNANSWERED => "deny",
+            Outcome::Deny(_) | Outcome::Ignore => "ignore",
+        };
+        assert_eq!(found, outcome);
+    }
+    let nobody = AuthRequest {
+        password: Some(b"no token"),
+        peer: PEER,
+        ..AuthRequest::nobody()
+    };
+    assert!(
+        matches!(decided(&tokens, &nobody), Outcome::Ignore),
+        "nobody is asked"
+    );
+}
+
+#[test]
+fn a_client_without_a_token_is_somebody_elses_or_nobodys() {
+    for (text, is_required, expected) in [
+        ("no token", false, false),
+        ("no token", true, true),
+        ("", true, true),
+        // It is one, of somebody else.
+        ("eyJhbGciOiJIUzI1NiJ9.e30.AA", true, false),
+    ] {
+        let settings = TokenSettings {
+            is_required,
+            ..settings()
+        };
+        let is_denied = matches!(judge(settings, text), Outcome::Deny(_));
+        assert_eq!(is_denied, expected, "{text} {is_required}");
+    }
+}
+
+#[test]
+fn a_secret_can_be_encoded() {
+    let secret = [0xfb; 32];
+    let token = {
+        let signed = format!("{}.e30", URL_SAFE_NO_PAD.encode(r#"{"alg":"HS256"}"#));
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &secret);
+        let tag = hmac::sign(&key, signed.as_bytes());
+        format!("{signed}.{}", URL_SAFE_NO_PAD.encode(tag))
+    };
+    let usual = base64::engine::general_purpose::STANDARD.encode(secret);
+    for text in [
+        usual.clone() + "\n",
+        format!("{}\n{}", &usual[..20], &usual[20..]),
+        URL_SAFE_NO_PAD.encode(secret),
+    ] {
+        let key = TokenKey::encoded_secret(&text).expect("valid");
+        assert!(open(&key, &token).is_some(), "{text}");
+    }
+    for (text, error) in [("*", KeyError::Base64), ("YWJj", KeyError::Short)] {
+        assert_eq!(TokenKey::encoded_secret(text).err(), Some(error));
+    }
+}
+
+#[test]
+fn keys_that_prove_nothing_are_refused() {
+    assert_eq!(TokenKey::secret(b"short").err(), Some(KeyError::Short));
+    assert_eq!(TokenKey::public("no key").err(), Some(KeyError::Form));
+    let certificate = include_str!("tests/rsa.pub").replace("PUBLIC KEY", "CERTIFICATE");
+    assert_eq!(TokenKey::public(&certificate).err(), Some(KeyError::Form));
+}
+
+proptest! {
+    /// Whatever is no token of ours opens nothing, and claims of whatever kinds are understood or refused.
+    #[test]
+    fn only_what_was_signed_opens(
+        text in "[A-Za-z0-9_-]{0,20}(\\.[A-Za-z0-9_-]{0,20}){0,3}",
+        name in "(exp|nbf|acl|is_superuser|client_attrs|sub)",
+        value in prop::sample::select(vec![
+            json!(null), json!(-1), json!(1e300), json!("x"), json!([]), json!({}), json!([{"permission": "allow"}]), json!({"a": [1]}), json!({"a.b": "c"}),
+            json!({"pub": ["a/#"]}), json!(true),
+        ]),
+        at in any::<prop::sample::Index>(),
+        letter in prop::sample::select(b"AZaz09-_.".to_vec()),
+    ) {
+        prop_assert!(!matches!(judge(settings(), &text), Outcome::Allow(_)));
+        let token = sign(&json!({"alg": "HS256"}), &json!({name: value}));
+        _ = judge(settings(), &token);
+        let good = sign(&json!({"alg": "HS256"}), &json!({"sub": "u"}));
+        prop_assert!(matches!(judge(settings(), &good), Outcome::Allow(_)));
+        let mut changed = good.clone().into_bytes();
+        changed[at.index(good.len())] = letter;
+        let changed = String::from_utf8(changed).expect("letters");
+        let is_let_in = matches!(judge(settings(), &changed), Outcome::Allow(_));
+        prop_assert_eq!(is_let_in, changed == good, "{}", changed);
+    }
+}

@@ -1,0 +1,167 @@
+//! What a proved token says of a client, or a backend in the same words.
+
+use std::sync::Arc;
+
+use serde_json::{Map, Value};
+use shard_engine::{ClientAttributes, Rules};
+use store_model::UnixMillis;
+use wire_message::check_text;
+
+use crate::acl::{
+    AclRule, Actions, Condition, Effect, PATTERNS_BYTES_MAX, RULES_MAX, RuleSet, pattern,
+    rules_of_records,
+};
+
+/// The rules of one client; `None`: they are too many, or too large.
+pub(crate) fn own_rules(rules: Vec<AclRule>) -> Option<Arc<RuleSet>> {
+    let conditions = rules.iter().flat_map(|rule| &rule.who);
+    let bytes: usize = conditions.map(Condition::pattern_bytes).sum();
+    let has_room = rules.len() <= RULES_MAX && bytes <= PATTERNS_BYTES_MAX;
+    has_room.then(|| Arc::new(RuleSet::new(rules)))
+}
+
+/// The claims of a token, or the fields of an HTTP response. `null` counts as absent. Readers fail with the name of a claim
+/// that has the wrong type or an invalid value.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Claims<'a>(&'a Map<String, Value>);
+
+impl<'a> Claims<'a> {
+    pub(crate) const fn new(claims: &'a Map<String, Value>) -> Self {
+        Self(claims)
+    }
+
+    /// Converts a claim, if it is present.
+    fn read<'n, T>(
+        self,
+        name: &'n str,
+        convert: impl FnOnce(&'a Value) -> Option<T>,
+    ) -> Result<Option<T>, &'n str> {
+        let value = self.0.get(name).filter(|value| !value.is_null());
+        value.map(|value| convert(value).ok_or(name)).transpose()
+    }
+
+    /// Whether a claim has this value. `aud` may be a list, of which one member must match (RFC 7519 section 4.1.3).
+    pub(crate) fn matches(self, name: &str, expected: &str) -> bool {
+        let is_expected = |value: &Value| text(value).is_some_and(|text| text == expected);
+        match self.0.get(name) {
+            Some(Value::Array(members)) if name == "aud" => members.iter().any(is_expected),
+            value => value.is_some_and(is_expected),
+        }
+    }
+
+    /// A time in seconds, RFC 7519 section 2.
+    pub(crate) fn time(self, name: &str) -> Result<Option<UnixMillis>, &str> {
+        self.read(name, |value| {
+            let seconds = value.as_f64().filter(|seconds| *seconds >= 0.0)?;
+            #[expect(
+                clippy::cast_possible_truncation,
+                clippy::cast_sign_loss,
+                reason = "not negative, and what is too large is the end of time"
+            )]
+            let millis = (seconds * 1000.0) as u64;
+            Some(UnixMillis(millis))
+        })
+    }
+
+    /// A client id that replaces the client's own. An empty one counts as absent.
+    pub(crate) fn client_id(self, name: &str) -> Result<Option<Box<str>>, &str> {
+        let id = self.read(name, |value| value.as_str().filter(|id| is_mqtt_string(id)))?;
+        Ok(id.filter(|id| !id.is_empty()).map(Into::into))
+    }
+
+    /// The claim `sub` as a user name; empty if it is absent.
+    pub(crate) fn subject(self) -> Result<Box<str>, &'static str> {
+        let subject = self.read("sub", |value| text(value).filter(|it| is_mqtt_string(it)))?;
+        Ok(subject.unwrap_or_default().into())
+    }
+
+    pub(crate) fn flag(self, name: &str) -> Result<bool, &str> {
+        Ok(self.read(name, Value::as_bool)?.unwrap_or_default())
+    }
+
+    /// Client attributes: `{"client_attrs": {"tenant": "acme"}}`.
+    pub(crate) fn attributes(self) -> Result<ClientAttributes, &'static str> {
+        let attributes = self.read("client_attrs", |value| {
+            let mut attributes = ClientAttributes::default();
+            for (name, value) in present(value.as_object()?) {
+                // Without it, or with a part of it, the client could be somebody else.
+                attributes.set(name, &text(value)?).then_some(())?;
+            }
+            Some(attributes)
+        })?;
+        Ok(attributes.unwrap_or_default())
+    }
+
+    /// The client's own rules.
+    pub(crate) fn rules(self, name: &str) -> Result<Option<Arc<dyn Rules>>, &str> {
+        self.read(name, |value| {
+            let rules = match value.as_array() {
+                Some(records) => by_record(records)?,
+                None => by_action(value.as_object()?)?,
+            };
+            Some(Arc::new(RuleSet::new(rules)) as Arc<dyn Rules>)
+        })
+    }
+}
+
+/// The fields that are not `null`.
+fn present(fields: &Map<String, Value>) -> impl Iterator<Item = (&String, &Value)> {
+    fields.iter().filter(|(_, value)| !value.is_null())
+}
+
+/// A scalar as text.
+pub(crate) fn text(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(number) => Some(number.to_string()),
+        Value::Bool(flag) => Some(flag.to_string()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
+    }
+}
+
+/// Whether the codec would accept this as a client id or user name.
+fn is_mqtt_string(text: &str) -> bool {
+    u16::try_from(text.len()).is_ok() && check_text(text.as_bytes()).is_ok()
+}
+
+/// `[{"permission": "allow", "action": "publish", "topic": "a"}]`.
+fn by_record(records: &[Value]) -> Option<Vec<AclRule>> {
+    let records = records.iter().map(|record| {
+        let fields = present(record.as_object()?);
+        let fields = fields.map(|(name, value)| (name.clone(), value.clone()));
+        Some(Value::Object(fields.collect()))
+    });
+    rules_of_records(&records.collect::<Option<Vec<_>>>()?).ok()
+}
+
+/// `{"pub": ["a"], "sub": ["b/#"], "all": ["c"]}`: what is allowed.
+fn by_action(lists: &Map<String, Value>) -> Option<Vec<AclRule>> {
+    let mut rules = Vec::new();
+    for (name, topics) in present(lists) {
+        let (publish, subscribe) = match name.as_str() {
+            "pub" => (true, false),
+            "sub" => (false, true),
+            "all" => (true, true),
+            _ => return None,
+        };
+        let topics = topics
+            .as_array()
+            .filter(|topics| topics.len() <= RULES_MAX)?;
+        if topics.is_empty() {
+            continue;
+        }
+        let topics = topics.iter().map(|text| pattern(text.as_str()?).ok());
+        rules.push(AclRule {
+            effect: Effect::Allow,
+            who: Vec::new(),
+            actions: Actions {
+                publish,
+                subscribe,
+                ..Actions::ALL
+            },
+            topics: topics.collect::<Option<_>>()?,
+            origin: None,
+        });
+    }
+    Some(rules)
+}

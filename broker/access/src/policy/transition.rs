@@ -1,0 +1,69 @@
+//! The time between two policies.
+
+use std::sync::Arc;
+
+use shard_engine::{Access, Intent, Permission, Proof, Rules, Welcome, Who};
+use store_model::UnixMillis;
+use wire_mqtt::ReasonCode;
+
+use super::Policy;
+
+/// One policy in place of another, while listeners change with it: whom either would not let in stays outside.
+///
+/// For a moment new listeners are there with old rules, or the other way round, and who gets in stays.
+#[derive(Debug)]
+pub struct PolicyTransition {
+    /// What has held.
+    pub before: Arc<Policy>,
+    /// What will hold.
+    pub after: Arc<Policy>,
+}
+
+impl Rules for PolicyTransition {
+    fn permit(&self, who: &Who<'_>, intent: &Intent<'_>) -> Permission {
+        self.after.permit(who, intent)
+    }
+
+    fn judge(&self, who: &Who<'_>, intent: &Intent<'_>) -> (Permission, bool) {
+        self.after.judge(who, intent)
+    }
+}
+
+impl Access for PolicyTransition {
+    fn welcome(&self, who: &Who<'_>, proof: Proof, now: UnixMillis) -> Welcome {
+        let [before, after] = [&self.before, &self.after].map(|p| p.welcome(who, proof, now));
+        match (before, after) {
+            (refused @ Welcome::Refuse(_), _) | (_, refused @ Welcome::Refuse(_)) => refused,
+            (Welcome::Ask, _) | (_, Welcome::Ask) => Welcome::Ask,
+            (Welcome::Accept, Welcome::Accept) => Welcome::Accept,
+        }
+    }
+
+    fn expels(&self, who: &Who<'_>, now: UnixMillis) -> Option<ReasonCode> {
+        self.after.expels(who, now)
+    }
+
+    fn permits_all(&self) -> bool {
+        self.after.permits_all()
+    }
+
+    fn proves_names(&self) -> bool {
+        self.before.proves_names() || self.after.proves_names()
+    }
+
+    fn edition(&self) -> u64 {
+        self.after.edition()
+    }
+
+    fn decisions_max(&self) -> u32 {
+        self.after.decisions_max()
+    }
+
+    fn keeps(&self, edition: u64, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+        self.after.keeps(edition, who, intent)
+    }
+
+    fn rests_on(&self, rule: &str, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+        self.after.rests_on(rule, who, intent)
+    }
+}

@@ -1,0 +1,20 @@
+//! API keys, dashboard accounts, tokens, scopes and rate limits.
+
+mod accounts;
+pub(crate) mod keys;
+mod live;
+mod rate_limit;
+mod scopes;
+mod tokens;
+mod watch_slots;
+
+pub(crate) use self::accounts::lockout::login_key;
+pub use self::accounts::{AccountError, Accounts};
+pub(crate) use self::accounts::{LINK_LIFETIME, Lockout, StoredKey, User, UserRole, random};
+pub(crate) use self::keys::{Caller, HASHED, RANDOM_CHARACTERS, hash, name_and_secret};
+pub use self::keys::{KeyLine, KeyProblem, KeyRing, Keys, Role};
+pub use self::live::LiveConfig;
+pub(crate) use self::rate_limit::RateLimiter;
+pub use self::scopes::{Scope, Scopes};
+pub(crate) use self::tokens::{LASTS, Tokens};
+pub(crate) use self::watch_slots::{WatchSlot, WatchSlots};

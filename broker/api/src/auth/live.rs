@@ -1,0 +1,60 @@
+//! The parts of the configuration that the API needs with their secrets.
+
+use std::sync::{Arc, RwLock};
+
+use broker_config::AccessLists;
+use broker_control::{read_locked, write_locked};
+use tokio::sync::{Mutex, MutexGuard};
+
+use super::accounts::{Accounts, SetupLinks};
+use crate::request::time;
+
+/// The accounts and access lists in force. Whoever applies a configuration sets them; clones are the same.
+#[derive(Clone, Debug, Default)]
+pub struct LiveConfig(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    accounts: RwLock<Arc<Accounts>>,
+    access_lists: RwLock<Arc<AccessLists>>,
+    setup_links: SetupLinks,
+    editing: Mutex<()>,
+}
+
+impl LiveConfig {
+    /// Puts these users and API keys in force.
+    pub fn set_accounts(&self, accounts: Accounts) {
+        *write_locked(&self.0.accounts) = Arc::new(accounts);
+    }
+
+    /// Says which authenticators and ACL sources are in force.
+    pub fn set_access_lists(&self, lists: AccessLists) {
+        *write_locked(&self.0.access_lists) = Arc::new(lists);
+    }
+
+    /// The path of a new one-time link that creates an administrator; `None` if there is one already.
+    #[must_use]
+    pub fn first_setup_link(&self) -> Option<String> {
+        if self.accounts().administrators() > 0 {
+            return None;
+        }
+        self.setup_links().issue(time::now()).ok()
+    }
+
+    pub(crate) fn accounts(&self) -> Arc<Accounts> {
+        Arc::clone(&read_locked(&self.0.accounts))
+    }
+
+    pub(crate) fn access_lists(&self) -> Arc<AccessLists> {
+        Arc::clone(&read_locked(&self.0.access_lists))
+    }
+
+    pub(crate) fn setup_links(&self) -> &SetupLinks {
+        &self.0.setup_links
+    }
+
+    /// Held from reading a value until its change is in force, so that no edit overwrites another.
+    pub(crate) async fn edit(&self) -> MutexGuard<'_, ()> {
+        self.0.editing.lock().await
+    }
+}

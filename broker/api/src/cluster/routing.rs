@@ -1,0 +1,83 @@
+//! Which nodes get a request.
+
+use axum::http::Method;
+
+use super::call::Query;
+use super::merge::Merge;
+
+/// How a request spreads in a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FanOut {
+    /// Not at all: it is about this node, or about something that is replicated.
+    Local,
+    /// To the node that the path names.
+    NamedInPath,
+    /// To the node that has the client.
+    Owner,
+    /// A change of what each node has for itself.
+    Everywhere(Merge),
+    /// A query of all nodes.
+    Gather(Merge),
+    /// A list in pages, one node after the other.
+    Pages { has_cursor: bool },
+    /// A download from each node, one after the other.
+    Files,
+    /// A stream of lines from all nodes at once.
+    Lines,
+}
+
+/// `path` is the route, without `/api/v5`.
+pub(super) fn fan_out(method: &Method, path: &str, query: &Query) -> FanOut {
+    let segments: Vec<_> = path.split('/').skip(1).collect();
+    let is_get = method == Method::GET;
+    match segments.as_slice() {
+        ["clients", "{clientid}", "why"] => FanOut::Gather(Merge::Why),
+        ["clients", "{clientid}", ..] | ["gateways", _, "clients", _, ..] => FanOut::Owner,
+        ["nodes" | "load_rebalance", "{node}", ..]
+        | ["monitor" | "monitor_current", "nodes", "{node}"]
+        | ["mqtt", "delayed", "messages", "{node}", _] => FanOut::NamedInPath,
+        _ if is_get => query_fan_out(&segments, query),
+        ["trace", ..] => FanOut::Everywhere(Merge::Traces),
+        ["clients", "kickout", "bulk"]
+        | ["alarms" | "slow_subscriptions"]
+        | ["mqtt", "topic_metrics", ..]
+        | ["rules" | "actions" | "sources", _, "metrics", "reset"] => {
+            FanOut::Everywhere(Merge::First)
+        }
+        _ => FanOut::Local,
+    }
+}
+
+fn query_fan_out(segments: &[&str], query: &Query) -> FanOut {
+    match segments {
+        // Every node knows which nodes want one topic.
+        ["topics"] if query.get("topic").is_some() => FanOut::Local,
+        ["clients" | "clients_v2" | "subscriptions" | "topics"]
+        | ["mqtt", "delayed", "messages"] => FanOut::Pages { has_cursor: true },
+        ["alarms"] | ["gateways", _, "clients"] => FanOut::Pages { has_cursor: false },
+        ["metrics" | "stats" | "monitor_current"] | ["gateways", _, "metrics"] => {
+            FanOut::Gather(Merge::Figures)
+        }
+        ["monitor"] => FanOut::Gather(Merge::History),
+        ["nodes"] => FanOut::Gather(Merge::Nodes),
+        ["slow_subscriptions"] => FanOut::Gather(Merge::Slowest),
+        ["trace"] => FanOut::Gather(Merge::Traces),
+        ["trace", _, "download"] => FanOut::Files,
+        ["watch"] => FanOut::Lines,
+        ["rules", _, "errors"] => FanOut::Gather(Merge::Errors),
+        ["rules" | "actions" | "sources", _, "metrics"]
+        | [
+            "connectors" | "actions" | "sources" | "listeners" | "listeners_status" | "plugins"
+            | "exhooks",
+        ]
+        | [
+            "connectors" | "actions" | "sources" | "listeners" | "plugins" | "exhooks",
+            _,
+        ]
+        | ["exhooks", _, "hooks"]
+        | ["mqtt", "topic_metrics", ..]
+        | ["authentication", _, "status"]
+        | ["authorization", "sources", _, "status"] => FanOut::Gather(Merge::Status),
+        _ => FanOut::Local,
+    }
+}

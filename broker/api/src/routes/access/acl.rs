@@ -1,0 +1,245 @@
+//! Rules that come and go while the broker runs.
+
+mod file;
+mod record;
+pub(crate) mod transfer;
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::http::StatusCode;
+use broker_access::{RuleList, RuleScope};
+use broker_control::{BrokerHandle, OnExisting, RuleStore, RulesChange, RulesError};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::request::{
+    Audited, Body, ErrorCode, Named, Names, NamesQuery, PageMeta, Parameters, Problem,
+    page_by_name, work,
+};
+
+pub use file::is_rules_table;
+pub use record::{OwnRules, RuleRecord};
+
+/// Clients or users whose rules come at once, at the most. More: refused.
+const LISTS_MAX: usize = 10_000;
+
+/// A page of ACL rules
+#[derive(Serialize, ToSchema)]
+pub(crate) struct RulesPage {
+    data: Vec<OwnRules>,
+    meta: PageMeta,
+}
+
+/// Rules of several clients or users, or of one
+#[derive(Deserialize)]
+#[serde(transparent)]
+pub(crate) struct ManyRules(#[serde(deserialize_with = "record::one_or_more")] Vec<OwnRules>);
+
+impl Audited for ManyRules {
+    fn name(&self, names: &mut Names) {
+        // Everybody, before there is no more room.
+        self.0.iter().for_each(|own| own.name_whom(names));
+        self.0.iter().for_each(|own| own.name_rules(names));
+    }
+}
+
+/// How rules are added
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct AddQuery {
+    /// What to do if a client or user already has rules
+    #[param(inline)]
+    existing: Option<Existing>,
+}
+
+/// What to do if a client or user already has rules
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum Existing {
+    /// Keep them, and append the new ones
+    Extend,
+    /// Refuse the request, and change nothing
+    Refuse,
+    /// Replace them
+    Replace,
+}
+
+impl From<Existing> for OnExisting {
+    fn from(existing: Existing) -> Self {
+        match existing {
+            Existing::Extend => Self::Extend,
+            Existing::Refuse => Self::Refuse,
+            Existing::Replace => Self::Replace,
+        }
+    }
+}
+
+impl From<RulesError> for Problem {
+    fn from(error: RulesError) -> Self {
+        let code = match error {
+            RulesError::Full(_) => ErrorCode::BadRequest,
+            RulesError::Io(_) => ErrorCode::ServiceUnavailable,
+            RulesError::Known(_) => ErrorCode::AlreadyExists,
+        };
+        Self::new(code, error.to_string())
+    }
+}
+
+async fn rules(broker: &BrokerHandle) -> Result<Arc<RuleStore>, Problem> {
+    broker.rules().await.ok_or_else(|| {
+        let message = "`authorization.sources` has no entry with `type = built_in_database`, so these rules would have no effect";
+        Problem::not_found(message)
+    })
+}
+
+fn scope(kind: &str) -> Result<RuleScope, Problem> {
+    match kind {
+        "clients" => Ok(RuleScope::Client),
+        "users" => Ok(RuleScope::User),
+        _ => {
+            let message = "the kind must be `clients`, `users` or `all`";
+            Err(Problem::not_found(message))
+        }
+    }
+}
+
+fn no_rules() -> Problem {
+    Problem::not_found("there are no such rules")
+}
+
+/// What somebody has sent, if it is for those of that kind.
+fn read(scope: RuleScope, own: OwnRules) -> Result<RuleList, Problem> {
+    let list = own.into_list().map_err(Problem::bad_request)?;
+    if list.0 != scope {
+        let message = match scope {
+            RuleScope::All => "rules for all clients can't have a `clientid` or `username`",
+            RuleScope::Client => "these rules need a `clientid`",
+            RuleScope::User => "these rules need a `username`",
+        };
+        return Err(Problem::bad_request(message));
+    }
+    Ok(list)
+}
+
+/// Has a change hold, if these rules matter to anybody.
+async fn change(broker: &BrokerHandle, change: RulesChange) -> Result<StatusCode, Problem> {
+    rules(broker).await?;
+    let changed = broker.change_rules(change).await?;
+    changed.map(|_| StatusCode::NO_CONTENT).ok_or_else(no_rules)
+}
+
+/// List clients or users with their ACL rules, ordered by name
+#[utoipa::path(get, path = "/authorization/sources/built_in_database/rules/{kind}", tag = "Rules", params(("kind" = String, Path, description = "`clients` or `users`"), NamesQuery), responses((status = 200, body = RulesPage)))]
+pub(crate) async fn list_rules(
+    broker: BrokerHandle,
+    Named(kind): Named,
+    Parameters(query): Parameters<NamesQuery>,
+) -> Result<Json<RulesPage>, Problem> {
+    let (scope, rules) = (scope(&kind)?, rules(&broker).await?);
+    work(move || {
+        let count = rules.dynamic_acl().count(scope);
+        let (data, meta) = page_by_name(&query, count, |behind, limit| {
+            let found = rules.list(scope, behind, limit);
+            found.map_err(|error| Problem::unavailable(error.to_string()))
+        })?;
+        let data = data
+            .iter()
+            .map(|(name, rules)| OwnRules::new(scope, name, rules));
+        let data = data.collect();
+        Ok(Json(RulesPage { data, meta }))
+    })
+    .await
+}
+
+/// Add ACL rules for clients or users atomically
+///
+/// They apply immediately, also to existing subscriptions.
+#[utoipa::path(post, path = "/authorization/sources/built_in_database/rules/{kind}", tag = "Rules", params(("kind" = String, Path,), AddQuery), request_body = [OwnRules], responses((status = 204, description = "Applied")))]
+pub(crate) async fn add_rules(
+    broker: BrokerHandle,
+    Named(kind): Named,
+    Parameters(query): Parameters<AddQuery>,
+    Body(ManyRules(lists)): Body<ManyRules>,
+) -> Result<StatusCode, Problem> {
+    let scope = scope(&kind)?;
+    if lists.len() > LISTS_MAX {
+        let message = format!("more than {LISTS_MAX} {kind} at once");
+        return Err(Problem::bad_request(message));
+    }
+    let lists = lists.into_iter().map(|own| read(scope, own));
+    let lists = lists.collect::<Result<_, _>>()?;
+    let known = query.existing.unwrap_or(Existing::Refuse).into();
+    change(&broker, RulesChange::Set(lists, known)).await
+}
+
+/// Show the ACL rules of a client or a user
+#[utoipa::path(get, path = "/authorization/sources/built_in_database/rules/{kind}/{name}", tag = "Rules", params(("kind" = String, Path,), ("name" = String, Path,)), responses((status = 200, body = OwnRules)))]
+pub(crate) async fn show_rules(
+    broker: BrokerHandle,
+    Named((kind, name)): Named<(String, String)>,
+) -> Result<Json<OwnRules>, Problem> {
+    let (scope, acl) = (scope(&kind)?, rules(&broker).await?.dynamic_acl());
+    match acl.rules(scope, &name) {
+        [] => Err(no_rules()),
+        rules => Ok(Json(OwnRules::new(scope, &name, rules))),
+    }
+}
+
+/// Replace the ACL rules of a client or a user
+#[utoipa::path(put, path = "/authorization/sources/built_in_database/rules/{kind}/{name}", tag = "Rules", params(("kind" = String, Path,), ("name" = String, Path,)), request_body = OwnRules, responses((status = 204, description = "Applied")))]
+pub(crate) async fn replace_rules(
+    broker: BrokerHandle,
+    Named((kind, name)): Named<(String, String)>,
+    Body(own): Body<OwnRules>,
+) -> Result<StatusCode, Problem> {
+    let scope = scope(&kind)?;
+    let list = read(scope, own.or_named(scope, &name))?;
+    if *list.1 != *name {
+        return Err(Problem::bad_request(
+            "the names in the path and the body differ",
+        ));
+    }
+    change(&broker, RulesChange::Set(vec![list], OnExisting::Replace)).await
+}
+
+/// Delete the ACL rules of a client or a user
+#[utoipa::path(delete, path = "/authorization/sources/built_in_database/rules/{kind}/{name}", tag = "Rules", params(("kind" = String, Path,), ("name" = String, Path,)), responses((status = 204, description = "Deleted")))]
+pub(crate) async fn delete_rules(
+    broker: BrokerHandle,
+    Named((kind, name)): Named<(String, String)>,
+) -> Result<StatusCode, Problem> {
+    change(&broker, RulesChange::Remove(scope(&kind)?, name.into())).await
+}
+
+/// Show the ACL rules for all clients, which are evaluated after those of clients and users
+#[utoipa::path(get, path = "/authorization/sources/built_in_database/rules/all", tag = "Rules", responses((status = 200, body = OwnRules)))]
+pub(crate) async fn show_rules_of_all(broker: BrokerHandle) -> Result<Json<OwnRules>, Problem> {
+    let acl = rules(&broker).await?.dynamic_acl();
+    let rules = acl.rules(RuleScope::All, "");
+    Ok(Json(OwnRules::new(RuleScope::All, "", rules)))
+}
+
+/// Set the ACL rules for all clients; by default they replace the existing ones
+#[utoipa::path(post, path = "/authorization/sources/built_in_database/rules/all", tag = "Rules", params(AddQuery), request_body = OwnRules, responses((status = 204, description = "Applied")))]
+pub(crate) async fn replace_rules_of_all(
+    broker: BrokerHandle,
+    Parameters(query): Parameters<AddQuery>,
+    Body(own): Body<OwnRules>,
+) -> Result<StatusCode, Problem> {
+    let lists = vec![read(RuleScope::All, own)?];
+    let known = query.existing.unwrap_or(Existing::Replace).into();
+    change(&broker, RulesChange::Set(lists, known)).await
+}
+
+/// Delete the ACL rules for all clients
+#[utoipa::path(delete, path = "/authorization/sources/built_in_database/rules/all", tag = "Rules", responses((status = 204, description = "Deleted")))]
+pub(crate) async fn delete_rules_of_all(broker: BrokerHandle) -> Result<StatusCode, Problem> {
+    change(&broker, RulesChange::Remove(RuleScope::All, Box::default())).await
+}
+
+/// Delete every ACL rule in the built-in database
+#[utoipa::path(delete, path = "/authorization/sources/built_in_database/rules", tag = "Rules", responses((status = 204, description = "Deleted")))]
+pub(crate) async fn delete_all_rules(broker: BrokerHandle) -> Result<StatusCode, Problem> {
+    change(&broker, RulesChange::Clear).await
+}

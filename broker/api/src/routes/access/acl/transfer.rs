@@ -1,0 +1,162 @@
+//! All rules in one file, out of the broker and into it.
+
+use axum::Json;
+use axum::body::{Body, Bytes};
+use axum::extract::{FromRequest, Request};
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use broker_access::RuleList;
+use broker_control::{BrokerHandle, OnExisting, RulesChange};
+use futures_lite::stream;
+use serde::{Deserialize, Serialize};
+use tokio::task::{JoinError, spawn_blocking};
+use utoipa::{IntoParams, ToSchema};
+
+use super::file::{FileForm, RulesFile, read};
+use super::{Existing, ManyRules, OwnRules, rules};
+use crate::request::{ErrorCode, Parameters, Problem, Subjects, unread, work};
+
+/// Largest file that is taken over, bytes: as many rules as there may be have room in it. More: refused.
+pub(crate) const FILE_BYTES_MAX: usize = 128 << 20;
+
+/// Export options
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ExportQuery {
+    /// File format; default: `json`
+    #[param(inline)]
+    format: Option<FileForm>,
+}
+
+/// Import options
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ImportQuery {
+    /// What to do if a client or user in the file already has rules; default: replace them
+    #[param(inline)]
+    existing: Option<Existing>,
+    /// Validate and report the result without changing anything
+    #[serde(default)]
+    dry_run: bool,
+}
+
+/// The result of an import of ACL rules
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ImportedRules {
+    /// Rules in the file
+    total: usize,
+    /// Rules added. A rule that only changes its position counts as both added and removed
+    added: usize,
+    /// Rules removed
+    removed: usize,
+    /// What was ignored or may be unintended, each with its line
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    warnings: Vec<String>,
+}
+
+/// A file in the body of a request. Whom it names is remembered with the change that it is for.
+pub(crate) struct SentFile {
+    form: FileForm,
+    bytes: Bytes,
+    subjects: Subjects,
+}
+
+impl<S: Send + Sync> FromRequest<S> for SentFile {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+        let kind = request.headers().get(header::CONTENT_TYPE);
+        let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+        let kind = kind.split(';').next().unwrap_or_default().trim();
+        let form = match &*kind.to_ascii_lowercase() {
+            "application/json" => FileForm::Json,
+            "text/csv" => FileForm::Csv,
+            _ => {
+                let message = "`content-type` must be `application/json` or `text/csv`";
+                return Err(Problem::new(ErrorCode::UnsupportedMediaType, message));
+            }
+        };
+        let subjects = request.extensions().get().cloned().unwrap_or_default();
+        let bytes = Bytes::from_request(request, state).await;
+        let bytes = bytes.map_err(|rejection| unread(rejection.status(), rejection.body_text()))?;
+        Ok(Self {
+            form,
+            bytes,
+            subjects,
+        })
+    }
+}
+
+impl SentFile {
+    /// What it says, how many rules that are, and warnings.
+    fn read(self) -> Result<(Vec<RuleList>, usize, Vec<String>), Problem> {
+        let (lists, warnings) = read(self.form, &self.bytes).map_err(Problem::bad_request)?;
+        if self.form == FileForm::Csv && lists.is_empty() {
+            return Err(Problem::bad_request("no rules found below the header"));
+        }
+        let lists = ManyRules(lists);
+        self.subjects.note(&lists);
+        let lists = lists.0.into_iter().map(OwnRules::into_list);
+        let lists = lists.collect::<Result<Vec<_>, _>>();
+        let lists = lists.map_err(Problem::bad_request)?;
+        let total = lists.iter().map(|(_, _, rules)| rules.len()).sum();
+        Ok((lists, total, warnings))
+    }
+}
+
+/// Export all ACL rules
+///
+/// The export is a consistent snapshot.
+#[utoipa::path(get, path = "/authorization/sources/built_in_database/export_rules", tag = "Rules", params(ExportQuery), responses((status = 200, content((Vec<OwnRules> = "application/json"), (String = "text/csv")))))]
+pub(crate) async fn export_rules(
+    broker: BrokerHandle,
+    Parameters(query): Parameters<ExportQuery>,
+) -> Result<Response, Problem> {
+    let acl = rules(&broker).await?.dynamic_acl();
+    let form = query.format.unwrap_or_default();
+    let file = work(move || Ok(RulesFile::new(form, acl))).await?;
+    let parts = stream::try_unfold(file, |mut file| async move {
+        let (part, file) = spawn_blocking(move || (file.part(), file)).await?;
+        Ok::<_, JoinError>((!part.is_empty()).then_some((part, file)))
+    });
+    let (kind, name) = match form {
+        FileForm::Csv => ("text/csv; charset=utf-8", "rules.csv"),
+        FileForm::Json => ("application/json", "rules.json"),
+    };
+    let name = format!("attachment; filename=\"{name}\"");
+    let head = [
+        (header::CONTENT_TYPE, kind.to_owned()),
+        (header::CONTENT_DISPOSITION, name),
+    ];
+    Ok((head, Body::from_stream(parts)).into_response())
+}
+
+/// Import ACL rules atomically
+///
+/// The body is the output of `export_rules`, or has one JSON object per line. It replaces the rules of each client or user that it names,
+/// unless `existing` says otherwise; other rules stay. Errors are reported with their line numbers.
+#[utoipa::path(post, path = "/authorization/sources/built_in_database/import_rules", tag = "Rules", params(ImportQuery), request_body(content((Vec<OwnRules> = "application/json"), (String = "text/csv"))), responses((status = 200, body = ImportedRules)))]
+pub(crate) async fn import_rules(
+    broker: BrokerHandle,
+    Parameters(query): Parameters<ImportQuery>,
+    file: SentFile,
+) -> Result<Json<ImportedRules>, Problem> {
+    let rules = rules(&broker).await?;
+    let (lists, total, warnings) = work(move || file.read()).await?;
+    let known = query.existing.map_or(OnExisting::Replace, OnExisting::from);
+    let change = RulesChange::Set(lists, known);
+    let difference = if query.dry_run {
+        work(move || rules.try_out(change).map_err(Problem::from)).await?
+    } else {
+        broker.change_rules(change).await?.unwrap_or_default()
+    };
+    Ok(Json(ImportedRules {
+        total,
+        added: difference.added,
+        removed: difference.removed,
+        warnings,
+    }))
+}

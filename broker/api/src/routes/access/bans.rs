@@ -1,0 +1,274 @@
+//! Who may not connect.
+
+use axum::Json;
+use axum::http::{StatusCode, Uri};
+use broker_access::BannedBy;
+use broker_control::{Ban, BanError, BrokerHandle};
+use serde::{Deserialize, Deserializer, Serialize};
+use store_model::UnixMillis;
+use utoipa::{IntoParams, ToSchema};
+
+use crate::request::{
+    Audited, Body, ErrorCode, Named, Names, PageMeta, Parameters, Problem, Span, page_of, time,
+};
+
+/// Largest list of bans, bytes: as many as there may be have room in it. Larger: refused.
+pub(crate) const LIST_BYTES_MAX: usize = 8 << 20;
+
+/// A ban
+#[derive(Deserialize, Serialize, ToSchema)]
+pub(crate) struct BanView {
+    /// `clientid`, `username`, `peerhost` (an address), `peerhost_net` (a network such as `198.51.100.0/24`), or
+    /// `clientid_re` and `username_re`, regular expressions that match whole names
+    #[serde(rename = "as")]
+    by: String,
+    /// The banned value, of the type in `as`
+    who: String,
+    /// Expiry time, such as `2027-01-31T12:00:00Z`, or Unix seconds or milliseconds; missing or `infinity`: never
+    #[serde(
+        default,
+        deserialize_with = "time_text",
+        skip_serializing_if = "Option::is_none"
+    )]
+    until: Option<String>,
+    /// Start time; default: now
+    #[serde(
+        default,
+        deserialize_with = "time_text",
+        skip_serializing_if = "Option::is_none"
+    )]
+    at: Option<String>,
+    /// Author of the ban
+    #[serde(default, rename = "by")]
+    author: String,
+    /// Reason for the ban
+    #[serde(default)]
+    reason: String,
+}
+
+/// A number below this counts seconds, as in EMQX: as milliseconds it would lie before 1974.
+const SECONDS_MAX: u64 = 100_000_000_000;
+
+/// A time as text; a number becomes milliseconds.
+fn time_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected a time as text, or seconds since 1970")]
+    enum Time {
+        Number(u64),
+        Text(String),
+    }
+    Ok(Option::deserialize(deserializer)?.map(|time| match time {
+        Time::Number(seconds) if seconds < SECONDS_MAX => (seconds * 1000).to_string(),
+        Time::Number(millis) => millis.to_string(),
+        Time::Text(text) => text,
+    }))
+}
+
+/// Filters, all of which must match.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct BansQuery {
+    /// Page number, from 1. Without this and `limit`, all bans are on one page
+    #[param(minimum = 1)]
+    page: Option<u32>,
+    /// Rows per page
+    #[param(minimum = 1, maximum = 10_000)]
+    limit: Option<usize>,
+    /// The ban of this client ID
+    clientid: Option<String>,
+    /// The ban of this user name
+    username: Option<String>,
+    /// The ban of this address
+    peerhost: Option<String>,
+    /// Bans of client IDs, or of patterns for them, that contain this text
+    like_clientid: Option<String>,
+    /// Bans of user names, or of patterns for them, that contain this text
+    like_username: Option<String>,
+    /// Bans of addresses that contain this text
+    like_peerhost: Option<String>,
+    /// Bans of networks that contain this text
+    like_peerhost_net: Option<String>,
+}
+
+impl BansQuery {
+    fn matches(&self, ban: &Ban) -> bool {
+        let (kind, who) = (ban.by.name(), &*ban.who);
+        let exact = [
+            ("clientid", &self.clientid),
+            ("username", &self.username),
+            ("peerhost", &self.peerhost),
+        ];
+        let parts = [
+            ("clientid", &self.like_clientid),
+            ("username", &self.like_username),
+            ("peerhost", &self.like_peerhost),
+            ("peerhost_net", &self.like_peerhost_net),
+        ];
+        let has_part = |of, part: &str| kind.trim_end_matches("_re") == of && who.contains(part);
+        exact
+            .into_iter()
+            .all(|(of, text)| text.as_ref().is_none_or(|text| kind == of && who == text))
+            && parts
+                .into_iter()
+                .all(|(of, part)| part.as_ref().is_none_or(|part| has_part(of, part)))
+    }
+}
+
+impl Audited for BanView {
+    fn name(&self, names: &mut Names) {
+        names.add(&format!("{}:{}", self.by, self.who));
+        if let Some(until) = &self.until {
+            names.add(&format!("until {until}"));
+        }
+        if !self.reason.is_empty() {
+            names.add(&format!("because: {}", self.reason));
+        }
+    }
+}
+
+/// All bans
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Bans {
+    data: Vec<BanView>,
+    meta: PageMeta,
+}
+
+/// The result of adding several bans
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ManyBans {
+    /// Number of bans added; the others had already expired
+    added: usize,
+}
+
+impl From<Ban> for BanView {
+    fn from(ban: Ban) -> Self {
+        Self {
+            by: ban.by.name().to_owned(),
+            who: ban.who.into(),
+            until: ban.until.map(time::whole),
+            at: Some(time::whole(ban.since)),
+            author: ban.author.into(),
+            reason: ban.reason.into(),
+        }
+    }
+}
+
+impl BanView {
+    fn read(self, now: UnixMillis) -> Result<Ban, Problem> {
+        let until = self.until.as_deref().filter(|until| *until != "infinity");
+        if self.who.is_empty() {
+            return Err(Problem::bad_request("`who` is empty"));
+        }
+        Ok(Ban {
+            by: banned_by(&self.by)?,
+            who: self.who.into(),
+            until: time::wanted("until", until)?,
+            since: time::wanted("at", self.at.as_deref())?.unwrap_or(now),
+            author: self.author.into(),
+            reason: self.reason.into(),
+        })
+    }
+}
+
+fn banned_by(name: &str) -> Result<BannedBy, Problem> {
+    BannedBy::named(name).ok_or_else(|| {
+        let known = BannedBy::ALL.map(BannedBy::name).join(", ");
+        Problem::bad_request(format!("`as` must be one of {known}"))
+    })
+}
+
+impl From<BanError> for Problem {
+    fn from(error: BanError) -> Self {
+        let code = match error {
+            BanError::Full | BanError::FullOfPatterns | BanError::Who(_) => ErrorCode::BadRequest,
+            BanError::Io(_) => ErrorCode::ServiceUnavailable,
+        };
+        Self::new(code, error.to_string())
+    }
+}
+
+/// List bans
+///
+/// Those in `banned.file` are not included.
+#[utoipa::path(get, path = "/banned", tag = "Bans", params(BansQuery), responses((status = 200, body = Bans)))]
+pub(crate) async fn list_bans(
+    broker: BrokerHandle,
+    Parameters(query): Parameters<BansQuery>,
+) -> Result<Json<Bans>, Problem> {
+    let mut bans = broker.bans(time::now());
+    bans.retain(|ban| query.matches(ban));
+    let (bans, meta) = if query.page.is_some() || query.limit.is_some() {
+        page_of(bans, query.page, query.limit)?
+    } else {
+        let all = Span {
+            limit: bans.len().max(1),
+            page: Some(1),
+            ..Span::everything()
+        };
+        let mut meta = all.meta(None);
+        meta.count = Some(bans.len() as u64);
+        (bans, meta)
+    };
+    let data = bans.into_iter().map(BanView::from).collect();
+    Ok(Json(Bans { data, meta }))
+}
+
+/// Delete all bans, except those in `banned.file`
+#[utoipa::path(delete, path = "/banned", tag = "Bans", responses((status = 204, description = "Lifted")))]
+pub(crate) async fn unban_all(broker: BrokerHandle, uri: Uri) -> Result<StatusCode, Problem> {
+    // Somebody who adds a filter does not mean all bans.
+    if uri.query().is_some() {
+        return Err(Problem::bad_request(
+            "this lifts all bans and takes no filter",
+        ));
+    }
+    broker.unban_all().await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Add a ban, and disconnect the clients that match it
+#[utoipa::path(post, path = "/banned", tag = "Bans", request_body = BanView, responses((status = 200, body = BanView)))]
+pub(crate) async fn ban(
+    broker: BrokerHandle,
+    Body(wanted): Body<BanView>,
+) -> Result<Json<BanView>, Problem> {
+    let now = time::now();
+    let ban = wanted.read(now)?;
+    broker.ban(vec![ban.clone()], now).await?;
+    Ok(Json(ban.into()))
+}
+
+/// Add several bans atomically
+///
+/// A ban replaces an earlier one for the same value. Expired bans are skipped.
+#[utoipa::path(post, path = "/banned/bulk", tag = "Bans", request_body = Vec<BanView>, responses((status = 200, body = ManyBans)))]
+pub(crate) async fn ban_many(
+    broker: BrokerHandle,
+    Body(wanted): Body<Vec<BanView>>,
+) -> Result<Json<ManyBans>, Problem> {
+    let now = time::now();
+    let bans = (1..).zip(wanted).map(|(number, ban)| {
+        let read = ban.read(now);
+        read.map_err(|Problem { message, .. }| {
+            Problem::bad_request(format!("ban {number}: {message}"))
+        })
+    });
+    let mut bans = bans.collect::<Result<Vec<_>, _>>()?;
+    bans.retain(|ban| ban.until.is_none_or(|until| until > now));
+    let added = bans.len();
+    broker.ban(bans, now).await?;
+    Ok(Json(ManyBans { added }))
+}
+
+/// Delete a ban
+#[utoipa::path(delete, path = "/banned/{as}/{who}", tag = "Bans", params(("as" = String, Path,), ("who" = String, Path,)), responses((status = 204, description = "Deleted")))]
+pub(crate) async fn unban(
+    broker: BrokerHandle,
+    Named((by, who)): Named<(String, String)>,
+) -> Result<StatusCode, Problem> {
+    let was_there = broker.unban(banned_by(&by)?, who.into()).await?;
+    let missing = || Problem::not_found("there is no such ban");
+    was_there
+        .then_some(StatusCode::NO_CONTENT)
+        .ok_or_else(missing)
+}

@@ -1,0 +1,302 @@
+//! Users who come and go while the broker runs.
+
+pub(crate) mod import;
+pub(crate) mod upload;
+
+use std::io;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::http::StatusCode;
+use broker_access::{HashForm, ImportedUser, Secret, User};
+use broker_control::{BrokerHandle, UserChange, UserStore, random_bytes};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::request::{
+    Audited, Body, ErrorCode, Named, Names, NamesQuery, PageMeta, Parameters, Problem,
+    page_by_name, work,
+};
+
+/// The only authenticator whose users can be changed here, as scripts call it.
+pub(crate) const AUTHENTICATOR: &str = "password_based:built_in_database";
+
+/// A user
+#[derive(Serialize, ToSchema)]
+pub(crate) struct UserView {
+    user_id: Box<str>,
+    /// Whether the user bypasses the ACL
+    is_superuser: bool,
+}
+
+/// A user with its password hash
+#[derive(Serialize, ToSchema)]
+pub(crate) struct UserRecord {
+    user_id: Box<str>,
+    /// As in a user file: `$argon2id$...`, `$2b$...`, `SCRAM-SHA-256$...` and others
+    password_hash: String,
+    is_superuser: bool,
+}
+
+/// A password hash algorithm
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum Algorithm {
+    /// Password authentication only
+    Argon2id,
+    /// Password authentication and SCRAM-SHA-256
+    ScramSha256,
+    /// Password authentication and SCRAM-SHA-512
+    ScramSha512,
+}
+
+/// A new user
+#[derive(Deserialize, ToSchema)]
+pub(crate) struct NewUser {
+    user_id: String,
+    password: String,
+    #[serde(default)]
+    is_superuser: bool,
+    /// Default: the authenticator's `password_hash_algorithm`
+    algorithm: Option<Algorithm>,
+}
+
+impl Algorithm {
+    const fn name(self) -> Option<&'static str> {
+        match self {
+            Self::Argon2id => None,
+            Self::ScramSha256 => Some("scram_sha256"),
+            Self::ScramSha512 => Some("scram_sha512"),
+        }
+    }
+
+    /// How a new password is kept, if this is asked for, and `usual` is what holds otherwise.
+    fn form(wanted: Option<Self>, usual: HashForm) -> HashForm {
+        wanted.map_or(usual, |algorithm| HashForm {
+            function: algorithm.name(),
+            ..HashForm::default()
+        })
+    }
+}
+
+impl Audited for NewUser {
+    fn name(&self, names: &mut Names) {
+        names.add(&self.user_id);
+    }
+}
+
+/// Changes to a user; omitted fields keep their value
+#[derive(Deserialize, ToSchema)]
+pub(crate) struct ChangedUser {
+    password: Option<String>,
+    is_superuser: Option<bool>,
+    /// Default: the authenticator's `password_hash_algorithm`
+    algorithm: Option<Algorithm>,
+}
+
+impl Audited for ChangedUser {}
+
+/// A page of users
+#[derive(Serialize, ToSchema)]
+pub(crate) struct UsersPage<T> {
+    data: Vec<T>,
+    meta: PageMeta,
+}
+
+/// The users of that authenticator, and how their passwords are kept.
+async fn users(
+    broker: &BrokerHandle,
+    authenticator: &str,
+) -> Result<(Arc<UserStore>, HashForm), Problem> {
+    if authenticator != AUTHENTICATOR && authenticator != "scram:built_in_database" {
+        let message = format!("only {AUTHENTICATOR} has users that can be changed");
+        return Err(Problem::not_found(message));
+    }
+    broker.users().await.ok_or_else(|| {
+        let message = "`authentication` has no entry with `backend = built_in_database`, so these users would have no effect";
+        Problem::not_found(message)
+    })
+}
+
+fn no_user() -> Problem {
+    Problem::not_found("there is no such user")
+}
+
+fn unread(error: &io::Error) -> Problem {
+    let message = format!("the users can't be read from the disk: {error}");
+    Problem::unavailable(message)
+}
+
+fn unkept(error: &io::Error) -> Problem {
+    let message = format!("the users can't be written to the disk: {error}");
+    Problem::unavailable(message)
+}
+
+/// The user that somebody becomes. It takes a while if the password has to be hashed.
+fn user(imported: &ImportedUser, form: HashForm) -> Result<User, Problem> {
+    let salt = random_bytes();
+    let salt = salt.map_err(|error| Problem::unavailable(error.to_string()))?;
+    let user = imported.user(form, &salt);
+    user.map_err(|why| Problem::bad_request(format!("{}: {why}", imported.name())))
+}
+
+/// Somebody who comes with a password of his own.
+fn imported(name: &str, password: &str, superuser: bool) -> Result<ImportedUser, Problem> {
+    let secret = Secret::Plain(password.into());
+    ImportedUser::new(name, secret, superuser).map_err(Problem::bad_request)
+}
+
+fn page<T>(
+    users: &UserStore,
+    query: &NamesQuery,
+    view: impl Fn(Box<str>, User) -> T,
+) -> Result<UsersPage<T>, Problem> {
+    let (found, meta) = page_by_name(query, users.len(), |behind, limit| {
+        let found = users.list(behind, limit);
+        found.map_err(|error| unread(&error))
+    })?;
+    let data = found.into_iter().map(|(name, user)| view(name, user));
+    let data = data.collect();
+    Ok(UsersPage { data, meta })
+}
+
+/// List users, ordered by name
+#[utoipa::path(get, path = "/authentication/{id}/users", tag = "Users", params(("id" = String, Path, description = "`password_based:built_in_database`"), NamesQuery), responses((status = 200, body = UsersPage<UserView>)))]
+pub(crate) async fn list_users(
+    broker: BrokerHandle,
+    Named(id): Named,
+    Parameters(query): Parameters<NamesQuery>,
+) -> Result<Json<UsersPage<UserView>>, Problem> {
+    let (users, _) = users(&broker, &id).await?;
+    let view = |user_id, user: User| UserView {
+        user_id,
+        is_superuser: user.superuser,
+    };
+    work(move || page(&users, &query, view)).await.map(Json)
+}
+
+/// Create a user, which can connect immediately
+#[utoipa::path(post, path = "/authentication/{id}/users", tag = "Users", params(("id" = String, Path,)), request_body = NewUser, responses((status = 201, body = UserView)))]
+pub(crate) async fn add_user(
+    broker: BrokerHandle,
+    Named(id): Named,
+    Body(new): Body<NewUser>,
+) -> Result<(StatusCode, Json<UserView>), Problem> {
+    let (users, form) = users(&broker, &id).await?;
+    let imported = imported(&new.user_id, &new.password, new.is_superuser)?;
+    let added = work(move || {
+        let user = user(&imported, Algorithm::form(new.algorithm, form))?;
+        let name: Box<str> = new.user_id.into();
+        let added = users.revise(&name, |known| {
+            let is_new = known.is_none();
+            is_new.then(|| UserChange::Set(name.clone(), user))
+        });
+        if !added.map_err(|error| unkept(&error))? {
+            let message = "the user already exists; use PUT to update it";
+            return Err(Problem::new(ErrorCode::AlreadyExists, message));
+        }
+        Ok(UserView {
+            user_id: name,
+            is_superuser: new.is_superuser,
+        })
+    });
+    Ok((StatusCode::CREATED, Json(added.await?)))
+}
+
+/// Show a user
+#[utoipa::path(get, path = "/authentication/{id}/users/{user_id}", tag = "Users", params(("id" = String, Path,), ("user_id" = String, Path,)), responses((status = 200, body = UserView)))]
+pub(crate) async fn show_user(
+    broker: BrokerHandle,
+    Named((id, user_id)): Named<(String, String)>,
+) -> Result<Json<UserView>, Problem> {
+    let (users, _) = users(&broker, &id).await?;
+    let (user_id, user) = work(move || {
+        let user = users.find(&user_id).map_err(|error| unread(&error))?;
+        Ok((user_id, user.ok_or_else(no_user)?))
+    })
+    .await?;
+    Ok(Json(UserView {
+        user_id: user_id.into(),
+        is_superuser: user.superuser,
+    }))
+}
+
+/// Change a user
+///
+/// Its connected clients stay connected.
+#[utoipa::path(put, path = "/authentication/{id}/users/{user_id}", tag = "Users", params(("id" = String, Path,), ("user_id" = String, Path,)), request_body = ChangedUser, responses((status = 200, body = UserView)))]
+pub(crate) async fn change_user(
+    broker: BrokerHandle,
+    Named((id, user_id)): Named<(String, String)>,
+    Body(changed): Body<ChangedUser>,
+) -> Result<Json<UserView>, Problem> {
+    let (users, form) = users(&broker, &id).await?;
+    let changed = work(move || {
+        let known = users.find(&user_id).map_err(|error| unread(&error))?;
+        known.ok_or_else(no_user)?;
+        let password = match &changed.password {
+            Some(password) => {
+                let imported = imported(&user_id, password, false)?;
+                let form = Algorithm::form(changed.algorithm, form);
+                Some(user(&imported, form)?.password)
+            }
+            None => None,
+        };
+        let user_id: Box<str> = user_id.into();
+        let mut is_superuser = false;
+        // He may have been deleted, or changed, while the password was hashed.
+        let kept = users.revise(&user_id, |known| {
+            let before = known?;
+            is_superuser = changed.is_superuser.unwrap_or(before.superuser);
+            let after = User {
+                password: password.unwrap_or(before.password),
+                superuser: is_superuser,
+            };
+            Some(UserChange::Set(user_id.clone(), after))
+        });
+        if !kept.map_err(|error| unkept(&error))? {
+            return Err(no_user());
+        }
+        Ok(UserView {
+            user_id,
+            is_superuser,
+        })
+    });
+    changed.await.map(Json)
+}
+
+/// Delete a user
+///
+/// Its connected clients stay connected; add a ban to disconnect them.
+#[utoipa::path(delete, path = "/authentication/{id}/users/{user_id}", tag = "Users", params(("id" = String, Path,), ("user_id" = String, Path,)), responses((status = 204, description = "Deleted")))]
+pub(crate) async fn delete_user(
+    broker: BrokerHandle,
+    Named((id, user_id)): Named<(String, String)>,
+) -> Result<StatusCode, Problem> {
+    let (users, _) = users(&broker, &id).await?;
+    work(move || {
+        let gone = users.revise(&user_id, |known| {
+            known.map(|_| UserChange::Remove(user_id.as_str().into()))
+        });
+        let was_there = gone.map_err(|error| unkept(&error))?;
+        was_there.then_some(()).ok_or_else(no_user)
+    })
+    .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// List users with their password hashes; administrators only
+#[utoipa::path(get, path = "/authentication/{id}/export_users", tag = "Users", params(("id" = String, Path,), NamesQuery), responses((status = 200, body = UsersPage<UserRecord>)))]
+pub(crate) async fn export_users(
+    broker: BrokerHandle,
+    Named(id): Named,
+    Parameters(query): Parameters<NamesQuery>,
+) -> Result<Json<UsersPage<UserRecord>>, Problem> {
+    let (users, _) = users(&broker, &id).await?;
+    let view = |name: Box<str>, user: User| UserRecord {
+        is_superuser: user.superuser,
+        password_hash: user.password.to_text().to_owned(),
+        user_id: name,
+    };
+    work(move || page(&users, &query, view)).await.map(Json)
+}

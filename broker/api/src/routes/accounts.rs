@@ -1,0 +1,42 @@
+//! Logins, dashboard users and stored API keys.
+
+pub(crate) mod api_keys;
+pub(crate) mod login;
+mod password;
+pub(crate) mod setup;
+pub(crate) mod users;
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use self::password::authenticate;
+use super::context::Context;
+use super::node::configs;
+use crate::request::Problem;
+
+/// Where the documents are in the configuration.
+pub(crate) const USERS: &str = "dashboard.users";
+pub(crate) const KEYS: &str = "api.keys";
+
+/// Characters of a description. More: refused.
+const DESCRIPTION_CHARACTERS_MAX: usize = 256;
+
+fn check_description(field: &str, text: &str) -> Result<(), Problem> {
+    if text.chars().count() > DESCRIPTION_CHARACTERS_MAX {
+        let message = format!("`{field}` has more than {DESCRIPTION_CHARACTERS_MAX} characters");
+        return Err(Problem::bad_request(message));
+    }
+    Ok(())
+}
+
+/// Replaces the document `name` of `collection`, or deletes it.
+async fn store(
+    context: &Context,
+    (collection, name): (&str, &str),
+    document: Option<&(impl Serialize + Sync)>,
+) -> Result<(), Problem> {
+    let text = serde_json::json!(document).to_string();
+    let values = BTreeMap::from([(format!("{collection}.{name}"), Some(text))]);
+    configs::change(context, values, false).await.map(drop)
+}

@@ -1,0 +1,191 @@
+//! `/api_key`: API keys that are stored in the configuration.
+
+use axum::http::StatusCode;
+use axum::{Extension, Json};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::users::check_new_name;
+use super::{KEYS, check_description, store};
+use crate::auth::{HASHED, Scope, StoredKey, hash, random};
+use crate::middleware::ApiAuth;
+use crate::request::{Audited, Body, Named, Names, Problem, time};
+use crate::routes::context::Context;
+
+/// An API key
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ApiKey {
+    name: String,
+    /// The user name for basic authentication: the same as `name`
+    #[serde(rename = "api_key")]
+    id: String,
+    /// The password for basic authentication, shown only when the key is created
+    #[serde(skip_serializing_if = "Option::is_none")]
+    api_secret: Option<String>,
+    desc: String,
+    enable: bool,
+    role: String,
+    /// Missing: all
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scopes: Option<Vec<String>>,
+    expired: bool,
+    /// A time, or `infinity`
+    expired_at: String,
+    created_at: String,
+}
+
+/// The settings of an API key; omitted fields keep their value or get their default
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ApiKeySettings {
+    /// Required for a new key: letters, digits, `_` and `-`
+    name: Option<String>,
+    desc: Option<String>,
+    /// Default: true
+    enable: Option<bool>,
+    /// `administrator` (default), `publisher` or `viewer`
+    role: Option<String>,
+    /// Empty (default): all
+    scopes: Option<Vec<String>>,
+    /// A time, or `infinity` (default)
+    expired_at: Option<String>,
+    /// Ignored
+    #[serde(rename = "expired")]
+    _expired: Option<bool>,
+    /// Ignored
+    #[serde(rename = "api_key")]
+    _api_key: Option<String>,
+    /// Ignored
+    #[serde(rename = "created_at")]
+    _created_at: Option<String>,
+}
+
+impl Audited for ApiKeySettings {
+    fn name(&self, names: &mut Names) {
+        if let Some(name) = &self.name {
+            names.add(name);
+        }
+    }
+}
+
+impl StoredKey {
+    fn changed(self, name: &str, settings: ApiKeySettings) -> Result<Self, Problem> {
+        let key = Self {
+            enable: settings.enable.unwrap_or(self.enable),
+            role: settings.role.unwrap_or(self.role),
+            scopes: settings.scopes.unwrap_or(self.scopes),
+            expired_at: settings.expired_at.unwrap_or(self.expired_at),
+            desc: settings.desc.unwrap_or(self.desc),
+            ..self
+        };
+        check_description("desc", &key.desc)?;
+        key.line(name).map_err(Problem::bad_request)?;
+        Ok(key)
+    }
+
+    fn view(self, name: &str) -> ApiKey {
+        ApiKey {
+            name: name.to_owned(),
+            id: name.to_owned(),
+            api_secret: None,
+            desc: self.desc,
+            enable: self.enable,
+            role: self.role,
+            scopes: Some(self.scopes).filter(|scopes| !scopes.is_empty()),
+            expired: time::parse(&self.expired_at).is_some_and(|until| until <= time::now()),
+            expired_at: self.expired_at,
+            created_at: self.created_at,
+        }
+    }
+}
+
+fn find(auth: &ApiAuth, name: &str) -> Result<StoredKey, Problem> {
+    let key = auth.live.accounts().stored_keys.get(name).cloned();
+    key.ok_or_else(|| Problem::not_found("`api.keys` has no key of this name"))
+}
+
+/// List API keys, except those in `api.key_file`
+#[utoipa::path(get, path = "/api_key", tag = "Accounts", responses((status = 200, body = [ApiKey])))]
+pub(crate) async fn list_api_keys(Extension(auth): Extension<ApiAuth>) -> Json<Vec<ApiKey>> {
+    let accounts = auth.live.accounts();
+    let keys = accounts.stored_keys.iter();
+    Json(keys.map(|(name, key)| key.clone().view(name)).collect())
+}
+
+/// Create an API key; the response contains its secret
+#[utoipa::path(post, path = "/api_key", tag = "Accounts", request_body = ApiKeySettings, responses((status = 200, body = ApiKey)))]
+pub(crate) async fn create_api_key(
+    context: Context,
+    Body(settings): Body<ApiKeySettings>,
+) -> Result<Json<ApiKey>, Problem> {
+    let _editing = context.auth.live.edit().await;
+    let name = settings.name.clone().unwrap_or_default();
+    check_new_name(&context.auth, "name", &name)?;
+    let secret = hex::encode(random::<24>()?);
+    let key = StoredKey {
+        secret_hash: format!("{HASHED}{}", hex::encode(hash(secret.as_bytes()))),
+        created_at: time::whole(time::now()),
+        ..StoredKey::default()
+    };
+    let key = key.changed(&name, settings)?;
+    store(&context, (KEYS, &name), Some(&key)).await?;
+    Ok(Json(ApiKey {
+        api_secret: Some(secret),
+        ..key.view(&name)
+    }))
+}
+
+/// Show an API key
+#[utoipa::path(get, path = "/api_key/{name}", tag = "Accounts", params(("name" = String, Path,)), responses((status = 200, body = ApiKey)))]
+pub(crate) async fn show_api_key(
+    Extension(auth): Extension<ApiAuth>,
+    Named(name): Named,
+) -> Result<Json<ApiKey>, Problem> {
+    Ok(Json(find(&auth, &name)?.view(&name)))
+}
+
+/// Change an API key
+#[utoipa::path(put, path = "/api_key/{name}", tag = "Accounts", params(("name" = String, Path,)), request_body = ApiKeySettings, responses((status = 200, body = ApiKey)))]
+pub(crate) async fn change_api_key(
+    context: Context,
+    Named(name): Named,
+    Body(settings): Body<ApiKeySettings>,
+) -> Result<Json<ApiKey>, Problem> {
+    let _editing = context.auth.live.edit().await;
+    if settings.name.as_ref().is_some_and(|other| *other != name) {
+        return Err(Problem::bad_request("`name` can't be changed"));
+    }
+    let key = find(&context.auth, &name)?.changed(&name, settings)?;
+    store(&context, (KEYS, &name), Some(&key)).await?;
+    Ok(Json(key.view(&name)))
+}
+
+/// Delete an API key
+#[utoipa::path(delete, path = "/api_key/{name}", tag = "Accounts", params(("name" = String, Path,)), responses((status = 204, description = "Deleted")))]
+pub(crate) async fn delete_api_key(
+    context: Context,
+    Named(name): Named,
+) -> Result<StatusCode, Problem> {
+    let _editing = context.auth.live.edit().await;
+    find(&context.auth, &name)?;
+    store(&context, (KEYS, &name), None::<&StoredKey>).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// An API scope
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ScopeView {
+    name: &'static str,
+    /// What the scope covers
+    desc: &'static str,
+}
+
+/// List the scopes that an API key can be limited to
+#[utoipa::path(get, path = "/api_key_scopes", tag = "Login", responses((status = 200, body = [ScopeView])))]
+pub(crate) async fn list_scopes() -> Json<Vec<ScopeView>> {
+    let view = |scope: Scope| ScopeView {
+        name: scope.name(),
+        desc: scope.about(),
+    };
+    Json(Scope::ALL.into_iter().map(view).collect())
+}

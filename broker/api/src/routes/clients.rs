@@ -1,0 +1,341 @@
+//! Clients: who they are, what they have subscribed to, and their end.
+
+pub(crate) mod messages;
+mod query;
+pub(crate) mod slow;
+pub(crate) mod subscribe;
+pub(crate) mod subscriptions;
+pub(crate) mod why;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use axum::Json;
+use axum::http::StatusCode;
+use broker_config::GatewayKind;
+use broker_control::BrokerHandle;
+use serde::Serialize;
+use serde_json::{Map, Value};
+use shard_engine::{
+    ClientFilter, ClientView, Finding, Inquiry, Part, SubscriptionFilter, TlsSuite,
+};
+use utoipa::openapi::RefOr;
+use utoipa::openapi::schema::Schema;
+use utoipa::{PartialSchema, ToSchema};
+
+use self::query::ClientsQuery;
+use self::subscriptions::Subscription;
+use super::cluster::nodes;
+use crate::request::{Body, ErrorCode, Named, PageMeta, Problem, Span, done, gather, time};
+
+/// A session and its client
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Client {
+    clientid: String,
+    /// User name; only while the client is connected
+    #[serde(skip_serializing_if = "Option::is_none")]
+    username: Option<Box<str>>,
+    node: String,
+    connected: bool,
+    #[serde(flatten)]
+    connection: Option<Connection>,
+    /// Missing while the client is connected
+    #[serde(skip_serializing_if = "Option::is_none")]
+    disconnected_at: Option<String>,
+    /// Session expiry interval in seconds; 4294967295: never expires
+    expiry_interval: u32,
+    /// Whether the session is persisted
+    durable: bool,
+    /// Client attributes; only while the client is connected
+    #[serde(rename = "client_attrs", skip_serializing_if = "BTreeMap::is_empty")]
+    attributes: BTreeMap<String, String>,
+    /// Prefix of the client's topics
+    #[serde(skip_serializing_if = "str::is_empty")]
+    mountpoint: Box<str>,
+    subscriptions_cnt: usize,
+    #[schema(value_type = Limit)]
+    subscriptions_max: Limit,
+    /// Messages in flight: sent to the client and not yet acknowledged
+    inflight_cnt: usize,
+    inflight_max: u16,
+    /// Messages queued for the client
+    mqueue_len: u64,
+    mqueue_max: Limit,
+    /// QoS 2 messages from the client that await PUBREL
+    awaiting_rel_cnt: usize,
+    awaiting_rel_max: Limit,
+}
+
+/// A client's connection; its fields are missing while the client is offline
+#[derive(Serialize, ToSchema)]
+struct Connection {
+    #[schema(required = false)]
+    connected_at: String,
+    #[schema(required = false)]
+    ip_address: String,
+    #[schema(required = false)]
+    port: u16,
+    #[schema(required = false)]
+    proto_name: &'static str,
+    #[schema(required = false)]
+    proto_ver: u8,
+    #[schema(required = false)]
+    clean_start: bool,
+    /// Seconds; 0: none
+    #[schema(required = false)]
+    keepalive: u16,
+    #[schema(required = false)]
+    listener: Box<str>,
+    /// `tlsv1.2`, `tlsv1.3` or `tlcp`; only for `ssl` and `wss` listeners
+    #[serde(skip_serializing_if = "str::is_empty")]
+    tls_version: &'static str,
+    /// The cipher suite, such as `TLS_SM4_GCM_SM3`; only for `ssl` and `wss` listeners
+    #[serde(skip_serializing_if = "str::is_empty")]
+    tls_cipher: &'static str,
+}
+
+/// A limit, or `infinity`
+#[derive(Serialize, ToSchema)]
+#[serde(untagged)]
+enum Limit {
+    Number(u32),
+    Infinity(&'static str),
+}
+
+impl From<u32> for Limit {
+    fn from(number: u32) -> Self {
+        match number {
+            u32::MAX => Self::Infinity("infinity"),
+            number => Self::Number(number),
+        }
+    }
+}
+
+impl Client {
+    pub(crate) fn new(node: &str, view: ClientView) -> Self {
+        let attributes = view.attributes.iter();
+        let attributes = attributes.map(|(name, text)| (name.to_owned(), text.to_owned()));
+        let disconnected_at = view.connection.as_ref().err();
+        let disconnected_at = disconnected_at.map(|at| time::text(*at));
+        let connection = view.connection.ok().map(|connection| Connection {
+            connected_at: time::text(connection.since),
+            ip_address: connection.peer.ip().to_string(),
+            port: connection.peer.port(),
+            proto_name: GatewayKind::of_listener(&connection.listener)
+                .map_or(connection.version.protocol_name(), |it| it.protocol_name),
+            proto_ver: connection.version.level(),
+            clean_start: connection.clean_start,
+            keepalive: connection.keep_alive_s,
+            listener: connection.listener,
+            tls_version: connection.tls.map_or("", TlsSuite::protocol),
+            tls_cipher: connection.tls.map_or("", TlsSuite::name),
+        });
+        Self {
+            clientid: view.client.as_str().to_owned(),
+            username: view.username,
+            node: node.to_owned(),
+            connected: connection.is_some(),
+            connection,
+            disconnected_at,
+            expiry_interval: view.expiry_s,
+            durable: view.is_stored,
+            attributes: attributes.collect(),
+            mountpoint: view.mountpoint,
+            subscriptions_cnt: view.subscriptions,
+            subscriptions_max: view.subscriptions_max.into(),
+            inflight_cnt: view.inflight,
+            inflight_max: view.inflight_max,
+            mqueue_len: view.queued,
+            mqueue_max: view.queued_max.into(),
+            awaiting_rel_cnt: view.awaiting_release,
+            awaiting_rel_max: view.awaiting_release_max.into(),
+        }
+    }
+}
+
+/// A page of clients
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ClientsPage {
+    data: Vec<Row>,
+    meta: PageMeta,
+}
+
+/// What is shown of a client.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Row {
+    All(Box<Client>),
+    Some(Map<String, Value>),
+}
+
+impl ToSchema for Row {
+    fn name() -> Cow<'static, str> {
+        "ClientRow".into()
+    }
+
+    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
+        Client::schemas(schemas);
+    }
+}
+
+impl PartialSchema for Row {
+    /// That of a client, of which any field may be missing.
+    fn schema() -> RefOr<Schema> {
+        let mut schema = Client::schema();
+        if let RefOr::T(Schema::AllOf(parts)) = &mut schema {
+            parts.description = Some(
+                "A client as in `GET /clients/{clientid}`; with `fields`, only those fields"
+                    .to_owned(),
+            );
+            for part in &mut parts.items {
+                if let RefOr::T(Schema::Object(object)) = part {
+                    object.required.clear();
+                }
+            }
+        }
+        schema
+    }
+}
+
+impl Row {
+    /// A client with some fields only, if such are named.
+    fn new(client: Client, fields: Option<&str>) -> Self {
+        let Some(fields) = fields.filter(|fields| *fields != "all") else {
+            return Self::All(Box::new(client));
+        };
+        let Ok(Value::Object(mut row)) = serde_json::to_value(&client) else {
+            return Self::All(Box::new(client));
+        };
+        row.retain(|name, _| fields.split(',').any(|field| field.trim() == name));
+        Self::Some(row)
+    }
+}
+
+/// List connected clients and offline sessions
+///
+/// A client that exists while all pages are read appears exactly once.
+#[utoipa::path(get, path = "/clients", tag = "Clients", params(ClientsQuery), responses((status = 200, body = ClientsPage)))]
+pub(crate) async fn list_clients(
+    broker: BrokerHandle,
+    query: ClientsQuery,
+) -> Result<Json<ClientsPage>, Problem> {
+    nodes::check(&broker, query.node.as_deref())?;
+    let (views, meta) = query.gather(&broker).await?;
+    let node = broker.node().name;
+    let row = |view| Row::new(Client::new(&node, view), query.fields.as_deref());
+    let data = views.into_iter().map(row).collect();
+    Ok(Json(ClientsPage { data, meta }))
+}
+
+/// List clients, under the path that EMQX has for paging by cursor
+#[utoipa::path(get, path = "/clients_v2", tag = "Clients", params(ClientsQuery), responses((status = 200, body = ClientsPage)))]
+pub(crate) async fn list_clients_v2(
+    broker: BrokerHandle,
+    query: ClientsQuery,
+) -> Result<Json<ClientsPage>, Problem> {
+    list_clients(broker, query).await
+}
+
+pub(crate) fn clients(finding: Finding) -> Option<Part<ClientView>> {
+    if let Finding::Clients(part) = finding {
+        Some(part)
+    } else {
+        None
+    }
+}
+
+/// Show a client
+#[utoipa::path(get, path = "/clients/{clientid}", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 200, body = Client)))]
+pub(crate) async fn show_client(
+    broker: BrokerHandle,
+    Named(client): Named,
+) -> Result<Json<Client>, Problem> {
+    let view = find(&broker, &client).await?;
+    Ok(Json(Client::new(&broker.node().name, view)))
+}
+
+/// The session of a client, wherever it lives.
+pub(crate) async fn find(broker: &BrokerHandle, client: &str) -> Result<ClientView, Problem> {
+    let filter = ClientFilter {
+        client: Some(client.into()),
+        ..ClientFilter::default()
+    };
+    let span = Span::new(None, None, Some(1))?;
+    let (views, _) = gather(broker, span, filter, Inquiry::Clients, clients).await?;
+    views.into_iter().next().ok_or_else(no_client)
+}
+
+pub(crate) fn no_client() -> Problem {
+    let message = "this client has no session";
+    Problem::new(ErrorCode::ClientidNotFound, message)
+}
+
+/// Disconnect a client and end its session
+///
+/// The client gets 0x98, Administrative action, and may reconnect. Its queued messages are lost, and its will is published.
+#[utoipa::path(delete, path = "/clients/{clientid}", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 204, description = "The session has ended")))]
+pub(crate) async fn kick_client(
+    broker: BrokerHandle,
+    Named(client): Named,
+) -> Result<StatusCode, Problem> {
+    let has_ended = done(&broker, || Inquiry::End(client.as_str().into())).await?;
+    has_ended
+        .then_some(StatusCode::NO_CONTENT)
+        .ok_or_else(no_client)
+}
+
+/// Disconnect several clients and end their sessions
+///
+/// Client IDs without a session are ignored.
+#[utoipa::path(post, path = "/clients/kickout/bulk", tag = "Clients", request_body = [String], responses((status = 204, description = "Their sessions have ended")))]
+pub(crate) async fn kick_clients(
+    broker: BrokerHandle,
+    Body(clients): Body<Vec<String>>,
+) -> Result<StatusCode, Problem> {
+    for client in clients {
+        done(&broker, || Inquiry::End(client.as_str().into())).await?;
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Clear the authorization cache
+///
+/// Otherwise a backend's decision is cached for `authorization.cache.ttl`, or until a relevant rule changes. In a cluster, all nodes clear
+/// their caches.
+#[utoipa::path(delete, path = "/authorization/cache", tag = "Clients", responses((status = 204, description = "Cleared")))]
+pub(crate) async fn forget_rights(broker: BrokerHandle) -> Result<StatusCode, Problem> {
+    let is_done = broker.clear_rights().await;
+    is_done
+        .then_some(StatusCode::NO_CONTENT)
+        .ok_or_else(Problem::silent_shard)
+}
+
+/// Clear the authorization cache of one client
+#[utoipa::path(delete, path = "/clients/{clientid}/authorization/cache", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 204, description = "Cleared")))]
+pub(crate) async fn forget_rights_of(
+    broker: BrokerHandle,
+    Named(client): Named,
+) -> Result<StatusCode, Problem> {
+    // What servers have said is not kept by clients.
+    broker.forget_rights();
+    let forget = || Inquiry::ForgetRights(Some(client.as_str().into()));
+    let is_here = done(&broker, forget).await?;
+    is_here
+        .then_some(StatusCode::NO_CONTENT)
+        .ok_or_else(no_client)
+}
+
+/// List all subscriptions of a client
+#[utoipa::path(get, path = "/clients/{clientid}/subscriptions", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 200, body = [Subscription])))]
+pub(crate) async fn list_client_subscriptions(
+    broker: BrokerHandle,
+    Named(client): Named,
+) -> Result<Json<Vec<Subscription>>, Problem> {
+    find(&broker, &client).await?;
+    let filter = SubscriptionFilter {
+        client: Some(client.into()),
+        ..SubscriptionFilter::default()
+    };
+    let (data, _) = subscriptions::read(&broker, Span::everything(), filter).await?;
+    Ok(Json(data))
+}

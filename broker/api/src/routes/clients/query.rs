@@ -1,0 +1,184 @@
+//! The filters of the client list.
+
+use core::net::IpAddr;
+
+use axum::extract::{FromRequestParts, Query};
+use axum::http::Uri;
+use axum::http::request::Parts;
+use broker_control::BrokerHandle;
+use serde::Deserialize;
+use shard_engine::{ClientFilter, ClientView, Inquiry};
+use utoipa::{IntoParams, ToSchema};
+use wire_mqtt::Version;
+
+use super::clients;
+use crate::request::{PageMeta, Problem, Span, gather, gather_if, page_of, time};
+
+/// Values of a repeated parameter. More: refused.
+const VALUES_MAX: usize = 100;
+
+/// Filters, all of which must match.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ClientsQuery {
+    /// `cursor` of the previous page
+    cursor: Option<String>,
+    /// Page number, from 1. Slower than `cursor` for high numbers
+    #[param(minimum = 1)]
+    page: Option<u32>,
+    /// Rows per page
+    #[param(minimum = 1, maximum = 10_000, default = 100)]
+    limit: Option<usize>,
+    /// Only the clients of the node with this name
+    pub(super) node: Option<String>,
+    /// Comma-separated fields to return, or `all`
+    pub(super) fields: Option<String>,
+    /// Client ID. May be repeated; then paginate with `page`
+    #[serde(default)]
+    clientid: Vec<String>,
+    /// Part of the client ID
+    like_clientid: Option<String>,
+    /// User name, which offline sessions do not have. May be repeated like `clientid`
+    #[serde(default)]
+    username: Vec<String>,
+    /// Part of the user name
+    like_username: Option<String>,
+    /// IP address, without port
+    #[param(value_type = Option<String>)]
+    ip_address: Option<IpAddr>,
+    /// Listener ID, such as `tcp:default`
+    listener: Option<String>,
+    /// Connection state
+    #[param(inline)]
+    conn_state: Option<ConnectionState>,
+    /// Protocol level: 3 is MQTT 3.1, 4 is 3.1.1, 5 is 5.0
+    #[param(minimum = 3, maximum = 5)]
+    proto_ver: Option<u8>,
+    /// Only connected clients with this Clean Start flag
+    clean_start: Option<bool>,
+    /// Only clients that connected at or after this time, such as `2026-02-28T23:59:59Z`
+    gte_connected_at: Option<String>,
+    /// Only clients that connected at or before this time
+    lte_connected_at: Option<String>,
+}
+
+/// Whether a client is connected.
+#[derive(Clone, Copy, Deserialize, PartialEq, Eq, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum ConnectionState {
+    Connected,
+    Disconnected,
+}
+
+impl<S: Sync> FromRequestParts<S> for ClientsQuery {
+    type Rejection = Problem;
+
+    /// The query deserializer knows no repeated parameters, so those are read apart.
+    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Problem> {
+        let pairs = Query::<Vec<(String, String)>>::try_from_uri(&parts.uri);
+        let Query(pairs) = pairs.map_err(|error| Problem::bad_request(error.body_text()))?;
+        let values = |wanted: &str| {
+            let named = pairs.iter().filter(|(name, _)| name == wanted);
+            let mut values: Vec<_> = named.map(|(_, value)| value.clone()).collect();
+            values.sort();
+            values.dedup();
+            let too_many =
+                || Problem::bad_request(format!("`{wanted}` has more than {VALUES_MAX} values"));
+            (values.len() <= VALUES_MAX)
+                .then_some(values)
+                .ok_or_else(too_many)
+        };
+        let others = parts.uri.query().unwrap_or_default().split('&');
+        let others =
+            others.filter(|pair| !matches!(pair.split('=').next(), Some("clientid" | "username")));
+        let others = format!("/?{}", others.collect::<Vec<_>>().join("&")).parse::<Uri>();
+        let others = others.map_err(|error| Problem::bad_request(error.to_string()))?;
+        let Query(query) = Query::try_from_uri(&others)
+            .map_err(|error| Problem::bad_request(error.body_text()))?;
+        Ok(Self {
+            clientid: values("clientid")?,
+            username: values("username")?,
+            ..query
+        })
+    }
+}
+
+impl ClientsQuery {
+    /// The page that is asked for.
+    pub(super) async fn gather(
+        &self,
+        broker: &BrokerHandle,
+    ) -> Result<(Vec<ClientView>, PageMeta), Problem> {
+        let span = Span::new(self.cursor.as_deref(), self.page, self.limit)?;
+        let filter = self.filter()?;
+        let has_username = |view: &ClientView| {
+            let is_named = |name: &String| view.username.as_deref() == Some(name);
+            self.username.is_empty() || self.username.iter().any(is_named)
+        };
+        if self.clientid.len() > 1 {
+            let mut all = Vec::new();
+            for client in &self.clientid {
+                let filter = ClientFilter {
+                    client: Some(client.as_str().into()),
+                    ..filter.clone()
+                };
+                let (views, _) = gather(
+                    broker,
+                    Span::everything(),
+                    filter,
+                    Inquiry::Clients,
+                    clients,
+                )
+                .await?;
+                all.extend(views.into_iter().filter(has_username));
+            }
+            return page_of(all, self.page, self.limit);
+        }
+        if self.username.len() > 1 {
+            return gather_if(
+                broker,
+                span,
+                (filter, has_username),
+                Inquiry::Clients,
+                clients,
+            )
+            .await;
+        }
+        let wants_all = filter == ClientFilter::default();
+        let (views, mut meta) = gather(broker, span, filter, Inquiry::Clients, clients).await?;
+        if wants_all {
+            meta.count = Some(broker.snapshot().await.gauges().sessions);
+        }
+        Ok((views, meta))
+    }
+
+    /// What shards evaluate: all but parameters with several values.
+    fn filter(&self) -> Result<ClientFilter, Problem> {
+        let only = |values: &[String]| match values {
+            [value] => Some(value.as_str().into()),
+            _ => None,
+        };
+        Ok(ClientFilter {
+            client: only(&self.clientid),
+            client_part: self.like_clientid.as_deref().map(Box::from),
+            username: only(&self.username),
+            username_part: self.like_username.as_deref().map(Box::from),
+            address: self.ip_address,
+            listener: self.listener.as_deref().map(Box::from),
+            version: self.proto_ver.map(version).transpose()?,
+            clean_start: self.clean_start,
+            connected: self
+                .conn_state
+                .map(|state| state == ConnectionState::Connected),
+            since: time::wanted("gte_connected_at", self.gte_connected_at.as_deref())?,
+            until: time::wanted("lte_connected_at", self.lte_connected_at.as_deref())?,
+        })
+    }
+}
+
+fn version(level: u8) -> Result<Version, Problem> {
+    let versions = [Version::V31, Version::V311, Version::V5];
+    let version = versions.into_iter().find(|it| it.level() == level);
+    version.ok_or_else(|| Problem::bad_request("`proto_ver` must be 3, 4 or 5"))
+}

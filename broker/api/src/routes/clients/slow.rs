@@ -1,0 +1,169 @@
+//! Subscribers that do not keep up, and those that did not lately.
+
+use core::cmp::Reverse;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use axum::Json;
+use axum::http::StatusCode;
+use broker_control::BrokerHandle;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use shard_engine::{Bookmark, Finding, Inquiry, SlowState, SlowView, Wanted};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::request::{Body, PageMeta, Parameters, Problem, page_of, time};
+use crate::routes::context::Context;
+use crate::routes::node::configs::{ConfigReport, section};
+
+/// Milliseconds from which on a client is slow that keeps a message waiting, unless somebody says otherwise.
+const THRESHOLD_MS: u64 = 500;
+
+/// Rows at the most. More: refused.
+const LIMIT_MAX: usize = 1000;
+
+/// The section of the configuration that says who is kept.
+const SECTION: &str = "slow_subs";
+
+/// Which subscribers are wanted.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct SlowQuery {
+    /// Maximum number of rows, the slowest first
+    #[param(minimum = 1, maximum = 1000, default = 10)]
+    limit: Option<usize>,
+    /// Minimum latency in milliseconds
+    #[param(minimum = 0, default = 500)]
+    threshold: Option<u64>,
+}
+
+/// A subscriber that is or recently was slow
+#[derive(Serialize, ToSchema)]
+pub(crate) struct SlowSubscription {
+    clientid: String,
+    /// The message's topic, with the listener's mount point; empty if the broker no longer knows it
+    topic: Box<str>,
+    /// Latency in milliseconds, as defined by `slow_subs.stats_type`
+    timespan: u64,
+    state: SlowMessage,
+    node: String,
+    /// Time of the measurement
+    last_update_time: String,
+}
+
+/// The delivery state of the message
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum SlowMessage {
+    /// Sent and not yet acknowledged
+    Sent,
+    /// Delivered
+    Taken,
+    /// Queued
+    Waiting,
+}
+
+/// The slowest clients
+#[derive(Serialize, ToSchema)]
+pub(crate) struct SlowSubscriptions {
+    data: Vec<SlowSubscription>,
+    meta: PageMeta,
+}
+
+/// The slowest of all shards: those that are slow now, and those that are kept. However many are slow, few are held at a time.
+async fn slowest(
+    broker: &BrokerHandle,
+    than: Option<Duration>,
+    count: usize,
+) -> Result<Vec<SlowView>, Problem> {
+    let mut slow: Vec<SlowView> = Vec::new();
+    let now = than.unwrap_or(Duration::from_millis(THRESHOLD_MS));
+    for shard in broker.shards() {
+        let Some(Finding::KeptSlow(kept)) = broker.inquire(shard, Inquiry::KeptSlow).await else {
+            return Err(Problem::silent_shard());
+        };
+        let than = than.unwrap_or_default();
+        slow.extend(kept.into_iter().filter(|view| view.waits >= than));
+        let mut place = Some(Bookmark::default());
+        while let Some(from) = place {
+            let asked = Inquiry::Slow(Wanted {
+                from,
+                skip: 0,
+                rows_max: usize::MAX,
+                filter: now,
+            });
+            let Some(Finding::Slow(part)) = broker.inquire(shard, asked).await else {
+                return Err(Problem::silent_shard());
+            };
+            slow.extend(part.rows);
+            slow.sort_by_key(|view| Reverse(view.waits));
+            let mut seen = BTreeSet::new();
+            slow.retain(|view| seen.insert((view.client.clone(), view.topic.clone())));
+            slow.truncate(count);
+            place = part.next;
+        }
+    }
+    Ok(slow)
+}
+
+/// List the slowest subscribers
+///
+/// The list has clients with a delayed delivery right now, which are found on request, and with `slow_subs.enable` also recent slow
+/// deliveries. Each client appears once per topic.
+#[utoipa::path(get, path = "/slow_subscriptions", tag = "Clients", params(SlowQuery), responses((status = 200, body = SlowSubscriptions)))]
+pub(crate) async fn list_slow(
+    broker: BrokerHandle,
+    Parameters(query): Parameters<SlowQuery>,
+) -> Result<Json<SlowSubscriptions>, Problem> {
+    let limit = query.limit.unwrap_or(10);
+    if !(1..=LIMIT_MAX).contains(&limit) {
+        let message = format!("`limit` is not between 1 and {LIMIT_MAX}");
+        return Err(Problem::bad_request(message));
+    }
+    let than = query.threshold.map(Duration::from_millis);
+    let slow = slowest(&broker, than, limit).await?;
+    let node = broker.node().name;
+    let row = |view: SlowView| SlowSubscription {
+        clientid: view.client.as_str().to_owned(),
+        topic: view.topic,
+        timespan: u64::try_from(view.waits.as_millis()).unwrap_or(u64::MAX),
+        state: match view.state {
+            SlowState::Sent => SlowMessage::Sent,
+            SlowState::Taken => SlowMessage::Taken,
+            SlowState::Waiting => SlowMessage::Waiting,
+        },
+        node: node.clone(),
+        last_update_time: time::text(view.at),
+    };
+    let rows = slow.into_iter().map(row).collect();
+    let (data, meta) = page_of(rows, None, Some(limit))?;
+    Ok(Json(SlowSubscriptions { data, meta }))
+}
+
+/// Clear the recorded slow deliveries
+#[utoipa::path(delete, path = "/slow_subscriptions", tag = "Clients", responses((status = 204, description = "Cleared")))]
+pub(crate) async fn forget_slow(broker: BrokerHandle) -> Result<StatusCode, Problem> {
+    for shard in broker.shards() {
+        let forgotten = broker.inquire(shard, Inquiry::ForgetSlow).await;
+        forgotten.ok_or_else(Problem::silent_shard)?;
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Show the settings for recording slow subscribers (`slow_subs`)
+#[utoipa::path(get, path = "/slow_subscriptions/settings", tag = "Clients", responses((status = 200, body = Value)))]
+pub(crate) async fn show_settings(context: Context) -> Result<Json<Value>, Problem> {
+    section::read(&context, SECTION)
+}
+
+/// Change the settings for recording slow subscribers
+///
+/// Such as `{"enable": true, "threshold": "200ms"}`. The change applies immediately and persists across restarts.
+#[utoipa::path(put, path = "/slow_subscriptions/settings", tag = "Clients", request_body = BTreeMap<String, Value>, responses((status = 200, body = ConfigReport)))]
+pub(crate) async fn change_settings(
+    context: Context,
+    Body(values): Body<BTreeMap<String, Value>>,
+) -> Result<Json<ConfigReport>, Problem> {
+    section::write(&context, SECTION, values, false).await
+}

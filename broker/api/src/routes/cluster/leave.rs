@@ -1,0 +1,39 @@
+//! Nodes that leave the cluster, or won't come back to it.
+
+use axum::http::StatusCode;
+use broker_control::{BrokerHandle, DepartureError};
+
+use crate::request::{ErrorCode, Named, Problem};
+
+impl From<DepartureError> for Problem {
+    fn from(error: DepartureError) -> Self {
+        let code = match error {
+            DepartureError::Alone
+            | DepartureError::Left
+            | DepartureError::Own
+            | DepartureError::Up => ErrorCode::BadRequest,
+            DepartureError::Unknown => ErrorCode::NotFound,
+        };
+        Self::new(code, error.to_string())
+    }
+}
+
+/// Leave the cluster and run standalone until the next restart
+#[utoipa::path(post, path = "/cluster/leave", tag = "Nodes", responses((status = 204, description = "The node has left the cluster")))]
+pub(crate) async fn leave_cluster(broker: BrokerHandle) -> Result<StatusCode, Problem> {
+    broker.part().await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Remove a dead node from the cluster, by name or ID
+///
+/// Its spooled messages are dropped. If it comes back, it joins as a new member.
+#[utoipa::path(delete, path = "/cluster/{node}/force_leave", tag = "Nodes", params(("node" = String, Path,)), responses((status = 204, description = "Removed \
+ on this node; the others follow shortly")))]
+pub(crate) async fn remove_node(
+    broker: BrokerHandle,
+    Named(name): Named,
+) -> Result<StatusCode, Problem> {
+    broker.remove_node(&name)?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,239 @@
+//! The processes that are one broker.
+
+use axum::http::StatusCode;
+use axum::{Extension, Json};
+use broker_control::{Authenticated, BrokerHandle, MemberState, MemberView, Snapshot};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::request::{Named, Problem};
+
+/// A node. For one that does not respond, only the name and status are known
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Node {
+    #[serde(rename = "node")]
+    name: String,
+    #[serde(rename = "node_status")]
+    status: NodeStatus,
+    #[serde(flatten)]
+    more: Option<NodeMetrics>,
+}
+
+/// Whether a node is running
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum NodeStatus {
+    Running,
+    Stopped,
+}
+
+/// The details of a node
+#[derive(Serialize, ToSchema)]
+#[schema(as = NodeFigures)]
+struct NodeMetrics {
+    version: &'static str,
+    /// The I/O backend in use: `io_uring` or `epoll`
+    io: &'static str,
+    /// Uptime in milliseconds
+    uptime: u64,
+    /// Sessions, connected and offline
+    connections: u64,
+    /// Connected clients
+    live_connections: u64,
+    /// Maximum number of open file descriptors
+    max_fds: u64,
+    /// Open file descriptors
+    open_fds: u64,
+    /// Resident memory in bytes
+    memory_used: u64,
+    /// Available memory in bytes: the machine's, or the cgroup's limit
+    memory_total: u64,
+    /// Always `Opensource`
+    edition: &'static str,
+    /// The machine's load average over one minute
+    load1: f64,
+    /// The load average over five minutes
+    load5: f64,
+    /// The load average over fifteen minutes
+    load15: f64,
+}
+
+impl From<&Snapshot> for Node {
+    fn from(snapshot: &Snapshot) -> Self {
+        let gauges = snapshot.gauges();
+        let (load, memory_total) = BrokerHandle::machine();
+        Self {
+            name: snapshot.node.name.clone(),
+            // It answers, also while it gives its clients away.
+            status: NodeStatus::Running,
+            more: Some(NodeMetrics {
+                version: snapshot.node.version,
+                io: snapshot.node.io.name(),
+                uptime: u64::try_from(snapshot.uptime().as_millis()).unwrap_or(u64::MAX),
+                connections: gauges.sessions,
+                live_connections: gauges.live_connections,
+                max_fds: snapshot.node.open_files_max,
+                open_fds: snapshot.process.open_files,
+                memory_used: snapshot.process.resident_bytes,
+                memory_total,
+                edition: "Opensource",
+                load1: load[0],
+                load5: load[1],
+                load15: load[2],
+            }),
+        }
+    }
+}
+
+impl From<&MemberView> for Node {
+    fn from(member: &MemberView) -> Self {
+        Self {
+            name: member.name.to_string(),
+            status: match member.state {
+                MemberState::Up => NodeStatus::Running,
+                MemberState::Down | MemberState::Gone => NodeStatus::Stopped,
+            },
+            more: None,
+        }
+    }
+}
+
+/// Refuses a name that is not this node's. A request for another known node has been forwarded to it.
+pub(crate) fn check(broker: &BrokerHandle, wanted: Option<&str>) -> Result<(), Problem> {
+    if wanted.is_none_or(|wanted| wanted == broker.node().name) {
+        return Ok(());
+    }
+    Err(Problem::not_found("no node has this name"))
+}
+
+async fn nodes(broker: &BrokerHandle) -> Vec<Node> {
+    let snapshot = broker.snapshot().await;
+    let cluster = broker.cluster();
+    let others = cluster.iter().flat_map(|cluster| &cluster.members);
+    let here = core::iter::once(Node::from(&snapshot));
+    here.chain(others.map(Node::from)).collect()
+}
+
+/// The result of a health check
+#[derive(Serialize, ToSchema)]
+#[schema(as = Status)]
+pub(crate) struct StatusView {
+    /// Only for requests with an API key
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node: Option<String>,
+    #[serde(rename = "node_status")]
+    status: NodeStatus,
+}
+
+/// Health check: 200 if the broker accepts clients, otherwise 503. Needs no key
+#[utoipa::path(get, path = "/status", tag = "Nodes", security(()), responses((status = 200, body = StatusView), (status = 503, body = StatusView)))]
+pub(crate) async fn status(
+    broker: BrokerHandle,
+    is_authenticated: Option<Extension<Authenticated>>,
+) -> (StatusCode, Json<StatusView>) {
+    let (code, status) = if broker.is_ready() {
+        (StatusCode::OK, NodeStatus::Running)
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, NodeStatus::Stopped)
+    };
+    let node = is_authenticated.map(|_| broker.node().name);
+    (code, Json(StatusView { node, status }))
+}
+
+/// Health check for load balancers that were set up for EMQX: 503 while the node is drained. Needs no key
+#[utoipa::path(get, path = "/load_rebalance/availability_check", tag = "Nodes", security(()), responses((status = 200, body = StatusView), (status = 503, body = StatusView)))]
+pub(crate) async fn availability_check(broker: BrokerHandle) -> (StatusCode, Json<StatusView>) {
+    status(broker, None).await
+}
+
+/// List the nodes, this one first
+#[utoipa::path(get, path = "/nodes", tag = "Nodes", responses((status = 200, body = [Node])))]
+pub(crate) async fn list_nodes(broker: BrokerHandle) -> Json<Vec<Node>> {
+    Json(nodes(&broker).await)
+}
+
+/// Show a node
+#[utoipa::path(get, path = "/nodes/{node}", tag = "Nodes", params(("node" = String, Path,)), responses((status = 200, body = Node)))]
+pub(crate) async fn show_node(
+    broker: BrokerHandle,
+    Named(name): Named,
+) -> Result<Json<Node>, Problem> {
+    let mut nodes = nodes(&broker).await.into_iter();
+    let node = nodes.find(|node| node.name == name).map(Json);
+    node.ok_or_else(|| Problem::not_found("no node has this name"))
+}
+
+/// The cluster as this node sees it
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ClusterShape {
+    /// Missing for a standalone broker
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<Box<str>>,
+    /// This node
+    #[serde(rename = "self")]
+    own: String,
+    /// Names of the nodes that are up, this one first
+    nodes: Vec<String>,
+    /// The other members, up or down
+    members: Vec<Member>,
+    /// The configuration's `version`, and the names of its `leader`, `voters` and `learners`; missing for a standalone broker
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    configuration: Option<broker_control::ConfigGroup>,
+}
+
+/// Another node of the cluster
+#[derive(Serialize, ToSchema)]
+struct Member {
+    name: Box<str>,
+    /// `up`; `down`: its messages are spooled; `gone`: nothing is spooled for it
+    state: &'static str,
+    /// Seconds in this state
+    since: u64,
+    /// Its cluster address
+    #[serde(skip_serializing_if = "Option::is_none")]
+    address: Option<String>,
+    /// Open links to it from this node's shards
+    links_open: usize,
+    /// Open links that use TLS
+    links_tls: usize,
+    /// Expected number of links
+    links: usize,
+    takes_clients: bool,
+    /// Its share of the clients, relative to other nodes
+    weight: u16,
+}
+
+impl From<&MemberView> for Member {
+    fn from(member: &MemberView) -> Self {
+        Self {
+            name: member.name.clone(),
+            state: member.state.name(),
+            since: member.since.as_secs(),
+            address: member.address.map(|address| address.to_string()),
+            links_open: member.links_open,
+            links_tls: member.links_tls,
+            links: member.links,
+            takes_clients: member.takes_clients,
+            weight: member.weight,
+        }
+    }
+}
+
+/// Show the cluster, which may consist of one node
+#[utoipa::path(get, path = "/cluster", tag = "Nodes", responses((status = 200, body = ClusterShape)))]
+pub(crate) async fn show_cluster(broker: BrokerHandle) -> Json<ClusterShape> {
+    let (own, view) = (broker.node().name, broker.cluster());
+    let members = view.iter().flat_map(|view| &view.members);
+    let there = members
+        .clone()
+        .filter(|member| member.state == MemberState::Up);
+    let there = there.map(|member| member.name.to_string());
+    Json(ClusterShape {
+        name: view.as_ref().map(|view| view.cluster.clone()),
+        nodes: core::iter::once(own.clone()).chain(there).collect(),
+        members: members.map(Member::from).collect(),
+        configuration: view.as_ref().map(|view| view.configuration.clone()),
+        own,
+    })
+}

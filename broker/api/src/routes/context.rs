@@ -1,0 +1,33 @@
+//! The extractor for handlers that act in the caller's name.
+
+use axum::extract::FromRequestParts;
+use axum::extract::rejection::ExtensionRejection;
+use axum::http::request::Parts;
+use axum::{Extension, RequestPartsExt as _};
+use broker_control::BrokerHandle;
+
+use crate::auth::Caller;
+use crate::middleware::ApiAuth;
+
+/// The broker, the API's accounts, and the authenticated sender of a request.
+#[derive(Clone)]
+pub(crate) struct Context {
+    pub(crate) broker: BrokerHandle,
+    pub(crate) auth: ApiAuth,
+    pub(crate) caller: Caller,
+}
+
+impl FromRequestParts<BrokerHandle> for Context {
+    type Rejection = ExtensionRejection;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        broker: &BrokerHandle,
+    ) -> Result<Self, Self::Rejection> {
+        Ok(Self {
+            broker: broker.clone(),
+            auth: parts.extract::<Extension<_>>().await?.0,
+            caller: parts.extract::<Extension<_>>().await?.0,
+        })
+    }
+}

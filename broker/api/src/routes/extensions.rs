@@ -1,0 +1,4 @@
+//! Plugins and ExHook servers.
+
+pub(crate) mod exhooks;
+pub(crate) mod plugins;

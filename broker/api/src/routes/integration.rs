@@ -1,0 +1,5 @@
+//! Data integration: SQL rules, schemas and bridges.
+
+pub(crate) mod bridges;
+pub(crate) mod rule_engine;
+pub(crate) mod schema_registry;

@@ -1,0 +1,178 @@
+//! Trying statements: on a sample event, and on live traffic.
+
+use core::time::Duration;
+use std::io;
+
+use axum::{Extension, Json};
+use broker_integration::{Difference, Integration, TestError};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use shard_rules::EventKind;
+use utoipa::ToSchema;
+
+use super::find;
+use crate::request::{Audited, Body, ErrorCode, Named, Problem};
+
+/// Seconds of a dry run. More: refused.
+const SECONDS_MAX: u64 = 30;
+
+/// A statement and an event
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RuleTest {
+    sql: String,
+    /// `event_type`, such as `message_publish`, and any columns; the others get sample values
+    #[schema(value_type = Object)]
+    context: Map<String, Value>,
+}
+
+impl Audited for RuleTest {}
+
+/// Run a statement on a sample event
+///
+/// Answers with the output of `SELECT`, or with the array of the outputs of `FOREACH`; with 412 if `FROM` or `WHERE` does not match.
+#[utoipa::path(post, path = "/rule_test", tag = "Rules", request_body = RuleTest, responses((status = 200, body = Value)))]
+pub(crate) async fn test_rule(
+    Extension(integration): Extension<Integration>,
+    Body(test): Body<RuleTest>,
+) -> Result<Json<Value>, Problem> {
+    let tested =
+        tokio::task::spawn_blocking(move || integration.catalog().test(&test.sql, test.context));
+    tested
+        .await
+        .map_err(io::Error::other)?
+        .map(Json)
+        .map_err(|error| match error {
+            TestError::Invalid(why) => Problem::bad_request(why),
+            TestError::NoMatch => Problem::new(
+                ErrorCode::NotMatch,
+                "FROM or WHERE does not match the event",
+            ),
+        })
+}
+
+/// A changed statement
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DryRunRequest {
+    sql: String,
+    /// How long to sample; default 5
+    #[schema(minimum = 1, maximum = 30)]
+    seconds: Option<u64>,
+}
+
+impl Audited for DryRunRequest {}
+
+/// What a statement made of an input: either field
+#[derive(Serialize, ToSchema)]
+pub(crate) struct DryRunResult {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outputs: Option<Vec<Value>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+}
+
+impl From<Result<Vec<Value>, String>> for DryRunResult {
+    fn from(result: Result<Vec<Value>, String>) -> Self {
+        Self {
+            error: result.as_ref().err().cloned(),
+            outputs: result.ok(),
+        }
+    }
+}
+
+/// An input with different results
+#[derive(Serialize, ToSchema)]
+pub(crate) struct DryRunDifference {
+    /// Its columns
+    input: Value,
+    current: DryRunResult,
+    changed: DryRunResult,
+}
+
+/// Where two statements differ
+#[derive(Serialize, ToSchema)]
+pub(crate) struct DryRunReport {
+    /// Inputs that either statement selected
+    inputs: u64,
+    /// Those that were compared: at most 2,000
+    compared: u64,
+    /// Those with different results
+    different: u64,
+    /// The first 20
+    differences: Vec<DryRunDifference>,
+}
+
+/// Compare a changed statement with a rule on live traffic
+///
+/// The changed statement runs no actions, and the rule goes on as it is.
+#[utoipa::path(post, path = "/rules/{id}/dry_run", tag = "Rules", params(("id" = String, Path, description = "The rule's ID")), request_body = DryRunRequest, responses((status = 200, body = DryRunReport)))]
+pub(crate) async fn dry_run_rule(
+    Extension(integration): Extension<Integration>,
+    Named(id): Named,
+    Body(request): Body<DryRunRequest>,
+) -> Result<Json<DryRunReport>, Problem> {
+    let (rule, seconds) = (find(&integration, &id)?, request.seconds.unwrap_or(5));
+    if !(1..=SECONDS_MAX).contains(&seconds) {
+        return Err(Problem::bad_request(format!(
+            "`seconds` must be from 1 to {SECONDS_MAX}"
+        )));
+    }
+    let run = integration
+        .dry_run(rule, request.sql, Duration::from_secs(seconds))
+        .await;
+    let run = run.map_err(Problem::bad_request)?;
+    let difference = |Difference {
+                          input,
+                          current,
+                          changed,
+                      }| DryRunDifference {
+        input,
+        current: current.into(),
+        changed: changed.into(),
+    };
+    Ok(Json(DryRunReport {
+        inputs: run.inputs,
+        compared: run.compared,
+        different: run.different,
+        differences: run.differences.into_iter().map(difference).collect(),
+    }))
+}
+
+/// Something that rules can select
+#[derive(Serialize, ToSchema)]
+pub(crate) struct RuleEvent {
+    /// Its name in `FROM`. Messages are selected by their topics instead
+    event: &'static str,
+    /// Its `event_type` for `/rule_test`
+    event_type: String,
+    title: &'static str,
+    description: &'static str,
+    /// The names of its columns
+    columns: Vec<&'static str>,
+    /// A sample value for each column
+    test_columns: Value,
+    sql_example: String,
+}
+
+/// List the events that rules can select
+#[utoipa::path(get, path = "/rule_events", tag = "Rules", responses((status = 200, body = [RuleEvent])))]
+pub(crate) async fn list_rule_events() -> Json<Vec<RuleEvent>> {
+    let event = |kind: &EventKind| {
+        let unnamed = if *kind == EventKind::Source {
+            "$bridges/<type>:<name>"
+        } else {
+            "$events/message_publish"
+        };
+        RuleEvent {
+            event: kind.topics().first().copied().unwrap_or(unnamed),
+            event_type: kind.name().replace('.', "_"),
+            title: kind.title(),
+            description: kind.description(),
+            columns: kind.column_names().collect(),
+            test_columns: serde_json::from_str(&kind.sample_json()).unwrap_or_default(),
+            sql_example: kind.example(),
+        }
+    };
+    Json(EventKind::ALL.iter().map(event).collect())
+}

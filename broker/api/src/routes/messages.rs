@@ -1,0 +1,6 @@
+//! Publishing, retained and delayed messages, and topics.
+
+pub(crate) mod delayed;
+pub(crate) mod publish;
+pub(crate) mod retained;
+pub(crate) mod topics;

@@ -1,0 +1,214 @@
+//! Messages that are published later.
+
+use core::fmt;
+use core::str::FromStr;
+
+use axum::Json;
+use axum::http::StatusCode;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use broker_control::BrokerHandle;
+use serde::{Deserialize, Serialize};
+use shard_engine::limits::INQUIRY_ROWS_MAX;
+use shard_engine::{DelayedId, DelayedView, Finding, Inquiry};
+use utoipa::{IntoParams, ToSchema};
+use wire_message::{Instant, ShardId};
+
+use crate::request::{Named, PageMeta, Parameters, Problem, Span, time};
+
+/// Which delayed messages are wanted.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct DelayedQuery {
+    /// `cursor` of the previous page
+    cursor: Option<String>,
+    /// Page number, from 1. Slower than `cursor` for high numbers
+    #[param(minimum = 1)]
+    page: Option<u32>,
+    /// Rows per page
+    #[param(minimum = 1, maximum = 10_000, default = 100)]
+    limit: Option<usize>,
+}
+
+/// A delayed message
+#[derive(Serialize, ToSchema)]
+pub(crate) struct DelayedMessage {
+    msgid: String,
+    node: String,
+    /// The topic that it will be published to
+    topic: String,
+    /// Quality of service
+    qos: u8,
+    /// When it was received
+    publish_at: String,
+    /// When it is due
+    expected_at: String,
+    /// Base64-encoded; omitted in lists
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payload: Option<String>,
+}
+
+/// A page of delayed messages
+#[derive(Serialize, ToSchema)]
+pub(crate) struct DelayedPage {
+    data: Vec<DelayedMessage>,
+    meta: PageMeta,
+}
+
+/// A message of a shard, as text; also the place behind it in the list.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Id {
+    shard: ShardId,
+    message: DelayedId,
+}
+
+impl Id {
+    /// The place behind which the message stands.
+    fn before(self) -> Self {
+        let DelayedId { due, number } = self.message;
+        let message = match number.checked_sub(1) {
+            Some(number) => DelayedId { due, number },
+            None => DelayedId {
+                due: Instant::from_nanos(due.as_nanos().saturating_sub(1)),
+                number: u64::MAX,
+            },
+        };
+        Self { message, ..self }
+    }
+}
+
+impl fmt::Display for Id {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let DelayedId { due, number } = self.message;
+        write!(f, "{}-{}-{number}", self.shard.0, due.as_nanos())
+    }
+}
+
+impl FromStr for Id {
+    type Err = Problem;
+
+    fn from_str(text: &str) -> Result<Self, Problem> {
+        let read = || {
+            let mut fields = text.splitn(3, '-');
+            let shard = ShardId(fields.next()?.parse().ok()?);
+            let due = Instant::from_nanos(fields.next()?.parse().ok()?);
+            let number = fields.next()?.parse().ok()?;
+            let message = DelayedId { due, number };
+            Some(Self { shard, message })
+        };
+        read().ok_or_else(|| Problem::bad_request("invalid cursor or message ID"))
+    }
+}
+
+impl DelayedMessage {
+    fn new(node: &str, shard: ShardId, view: &DelayedView) -> Self {
+        let message = view.id;
+        Self {
+            msgid: Id { shard, message }.to_string(),
+            node: node.to_owned(),
+            topic: view.message.topic().as_str().to_owned(),
+            qos: view.message.qos().bits(),
+            publish_at: time::text(view.since),
+            expected_at: time::text(view.due),
+            payload: None,
+        }
+    }
+}
+
+/// The next messages of a shard.
+async fn part(broker: &BrokerHandle, behind: Id) -> Result<Vec<DelayedView>, Problem> {
+    let inquiry = Inquiry::Delayed(behind.message);
+    match broker.inquire(behind.shard, inquiry).await {
+        Some(Finding::Delayed(views)) => Ok(views),
+        Some(_) | None => Err(Problem::silent_shard()),
+    }
+}
+
+/// List delayed messages
+///
+/// They are grouped by shard, and ordered by due time within each shard.
+#[utoipa::path(get, path = "/mqtt/delayed/messages", tag = "Delayed messages", params(DelayedQuery), responses((status = 200, body = DelayedPage)))]
+pub(crate) async fn list_delayed(
+    broker: BrokerHandle,
+    Parameters(query): Parameters<DelayedQuery>,
+) -> Result<Json<DelayedPage>, Problem> {
+    let span = Span::<Id>::new(query.cursor.as_deref(), query.page, query.limit)?;
+    let (mut data, mut skip, mut next) = (Vec::new(), span.skip, None);
+    let node = broker.node().name;
+    'shards: for shard in broker.shards().skip(span.from.shard.index()) {
+        let begin = Id {
+            shard,
+            ..Id::default()
+        };
+        let mut behind = if shard == span.from.shard {
+            span.from
+        } else {
+            begin
+        };
+        loop {
+            let views = part(&broker, behind).await?;
+            for view in &views {
+                if data.len() >= span.limit {
+                    next = Some(behind);
+                    break 'shards;
+                }
+                behind.message = view.id;
+                if skip > 0 {
+                    skip -= 1;
+                } else {
+                    data.push(DelayedMessage::new(&node, shard, view));
+                }
+            }
+            if views.len() < INQUIRY_ROWS_MAX {
+                break;
+            }
+        }
+    }
+    let mut meta = span.meta(next);
+    meta.count = Some(broker.snapshot().await.gauges().delayed);
+    Ok(Json(DelayedPage { data, meta }))
+}
+
+/// What names a message, if the node is the one that is asked.
+fn id(broker: &BrokerHandle, node: &str, text: &str) -> Result<Id, Problem> {
+    let id: Id = text.parse()?;
+    let is_here = broker.node().name == node && broker.shards().any(|shard| shard == id.shard);
+    is_here.then_some(id).ok_or_else(no_message)
+}
+
+fn no_message() -> Problem {
+    let message = "there is no such delayed message";
+    Problem::not_found(message)
+}
+
+/// Show a delayed message, with its payload
+#[utoipa::path(get, path = "/mqtt/delayed/messages/{node}/{msgid}", tag = "Delayed messages", params(("node" = String, Path,), ("msgid" = String, Path,)), responses((status = 200, body = DelayedMessage)))]
+pub(crate) async fn show_delayed(
+    broker: BrokerHandle,
+    Named((node, text)): Named<(String, String)>,
+) -> Result<Json<DelayedMessage>, Problem> {
+    let id = id(&broker, &node, &text)?;
+    let views = part(&broker, id.before()).await?;
+    let view = views.first().filter(|view| view.id == id.message);
+    let view = view.ok_or_else(no_message)?;
+    let payload = STANDARD.encode(view.message.payload());
+    Ok(Json(DelayedMessage {
+        payload: Some(payload),
+        ..DelayedMessage::new(&node, id.shard, view)
+    }))
+}
+
+/// Cancel a delayed message
+#[utoipa::path(delete, path = "/mqtt/delayed/messages/{node}/{msgid}", tag = "Delayed messages", params(("node" = String, Path,), ("msgid" = String, Path,)), responses((status = 204, description = "Deleted")))]
+pub(crate) async fn cancel_delayed(
+    broker: BrokerHandle,
+    Named((node, text)): Named<(String, String)>,
+) -> Result<StatusCode, Problem> {
+    let id = id(&broker, &node, &text)?;
+    match broker.inquire(id.shard, Inquiry::Cancel(id.message)).await {
+        Some(Finding::Done(true)) => Ok(StatusCode::NO_CONTENT),
+        Some(_) => Err(no_message()),
+        None => Err(Problem::silent_shard()),
+    }
+}

@@ -1,0 +1,264 @@
+//! Retained messages.
+
+use core::fmt;
+use core::str::FromStr;
+
+use axum::Json;
+use axum::http::StatusCode;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use broker_control::BrokerHandle;
+use serde::{Deserialize, Serialize};
+use shard_engine::{Finding, Inquiry, RetainedQuery, RetainedView};
+use shard_topics::RetainedCursor;
+use utoipa::{IntoParams, ToSchema};
+use wire_message::{ShardId, TopicFilter, TopicName};
+
+use crate::request::{Named, PageMeta, Parameters, Problem, Span, done, time};
+
+/// Which retained messages are wanted.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct RetainedMessagesQuery {
+    /// `cursor` of the previous page
+    cursor: Option<String>,
+    /// Page number, from 1. Slower than `cursor` for high numbers
+    #[param(minimum = 1)]
+    page: Option<u32>,
+    /// Rows per page
+    #[param(minimum = 1, maximum = 10_000, default = 100)]
+    limit: Option<usize>,
+    /// Only topics that match this filter
+    topic: Option<String>,
+}
+
+/// A retained message
+#[derive(Serialize, ToSchema)]
+pub(crate) struct RetainedMessage {
+    topic: String,
+    /// Quality of service
+    qos: u8,
+    publish_at: String,
+    /// Missing if it does not expire
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expire_at: Option<String>,
+    /// Base64-encoded; omitted in lists
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payload: Option<String>,
+}
+
+impl RetainedMessage {
+    fn new(view: &RetainedView) -> Self {
+        Self {
+            topic: view.message.topic().as_str().to_owned(),
+            qos: view.message.qos().bits(),
+            publish_at: time::text(view.since),
+            expire_at: view.until.map(time::text),
+            payload: None,
+        }
+    }
+}
+
+/// A page of retained messages
+#[derive(Serialize, ToSchema)]
+pub(crate) struct RetainedMessagesPage {
+    data: Vec<RetainedMessage>,
+    meta: PageMeta,
+}
+
+/// Behind a topic of a shard, or, if that is empty, before all of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Cursor {
+    shard: ShardId,
+    topic: String,
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.shard.0, self.topic)
+    }
+}
+
+impl FromStr for Cursor {
+    type Err = Problem;
+
+    fn from_str(text: &str) -> Result<Self, Problem> {
+        let fields = text.split_once('-');
+        let cursor = fields.and_then(|(shard, topic)| {
+            Some(Self {
+                shard: ShardId(shard.parse().ok()?),
+                topic: topic.to_owned(),
+            })
+        });
+        cursor.ok_or_else(|| Problem::bad_request("`cursor` is invalid"))
+    }
+}
+
+/// List retained messages, without payload
+#[utoipa::path(get, path = "/mqtt/retainer/messages", tag = "Retained messages", params(RetainedMessagesQuery), responses((status = 200, body = RetainedMessagesPage)))]
+pub(crate) async fn list_retained(
+    broker: BrokerHandle,
+    Parameters(query): Parameters<RetainedMessagesQuery>,
+) -> Result<Json<RetainedMessagesPage>, Problem> {
+    let span = Span::<Cursor>::new(query.cursor.as_deref(), query.page, query.limit)?;
+    let filter = filter(query.topic.as_deref().unwrap_or("#"))?;
+    let (data, next) = gather(&broker, &span, &filter).await?;
+    let mut meta = span.meta(next);
+    if query.topic.is_none() {
+        meta.count = Some(broker.snapshot().await.gauges().retained);
+    }
+    Ok(Json(RetainedMessagesPage { data, meta }))
+}
+
+async fn gather(
+    broker: &BrokerHandle,
+    span: &Span<Cursor>,
+    filter: &TopicFilter,
+) -> Result<(Vec<RetainedMessage>, Option<Cursor>), Problem> {
+    let mut data = Vec::new();
+    let mut skip = span.skip;
+    let first = span.from.shard;
+    for shard in broker.shards().skip(first.index()) {
+        if data.len() >= span.limit {
+            let topic = String::new();
+            return Ok((data, Some(Cursor { shard, topic })));
+        }
+        let has_begun = shard == first && !span.from.topic.is_empty();
+        let mut after = has_begun.then(|| RetainedCursor::behind(&span.from.topic));
+        loop {
+            let part = part(broker, shard, filter.clone(), after).await?;
+            let mut rows = part.rows.iter();
+            for row in &mut rows {
+                if skip > 0 {
+                    skip -= 1;
+                    continue;
+                }
+                data.push(RetainedMessage::new(row));
+                if data.len() >= span.limit {
+                    break;
+                }
+            }
+            let is_more = part.next.is_some() || rows.len() > 0;
+            if data.len() >= span.limit && is_more {
+                let topic = data
+                    .last()
+                    .map_or_else(String::new, |row| row.topic.clone());
+                return Ok((data, Some(Cursor { shard, topic })));
+            }
+            after = part.next;
+            if after.is_none() {
+                break;
+            }
+        }
+    }
+    Ok((data, None))
+}
+
+async fn part(
+    broker: &BrokerHandle,
+    shard: ShardId,
+    filter: TopicFilter,
+    after: Option<RetainedCursor>,
+) -> Result<shard_engine::RetainedPart, Problem> {
+    let inquiry = Inquiry::Retained(RetainedQuery { filter, after });
+    match broker.inquire(shard, inquiry).await {
+        Some(Finding::Retained(part)) => Ok(part),
+        Some(_) | None => Err(Problem::silent_shard()),
+    }
+}
+
+fn filter(text: &str) -> Result<TopicFilter, Problem> {
+    let filter = TopicFilter::try_from(text);
+    filter.map_err(|error| Problem::bad_request(format!("`topic`: {error}")))
+}
+
+fn name(text: &str) -> Result<TopicName, Problem> {
+    let name = TopicName::try_from(text);
+    name.map_err(|error| Problem::bad_request(format!("`topic`: {error}")))
+}
+
+fn no_message() -> Problem {
+    let message = "there is no retained message on this topic";
+    Problem::not_found(message)
+}
+
+/// Show a retained message, with payload
+#[utoipa::path(get, path = "/mqtt/retainer/message/{topic}", tag = "Retained messages", params(("topic" = String, Path,)), responses((status = 200, body = RetainedMessage)))]
+pub(crate) async fn show_retained(
+    broker: BrokerHandle,
+    Named(topic): Named,
+) -> Result<Json<RetainedMessage>, Problem> {
+    name(&topic)?;
+    let filter = filter(&topic)?;
+    for shard in broker.shards() {
+        let part = part(&broker, shard, filter.clone(), None).await?;
+        if let Some(view) = part.rows.first() {
+            let payload = STANDARD.encode(view.message.payload());
+            return Ok(Json(RetainedMessage {
+                payload: Some(payload),
+                ..RetainedMessage::new(view)
+            }));
+        }
+    }
+    Err(no_message())
+}
+
+/// Delete a retained message
+///
+/// Subscribers are not notified.
+#[utoipa::path(delete, path = "/mqtt/retainer/message/{topic}", tag = "Retained messages", params(("topic" = String, Path,)), responses((status = 204, description = "Deleted")))]
+pub(crate) async fn forget_retained(
+    broker: BrokerHandle,
+    Named(topic): Named,
+) -> Result<StatusCode, Problem> {
+    let topic = name(&topic)?;
+    let is_gone = done(&broker, || Inquiry::Forget(topic.clone())).await?;
+    is_gone
+        .then_some(StatusCode::NO_CONTENT)
+        .ok_or_else(no_message)
+}
+
+/// Which retained messages are to be forgotten.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ForgetQuery {
+    /// Topic filter of the messages to delete; `#` for all
+    topic: String,
+}
+
+/// The number of deleted messages
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Forgotten {
+    count: u64,
+}
+
+/// Delete all retained messages that match a topic filter
+///
+/// Subscribers are not notified.
+#[utoipa::path(delete, path = "/mqtt/retainer/messages", tag = "Retained messages", params(ForgetQuery), responses((status = 200, body = Forgotten)))]
+pub(crate) async fn forget_matching(
+    broker: BrokerHandle,
+    Parameters(query): Parameters<ForgetQuery>,
+) -> Result<Json<Forgotten>, Problem> {
+    let (filter, mut count) = (filter(&query.topic)?, 0);
+    for shard in broker.shards() {
+        let mut after = None;
+        loop {
+            let part = part(&broker, shard, filter.clone(), after).await?;
+            for view in part.rows {
+                let topic = name(view.message.topic().as_str())?;
+                match broker.inquire(shard, Inquiry::Forget(topic)).await {
+                    Some(Finding::Done(is_gone)) => count += u64::from(is_gone),
+                    Some(_) | None => return Err(Problem::silent_shard()),
+                }
+            }
+            after = part.next;
+            if after.is_none() {
+                break;
+            }
+        }
+    }
+    Ok(Json(Forgotten { count }))
+}

@@ -1,0 +1,167 @@
+//! Topic filters that somebody wants: where messages go.
+
+use std::collections::BTreeSet;
+
+use axum::Json;
+use broker_control::BrokerHandle;
+use serde::{Deserialize, Serialize};
+use shard_engine::{Finding, Inquiry, Part, Wanted};
+use utoipa::{IntoParams, ToSchema};
+use wire_message::ShardId;
+
+use crate::request::{Cursor, Named, PageMeta, Parameters, Problem, Span};
+
+/// Which topic filters are wanted.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct TopicsQuery {
+    /// `cursor` of the previous page
+    cursor: Option<String>,
+    /// Page number, from 1. Slower than `cursor` for high numbers
+    #[param(minimum = 1)]
+    page: Option<u32>,
+    /// Rows per page
+    #[param(minimum = 1, maximum = 10_000, default = 100)]
+    limit: Option<usize>,
+    /// Exact topic filter, as it appears in responses
+    topic: Option<String>,
+}
+
+/// A subscribed topic filter
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Topic {
+    /// The filter, with `$share/<group>/` if it is shared, and with the listener's mount point
+    topic: Box<str>,
+    /// The node that has subscribers
+    node: String,
+}
+
+/// A page of topic filters
+#[derive(Serialize, ToSchema)]
+pub(crate) struct TopicsPage {
+    data: Vec<Topic>,
+    meta: PageMeta,
+}
+
+/// List distinct subscribed topic filters
+///
+/// There is one row for each node that has subscribers to a filter.
+#[utoipa::path(get, path = "/topics", tag = "Subscriptions", params(TopicsQuery), responses((status = 200, body = TopicsPage)))]
+pub(crate) async fn list_topics(
+    broker: BrokerHandle,
+    Parameters(query): Parameters<TopicsQuery>,
+) -> Result<Json<TopicsPage>, Problem> {
+    let span = Span::new(query.cursor.as_deref(), query.page, query.limit)?;
+    if let Some(topic) = query.topic {
+        let (data, meta) = (find(&broker, &topic).await?, span.meta(None));
+        return Ok(Json(TopicsPage { data, meta }));
+    }
+    let (topics, meta) = read(&broker, span).await?;
+    let node = broker.node().name;
+    let topic = |topic| Topic {
+        topic,
+        node: node.clone(),
+    };
+    Ok(Json(TopicsPage {
+        data: topics.into_iter().map(topic).collect(),
+        meta,
+    }))
+}
+
+/// Show the nodes that have subscribers to a topic filter
+#[utoipa::path(get, path = "/topics/{topic}", tag = "Subscriptions", params(("topic" = String, Path,)), responses((status = 200, body = [Topic])))]
+pub(crate) async fn show_topic(
+    broker: BrokerHandle,
+    Named(topic): Named,
+) -> Result<Json<Vec<Topic>>, Problem> {
+    let found = find(&broker, &topic).await?;
+    if found.is_empty() {
+        let message = "this topic filter has no subscribers";
+        return Err(Problem::not_found(message));
+    }
+    Ok(Json(found))
+}
+
+/// A row for each node that wants a topic filter, the one that is asked first.
+async fn find(broker: &BrokerHandle, topic: &str) -> Result<Vec<Topic>, Problem> {
+    let (mut is_here, mut far) = (false, BTreeSet::new());
+    let cluster = broker.cluster();
+    for shard in broker.shards() {
+        let wanted = wants(broker, shard, vec![topic.into()]).await?;
+        is_here |= wanted.contains(&true);
+        if cluster.is_some() {
+            let found = broker
+                .inquire(shard, Inquiry::WantedFar(topic.into()))
+                .await;
+            let Some(Finding::WantedFar(nodes)) = found else {
+                return Err(Problem::silent_shard());
+            };
+            far.extend(nodes.iter().map(|node| usize::from(node.0)));
+        }
+    }
+    let here = is_here.then(|| broker.node().name);
+    // Nodes are numbered in the order in which they are listed.
+    let members = cluster.map(|cluster| cluster.members).unwrap_or_default();
+    let far = far.into_iter().filter_map(|number| members.get(number));
+    let nodes = here
+        .into_iter()
+        .chain(far.map(|node| node.name.to_string()));
+    let row = |node| Topic {
+        topic: topic.into(),
+        node,
+    };
+    Ok(nodes.map(row).collect())
+}
+
+async fn wants(
+    broker: &BrokerHandle,
+    shard: ShardId,
+    topics: Vec<Box<str>>,
+) -> Result<Vec<bool>, Problem> {
+    let found = broker.inquire(shard, Inquiry::Wants(topics)).await;
+    let Some(Finding::Wants(wants)) = found else {
+        return Err(Problem::silent_shard());
+    };
+    Ok(wants)
+}
+
+/// A page of topic filters. One that several shards want is listed by the first of them.
+async fn read(broker: &BrokerHandle, span: Span) -> Result<(Vec<Box<str>>, PageMeta), Problem> {
+    let (mut rows, mut skip) = (Vec::new(), span.skip as usize);
+    // Whoever makes up a cursor may name a shard that there is not.
+    let is_there = |from: &Cursor| broker.shards().any(|shard| shard == from.shard);
+    let mut place = Some(span.from).filter(is_there);
+    while let Some(Cursor { shard, bookmark }) = place.filter(|_| rows.len() < span.limit) {
+        let wanted = Wanted {
+            from: bookmark,
+            skip: 0,
+            rows_max: skip.saturating_add(span.limit - rows.len()),
+            filter: (),
+        };
+        let found = broker.inquire(shard, Inquiry::Topics(wanted)).await;
+        let Some(Finding::Topics(Part {
+            rows: mut new,
+            next,
+            ..
+        })) = found
+        else {
+            return Err(Problem::silent_shard());
+        };
+        for before in broker.shards().take_while(|before| *before < shard) {
+            if new.is_empty() {
+                break;
+            }
+            let mut known = wants(broker, before, new.clone()).await?.into_iter();
+            new.retain(|_| !known.next().unwrap_or_default());
+        }
+        let skipped = skip.min(new.len());
+        skip -= skipped;
+        rows.extend(new.into_iter().skip(skipped));
+        place = match next {
+            Some(bookmark) => Some(Cursor { shard, bookmark }),
+            None => broker.shards().find(|next| *next > shard).map(Cursor::of),
+        };
+    }
+    Ok((rows, span.meta(place)))
+}

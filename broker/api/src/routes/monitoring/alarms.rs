@@ -1,0 +1,96 @@
+//! What is and was the matter.
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use axum::http::StatusCode;
+use broker_control::{Alarm, BrokerHandle};
+use serde::{Deserialize, Serialize};
+use store_model::UnixMillis;
+use utoipa::{IntoParams, ToSchema};
+
+use crate::request::{PageMeta, Parameters, Problem, page_of, time};
+
+/// Which alarms are wanted.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct AlarmsQuery {
+    /// `true`: active alarms; `false`: cleared alarms
+    #[param(default = true)]
+    activated: Option<bool>,
+    /// Page number, from 1
+    #[param(minimum = 1)]
+    page: Option<u32>,
+    /// Rows per page
+    #[param(minimum = 1, maximum = 10_000, default = 100)]
+    limit: Option<usize>,
+}
+
+/// An active or cleared alarm
+#[derive(Serialize, ToSchema)]
+#[schema(as = Alarm)]
+pub(crate) struct AlarmView {
+    node: String,
+    /// Such as `high_cpu_usage` or `node_down/b`
+    name: Box<str>,
+    /// The most recent description
+    message: String,
+    /// The measured values
+    #[schema(value_type = BTreeMap<String, u64>)]
+    details: BTreeMap<Box<str>, u64>,
+    /// Duration in milliseconds
+    duration: u64,
+    activate_at: String,
+    /// `infinity` while the alarm is active
+    deactivate_at: String,
+}
+
+impl AlarmView {
+    fn new(node: &str, alarm: Alarm, UnixMillis(now): UnixMillis) -> Self {
+        let until = alarm.until.map(|until| time::text(UnixMillis(until)));
+        Self {
+            node: node.to_owned(),
+            name: alarm.name,
+            message: alarm.message,
+            details: alarm.details,
+            duration: alarm.until.unwrap_or(now).saturating_sub(alarm.since),
+            activate_at: time::text(UnixMillis(alarm.since)),
+            deactivate_at: until.unwrap_or_else(|| "infinity".to_owned()),
+        }
+    }
+}
+
+/// A page of alarms
+#[derive(Serialize, ToSchema)]
+pub(crate) struct AlarmsPage {
+    data: Vec<AlarmView>,
+    meta: PageMeta,
+}
+
+/// List active or cleared alarms
+#[utoipa::path(get, path = "/alarms", tag = "Alarms", params(AlarmsQuery), responses((status = 200, body = AlarmsPage)))]
+pub(crate) async fn list_alarms(
+    broker: BrokerHandle,
+    Parameters(query): Parameters<AlarmsQuery>,
+) -> Result<Json<AlarmsPage>, Problem> {
+    let alarms = if query.activated.unwrap_or(true) {
+        broker.alarms()
+    } else {
+        broker.past_alarms()
+    };
+    let (alarms, meta) = page_of(alarms, query.page, query.limit)?;
+    let (node, now) = (broker.node().name, time::now());
+    let view = |alarm| AlarmView::new(&node, alarm, now);
+    Ok(Json(AlarmsPage {
+        data: alarms.into_iter().map(view).collect(),
+        meta,
+    }))
+}
+
+/// Delete the history of cleared alarms
+#[utoipa::path(delete, path = "/alarms", tag = "Alarms", responses((status = 204, description = "Deleted")))]
+pub(crate) async fn forget_alarms(broker: BrokerHandle) -> StatusCode {
+    broker.forget_past_alarms();
+    StatusCode::NO_CONTENT
+}

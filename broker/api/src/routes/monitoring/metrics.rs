@@ -1,0 +1,141 @@
+//! Counters and gauges as JSON, under the names that `$SYS` topics have with slashes.
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use axum::http::header;
+use axum::response::IntoResponse;
+use broker_control::{BrokerHandle, metrics as exposition};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::request::{Named, Parameters, Problem};
+use crate::routes::cluster::nodes;
+
+const GRAFANA_DASHBOARD: &str =
+    include_str!("../../../../docs/observability/grafana-dashboard.json");
+
+/// How figures are wanted.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct MetricsQuery {
+    /// Return one object, without node names
+    #[serde(default)]
+    aggregate: bool,
+}
+
+/// Metrics by name
+#[derive(Serialize, ToSchema)]
+#[serde(untagged)]
+#[schema(as = Figures)]
+pub(crate) enum Metrics {
+    /// With `aggregate=true`
+    Sum(BTreeMap<&'static str, u64>),
+    /// Without `aggregate=true`
+    Nodes(Vec<NodeMetrics>),
+}
+
+/// The metrics of a node
+#[derive(Serialize, ToSchema)]
+#[schema(as = FiguresOfNode)]
+pub(crate) struct NodeMetrics {
+    node: String,
+    #[serde(flatten)]
+    figures: BTreeMap<&'static str, u64>,
+}
+
+/// All shards that answer, added up. If one does not, nothing is told: counters never fall.
+async fn figures(
+    broker: &BrokerHandle,
+    query: &MetricsQuery,
+    read: fn(&broker_control::Snapshot) -> BTreeMap<&'static str, u64>,
+) -> Result<Json<Metrics>, Problem> {
+    let snapshot = broker.snapshot().await;
+    if snapshot.shards.iter().any(Option::is_none) {
+        return Err(Problem::silent_shard());
+    }
+    let figures = read(&snapshot);
+    Ok(Json(if query.aggregate {
+        Metrics::Sum(figures)
+    } else {
+        Metrics::Nodes(vec![NodeMetrics {
+            node: snapshot.node.name,
+            figures,
+        }])
+    }))
+}
+
+/// Show the counters since startup
+#[utoipa::path(get, path = "/metrics", tag = "Figures", params(MetricsQuery), responses((status = 200, body = Metrics)))]
+pub(crate) async fn metrics(
+    broker: BrokerHandle,
+    Parameters(query): Parameters<MetricsQuery>,
+) -> Result<Json<Metrics>, Problem> {
+    let read = figures(&broker, &query, |snapshot| {
+        let counters = snapshot.counters();
+        counters.iter().map(|(name, _, it)| (name, it)).collect()
+    });
+    read.await
+}
+
+/// Show the current gauges
+#[utoipa::path(get, path = "/stats", tag = "Figures", params(MetricsQuery), responses((status = 200, body = Metrics)))]
+pub(crate) async fn stats(
+    broker: BrokerHandle,
+    Parameters(query): Parameters<MetricsQuery>,
+) -> Result<Json<Metrics>, Problem> {
+    let read = figures(&broker, &query, |snapshot| {
+        let gauges = snapshot.gauges();
+        let gauges = gauges.iter().chain(snapshot.most.highest());
+        gauges.map(|(name, _, it)| (name, it)).collect()
+    });
+    read.await
+}
+
+/// All metrics in Prometheus format
+#[utoipa::path(get, path = "/prometheus/stats", tag = "Figures", responses((status = 200, body = String, content_type = "text/plain")))]
+pub(crate) async fn prometheus(broker: BrokerHandle) -> impl IntoResponse {
+    let kind = [(header::CONTENT_TYPE, exposition::CONTENT_TYPE)];
+    (kind, exposition::text(&broker.scrape().await))
+}
+
+/// The metrics of authenticators and ACL sources for Prometheus, under EMQX's names
+#[utoipa::path(get, path = "/prometheus/auth", tag = "Figures", responses((status = 200, body = String, content_type = "text/plain")))]
+pub(crate) async fn prometheus_auth(broker: BrokerHandle) -> impl IntoResponse {
+    let kind = [(header::CONTENT_TYPE, exposition::CONTENT_TYPE)];
+    (kind, exposition::text(&broker.scrape_access().await))
+}
+
+/// Download a dashboard to import into Grafana
+#[utoipa::path(get, path = "/prometheus/grafana_dashboard", tag = "Figures", responses((status = 200, body = Object)))]
+pub(crate) async fn grafana_dashboard() -> impl IntoResponse {
+    let headers = [
+        (header::CONTENT_TYPE, "application/json"),
+        (
+            header::CONTENT_DISPOSITION,
+            "attachment; filename=\"skein-grafana-dashboard.json\"",
+        ),
+    ];
+    (headers, GRAFANA_DASHBOARD)
+}
+
+/// The counters of one node, as one object
+#[utoipa::path(get, path = "/nodes/{node}/metrics", tag = "Figures", params(("node" = String, Path,)), responses((status = 200, body = Metrics)))]
+pub(crate) async fn node_metrics(
+    broker: BrokerHandle,
+    Named(node): Named,
+) -> Result<Json<Metrics>, Problem> {
+    nodes::check(&broker, Some(&node))?;
+    metrics(broker, Parameters(MetricsQuery { aggregate: true })).await
+}
+
+/// The gauges of one node, as one object
+#[utoipa::path(get, path = "/nodes/{node}/stats", tag = "Figures", params(("node" = String, Path,)), responses((status = 200, body = Metrics)))]
+pub(crate) async fn node_stats(
+    broker: BrokerHandle,
+    Named(node): Named,
+) -> Result<Json<Metrics>, Problem> {
+    nodes::check(&broker, Some(&node))?;
+    stats(broker, Parameters(MetricsQuery { aggregate: true })).await
+}

@@ -1,0 +1,145 @@
+//! What happened: seven days in steps, and the last seconds.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use axum::Json;
+use broker_control::BrokerHandle;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::request::{Named, Parameters, Problem};
+
+/// Seconds that are told if nobody says otherwise: all that is remembered.
+const LATEST_S: u64 = 7 * 24 * 3600;
+
+/// Which part is wanted.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct MonitorQuery {
+    /// Time range in seconds. The resolution is one second for up to a minute (where samples were taken), ten seconds for up to an hour, a
+    /// minute for up to a day, five minutes for up to three days, and ten minutes beyond
+    #[param(minimum = 1, default = 604_800)]
+    latest: Option<u64>,
+}
+
+/// One interval of the metric history. Counters are the increase within the interval; gauges are its maximum
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Step {
+    /// Start of the interval, in Unix milliseconds
+    time_stamp: u64,
+    /// Length of the interval in seconds
+    interval: u64,
+    #[serde(flatten)]
+    figures: BTreeMap<&'static str, u64>,
+}
+
+/// Current metrics. Rates are per second
+#[derive(Default, Serialize, ToSchema)]
+pub(crate) struct Current {
+    /// Sessions, connected and offline
+    connections: u64,
+    /// Connected clients
+    live_connections: u64,
+    topics: u64,
+    subscriptions: u64,
+    shared_subscriptions: u64,
+    retained_msg_count: u64,
+    /// Messages queued in memory
+    queued_messages: u64,
+    /// Uptime in seconds
+    node_uptime: u64,
+    received_msg_rate: u64,
+    sent_msg_rate: u64,
+    /// Messages dropped without reaching any subscriber
+    dropped_msg_rate: u64,
+    received_bytes_rate: u64,
+    sent_bytes_rate: u64,
+    /// CPU usage, in percent of one CPU
+    cpu_use: u64,
+    /// Resident memory in bytes
+    memory_used: u64,
+}
+
+fn steps(broker: &BrokerHandle, query: &MonitorQuery) -> Result<Json<Vec<Step>>, Problem> {
+    let latest = query.latest.unwrap_or(LATEST_S);
+    if latest == 0 {
+        return Err(Problem::bad_request("`latest` must be at least 1 second"));
+    }
+    let stretch = broker.history(Duration::from_secs(latest));
+    let step = |past: broker_history::Past| Step {
+        time_stamp: past.start_s * 1000,
+        interval: stretch.step_s,
+        figures: past.sample.iter().collect(),
+    };
+    Ok(Json(stretch.steps.into_iter().map(step).collect()))
+}
+
+async fn current(broker: &BrokerHandle) -> Result<Json<Current>, Problem> {
+    let snapshot = broker.snapshot().await;
+    if snapshot.shards.iter().any(Option::is_none) {
+        return Err(Problem::silent_shard());
+    }
+    let gauges = snapshot.gauges();
+    let (latest, covers) = broker.latest().unwrap_or_default();
+    let covers_ms = u64::try_from(covers.as_millis()).unwrap_or(u64::MAX).max(1);
+    let rate = |count: u64| count.saturating_mul(1000) / covers_ms;
+    Ok(Json(Current {
+        connections: gauges.sessions,
+        live_connections: gauges.live_connections,
+        topics: gauges.topics,
+        subscriptions: gauges.subscriptions,
+        shared_subscriptions: gauges.subscriptions_shared,
+        retained_msg_count: gauges.retained,
+        queued_messages: gauges.queued_messages,
+        node_uptime: snapshot.uptime().as_secs(),
+        received_msg_rate: rate(latest.received),
+        sent_msg_rate: rate(latest.sent),
+        dropped_msg_rate: rate(latest.dropped),
+        received_bytes_rate: rate(latest.received_bytes),
+        sent_bytes_rate: rate(latest.sent_bytes),
+        cpu_use: latest.cpu_ms * 100 / covers_ms,
+        memory_used: snapshot.process.resident_bytes,
+    }))
+}
+
+/// Show the metric history, for up to seven days
+///
+/// The oldest interval comes first. Intervals in which the broker was not running are missing.
+#[utoipa::path(get, path = "/monitor", tag = "Figures", params(MonitorQuery), responses((status = 200, body = [Step])))]
+pub(crate) async fn monitor(
+    broker: BrokerHandle,
+    Parameters(query): Parameters<MonitorQuery>,
+) -> Result<Json<Vec<Step>>, Problem> {
+    steps(&broker, &query)
+}
+
+/// Show the metric history of one node
+#[utoipa::path(get, path = "/monitor/nodes/{node}", tag = "Figures", params(("node" = String, Path,), MonitorQuery), responses((status = 200, body = [Step])))]
+pub(crate) async fn monitor_node(
+    broker: BrokerHandle,
+    Named(name): Named,
+    Parameters(query): Parameters<MonitorQuery>,
+) -> Result<Json<Vec<Step>>, Problem> {
+    crate::routes::cluster::nodes::check(&broker, Some(&name))?;
+    steps(&broker, &query)
+}
+
+/// Show current gauges and rates
+///
+/// If polled every second, rates cover the last second; on a first request, the last ten.
+#[utoipa::path(get, path = "/monitor_current", tag = "Figures", responses((status = 200, body = Current)))]
+pub(crate) async fn monitor_current(broker: BrokerHandle) -> Result<Json<Current>, Problem> {
+    current(&broker).await
+}
+
+/// Show current gauges and rates of one node
+#[utoipa::path(get, path = "/monitor_current/nodes/{node}", tag = "Figures", params(("node" = String, Path,)), responses((status = 200, body = Current)))]
+pub(crate) async fn monitor_current_node(
+    broker: BrokerHandle,
+    Named(name): Named,
+) -> Result<Json<Current>, Problem> {
+    crate::routes::cluster::nodes::check(&broker, Some(&name))?;
+    current(&broker).await
+}

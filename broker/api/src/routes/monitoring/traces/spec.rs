@@ -1,0 +1,286 @@
+//! What a trace is to hold, and for how long: as it is kept in its file, and as it is shown.
+
+use core::net::IpAddr;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use shard_engine::Watched;
+use store_model::UnixMillis;
+use utoipa::openapi::RefOr;
+use utoipa::openapi::schema::Schema;
+use utoipa::{PartialSchema, ToSchema};
+use wire_message::{TopicFilter, check_text};
+
+use crate::request::{Audited, Names, Problem, time};
+use crate::routes::monitoring::watch::PayloadForm;
+
+/// Bytes of a payload that are written if nobody says otherwise.
+const PAYLOAD_BYTES: usize = 1024;
+
+/// The same at the most. More: refused.
+const PAYLOAD_BYTES_MAX: usize = 1 << 20;
+
+/// Time after which a trace ends if nobody says otherwise: a day.
+const LASTS_MS: u64 = 24 * 3600 * 1000;
+
+/// Bytes of a rule's name at the most. More: refused.
+const RULE_BYTES_MAX: usize = 4096;
+
+/// Characters of a name at the most. It is that of files, too.
+const NAME_MAX: usize = 64;
+
+/// The format of a trace's log
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Formatter {
+    /// One JSON object per line
+    Json,
+    /// Human-readable lines
+    #[default]
+    Text,
+}
+
+/// What a trace selects packets by
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum TraceType {
+    Clientid,
+    IpAddress,
+    Rule,
+    Topic,
+}
+
+/// The settings of a trace
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct TraceSpec {
+    /// Letters, digits, `-` and `_`; begins with a letter
+    pub(crate) name: String,
+    #[serde(rename = "type")]
+    pub(crate) kind: TraceType,
+    /// Client ID, if `type` is `clientid`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    clientid: Option<String>,
+    /// IP address, if `type` is `ip_address`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    ip_address: Option<IpAddr>,
+    /// Topic filter for PUBLISH packets in both directions, if `type` is `topic`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    topic: Option<String>,
+    /// The ACL rule whose decisions on publishes, subscriptions and wills are traced, if `type` is `rule`: its text, such as `deny all
+    /// publish secret/#`, its file and line, such as `acl:3`, or `no_match` for requests that match no rule
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    rule: Option<String>,
+    /// Start time, such as `2027-01-31T12:00:00Z`; default: now
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    start_at: Option<String>,
+    /// End time; default: one day after the start
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    end_at: Option<String>,
+    #[serde(default)]
+    pub(crate) formatter: Formatter,
+    #[serde(default)]
+    pub(crate) payload_encode: PayloadForm,
+    /// Maximum number of payload bytes to record
+    #[serde(default = "payload_bytes")]
+    #[schema(default = 1024, maximum = 1_048_576)]
+    pub(crate) payload_limit: usize,
+}
+
+impl Audited for TraceSpec {
+    fn name(&self, names: &mut Names) {
+        names.add(&self.name);
+    }
+}
+
+const fn payload_bytes() -> usize {
+    PAYLOAD_BYTES
+}
+
+impl TraceSpec {
+    /// Whether it can be, but for its times.
+    pub(crate) fn check(&self) -> Result<(), Problem> {
+        let is_fit = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+        let begins = self.name.starts_with(|c: char| c.is_ascii_alphabetic());
+        if !begins || !self.name.chars().all(is_fit) || self.name.len() > NAME_MAX {
+            let message = format!(
+                "`name` must begin with a letter, and have at most {NAME_MAX} letters, digits, - and _"
+            );
+            return Err(Problem::bad_request(message));
+        }
+        if self.payload_limit > PAYLOAD_BYTES_MAX {
+            let message = format!("`payload_limit` is more than {PAYLOAD_BYTES_MAX} bytes");
+            return Err(Problem::bad_request(message));
+        }
+        self.watched().map(drop)
+    }
+
+    /// Whether it can be; the times are written out then.
+    pub(crate) fn checked(mut self, now: UnixMillis) -> Result<Self, Problem> {
+        self.check()?;
+        let start = time::wanted("start_at", self.start_at.as_deref())?.unwrap_or(now);
+        let end = time::wanted("end_at", self.end_at.as_deref())?;
+        let end = end.unwrap_or(UnixMillis(start.0.saturating_add(LASTS_MS)));
+        if end <= start || end <= now {
+            return Err(Problem::bad_request(
+                "`end_at` is in the past, or not after `start_at`",
+            ));
+        }
+        self.start_at = Some(time::whole(start));
+        self.end_at = Some(time::whole(end));
+        Ok(self)
+    }
+
+    /// Whom or what to watch.
+    pub(crate) fn watched(&self) -> Result<Watched, Problem> {
+        let given = [
+            self.clientid.is_some(),
+            self.ip_address.is_some(),
+            self.rule.is_some(),
+            self.topic.is_some(),
+        ];
+        if given.iter().filter(|is_given| **is_given).count() != 1 {
+            let message = "exactly one of `clientid`, `ip_address`, `rule` and `topic` is required";
+            return Err(Problem::bad_request(message));
+        }
+        let watched = match self.kind {
+            TraceType::Clientid => self
+                .clientid
+                .as_deref()
+                .map(|id| Watched::Client(id.into())),
+            TraceType::IpAddress => self.ip_address.map(Watched::Address),
+            TraceType::Rule => match &self.rule {
+                Some(text) => Some(rule(text)?),
+                None => None,
+            },
+            TraceType::Topic => match &self.topic {
+                Some(text) => Some(Watched::Topic(filter(text)?)),
+                None => None,
+            },
+        };
+        watched.ok_or_else(|| Problem::bad_request("`type` does not match the given field"))
+    }
+
+    /// When it begins and ends; a time that is not written out is over.
+    pub(crate) fn span(&self) -> (UnixMillis, UnixMillis) {
+        let read = |text: &Option<String>| {
+            text.as_deref()
+                .and_then(time::parse)
+                .unwrap_or(UnixMillis(0))
+        };
+        (read(&self.start_at), read(&self.end_at))
+    }
+
+    /// Has it be over.
+    pub(crate) fn end(&mut self, now: UnixMillis) {
+        if now < self.span().1 {
+            self.end_at = Some(time::whole(now));
+        }
+    }
+}
+
+/// A rule that somebody wants to watch. Which there are is not known here.
+fn rule(text: &str) -> Result<Watched, Problem> {
+    let text = text.trim();
+    if text.is_empty() || text.len() > RULE_BYTES_MAX || text.contains(char::is_control) {
+        let message =
+            "`rule` is not a rule such as `deny all publish secret/#`, `acl:3` or `no_match`";
+        return Err(Problem::bad_request(message));
+    }
+    Ok(Watched::Rule(text.into()))
+}
+
+/// A topic filter that somebody wants to watch.
+pub(crate) fn filter(text: &str) -> Result<TopicFilter, Problem> {
+    let is_text = text.len() <= u16::MAX.into() && check_text(text.as_bytes()).is_ok();
+    let filter = TopicFilter::try_from(text).ok().filter(|_| is_text);
+    filter.ok_or_else(|| Problem::bad_request("`topic` is not a valid topic filter"))
+}
+
+/// A trace, with how it is.
+#[derive(Serialize)]
+pub(crate) struct Trace {
+    #[serde(flatten)]
+    pub(super) spec: TraceSpec,
+    /// `waiting`, `running` or `stopped`
+    pub(super) status: &'static str,
+    /// Bytes that are written, by node
+    pub(super) log_size: BTreeMap<String, u64>,
+}
+
+impl ToSchema for Trace {
+    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
+        TraceSpec::schemas(schemas);
+    }
+}
+
+impl PartialSchema for Trace {
+    /// That of what was wanted, with more in it: what is derived for a flattened part allows nothing beside it.
+    fn schema() -> RefOr<Schema> {
+        let mut schema = TraceSpec::schema();
+        if let RefOr::T(Schema::Object(object)) = &mut schema {
+            let status = <String as PartialSchema>::schema();
+            let sizes = <BTreeMap<String, u64> as PartialSchema>::schema();
+            object.description = Some("A trace with its status".to_owned());
+            object.additional_properties = None;
+            object.properties.insert("status".to_owned(), status);
+            object.properties.insert("log_size".to_owned(), sizes);
+            let more = ["status", "log_size"].map(str::to_owned);
+            object.required.extend(more);
+        }
+        schema
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: UnixMillis = UnixMillis(1_700_000_000_000);
+
+    fn checked(json: &str) -> Result<TraceSpec, String> {
+        let spec = serde_json::from_str::<TraceSpec>(json).map_err(|error| error.to_string())?;
+        spec.checked(NOW).map_err(|problem| problem.message)
+    }
+
+    #[test]
+    fn a_trace_lasts_a_day_unless_told_otherwise() {
+        let spec = checked(r#"{"name": "a", "type": "clientid", "clientid": "c"}"#);
+        let mut spec = spec.expect("valid");
+        assert_eq!(spec.span(), (NOW, UnixMillis(NOW.0 + LASTS_MS)));
+        assert_eq!(
+            (spec.payload_limit, spec.formatter),
+            (1024, Formatter::Text)
+        );
+        spec.end(UnixMillis(NOW.0 + 5000));
+        assert_eq!(spec.span().1, UnixMillis(NOW.0 + 5000));
+        spec.end(UnixMillis(NOW.0 + 9000));
+        assert_eq!(spec.span().1, UnixMillis(NOW.0 + 5000));
+        assert!(matches!(spec.watched(), Ok(Watched::Client(_))));
+        let spec = checked(r#"{"name": "a", "type": "rule", "rule": " acl:3 "}"#).expect("valid");
+        assert!(matches!(spec.watched(), Ok(Watched::Rule(rule)) if *rule == *"acl:3"));
+    }
+
+    #[test]
+    fn what_can_not_be_is_refused() {
+        for wrong in [
+            r#"{"name": "../a", "type": "clientid", "clientid": "c"}"#,
+            r#"{"name": "", "type": "clientid", "clientid": "c"}"#,
+            r#"{"name": "1", "type": "clientid", "clientid": "c"}"#,
+            r#"{"name": "a", "type": "clientid"}"#,
+            r#"{"name": "a", "type": "clientid", "topic": "c"}"#,
+            r#"{"name": "a", "type": "clientid", "clientid": "c", "topic": "c"}"#,
+            r##"{"name": "a", "type": "topic", "topic": "#/a"}"##,
+            r#"{"name": "a", "type": "topic", "topic": "a\nb"}"#,
+            r#"{"name": "a", "type": "topic", "topic": "a", "payload_limit": 2000000}"#,
+            r#"{"name": "a", "type": "ip_address", "ip_address": "x"}"#,
+            r#"{"name": "a", "type": "rule", "rule": " "}"#,
+            r#"{"name": "a", "type": "topic", "topic": "a", "end_at": "soon"}"#,
+            r#"{"name": "a", "type": "topic", "topic": "a", "end_at": "2020-01-01T00:00:00Z"}"#,
+            r#"{"name": "a", "type": "topic", "topic": "a", "colour": "red"}"#,
+        ] {
+            assert!(checked(wrong).is_err(), "{wrong}");
+        }
+    }
+}

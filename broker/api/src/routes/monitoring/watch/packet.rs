@@ -1,0 +1,237 @@
+//! Packets in words: what an operator sees of a client that is watched.
+
+use core::fmt::Write as _;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use shard_engine::Sight;
+use utoipa::ToSchema;
+use wire_message::TopicRef;
+use wire_mqtt::{Frame, Packet, PacketId, PacketType, ReasonCode, Side, frame};
+
+use crate::request::time;
+
+/// The encoding of payloads
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum PayloadForm {
+    /// Hexadecimal
+    Hex,
+    /// Payloads are omitted
+    #[default]
+    Hidden,
+    /// UTF-8, with a replacement character for invalid bytes
+    Text,
+}
+
+impl PayloadForm {
+    fn show(self, payload: &[u8], bytes_max: usize) -> Option<String> {
+        let shown = &payload[..payload.len().min(bytes_max)];
+        match self {
+            Self::Hex => Some(hex::encode(shown)),
+            Self::Hidden => None,
+            Self::Text => Some(String::from_utf8_lossy(shown).into_owned()),
+        }
+    }
+}
+
+/// A packet from or to a client
+#[derive(Debug, Default, Serialize, ToSchema)]
+pub(crate) struct SeenPacket {
+    time: String,
+    /// Empty before the client's CONNECT is accepted
+    clientid: String,
+    /// Address and port
+    peername: String,
+    /// The sender: `client` or `broker`
+    from: &'static str,
+    /// Packet type, such as `PUBLISH`
+    packet: &'static str,
+    /// Size of the whole packet in bytes
+    size: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    packet_id: Option<u16>,
+    /// For PUBLISH; empty if a topic alias is used
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topic: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    qos: Option<u8>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retain: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dup: Option<bool>,
+    /// The beginning of the payload, if requested
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payload: Option<String>,
+    /// For SUBSCRIBE and UNSUBSCRIBE
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    topic_filters: Vec<String>,
+    /// MQTT 5.0 reason codes of an acknowledgement
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    reason_codes: Vec<u8>,
+    /// Topics and filters in the packet that the traced rule allowed
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    allowed: Vec<String>,
+    /// Topics and filters in the packet that the traced rule denied
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    denied: Vec<String>,
+    /// Number of packet bursts skipped before this packet because of too much traffic
+    #[serde(skip_serializing_if = "is_zero")]
+    missed: u64,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde wants it so")]
+const fn is_zero(number: &u64) -> bool {
+    *number == 0
+}
+
+/// Every packet of a sight, in order, with `bytes_max` of payloads at the most. Passwords are never shown.
+pub(crate) fn packets(sight: &Sight, payload: PayloadForm, bytes_max: usize) -> Vec<SeenPacket> {
+    let (from, reader) = if sight.is_from_client {
+        ("client", Side::Server)
+    } else {
+        ("broker", Side::Client)
+    };
+    let mut seen = Vec::new();
+    let mut rest = &sight.packets[..];
+    while let Ok(Frame::Whole { size }) = frame(rest, u32::MAX) {
+        let (packet, more) = rest.split_at(size as usize);
+        rest = more;
+        let mut row = SeenPacket {
+            time: time::text(sight.at),
+            clientid: sight.client.to_string(),
+            peername: sight.peer.to_string(),
+            from,
+            packet: packet.first().map_or("", |first| name(*first)),
+            size: packet.len(),
+            missed: if seen.is_empty() { sight.missed } else { 0 },
+            ..SeenPacket::default()
+        };
+        if let Ok(packet) = Packet::decode(packet, sight.version, reader) {
+            row.describe(&packet, |it| payload.show(it, bytes_max));
+        }
+        // An alias may stand for it.
+        if let Some(topic) = &sight.topic {
+            row.topic = Some(topic.as_str().to_owned());
+        }
+        if let Some(ruling) = &sight.ruling {
+            let texts = |topics: &[Box<str>]| topics.iter().map(ToString::to_string).collect();
+            (row.allowed, row.denied) = (texts(&ruling.allowed), texts(&ruling.denied));
+        }
+        seen.push(row);
+    }
+    seen
+}
+
+fn name(first_byte: u8) -> &'static str {
+    match PacketType::of(first_byte) {
+        Some(PacketType::Connect) => "CONNECT",
+        Some(PacketType::Connack) => "CONNACK",
+        Some(PacketType::Publish) => "PUBLISH",
+        Some(PacketType::Puback) => "PUBACK",
+        Some(PacketType::Pubrec) => "PUBREC",
+        Some(PacketType::Pubrel) => "PUBREL",
+        Some(PacketType::Pubcomp) => "PUBCOMP",
+        Some(PacketType::Subscribe) => "SUBSCRIBE",
+        Some(PacketType::Suback) => "SUBACK",
+        Some(PacketType::Unsubscribe) => "UNSUBSCRIBE",
+        Some(PacketType::Unsuback) => "UNSUBACK",
+        Some(PacketType::Pingreq) => "PINGREQ",
+        Some(PacketType::Pingresp) => "PINGRESP",
+        Some(PacketType::Disconnect) => "DISCONNECT",
+        Some(PacketType::Auth) => "AUTH",
+        None => "",
+    }
+}
+
+impl SeenPacket {
+    fn describe(&mut self, packet: &Packet<'_>, show: impl Fn(&[u8]) -> Option<String>) {
+        let id = |id: PacketId| Some(id.value());
+        match packet {
+            Packet::Connack(connack) => self.reason_codes = vec![connack.reason.byte()],
+            Packet::Publish(publish) => {
+                self.packet_id = publish.packet_id.map(PacketId::value);
+                self.topic = Some(publish.topic.map_or("", TopicRef::as_str).to_owned());
+                self.qos = Some(publish.qos.bits());
+                self.retain = Some(publish.retain);
+                self.dup = Some(publish.dup);
+                self.payload = show(publish.payload);
+            }
+            Packet::Puback(ack)
+            | Packet::Pubrec(ack)
+            | Packet::Pubrel(ack)
+            | Packet::Pubcomp(ack) => {
+                self.packet_id = id(ack.packet_id);
+                self.reason_codes = vec![ack.reason.byte()];
+            }
+            Packet::Subscribe(subscribe) => {
+                self.packet_id = id(subscribe.packet_id);
+                let requests = subscribe.requests.iter();
+                self.topic_filters = requests.map(|it| it.filter.to_owned()).collect();
+            }
+            Packet::Suback(suback) => {
+                self.packet_id = id(suback.packet_id);
+                self.reason_codes = suback.codes.iter().map(ReasonCode::byte).collect();
+            }
+            Packet::Unsubscribe(unsubscribe) => {
+                self.packet_id = id(unsubscribe.packet_id);
+                let filters = unsubscribe.filters.iter();
+                self.topic_filters = filters.map(str::to_owned).collect();
+            }
+            Packet::Unsuback(unsuback) => {
+                self.packet_id = id(unsuback.packet_id);
+                self.reason_codes = unsuback.codes.iter().map(ReasonCode::byte).collect();
+            }
+            Packet::Disconnect(disconnect) => self.reason_codes = vec![disconnect.reason.byte()],
+            Packet::Auth(_) | Packet::Connect(_) | Packet::Pingreq | Packet::Pingresp => {}
+        }
+    }
+}
+
+/// A packet as `/watch` tells it, in a line for people.
+#[must_use]
+pub fn packet_line(packet: &Value) -> String {
+    let word = |name: &str| packet[name].as_str().unwrap_or_default();
+    let arrow = if packet["from"] == "client" {
+        "->"
+    } else {
+        "<-"
+    };
+    let time = word("time").get(11..23).unwrap_or_default();
+    let mut line = format!("{time} {arrow} {} {}", word("clientid"), word("packet"));
+    for name in [
+        "topic",
+        "topic_filters",
+        "qos",
+        "packet_id",
+        "retain",
+        "dup",
+        "reason_codes",
+        "payload",
+        "allowed",
+        "denied",
+        "missed",
+    ] {
+        let value = &packet[name];
+        if !value.is_null() && *value != false {
+            // A string takes everything.
+            _ = write!(line, " {name}={value}");
+        }
+    }
+    line
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_packet_is_a_line() {
+        let packet = json!({"time": "2026-02-28T23:59:59.125+00:00", "clientid": "c", "from": "client",
+            "packet": "PUBLISH", "topic": "a b", "qos": 1, "retain": false, "packet_id": 7});
+        let line = "23:59:59.125 -> c PUBLISH topic=\"a b\" qos=1 packet_id=7";
+        assert_eq!(packet_line(&packet), line);
+    }
+}

@@ -1,0 +1,182 @@
+//! Archives of what is stored: made while the broker runs, and read in at its next start.
+
+use axum::Json;
+use axum::body::Body as AnyBody;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use broker_control::{Archive, ArchiveError, BrokerHandle};
+use futures_lite::stream;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::request::{
+    Audited, Body, ErrorCode, Named, Names, PageMeta, Parameters, Problem, page_of, time,
+};
+
+/// Bytes of an archive that are read at once.
+const PART_BYTES: u64 = 1 << 20;
+
+/// An archive
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ArchiveView {
+    filename: String,
+    node: String,
+    created_at: String,
+    /// `created_at` in Unix seconds
+    created_at_sec: u64,
+    /// Size in bytes
+    size: u64,
+}
+
+impl ArchiveView {
+    fn new(node: String, archive: Archive) -> Self {
+        Self {
+            filename: archive.name,
+            node,
+            created_at: time::text(archive.at),
+            created_at_sec: archive.at.0 / 1000,
+            size: archive.bytes,
+        }
+    }
+}
+
+/// A page of archives
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ArchivesPage {
+    data: Vec<ArchiveView>,
+    meta: PageMeta,
+}
+
+/// Which page is wanted.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ArchivesQuery {
+    /// Page number, from 1
+    #[param(minimum = 1)]
+    page: Option<u32>,
+    /// Rows per page
+    #[param(minimum = 1, maximum = 10_000, default = 100)]
+    limit: Option<usize>,
+}
+
+/// The archive to restore
+#[derive(Deserialize, ToSchema)]
+pub(crate) struct ChosenArchive {
+    filename: String,
+}
+
+impl Audited for ChosenArchive {
+    fn name(&self, names: &mut Names) {
+        names.add(&self.filename);
+    }
+}
+
+/// The result of scheduling a restore
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ImportReport {
+    /// Human-readable description
+    message: &'static str,
+}
+
+impl From<ArchiveError> for Problem {
+    fn from(error: ArchiveError) -> Self {
+        let code = match error {
+            ArchiveError::Damaged(_) | ArchiveError::Name => ErrorCode::BadRequest,
+            ArchiveError::Full => ErrorCode::ExceedLimit,
+            ArchiveError::Missing | ArchiveError::NoStore => ErrorCode::NotFound,
+            ArchiveError::Busy | ArchiveError::Failed(_) => ErrorCode::ServiceUnavailable,
+        };
+        Self::new(code, error.to_string())
+    }
+}
+
+/// Create a backup archive in the data directory: sessions, messages, users, rules, bans and configuration changes
+///
+/// The broker keeps running. There can be at most 10 archives, and each may take at most half of the free disk space.
+#[utoipa::path(post, path = "/data/export", tag = "Archives", responses((status = 200, body = ArchiveView)))]
+pub(crate) async fn make_archive(broker: BrokerHandle) -> Result<Json<ArchiveView>, Problem> {
+    let now = time::text(time::now());
+    let now = now.get(..23).unwrap_or_default().replace([':', '.'], "-");
+    let archive = broker
+        .make_archive(format!("skein-export-{now}.skein"))
+        .await?;
+    Ok(Json(ArchiveView::new(broker.node().name, archive)))
+}
+
+/// List archives, the newest first
+#[utoipa::path(get, path = "/data/files", tag = "Archives", params(ArchivesQuery), responses((status = 200, body = ArchivesPage)))]
+pub(crate) async fn list_archives(
+    broker: BrokerHandle,
+    Parameters(query): Parameters<ArchivesQuery>,
+) -> Result<Json<ArchivesPage>, Problem> {
+    let (all, meta) = page_of(broker.archives().await?, query.page, query.limit)?;
+    let node = broker.node().name;
+    let view = |archive| ArchiveView::new(node.clone(), archive);
+    Ok(Json(ArchivesPage {
+        data: all.into_iter().map(view).collect(),
+        meta,
+    }))
+}
+
+/// Download an archive; administrators only
+#[utoipa::path(get, path = "/data/files/{filename}", tag = "Archives", params(("filename" = String, Path,)), responses((status = 200, body = String, content_type = "application/octet-stream")))]
+pub(crate) async fn read_archive(
+    broker: BrokerHandle,
+    Named(name): Named,
+) -> Result<Response, Problem> {
+    let first = broker.read_archive(name.clone(), 0, PART_BYTES).await?;
+    let file = format!("attachment; filename=\"{name}\"");
+    // An error breaks the answer off, so that nobody takes a part for the whole.
+    let parts = stream::try_unfold((first, 0), move |(part, position)| {
+        let (broker, name) = (broker.clone(), name.clone());
+        async move {
+            if part.is_empty() {
+                return Ok(None);
+            }
+            let position = position + part.len() as u64;
+            let next = broker.read_archive(name, position, PART_BYTES).await?;
+            Ok::<_, ArchiveError>(Some((part, (next, position))))
+        }
+    });
+    let kind = "application/octet-stream".to_owned();
+    let head = [
+        (header::CONTENT_TYPE, kind),
+        (header::CONTENT_DISPOSITION, file),
+    ];
+    Ok((head, AnyBody::from_stream(parts)).into_response())
+}
+
+/// Delete an archive
+#[utoipa::path(delete, path = "/data/files/{filename}", tag = "Archives", params(("filename" = String, Path,)), responses((status = 204, description = "Deleted")))]
+pub(crate) async fn delete_archive(
+    broker: BrokerHandle,
+    Named(name): Named,
+) -> Result<StatusCode, Problem> {
+    broker.delete_archive(name).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Schedule an archive to be restored at the broker's next start
+///
+/// A running broker can't restore, because its sessions are in use. The archive is verified now; the result of the restore is logged at the
+/// next start. Its sessions and retained messages replace those of the same name.
+#[utoipa::path(post, path = "/data/import", tag = "Archives", request_body = ChosenArchive, responses((status = 202, body = ImportReport)))]
+pub(crate) async fn choose_archive(
+    broker: BrokerHandle,
+    Body(chosen): Body<ChosenArchive>,
+) -> Result<(StatusCode, Json<ImportReport>), Problem> {
+    broker.choose_archive(chosen.filename).await?;
+    let message = "the archive will be restored at the broker's next start";
+    Ok((StatusCode::ACCEPTED, Json(ImportReport { message })))
+}
+
+/// Cancel a scheduled restore
+#[utoipa::path(delete, path = "/data/import", tag = "Archives", responses((status = 204, description = "Cancelled")))]
+pub(crate) async fn forget_chosen_archive(broker: BrokerHandle) -> Result<StatusCode, Problem> {
+    let was_chosen = broker.forget_chosen_archive().await?;
+    let nothing = || Problem::not_found("no restore is scheduled");
+    was_chosen
+        .then_some(StatusCode::NO_CONTENT)
+        .ok_or_else(nothing)
+}

@@ -1,0 +1,264 @@
+//! The configuration: what holds, who said so, and changes that hold at once.
+
+pub(crate) mod history;
+pub(crate) mod section;
+pub(crate) mod settings;
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use broker_config::{Effective, Origin};
+use broker_control::{ChangeError, Changed, ConfigChange};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::{IntoParams, ToSchema};
+
+use crate::auth::Role;
+use crate::cluster;
+use crate::request::{Body, ErrorCode, Parameters, Problem, time};
+use crate::routes::accounts;
+use crate::routes::context::Context;
+
+/// A configuration key with its effective value
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct ConfigValue {
+    /// Such as `listeners.tcp.default.bind`
+    key: String,
+    /// The value, as a string if it is not JSON
+    value: Value,
+    origin: ConfigOrigin,
+}
+
+/// The origin of a value
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum ConfigOrigin {
+    /// A run-time change
+    Change {
+        /// Name of the API key or user
+        by: String,
+        /// Time of the change
+        at: String,
+    },
+    /// The default
+    Default,
+    /// An environment variable
+    Environment {
+        /// Name of the variable
+        variable: String,
+    },
+    /// A file
+    File {
+        /// Path of the file
+        path: String,
+        /// Line number, from 1
+        line: Option<usize>,
+    },
+}
+
+impl From<&Effective> for ConfigValue {
+    fn from(Effective { path, text, origin }: &Effective) -> Self {
+        Self {
+            key: path.clone(),
+            // What is JSON already is given as such: numbers, switches, quoted text.
+            value: serde_json::from_str(text).unwrap_or_else(|_| text.as_str().into()),
+            origin: match origin {
+                Origin::Change { by, at } => ConfigOrigin::Change {
+                    by: by.to_string(),
+                    at: at.to_string(),
+                },
+                Origin::Default => ConfigOrigin::Default,
+                Origin::File { path, line } => ConfigOrigin::File {
+                    path: path.display().to_string(),
+                    line: *line,
+                },
+                Origin::Variable { name } => ConfigOrigin::Environment {
+                    variable: name.to_string(),
+                },
+            },
+        }
+    }
+}
+
+/// How values are to be changed.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ConfigQuery {
+    /// Validate and report the result without changing anything
+    #[serde(default)]
+    dry_run: bool,
+}
+
+/// The result of a change
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ConfigReport {
+    /// Human-readable description
+    message: String,
+}
+
+/// What the body of a request has to become of values: their keys, made from how it calls them, and what they are to be
+/// as text, or `None` to take changes back.
+pub(crate) fn wanted(
+    body: BTreeMap<String, Value>,
+    key: impl Fn(String) -> String,
+) -> Result<BTreeMap<String, Option<String>>, Problem> {
+    if body.is_empty() {
+        return Err(Problem::bad_request("the body contains no value"));
+    }
+    let text = |value: Value| (!value.is_null()).then(|| value.to_string());
+    let values = body.into_iter();
+    Ok(values
+        .map(|(name, value)| (key(name), text(value)))
+        .collect())
+}
+
+/// Changes values, all of them or none; `None` takes a change back.
+pub(crate) async fn change(
+    context: &Context,
+    values: BTreeMap<String, Option<String>>,
+    is_trial: bool,
+) -> Result<Json<ConfigReport>, Problem> {
+    if !context.caller.scopes.are_all()
+        && values
+            .iter()
+            .any(|(key, value)| touches_accounts(key, value.as_deref()))
+    {
+        let message = "a key with scopes may not change users or API keys";
+        return Err(Problem::new(ErrorCode::ApiKeyNotAllow, message));
+    }
+    let change = ConfigChange {
+        values,
+        is_trial,
+        ..ConfigChange::default()
+    };
+    commit(context, change).await
+}
+
+/// Makes a change in the name of the caller, for the nodes that the request is for.
+pub(crate) async fn commit(
+    context: &Context,
+    change: ConfigChange,
+) -> Result<Json<ConfigReport>, Problem> {
+    let change = ConfigChange {
+        by: context.caller.name.to_string(),
+        at: time::whole(time::now()),
+        is_node_only: cluster::is_node_only(),
+        ..change
+    };
+    match context.broker.change_config(change).await {
+        Ok(Changed {
+            message,
+            failed_nodes,
+        }) => {
+            cluster::report(failed_nodes);
+            Ok(Json(ConfigReport { message }))
+        }
+        Err(ChangeError::Refused(why)) => Err(Problem::new(ErrorCode::UpdateFailed, why)),
+        Err(ChangeError::Unavailable(why)) => Err(Problem::unavailable(why)),
+    }
+}
+
+/// The same for routes in EMQX's shapes, where a refused value is a bad request.
+pub(crate) async fn set(
+    context: &Context,
+    values: BTreeMap<String, Option<String>>,
+) -> Result<(), Problem> {
+    match change(context, values, false).await {
+        Err(problem) if problem.code == ErrorCode::UpdateFailed => {
+            // What is in force at once would fail before any start.
+            let cause = problem
+                .message
+                .strip_prefix("the broker could not start again: ");
+            let cause = cause.filter(|cause| cause.starts_with("`authorization."));
+            Err(Problem::bad_request(cause.unwrap_or(&problem.message)))
+        }
+        changed => changed.map(drop),
+    }
+}
+
+/// Whether a change could add, alter or remove a user or an API key.
+fn touches_accounts(key: &str, value: Option<&str>) -> bool {
+    let key = broker_config::Changes::key(key).unwrap_or_default();
+    [accounts::KEYS, accounts::USERS]
+        .into_iter()
+        .any(|collection| {
+            let (section, field) = collection.split_once('.').unwrap_or_default();
+            let names_field =
+                |text| broker_config::json_of(text).is_ok_and(|value| value.get(field).is_some());
+            broker_config::is_part(&key, collection)
+                || key == section && value.is_none_or(names_field)
+        })
+}
+
+/// What has changed, or why nothing has.
+pub(crate) fn report(changed: Result<String, String>) -> Result<Json<ConfigReport>, Problem> {
+    let report = changed.map(|message| Json(ConfigReport { message }));
+    report.map_err(|why| Problem::new(ErrorCode::UpdateFailed, why))
+}
+
+/// What stands for a secret.
+const HIDDEN: &str = "***";
+
+/// A value for those who may not change it: without what servers are sent to know the broker by.
+fn without_secrets(value: &Effective) -> Effective {
+    let is_sent = [".headers", ".body"]
+        .iter()
+        .any(|name| value.path.ends_with(name));
+    let text = if is_sent && value.text != "{}" {
+        HIDDEN.to_owned()
+    } else {
+        without_credentials(&value.text)
+    };
+    Effective {
+        text,
+        ..value.clone()
+    }
+}
+
+/// Text with what stands before the hosts of URLs, and with their queries, hidden.
+pub(crate) fn without_credentials(text: &str) -> String {
+    let mut parts = text.split("://");
+    let mut shown = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (url, behind) = part.split_at(part.find('"').unwrap_or(part.len()));
+        let (place, query) = url
+            .split_once('?')
+            .map_or((url, ""), |(it, _)| (it, "?***"));
+        let host = place.find('/').unwrap_or(place.len());
+        let credentials = place[..host].rfind('@');
+        let (before, place) = credentials.map_or(("", place), |at| (HIDDEN, &place[at..]));
+        shown.extend(["://", before, place, query, behind]);
+    }
+    shown
+}
+
+/// Every value that holds, as far as it is for whoever asks.
+fn shown(context: &Context) -> Vec<ConfigValue> {
+    let config = context.broker.config();
+    if context.caller.role == Role::Administrator {
+        return config.iter().map(ConfigValue::from).collect();
+    }
+    let values = config.iter().map(without_secrets);
+    values.map(|value| ConfigValue::from(&value)).collect()
+}
+
+/// List all effective configuration values with their origins
+#[utoipa::path(get, path = "/configs", tag = "Configuration", responses((status = 200, body = [ConfigValue])))]
+pub(crate) async fn list_config(context: Context) -> Json<Vec<ConfigValue>> {
+    Json(shown(&context))
+}
+
+/// Change configuration values
+///
+/// The change is atomic: `{"listeners.tcp.default.max_connections": 1000}`. It overrides the configuration file and persists across
+/// restarts, until `null` resets it. Keys set by environment variables can't be changed. The response names the keys that need a restart.
+#[utoipa::path(put, path = "/configs", tag = "Configuration", params(ConfigQuery), request_body = BTreeMap<String, Value>, responses((status = 200, body = ConfigReport)))]
+pub(crate) async fn change_config(
+    context: Context,
+    Parameters(query): Parameters<ConfigQuery>,
+    Body(values): Body<BTreeMap<String, Value>>,
+) -> Result<Json<ConfigReport>, Problem> {
+    let values = wanted(values, |key| key)?;
+    change(&context, values, query.dry_run).await
+}

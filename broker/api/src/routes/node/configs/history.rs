@@ -1,0 +1,101 @@
+//! The versions of the configuration, and the group that agrees on them.
+
+use axum::Json;
+use broker_control::{BrokerHandle, ConfigChange};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::{ConfigReport, commit};
+use crate::cluster;
+use crate::request::{Audited, Body, ErrorCode, Problem};
+use crate::routes::context::Context;
+
+pub(crate) fn routes() -> OpenApiRouter<BrokerHandle> {
+    OpenApiRouter::new()
+        .routes(routes!(list_config_history))
+        .routes(routes!(roll_back_config))
+        .routes(routes!(recover_cluster))
+}
+
+/// A change of the configuration
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ConfigRevision {
+    /// The resulting version
+    version: u64,
+    /// The user or API key
+    by: String,
+    at: String,
+    /// The node that received the request
+    node: String,
+    /// The keys that it set or reset; their values are not shown
+    keys: Vec<String>,
+    /// The version that it restored, if it was a rollback
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restores: Option<u64>,
+}
+
+/// List the last changes of the configuration, the newest first
+///
+/// With `node=`, those of that node's own values.
+#[utoipa::path(get, path = "/config/history", tag = "Configuration", responses((status = 200, body = [ConfigRevision])))]
+pub(crate) async fn list_config_history(broker: BrokerHandle) -> Json<Vec<ConfigRevision>> {
+    let state = broker.config_history(cluster::is_node_only()).await;
+    let revisions = state.history().map(|(revision, keys)| ConfigRevision {
+        version: revision.version,
+        by: revision.by.clone(),
+        at: revision.at.clone(),
+        node: revision.node.clone(),
+        keys: keys.cloned().collect(),
+        restores: revision.restores,
+    });
+    Json(revisions.collect())
+}
+
+/// The version to return to
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Rollback {
+    /// One of the history, or the one before its oldest
+    version: u64,
+    /// Validate and report the result without changing anything
+    #[serde(default)]
+    dry_run: bool,
+}
+
+impl Audited for Rollback {}
+
+/// Restore the values of an earlier version, as a new version
+///
+/// This includes administrators and API keys, so a key with scopes may not do it.
+#[utoipa::path(post, path = "/config/rollback", tag = "Configuration", request_body = Rollback, responses((status = 200, body = ConfigReport)))]
+pub(crate) async fn roll_back_config(
+    context: Context,
+    Body(rollback): Body<Rollback>,
+) -> Result<Json<ConfigReport>, Problem> {
+    if !context.caller.scopes.are_all() {
+        let message = "a key with scopes may not roll back: that can change users and API keys";
+        return Err(Problem::new(ErrorCode::ApiKeyNotAllow, message));
+    }
+    let change = ConfigChange {
+        restores: Some(rollback.version),
+        is_trial: rollback.dry_run,
+        ..ConfigChange::default()
+    };
+    commit(&context, change).await
+}
+
+/// Restore a majority for the configuration after core nodes are lost for good
+///
+/// The node that receives the request becomes the first voter of a new group, with the newest configuration of the nodes that it can reach.
+#[utoipa::path(post, path = "/cluster/recover", tag = "Nodes", responses((status = 200, body = ConfigReport)))]
+pub(crate) async fn recover_cluster(broker: BrokerHandle) -> Result<Json<ConfigReport>, Problem> {
+    let version = broker
+        .recover_config()
+        .await
+        .map_err(Problem::bad_request)?;
+    let message =
+        format!("the configuration can be changed again, and goes on from version {version}");
+    Ok(Json(ConfigReport { message }))
+}

@@ -1,0 +1,135 @@
+//! One section of the configuration as an object, as scripts know it.
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use serde_json::Value;
+
+use super::{ConfigQuery, ConfigReport, ConfigValue, change, shown, wanted};
+use crate::request::{Body, Named, Parameters, Problem};
+use crate::routes::context::Context;
+
+/// The place of a value in a tree: of `b."c.d"[0].e`, for example.
+fn place<'a>(mut tree: &'a mut Value, path: &str) -> &'a mut Value {
+    let mut rest = path;
+    while !rest.is_empty() {
+        rest = rest.strip_prefix('.').unwrap_or(rest);
+        if let Some(item) = rest.strip_prefix('[') {
+            let (number, behind) = item.split_once(']').unwrap_or((item, ""));
+            let number = number.parse().unwrap_or(0);
+            if !tree.is_array() {
+                *tree = Value::Array(Vec::new());
+            }
+            let Value::Array(list) = tree else {
+                unreachable!("it was made a list above");
+            };
+            // Items come in their order.
+            if number >= list.len() {
+                list.push(Value::Null);
+            }
+            let newest = list.len() - 1;
+            tree = &mut list[number.min(newest)];
+            rest = behind;
+        } else {
+            let end = match rest.strip_prefix('"') {
+                Some(quoted) => quoted.find('"').map(|end| end + 2),
+                None => rest.find(['.', '[']),
+            };
+            let (name, behind) = rest.split_at(end.unwrap_or(rest.len()));
+            if !tree.is_object() {
+                *tree = Value::Null;
+            }
+            tree = &mut tree[name.trim_matches('"')];
+            rest = behind;
+        }
+    }
+    tree
+}
+
+/// All values below a key as one; `None`: there is no such key.
+pub(super) fn tree(root: &str, values: impl Iterator<Item = ConfigValue>) -> Option<Value> {
+    let mut tree = None;
+    for ConfigValue { key, value, .. } in values {
+        let below = key.strip_prefix(root);
+        if let Some(path) = below.filter(|it| it.is_empty() || it.starts_with(['.', '['])) {
+            *place(tree.get_or_insert(Value::Null), path) = value;
+        }
+    }
+    tree
+}
+
+/// A section, for whoever asks.
+pub(crate) fn read(context: &Context, name: &str) -> Result<Json<Value>, Problem> {
+    let values = shown(context);
+    let section = tree(name, values.into_iter());
+    let missing = || Problem::not_found("the configuration has no such section");
+    section.map(Json).ok_or_else(missing)
+}
+
+/// Changes values of a section.
+pub(crate) async fn write(
+    context: &Context,
+    name: &str,
+    values: BTreeMap<String, Value>,
+    is_trial: bool,
+) -> Result<Json<ConfigReport>, Problem> {
+    let values = wanted(values, |key| format!("{name}.{key}"))?;
+    change(context, values, is_trial).await
+}
+
+/// Show a section of the configuration, such as `mqtt`, as one object
+#[utoipa::path(get, path = "/configs/{section}", tag = "Configuration", params(("section" = String, Path,)), responses((status = 200, body = Value)))]
+pub(crate) async fn show_section(
+    context: Context,
+    Named(name): Named,
+) -> Result<Json<Value>, Problem> {
+    read(&context, &name)
+}
+
+/// Change values of a section
+///
+/// Omitted keys keep their values; otherwise like `PUT /configs`.
+#[utoipa::path(put, path = "/configs/{section}", tag = "Configuration", params(("section" = String, Path,), ConfigQuery), request_body = BTreeMap<String, Value>, responses((status = 200, body = ConfigReport)))]
+pub(crate) async fn change_section(
+    context: Context,
+    Named(name): Named,
+    Parameters(query): Parameters<ConfigQuery>,
+    Body(values): Body<BTreeMap<String, Value>>,
+) -> Result<Json<ConfigReport>, Problem> {
+    write(&context, &name, values, query.dry_run).await
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::ConfigOrigin;
+    use super::*;
+
+    #[test]
+    fn a_section_is_one_object() {
+        let values = [
+            ("a.b", json!(1)),
+            ("a.\"c.d\".e", json!("x")),
+            ("a.f[0].g", json!(true)),
+            ("a.f[0].h", json!(false)),
+            ("a.f[1].g", json!(true)),
+            ("ab.c", json!(2)),
+            ("i[0]", json!(3)),
+        ];
+        let tree = |root| {
+            let values = values.clone().into_iter();
+            let value = |(key, value): (&str, Value)| ConfigValue {
+                key: key.to_owned(),
+                value,
+                origin: ConfigOrigin::Default,
+            };
+            tree(root, values.map(value))
+        };
+        let whole = json!({"b": 1, "c.d": {"e": "x"}, "f": [{"g": true, "h": false}, {"g": true}]});
+        assert_eq!(tree("a"), Some(whole));
+        assert_eq!(tree("a.b"), Some(json!(1)));
+        assert_eq!(tree("i"), Some(json!([3])));
+        assert_eq!(tree("b"), None);
+    }
+}

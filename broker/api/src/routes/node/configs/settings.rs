@@ -1,0 +1,197 @@
+//! Groups of settings at routes of their own. A `PUT` changes what it names, and answers with what is in force.
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use broker_config::{Effective, json_of};
+use serde_json::{Map, Value};
+
+use super::section::tree;
+use super::{ConfigValue, set, without_secrets};
+use crate::auth::Role;
+use crate::request::{Body, Problem};
+use crate::routes::context::Context;
+
+/// The keys that a route shows and changes.
+struct Group {
+    /// What stands before them, with its dot.
+    prefix: &'static str,
+    /// Empty: all keys below the prefix.
+    only: &'static [&'static str],
+}
+
+const AUTHORIZATION: Group = Group {
+    prefix: "authorization.",
+    only: &["cache", "deny_action", "include_mountpoint", "no_match"],
+};
+const GLOBAL_ZONE: Group = Group {
+    prefix: "",
+    only: &["flapping_detect", "mqtt"],
+};
+const OPENTELEMETRY: Group = Group::all("opentelemetry.");
+const PROMETHEUS: Group = Group::all("prometheus.");
+const RETAINER: Group = Group::all("retainer.");
+const STATSD: Group = Group::all("statsd.");
+
+impl Group {
+    const fn all(prefix: &'static str) -> Self {
+        Self { prefix, only: &[] }
+    }
+
+    fn contains(&self, key: &str) -> bool {
+        let first = key.split(['.', '[']).next().unwrap_or_default();
+        self.only.is_empty() || self.only.contains(&first)
+    }
+
+    fn read(&self, context: &Context) -> Json<Value> {
+        let typed = |effective: &Effective| {
+            let key = effective
+                .path
+                .strip_prefix(self.prefix)
+                .filter(|key| self.contains(key))?;
+            let shown = if context.caller.role == Role::Administrator {
+                effective.clone()
+            } else {
+                without_secrets(effective)
+            };
+            Some(ConfigValue {
+                key: format!(".{key}"),
+                value: json_of(&shown.text).unwrap_or_else(|_| shown.text.as_str().into()),
+                ..ConfigValue::from(&shown)
+            })
+        };
+        let all = tree("", context.broker.config().iter().filter_map(typed));
+        Json(all.unwrap_or_else(|| Map::new().into()))
+    }
+
+    async fn write(
+        &self,
+        context: &Context,
+        body: BTreeMap<String, Value>,
+    ) -> Result<Json<Value>, Problem> {
+        if let Some(key) = body.keys().find(|key| !self.contains(key)) {
+            return Err(Problem::bad_request(format!(
+                "`{key}` must be one of {}",
+                self.only.join(", ")
+            )));
+        }
+        let config = context.broker.config();
+        let mut leaves = BTreeMap::new();
+        let mut open: Vec<_> = body
+            .into_iter()
+            .map(|(key, value)| (format!("{}{key}", self.prefix), value))
+            .collect();
+        while let Some((key, value)) = open.pop() {
+            match value {
+                // Key by key, so that earlier changes in the same section stay.
+                Value::Object(fields) if !config.iter().any(|it| it.path == key) => {
+                    open.extend(
+                        fields
+                            .into_iter()
+                            .map(|(name, value)| (format!("{key}.{name}"), value)),
+                    );
+                }
+                Value::Null => _ = leaves.insert(key, None),
+                Value::Array(_)
+                | Value::Bool(_)
+                | Value::Number(_)
+                | Value::Object(_)
+                | Value::String(_) => _ = leaves.insert(key, Some(value.to_string())),
+            }
+        }
+        if !leaves.is_empty() {
+            set(context, leaves).await?;
+        }
+        Ok(self.read(context))
+    }
+}
+
+/// Show `no_match`, `deny_action` and `cache` of the ACL
+#[utoipa::path(get, path = "/authorization/settings", tag = "Access", responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn show_authorization_settings(context: Context) -> Json<Value> {
+    AUTHORIZATION.read(&context)
+}
+
+/// Change `no_match`, `deny_action` and `cache` of the ACL
+#[utoipa::path(put, path = "/authorization/settings", tag = "Access", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn change_authorization_settings(
+    context: Context,
+    Body(values): Body<BTreeMap<String, Value>>,
+) -> Result<Json<Value>, Problem> {
+    AUTHORIZATION.write(&context, values).await
+}
+
+/// Show the settings of retained messages, which change at the next start
+#[utoipa::path(get, path = "/mqtt/retainer", tag = "Configuration", responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn show_retainer_settings(context: Context) -> Json<Value> {
+    RETAINER.read(&context)
+}
+
+/// Change the settings of retained messages, which change at the next start
+#[utoipa::path(put, path = "/mqtt/retainer", tag = "Configuration", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn change_retainer_settings(
+    context: Context,
+    Body(values): Body<BTreeMap<String, Value>>,
+) -> Result<Json<Value>, Problem> {
+    RETAINER.write(&context, values).await
+}
+
+/// Show `mqtt` and `flapping_detect`, the settings for clients outside of zones
+#[utoipa::path(get, path = "/configs/global_zone", tag = "Configuration", responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn show_global_zone(context: Context) -> Json<Value> {
+    GLOBAL_ZONE.read(&context)
+}
+
+/// Change `mqtt` and `flapping_detect`, the settings for clients outside of zones
+#[utoipa::path(put, path = "/configs/global_zone", tag = "Configuration", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn change_global_zone(
+    context: Context,
+    Body(values): Body<BTreeMap<String, Value>>,
+) -> Result<Json<Value>, Problem> {
+    GLOBAL_ZONE.write(&context, values).await
+}
+
+/// Show the Prometheus settings
+#[utoipa::path(get, path = "/prometheus", tag = "Figures", responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn show_prometheus_settings(context: Context) -> Json<Value> {
+    PROMETHEUS.read(&context)
+}
+
+/// Change the Prometheus settings
+#[utoipa::path(put, path = "/prometheus", tag = "Figures", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn change_prometheus_settings(
+    context: Context,
+    Body(values): Body<BTreeMap<String, Value>>,
+) -> Result<Json<Value>, Problem> {
+    PROMETHEUS.write(&context, values).await
+}
+
+/// Show the `StatsD` settings
+#[utoipa::path(get, path = "/statsd", tag = "Figures", responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn show_statsd_settings(context: Context) -> Json<Value> {
+    STATSD.read(&context)
+}
+
+/// Change the `StatsD` settings
+#[utoipa::path(put, path = "/statsd", tag = "Figures", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn change_statsd_settings(
+    context: Context,
+    Body(values): Body<BTreeMap<String, Value>>,
+) -> Result<Json<Value>, Problem> {
+    STATSD.write(&context, values).await
+}
+
+/// Show the `OpenTelemetry` settings
+#[utoipa::path(get, path = "/opentelemetry", tag = "Figures", responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn show_opentelemetry_settings(context: Context) -> Json<Value> {
+    OPENTELEMETRY.read(&context)
+}
+
+/// Change the `OpenTelemetry` settings
+#[utoipa::path(put, path = "/opentelemetry", tag = "Figures", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn change_opentelemetry_settings(
+    context: Context,
+    Body(values): Body<BTreeMap<String, Value>>,
+) -> Result<Json<Value>, Problem> {
+    OPENTELEMETRY.write(&context, values).await
+}

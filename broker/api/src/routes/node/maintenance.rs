@@ -1,0 +1,97 @@
+//! The broker as a process: the level of its log, its configuration read again, copies of its store.
+
+use axum::Json;
+use axum::http::StatusCode;
+use broker_control::{BrokerHandle, CheckpointError};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::configs::{self, ConfigReport};
+use crate::request::{Audited, Body, ErrorCode, Names, Problem};
+
+/// The log level
+#[derive(Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LogLevel {
+    /// `off`, `error`, `warning`, `info`, `debug` or `trace`, optionally followed by levels per module, as in `info,shard_runtime=debug`
+    level: String,
+}
+
+impl Audited for LogLevel {}
+
+/// A checkpoint to create
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct WantedCopy {
+    /// Up to 64 letters, digits, dots, dashes and underscores
+    name: String,
+}
+
+impl Audited for WantedCopy {
+    fn name(&self, names: &mut Names) {
+        names.add(&self.name);
+    }
+}
+
+/// A checkpoint
+#[derive(Serialize, ToSchema)]
+pub(crate) struct StoreCopy {
+    /// Its directory on the broker's machine
+    path: String,
+    /// Size of its files in bytes
+    bytes: u64,
+    /// Estimated number of records
+    records: u64,
+}
+
+impl From<CheckpointError> for Problem {
+    fn from(error: CheckpointError) -> Self {
+        let code = match error {
+            CheckpointError::Busy | CheckpointError::Failed(_) => ErrorCode::ServiceUnavailable,
+            CheckpointError::Exists(_) => ErrorCode::AlreadyExists,
+            CheckpointError::Name => ErrorCode::BadRequest,
+            CheckpointError::NoStore => ErrorCode::NotFound,
+            CheckpointError::TooMany { .. } => ErrorCode::ExceedLimit,
+        };
+        Self::new(code, error.to_string())
+    }
+}
+
+/// Show the log level
+#[utoipa::path(get, path = "/log/level", tag = "Configuration", responses((status = 200, body = LogLevel)))]
+pub(crate) async fn show_log_level(broker: BrokerHandle) -> Json<LogLevel> {
+    let level = broker.log_level();
+    Json(LogLevel { level })
+}
+
+/// Change the log level until the next restart
+#[utoipa::path(put, path = "/log/level", tag = "Configuration", request_body = LogLevel, responses((status = 200, body = LogLevel)))]
+pub(crate) async fn change_log_level(
+    broker: BrokerHandle,
+    Body(wanted): Body<LogLevel>,
+) -> Result<Json<LogLevel>, Problem> {
+    let changed = broker.set_log_level(wanted.level.trim());
+    changed.map_err(Problem::bad_request)?;
+    Ok(show_log_level(broker).await)
+}
+
+/// Reload the configuration
+#[utoipa::path(put, path = "/config/reload", tag = "Configuration", responses((status = 200, body = ConfigReport)))]
+pub(crate) async fn reload_config(broker: BrokerHandle) -> Result<Json<ConfigReport>, Problem> {
+    configs::report(broker.reload_config().await)
+}
+
+/// Create a checkpoint of all stored data
+#[utoipa::path(put, path = "/store/checkpoints", tag = "Archives", request_body = WantedCopy, responses((status = 201, body = StoreCopy)))]
+pub(crate) async fn copy_store(
+    broker: BrokerHandle,
+    Body(wanted): Body<WantedCopy>,
+) -> Result<(StatusCode, Json<StoreCopy>), Problem> {
+    let copy = broker.copy_store(wanted.name).await?;
+    let copy = StoreCopy {
+        path: copy.path.display().to_string(),
+        bytes: copy.bytes,
+        records: copy.records,
+    };
+    Ok((StatusCode::CREATED, Json(copy)))
+}

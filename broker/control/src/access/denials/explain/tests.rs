@@ -1,0 +1,263 @@
+//! Reasons as operators read them.
+
+use std::sync::Arc;
+
+use broker_access::{
+    Authenticator, Bans, Chain, Effect, Policy, PolicySettings, RuleSet, Source, TokenKey,
+    TokenSettings, Tokens, rules_of_file,
+};
+use shard_engine::{Grant, Proof};
+use wire_message::{ClientId, Qos, Seed};
+use wire_mqtt::Version;
+
+use super::*;
+
+fn asker(client: &str) -> Asker {
+    Asker {
+        client: ClientId::new(client),
+        username: Some("eve".into()),
+        is_user: true,
+        peer: ([192, 0, 2, 1], 5).into(),
+        listener: "tcp:default".into(),
+        zone: "".into(),
+        grant: None,
+    }
+}
+
+fn access() -> AccessChain {
+    let rules = rules_of_file(
+        "acl",
+        "# ours\nallow all publish a\ndeny user eve publish b/#",
+    );
+    let bans = Bans::parse("client ~bot-.*", Seed(1)).expect("valid");
+    AccessChain {
+        policy: Arc::new(Policy::new(PolicySettings {
+            bans,
+            sources: vec![Source::Rules(RuleSet::new(rules.expect("valid")))],
+            no_match: Effect::Deny,
+            ..PolicySettings::default()
+        })),
+        ..AccessChain::default()
+    }
+}
+
+fn why(client: &str, act: Act, hindrance: Hindrance, reason: ReasonCode) -> String {
+    let denial = Denial {
+        asker: asker(client),
+        act,
+        hindrance,
+        reason,
+    };
+    let event = denied(&access(), &denial);
+    assert_eq!(
+        (&*event.client, &*event.username, event.times),
+        (client, "eve", 1)
+    );
+    format!("{} {}: {}", event.action, event.topic, event.why)
+}
+
+#[test]
+fn a_denial_names_the_rule_and_its_line() {
+    let publish = |topic: &str| Wish::Publish {
+        topic: topic.into(),
+        qos: Qos::AtMostOnce,
+        retain: false,
+    };
+    let (access, no) = (Hindrance::Access, ReasonCode::NotAuthorized);
+    for (act, expected) in [
+        (
+            Act::Wish(publish("b/1")),
+            "publish b/1: acl line 3: `deny user eve publish b/#`",
+        ),
+        (
+            Act::Will(publish("c")),
+            "will c: no rule allows it (`authorization.no_match`)",
+        ),
+        (
+            Act::Keep(publish("b")),
+            "keep b: acl line 3: `deny user eve publish b/#`",
+        ),
+    ] {
+        assert_eq!(why("c", act, access, no), expected);
+    }
+    let banned = why("bot-7", Act::Stay, access, ReasonCode::Banned);
+    assert_eq!(banned, "stay : the ban `client ~bot-.*`");
+    let unknown = why("c", Act::Connect, access, no);
+    assert!(
+        unknown.starts_with("connect : anonymous clients are not allowed"),
+        "{unknown}"
+    );
+    let flapping = why("c", Act::Connect, Hindrance::Flapping, ReasonCode::Banned);
+    assert!(flapping.contains("flapping_detect"), "{flapping}");
+    let subscribe = Act::Wish(Wish::Subscribe {
+        filter: "a".into(),
+        qos: Qos::AtMostOnce,
+    });
+    let (many, fast) = (
+        ReasonCode::QuotaExceeded,
+        ReasonCode::ConnectionRateExceeded,
+    );
+    for (act, hindrance, reason, expected) in [
+        (Act::Connect, Hindrance::Door, many, "`max_connections`"),
+        (Act::Connect, Hindrance::Door, fast, "`max_conn_rate`"),
+        (Act::Connect, Hindrance::Door, no, "`access_rules`"),
+        (
+            Act::Connect,
+            Hindrance::Pace,
+            fast,
+            "max_conn_rate_per_client",
+        ),
+        (Act::Connect, Hindrance::Limit, many, "max_connections"),
+        (Act::Connect, Hindrance::Limit, fast, "max_conn_rate"),
+        (subscribe, Hindrance::Limit, many, "max_subscriptions"),
+        (
+            Act::Connect,
+            Hindrance::Load,
+            ReasonCode::ServerBusy,
+            "overload_protection",
+        ),
+    ] {
+        let why = why("c", act, hindrance, reason);
+        assert!(why.contains(expected), "{why}");
+    }
+}
+
+#[test]
+fn what_no_rule_is_behind_has_reasons_too() {
+    let publish = Wish::Publish {
+        topic: "$SYS/a".into(),
+        qos: Qos::AtMostOnce,
+        retain: false,
+    };
+    let (no, none) = (ReasonCode::NotAuthorized, ReasonCode::TopicNameInvalid);
+    for (act, hindrance, reason, expected) in [
+        (Act::Stay, Hindrance::Expiry, no, "`expire_at`"),
+        (Act::Stay, Hindrance::Name, no, "a different user"),
+        (Act::Connect, Hindrance::Method, no, "method"),
+        (
+            Act::Will(publish.clone()),
+            Hindrance::Topic,
+            no,
+            "reserved for the broker",
+        ),
+        (
+            Act::Wish(publish),
+            Hindrance::Topic,
+            none,
+            "max_topic_levels",
+        ),
+    ] {
+        let why = why("c", act, hindrance, reason);
+        assert!(why.contains(expected), "{why}");
+    }
+}
+
+#[test]
+fn a_page_that_does_not_count_as_local_is_called_so() {
+    let page = Asker {
+        peer: ([0, 0, 0, 0], 5).into(),
+        ..asker("c")
+    };
+    let why = outside(&access(), &page, ReasonCode::NotAuthorized);
+    assert!(why.contains("`websocket.check_origins`"), "{why}");
+}
+
+#[test]
+fn rules_that_came_with_the_client_are_named_as_such() {
+    let own = rules_of_file("", "deny all publish a").expect("valid");
+    let grant = Grant {
+        rules: Some(Arc::new(RuleSet::new(own))),
+        ..Grant::default()
+    };
+    let asker = Asker {
+        grant: Some(Arc::new(grant)),
+        ..asker("c")
+    };
+    let wish = Wish::Publish {
+        topic: "a".into(),
+        qos: Qos::AtMostOnce,
+        retain: false,
+    };
+    let why = forbidden(&access(), &asker, &wish);
+    assert_eq!(why, "an ACL rule from its token or authentication backend");
+}
+
+#[test]
+fn a_token_in_place_of_a_name_is_told_to_nobody() {
+    let settings = TokenSettings {
+        in_username: true,
+        claims: Vec::new(),
+        acl_claim: "acl".into(),
+        is_required: false,
+        disconnect_after_expire: true,
+        nbf_leeway: core::time::Duration::ZERO,
+    };
+    let key = TokenKey::secret(&[7; 32]).expect("long enough");
+    let tokens = Authenticator::Tokens(Tokens::new(key, settings));
+    let access = AccessChain {
+        chain: Arc::new(Chain::from_iter([tokens])),
+        ..access()
+    };
+    for (is_user, expected) in [(false, ""), (true, "eve")] {
+        let denial = Denial {
+            asker: Asker {
+                is_user,
+                ..asker("c")
+            },
+            act: Act::Connect,
+            hindrance: Hindrance::Flapping,
+            reason: ReasonCode::Banned,
+        };
+        assert_eq!(&*denied(&access, &denial).username, expected);
+        let credentials = Credentials {
+            client: ClientId::new("c"),
+            username: Some("eve".into()),
+            password: None,
+            version: Version::V5,
+            listener: "tcp:default".into(),
+            zone: Box::default(),
+            peer: ([192, 0, 2, 1], 5).into(),
+            process: None,
+            certificate: None,
+            step: None,
+            proof: Proof::Nothing,
+            is_named: is_user,
+            known: None,
+            user_properties: Box::default(),
+        };
+        let event = refused(&access, &credentials, None, ReasonCode::ServerBusy);
+        assert_eq!(&*event.username, expected);
+    }
+}
+
+/// Or a few such clients would take the place of all others.
+#[test]
+fn of_what_is_very_long_the_beginning_is_told() {
+    let long = "\u{fc}".repeat(30_000);
+    let rules = rules_of_file("acl", &format!("deny all publish {long}")).expect("valid");
+    let policy = Policy::new(PolicySettings {
+        sources: vec![Source::Rules(RuleSet::new(rules))],
+        ..PolicySettings::default()
+    });
+    let access = AccessChain {
+        policy: Arc::new(policy),
+        ..AccessChain::default()
+    };
+    let denial = Denial {
+        asker: Asker {
+            username: Some(long.as_str().into()),
+            ..asker(&long)
+        },
+        act: Act::Wish(Wish::Publish {
+            topic: long.as_str().into(),
+            qos: Qos::AtMostOnce,
+            retain: false,
+        }),
+        hindrance: Hindrance::Access,
+        reason: ReasonCode::NotAuthorized,
+    };
+    let event = denied(&access, &denial);
+    for text in [event.client, event.username, event.topic, event.why] {
+        assert!((1_000..=1024).contains(&text.len()), "{}", text.len());
+    }
+}

@@ -1,0 +1,101 @@
+//! What is kept of bans, and what becomes of them.
+
+use store_rocks::Book;
+
+use super::*;
+
+const NOW: UnixMillis = UnixMillis(1000);
+
+fn ban(by: BannedBy, who: &str, until: Option<u64>) -> Ban {
+    Ban {
+        by,
+        who: who.into(),
+        until: until.map(UnixMillis),
+        since: NOW,
+        author: "ada".into(),
+        reason: "\"loud\"\n".into(),
+    }
+}
+
+#[test]
+fn bans_are_there_again_after_a_start() {
+    let folder = tempfile::tempdir().expect("there is a place");
+    let path = folder.path();
+    let bans = BanStore::open(path).expect("a new one");
+    let mallory = ban(BannedBy::Username, "mallory", None);
+    let bot = ban(BannedBy::ClientIdPattern, "bot-.*", Some(2000));
+    for ban in [&mallory, &bot] {
+        bans.add(vec![ban.clone()], NOW).expect("written");
+    }
+    assert!(matches!(
+        bans.add(vec![ban(BannedBy::ClientIdPattern, "(", None)], NOW),
+        Err(BanError::Who(_))
+    ));
+    drop(bans);
+    let bans = BanStore::open(path).expect("as it was written");
+    assert_eq!(bans.list(NOW), [bot, mallory.clone()]);
+    assert_eq!(bans.list(UnixMillis(2000)), [mallory]);
+    assert!(bans.remove(BannedBy::Username, "mallory").expect("written"));
+    assert!(!bans.remove(BannedBy::Username, "mallory").expect("written"));
+    drop(bans);
+    let bans = BanStore::open(path).expect("as it was written");
+    assert_eq!(bans.list(NOW).len(), 1);
+}
+
+#[test]
+fn of_many_bans_all_hold_or_none() {
+    let folder = tempfile::tempdir().expect("there is a place");
+    let bans = BanStore::open(folder.path()).expect("a new one");
+    let places = ["192.0.2.1", "here"].map(|who| ban(BannedBy::Address, who, None));
+    let refused = bans.add(places.into(), NOW);
+    let told = refused.expect_err("that is no address").to_string();
+    assert!(told.starts_with("peerhost here: "), "{told}");
+    assert!(bans.list(NOW).is_empty());
+    let named = |who: &str| ban(BannedBy::ClientId, who, None);
+    let (first, second) = (named("a"), named("b"));
+    let later = Ban {
+        reason: "another".into(),
+        ..first.clone()
+    };
+    let twice = vec![first, second.clone(), later.clone()];
+    bans.add(twice, NOW).expect("written");
+    drop(bans);
+    let bans = BanStore::open(folder.path()).expect("as it was written");
+    assert_eq!(bans.list(NOW), [later, second]);
+    let full = (0..=BANS_MAX).map(|number| named(&number.to_string()));
+    assert!(matches!(bans.add(full.collect(), NOW), Err(BanError::Full)));
+    assert_eq!(bans.list(NOW).len(), 2);
+}
+
+#[test]
+fn expressions_are_few() {
+    let bans = BanStore::default();
+    for number in 0..PATTERNS_MAX {
+        let pattern = format!("bot{number}-.*");
+        let ban = ban(BannedBy::ClientIdPattern, &pattern, Some(2000));
+        bans.add(vec![ban], NOW).expect("there is room");
+    }
+    let another = ban(BannedBy::UsernamePattern, "x.*", None);
+    let refused = bans.add(vec![another.clone()], NOW);
+    assert!(matches!(refused, Err(BanError::FullOfPatterns)));
+    let name = ban(BannedBy::Username, "x", None);
+    bans.add(vec![name], NOW).expect("names are none");
+    let later = UnixMillis(2000);
+    bans.add(vec![another], later).expect("the others are over");
+}
+
+#[test]
+fn what_others_have_written_is_refused() {
+    for (key, text, told) in [
+        ("username x", "nonsense", "a stored ban is damaged"),
+        ("", "2", "has an unsupported format version"),
+    ] {
+        let folder = tempfile::tempdir().expect("there is a place");
+        let table = Book::open(folder.path(), CACHE_BYTES).expect("free");
+        let entry = (key.as_bytes(), Some(text.as_bytes()));
+        table.change([entry]).expect("written");
+        drop(table);
+        let error = BanStore::open(folder.path()).expect_err(told);
+        assert!(error.to_string().ends_with(told), "{error}");
+    }
+}

@@ -1,0 +1,145 @@
+//! Plugins and ExHook servers in access control. They are asked after the built-in authenticators and ACL sources, about
+//! what those leave open.
+
+use core::fmt::Debug;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use broker_access::{DecisionReason, Policy};
+use shard_engine::{
+    Access, Asker, Credentials, Intent, Permission, Proof, Rules, Welcome, Who, Wish,
+};
+use store_model::UnixMillis;
+use wire_mqtt::ReasonCode;
+
+use super::chain::AccessChain;
+
+/// The chain of hooks for authentication and authorization. The trait keeps their libraries out of this crate.
+#[async_trait]
+pub trait AccessHooks: Debug + Send + Sync {
+    /// Whether any hook authenticates.
+    fn authenticates(&self) -> bool;
+
+    /// Whether any hook authorizes.
+    fn authorizes(&self) -> bool;
+
+    /// Decides about a client that no authenticator knows. Without a decision it connects if `is_allowed`.
+    async fn authenticate(&self, credentials: Credentials, is_allowed: bool) -> Option<Decision>;
+
+    /// Decides about a request that no ACL rule matches. Without a decision it is granted if `is_allowed`.
+    async fn authorize(&self, asker: Asker, wish: Wish, is_allowed: bool) -> Option<Decision>;
+}
+
+/// What a hook has decided.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Decision {
+    /// The hook, for operators: ``the plugin `x` ``.
+    pub by: String,
+    /// The result.
+    pub outcome: HookOutcome,
+}
+
+/// The result of an access hook.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HookOutcome {
+    /// Allowed.
+    Allow,
+    /// Authenticated, and exempt from authorization.
+    Superuser,
+    /// Denied.
+    Deny,
+    /// Denied because the hook failed. This is neither cached nor counted as a wrong password.
+    Failed,
+}
+
+impl AccessChain {
+    /// `access`, but it leaves to the control side what the hooks decide.
+    #[must_use]
+    pub fn with_hooks(&self, access: Arc<dyn Access>) -> Arc<dyn Access> {
+        let hooks = self.hooks.as_ref();
+        match hooks.filter(|hooks| hooks.authenticates() || hooks.authorizes()) {
+            None => access,
+            Some(hooks) => Arc::new(Hooked {
+                rest: access,
+                policy: Arc::clone(&self.policy),
+                authenticates: hooks.authenticates(),
+                authorizes: hooks.authorizes(),
+            }),
+        }
+    }
+
+    /// The hooks, if they have a say about this client.
+    pub(crate) fn authenticating_hooks(
+        &self,
+        credentials: &Credentials,
+    ) -> Option<&Arc<dyn AccessHooks>> {
+        let is_exempt = credentials.step.is_some() || self.policy.is_open(&credentials.listener);
+        let hooks = self.hooks.as_ref();
+        hooks.filter(|hooks| hooks.authenticates() && !is_exempt)
+    }
+}
+
+/// Whether no rule of `policy` matches, and no backend is left to ask.
+pub(crate) fn is_unmatched(policy: &Policy, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+    let is_superuser = who.grant.is_some_and(|grant| grant.superuser);
+    !is_superuser && matches!(policy.reason(who, intent), DecisionReason::NoMatch)
+}
+
+#[derive(Debug)]
+struct Hooked {
+    rest: Arc<dyn Access>,
+    policy: Arc<Policy>,
+    authenticates: bool,
+    authorizes: bool,
+}
+
+impl Rules for Hooked {
+    fn permit(&self, who: &Who<'_>, intent: &Intent<'_>) -> Permission {
+        self.judge(who, intent).0
+    }
+
+    fn judge(&self, who: &Who<'_>, intent: &Intent<'_>) -> (Permission, bool) {
+        if self.authorizes && is_unmatched(&self.policy, who, intent) {
+            return (Permission::Undecided, true);
+        }
+        self.rest.judge(who, intent)
+    }
+}
+
+impl Access for Hooked {
+    fn welcome(&self, who: &Who<'_>, proof: Proof, now: UnixMillis) -> Welcome {
+        let word = self.rest.welcome(who, proof, now);
+        let is_final = word == Welcome::Refuse(ReasonCode::Banned)
+            || !self.authenticates
+            || self.policy.is_open(who.listener);
+        if is_final { word } else { Welcome::Ask }
+    }
+
+    fn expels(&self, who: &Who<'_>, now: UnixMillis) -> Option<ReasonCode> {
+        self.rest.expels(who, now)
+    }
+
+    fn permits_all(&self) -> bool {
+        !self.authorizes && self.rest.permits_all()
+    }
+
+    fn proves_names(&self) -> bool {
+        self.authenticates || self.rest.proves_names()
+    }
+
+    fn edition(&self) -> u64 {
+        self.rest.edition()
+    }
+
+    fn decisions_max(&self) -> u32 {
+        self.rest.decisions_max()
+    }
+
+    fn keeps(&self, edition: u64, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+        self.rest.keeps(edition, who, intent)
+    }
+
+    fn rests_on(&self, rule: &str, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+        self.rest.rests_on(rule, who, intent)
+    }
+}

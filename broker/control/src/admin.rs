@@ -1,0 +1,17 @@
+//! The state that the tasks share, configuration changes, and the handle through which the API reaches them.
+
+pub(crate) mod configuration;
+mod handle;
+mod log_level;
+mod reload;
+mod state;
+
+pub(crate) use self::configuration::Configuration;
+pub use self::configuration::{
+    ChangeError, Changed, NodeFailure, NodeHistory, changes_of, values_of,
+};
+pub use self::handle::{Authenticated, BrokerHandle, Guard};
+pub use self::log_level::LogLevels;
+pub use self::reload::{ConfigAction, ConfigChange, ReloadRequest, SharedConfig};
+pub use self::state::MetricsSource;
+pub(crate) use self::state::Shared;

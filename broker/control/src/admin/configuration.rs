@@ -1,0 +1,344 @@
+//! Changes of the configuration in a cluster: validated here, committed through `broker_consensus`, and confirmed by every node.
+//!
+//! Whoever serves [`reload::ReloadRequest`]s validates values and puts them in force. A single broker, and a change for one node, need
+//! nothing else.
+
+mod confirmation;
+mod history;
+
+use core::time::Duration;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use broker_config::{Scope, is_node_key, is_part};
+use broker_consensus::{Applied, Consensus, ProposeError, State, Values};
+use serde::Serialize;
+use tokio::sync::{Mutex, Notify, oneshot, watch};
+use tokio::time::{Instant, sleep};
+
+pub(crate) use self::confirmation::routes;
+pub use self::history::{NodeHistory, changes_of, values_of};
+use super::reload::{self, ConfigAction, ConfigChange, SharedConfig};
+use super::state::Shared;
+use crate::cluster::Cluster;
+
+/// How long a change may keep losing against concurrent ones.
+const CONTENTION_TIME: Duration = Duration::from_secs(10);
+
+/// The pause before a version that could not be applied is tried again.
+const RETRY: Duration = Duration::from_secs(10);
+
+const ALARM: &str = "config_not_applied";
+
+/// A change that was made.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Changed {
+    /// What has changed on this node, in words.
+    pub message: String,
+    /// The nodes on which it is not in force.
+    pub failed_nodes: Vec<NodeFailure>,
+}
+
+/// A node that did not answer, or did not do what it was asked.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct NodeFailure {
+    /// Its name.
+    pub node: String,
+    /// Why.
+    pub reason: String,
+}
+
+/// Why a change was not made.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ChangeError {
+    /// It is invalid, or can't be applied.
+    #[error("{0}")]
+    Refused(String),
+    /// It may succeed later.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+/// What this node has made of the cluster's configuration.
+#[derive(Debug)]
+pub(crate) struct Configuration {
+    pub(super) data_dir: Option<PathBuf>,
+    /// Held during a change, so that this node's changes don't compete.
+    changing: Mutex<()>,
+    /// Held while a state is put in force.
+    applying: Mutex<()>,
+    /// The state that was tried last.
+    attempt: watch::Sender<Option<Attempt>>,
+    /// Told when something has changed that may have kept a state from being applied.
+    pub(crate) retry: Notify,
+}
+
+#[derive(Clone, Debug)]
+struct Attempt {
+    applied: Applied,
+    error: Option<String>,
+}
+
+impl Configuration {
+    pub(crate) fn new(data_dir: Option<PathBuf>) -> Self {
+        Self {
+            data_dir,
+            changing: Mutex::default(),
+            applying: Mutex::default(),
+            attempt: watch::Sender::default(),
+            retry: Notify::new(),
+        }
+    }
+
+    /// The values that the broker had for a cluster while it was alone.
+    pub(crate) async fn cluster_values(&self) -> Values {
+        let mut changes = history::read_changes(self.data_dir.clone()).await;
+        changes
+            .0
+            .retain(|_, it| matches!(it.scope, Scope::Cluster(_)));
+        values_of(&changes)
+    }
+
+    fn has_tried(&self, applied: &Applied) -> bool {
+        let attempt = self.attempt.borrow();
+        attempt
+            .as_ref()
+            .is_some_and(|attempt| Arc::ptr_eq(&attempt.applied.state, &applied.state))
+    }
+}
+
+/// Puts every committed state in force, until the runtime ends.
+pub(crate) async fn follow(shared: Arc<Shared>, consensus: Consensus) {
+    let configuration = &shared.configuration;
+    loop {
+        let has_failed = configuration
+            .attempt
+            .borrow()
+            .as_ref()
+            .is_some_and(|it| it.error.is_some());
+        let is_retry = tokio::select! {
+            _ = consensus.wait_for(|applied| !configuration.has_tried(applied)) => false,
+            () = configuration.retry.notified(), if has_failed => true,
+            () = sleep(RETRY), if has_failed => true,
+        };
+        let _applying = configuration.applying.lock().await;
+        if let Some(applied) = consensus
+            .applied()
+            .filter(|it| is_retry || !configuration.has_tried(it))
+        {
+            // The failure is recorded, and raises an alarm.
+            _ = apply(&shared, applied, None).await;
+        }
+    }
+}
+
+/// `change` is the request that made this state, if this node was asked.
+async fn apply(
+    shared: &Shared,
+    applied: Applied,
+    change: Option<ConfigChange>,
+) -> Result<String, String> {
+    let wish = ConfigAction::Apply(SharedConfig {
+        lineage: applied.lineage,
+        values: applied.state.values.clone(),
+        change,
+    });
+    let result = reload::request(&shared.reload, wish).await;
+    let (version, error) = (applied.state.version, result.clone().err());
+    let alarm = error.as_ref().map(|error| {
+        format!(
+            "Version {version} of the cluster's configuration is not in force on this node: {error}"
+        )
+    });
+    shared.alarms.set_external(ALARM, alarm);
+    shared
+        .configuration
+        .attempt
+        .send_replace(Some(Attempt { applied, error }));
+    result
+}
+
+/// Makes a change for the cluster, or for this node if it is alone or the change is only about it.
+pub(crate) async fn change(
+    shared: &Arc<Shared>,
+    mut change: ConfigChange,
+) -> Result<Changed, ChangeError> {
+    let is_about_node =
+        change.restores.is_none() && change.values.keys().all(|key| is_node_key(key));
+    let cluster = shared.cluster.get().filter(|cluster| !cluster.has_left());
+    if let Some(cluster) = cluster.filter(|_| !change.is_node_only && !is_about_node) {
+        return Box::pin(change_cluster(shared, cluster, &change)).await;
+    }
+    change.is_node_only |= shared.cluster.get().is_some();
+    let message = reload::request(&shared.reload, ConfigAction::Change(change)).await;
+    shared.configuration.retry.notify_one();
+    Ok(Changed {
+        message: message.map_err(ChangeError::Refused)?,
+        ..Changed::default()
+    })
+}
+
+async fn change_cluster(
+    shared: &Shared,
+    cluster: &Cluster,
+    change: &ConfigChange,
+) -> Result<Changed, ChangeError> {
+    let (configuration, consensus) = (&shared.configuration, &cluster.consensus);
+    let seen = configuration
+        .attempt
+        .borrow()
+        .as_ref()
+        .map(|it| it.applied.state.version);
+    let unavailable = |error| {
+        ChangeError::Unavailable(format!(
+            "{error}, so nothing is changed; `node=` changes one node, and `skein cluster recover` helps if cores are lost for good"
+        ))
+    };
+    // Before the lock, so that requests without a majority don't wait for each other.
+    let mut latest = consensus.latest().await.map_err(unavailable)?;
+    let (changing, started) = (configuration.changing.lock().await, Instant::now());
+    let (applied, message) = loop {
+        latest = consensus.applied().unwrap_or(latest);
+        check_overlap(
+            &latest.state,
+            seen.unwrap_or_default(),
+            change,
+            &shared.node().name,
+        )?;
+        let (message, values) = plan(shared, &latest, change)
+            .await
+            .map_err(ChangeError::Refused)?;
+        if change.is_trial {
+            return Ok(Changed {
+                message,
+                ..Changed::default()
+            });
+        }
+        match commit(shared, consensus, (&latest, values), change).await {
+            Ok(made) => break made?,
+            Err(ProposeError::Outdated) if started.elapsed() < CONTENTION_TIME => {
+                latest = consensus.latest().await.map_err(unavailable)?;
+            }
+            Err(ProposeError::Outdated) => {
+                return Err(ChangeError::Unavailable(
+                    "other changes keep coming first; try again".to_owned(),
+                ));
+            }
+            Err(ProposeError::Unconfirmed(error)) => {
+                return Err(ChangeError::Unavailable(format!(
+                    "{error}; the change may still take effect: see `skein config history`"
+                )));
+            }
+        }
+    };
+    drop(changing);
+    let failed_nodes = confirmation::gather(shared, cluster, &applied, change).await;
+    Ok(Changed {
+        message,
+        failed_nodes,
+    })
+}
+
+/// Refuses to replace a list or an object that another node has changed since the request read it at version `seen`.
+fn check_overlap(
+    state: &State,
+    seen: u64,
+    change: &ConfigChange,
+    node: &str,
+) -> Result<(), ChangeError> {
+    let is_compound = |value: &Option<String>| {
+        value
+            .as_deref()
+            .is_some_and(|value| value.starts_with(['[', '{']))
+    };
+    let replaced: Vec<_> = change
+        .values
+        .iter()
+        .filter(|(_, value)| is_compound(value))
+        .map(|(key, _)| key)
+        .collect();
+    let concurrent = state
+        .history()
+        .take_while(|(revision, _)| revision.version > seen);
+    for (revision, mut keys) in concurrent.filter(|(revision, _)| revision.node != node) {
+        if let Some(key) = keys.find(|key| {
+            replaced
+                .iter()
+                .any(|other| is_part(key, other) || is_part(other, key))
+        }) {
+            return Err(ChangeError::Unavailable(format!(
+                "`{key}` has just been changed by {} on {}; try again",
+                revision.by, revision.node
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Validates a change on this node. Returns what it would do, and the values that would follow.
+async fn plan(
+    shared: &Shared,
+    base: &Applied,
+    change: &ConfigChange,
+) -> Result<(String, Values), String> {
+    let values = change.restores.map_or_else(
+        || Ok(base.state.values.clone()),
+        |version| base.state.values_at(version),
+    )?;
+    let (planned, values_planned) = oneshot::channel();
+    let config = SharedConfig {
+        lineage: base.lineage,
+        values,
+        change: Some(change.clone()),
+    };
+    let message = reload::request(&shared.reload, ConfigAction::Plan(config, planned)).await?;
+    Ok((
+        message,
+        values_planned.await.map_err(|error| error.to_string())?,
+    ))
+}
+
+/// Commits `values` as the version after `base`, and applies them here. If that fails, the change is undone.
+async fn commit(
+    shared: &Shared,
+    consensus: &Consensus,
+    (base, values): (&Applied, Values),
+    change: &ConfigChange,
+) -> Result<Result<(Applied, String), ChangeError>, ProposeError> {
+    let _applying = shared.configuration.applying.lock().await;
+    let (node, mut next) = (shared.node().name, Arc::clone(&base.state));
+    if values != base.state.values {
+        let proposal = next.propose(change.revision(&node), &values);
+        consensus.propose(base.lineage, &proposal).await?;
+        Arc::make_mut(&mut next).apply(proposal);
+    }
+    // Later versions may have come meanwhile, but none has been put in force. This node's own log may lag, though.
+    let caught_up = consensus.wait_for(|applied| applied.state.version >= next.version);
+    _ = tokio::time::timeout(RETRY, caught_up).await;
+    let applied = consensus
+        .applied()
+        .filter(|it| it.state.version >= next.version)
+        .unwrap_or_else(|| Applied {
+            lineage: base.lineage,
+            state: Arc::clone(&next),
+        });
+    let error = match apply(shared, applied.clone(), Some(change.clone())).await {
+        Ok(message) => return Ok(Ok((applied, message))),
+        Err(error) => error,
+    };
+    let undo = ConfigChange {
+        restores: Some(base.state.version),
+        ..change.clone()
+    };
+    let undo = next.propose(undo.revision(&node), &base.state.values);
+    let is_undone =
+        next.version == base.state.version || consensus.propose(base.lineage, &undo).await.is_ok();
+    Ok(Err(ChangeError::Refused(if is_undone {
+        error
+    } else {
+        format!(
+            "{error}; the change is committed as version {} and could not be undone",
+            next.version
+        )
+    })))
+}

@@ -1,0 +1,79 @@
+//! The history of the changes that concern one node, which for a single broker are all.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use broker_config::{CHANGES_FILE, Change, Changes, Scope};
+use broker_consensus::{Entry, State, Values};
+
+use crate::admin::reload::ConfigChange;
+use crate::files::write_private;
+
+/// The file in `node.data_dir`.
+const FILE: &str = "config-history.json";
+
+/// The versions of a node's own values. The values themselves are in `changes.json`.
+#[derive(Debug)]
+pub struct NodeHistory {
+    file: PathBuf,
+    /// The history, which leads up to the values in force.
+    pub state: State,
+}
+
+impl NodeHistory {
+    /// Reads it; a missing or damaged file is an empty history. `current` are the node's own values.
+    #[must_use]
+    pub fn read(data_dir: &Path, current: &Changes) -> Self {
+        let file = data_dir.join(FILE);
+        let bytes = fs::read(&file).unwrap_or_default();
+        let mut state: State = serde_json::from_slice(&bytes).unwrap_or_default();
+        state.values = values_of(current);
+        Self { file, state }
+    }
+
+    /// Adds the version that `change` has made.
+    ///
+    /// # Errors
+    ///
+    /// If the file can't be written.
+    pub fn record(mut self, change: &ConfigChange, node: &str, after: &Changes) -> io::Result<()> {
+        let proposal = self.state.propose(change.revision(node), &values_of(after));
+        self.state.apply(proposal);
+        self.state.values.clear();
+        write_private(&self.file, &serde_json::to_vec(&self.state)?)
+    }
+}
+
+/// Changes without their scopes.
+#[must_use]
+pub fn values_of(changes: &Changes) -> Values {
+    let entry = |(key, Change { value, by, at, .. })| (key, Entry { value, by, at });
+    changes.0.clone().into_iter().map(entry).collect()
+}
+
+/// Values as changes of one scope.
+#[must_use]
+pub fn changes_of(values: Values, scope: Scope) -> Changes {
+    let change = |(key, Entry { value, by, at })| {
+        (
+            key,
+            Change {
+                value,
+                by,
+                at,
+                scope,
+            },
+        )
+    };
+    Changes(values.into_iter().map(change).collect())
+}
+
+/// The changes in force; none if they can't be read.
+pub(crate) async fn read_changes(data_dir: Option<PathBuf>) -> Changes {
+    let read = || Changes::parse(&fs::read_to_string(data_dir?.join(CHANGES_FILE)).ok()?);
+    tokio::task::spawn_blocking(read)
+        .await
+        .ok()
+        .flatten()
+        .unwrap_or_default()
+}

@@ -1,0 +1,47 @@
+//! Evaluating the ACL for a client that need not exist.
+
+use broker_access::DecisionReason;
+use shard_engine::{Access as _, Asker, Permission, Rules as _, Wish};
+
+use super::BrokerHandle;
+use crate::access::{BanError, deciding_rule, is_unmatched};
+
+impl BrokerHandle {
+    /// What the ACL says about a client's request, and which rule decides.
+    ///
+    /// The result is [`Permission::Undecided`] if an external source would be asked. The user name
+    /// counts as proved whenever an authenticator is enabled.
+    pub async fn test_access(&self, mut client: Asker, wish: &Wish) -> (Permission, String) {
+        let access = self.0.access.chain().await;
+        let policy = &access.policy;
+        client.is_user = client.username.is_some() && policy.proves_names();
+        let has_hooks = access.hooks.as_ref().is_some_and(|it| it.authorizes());
+        if has_hooks && is_unmatched(policy, &client.who(), &wish.intent()) {
+            let reason = "no rule matches, so plugins and ExHook servers are asked";
+            return (Permission::Undecided, reason.to_owned());
+        }
+        let (permission, is_matched) = policy.judge(&client.who(), &wish.intent());
+        let reason = match policy.reason(&client.who(), &wish.intent()) {
+            DecisionReason::NoMatch if is_matched => "no ACL source is enabled".to_owned(),
+            DecisionReason::NoMatch => "no rule matches (`authorization.no_match`)".to_owned(),
+            DecisionReason::Backend(backend) => {
+                let name = access.backends.name(backend).unwrap_or("authorization");
+                format!("no earlier rule matches, so `{name}` is asked")
+            }
+            DecisionReason::Dynamic(..) | DecisionReason::Own | DecisionReason::Rule(_) => {
+                deciding_rule(&access, &client, wish)
+            }
+        };
+        (permission, reason)
+    }
+
+    /// Lifts all bans that operators have made.
+    ///
+    /// # Errors
+    ///
+    /// [`BanError::Io`].
+    pub async fn unban_all(&self) -> Result<(), BanError> {
+        let cleared = self.change(|dynamic| dynamic.bans.clear().map(Some));
+        cleared.await.map(drop)
+    }
+}

@@ -1,0 +1,64 @@
+//! The cluster as one broker: requests to other nodes, and the configuration's history and group.
+
+use std::io;
+use std::sync::Arc;
+
+use axum::body::Body;
+use broker_config::Changes;
+use broker_consensus::State;
+use cluster_link::NodeId;
+use hyper::{Request, Response};
+
+use super::BrokerHandle;
+use crate::admin::configuration::NodeHistory;
+
+impl BrokerHandle {
+    /// Sends a request to the API of another node, which finds [`crate::FromNode`] in it.
+    ///
+    /// # Errors
+    ///
+    /// If the node can't be reached.
+    pub async fn ask_node(
+        &self,
+        node: NodeId,
+        request: Request<Body>,
+    ) -> io::Result<Response<Body>> {
+        let cluster = self.0.cluster.get().ok_or(io::ErrorKind::HostUnreachable)?;
+        cluster.send(node, request).await
+    }
+
+    /// The history of the cluster's configuration; that of this node's own values if `is_node_only`, or if it is alone.
+    pub async fn config_history(&self, is_node_only: bool) -> Arc<State> {
+        if let Some(cluster) = self
+            .0
+            .cluster
+            .get()
+            .filter(|it| !is_node_only && !it.has_left())
+        {
+            return cluster
+                .consensus
+                .applied()
+                .map(|applied| applied.state)
+                .unwrap_or_default();
+        }
+        let data_dir = self.0.configuration.data_dir.clone();
+        let read =
+            || data_dir.map(|data_dir| NodeHistory::read(&data_dir, &Changes::default()).state);
+        let state = tokio::task::spawn_blocking(read).await;
+        Arc::new(state.ok().flatten().unwrap_or_default())
+    }
+
+    /// Restores a majority for the configuration, and returns the version from which it goes on.
+    ///
+    /// # Errors
+    ///
+    /// In one sentence why not.
+    pub async fn recover_config(&self) -> Result<u64, String> {
+        let cluster = self.0.cluster.get().filter(|cluster| !cluster.has_left());
+        cluster
+            .ok_or("this broker is not in a cluster")?
+            .consensus
+            .recover()
+            .await
+    }
+}

@@ -1,0 +1,20 @@
+//! What plugins and ExHook servers need from the running broker.
+
+use std::sync::Arc;
+
+use wire_message::Message;
+
+use super::BrokerHandle;
+use crate::access::AccessHooks;
+
+impl BrokerHandle {
+    /// Has these hooks take part in access control. Cached authorization results are dropped if they may have changed.
+    pub async fn set_access_hooks(&self, hooks: Arc<dyn AccessHooks>) {
+        self.0.access.set_access_hooks(hooks).await;
+    }
+
+    /// Publishes in the broker's name.
+    pub async fn publish(&self, message: Message) {
+        self.0.dispatcher.publish(message).await;
+    }
+}

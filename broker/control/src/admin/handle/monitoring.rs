@@ -1,0 +1,44 @@
+//! What Prometheus scrapes, and the state of the machine.
+
+use broker_access::Purpose;
+
+use super::BrokerHandle;
+use crate::monitoring::metrics::{Family, emqx};
+use crate::process;
+
+impl BrokerHandle {
+    /// Whether the configuration key `path` is `value`. False before the broker is ready.
+    #[must_use]
+    pub fn is_set_to(&self, path: &str, value: &str) -> bool {
+        let config = self.config();
+        config.iter().any(|it| it.path == path && it.text == value)
+    }
+
+    /// All metrics, also under EMQX's names if `prometheus.emqx_names` is set.
+    pub async fn scrape(&self) -> Vec<Family> {
+        let mut all = self.metrics().await;
+        if self.is_set_to("prometheus.emqx_names", "true") {
+            let snapshot = self.snapshot().await;
+            all.extend(emqx::of_node(&snapshot, self.cluster().as_ref()));
+        }
+        all
+    }
+
+    /// The metrics of authenticators and ACL sources under EMQX's names.
+    pub async fn scrape_access(&self) -> Vec<Family> {
+        let mut all = Vec::new();
+        for purpose in [Purpose::Authentication, Purpose::Authorization] {
+            let entries = self.providers(purpose).await.into_iter();
+            let entries =
+                entries.map(|(entry, backend)| (entry, backend.is_none_or(|it| it.is_up)));
+            all.extend(emqx::of_access(purpose, &entries.collect::<Vec<_>>()));
+        }
+        all
+    }
+
+    /// The load averages over 1, 5 and 15 minutes, and the bytes of memory available to the process.
+    #[must_use]
+    pub fn machine() -> ([f64; 3], u64) {
+        (process::load(), process::machine().process_bytes_max)
+    }
+}

@@ -1,0 +1,78 @@
+//! Accepts connections of other nodes.
+
+use core::time::Duration;
+use std::io;
+use std::sync::Arc;
+
+use axum::Router;
+use shard_runtime::ClusterOrder;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tracing::debug;
+
+use super::dial::HANDSHAKE_TIME;
+use super::handshake::{self, Purpose};
+use super::nodes::Nodes;
+use super::replication::ReplicationPeer;
+
+/// Connections that have not shown that they are nodes yet. Full: the next ones wait in the kernel.
+const STRANGERS_MAX: usize = 256;
+
+/// How long to rest when the process is out of descriptors.
+const REST: Duration = Duration::from_millis(100);
+
+/// Serves until the runtime ends.
+pub(super) async fn serve(listener: TcpListener, nodes: Arc<Nodes>, router: Router) {
+    let strangers = Arc::new(Semaphore::new(STRANGERS_MAX));
+    loop {
+        let Ok(permit) = Arc::clone(&strangers).acquire_owned().await else {
+            return;
+        };
+        let Ok((socket, address)) = listener.accept().await else {
+            tokio::time::sleep(REST).await;
+            continue;
+        };
+        let (nodes, router) = (Arc::clone(&nodes), router.clone());
+        tokio::spawn(async move {
+            let accepted =
+                tokio::time::timeout(HANDSHAKE_TIME, accept(socket, &nodes, router)).await;
+            if let Ok(Err(error)) = accepted {
+                nodes.own.tls.note(address, &error);
+                debug!(code = "node_refused", %address, %error, "Connection from a node refused");
+            }
+            drop(permit);
+        });
+    }
+}
+
+async fn accept(socket: TcpStream, nodes: &Arc<Nodes>, router: Router) -> io::Result<()> {
+    let greeting = |other: &_| {
+        let is_admitted = nodes.admits(other);
+        is_admitted.then(|| nodes.greeting(nodes.receiver(other)))
+    };
+    let answered = handshake::answer(socket, &nodes.own, nodes.is_parted(), greeting).await?;
+    let Some(peer) = answered else {
+        return Ok(());
+    };
+    if peer.is_tls() {
+        nodes.secure(peer.greeting.node);
+    }
+    if peer.purpose == Purpose::Replication {
+        nodes.meet(ReplicationPeer::Reader(Box::new(peer)));
+        return Ok(());
+    }
+    if peer.purpose == Purpose::Requests {
+        tokio::spawn(super::rpc::serve(peer, Arc::clone(nodes), router));
+        return Ok(());
+    }
+    let receiver = nodes.receiver(&peer.greeting);
+    let partner = nodes.partner(&peer.greeting);
+    let partner =
+        partner.ok_or_else(|| io::Error::other("the node can't be added to the member table"))?;
+    let connection = peer.into_connection(partner)?;
+    let order = ClusterOrder::Accepted(Box::new(connection));
+    let is_taken = nodes.connect(receiver, order);
+    is_taken
+        .then_some(())
+        .ok_or_else(|| io::Error::other("this node has left the cluster"))
+}

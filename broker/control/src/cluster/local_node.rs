@@ -1,0 +1,36 @@
+//! Who this node is.
+
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use cluster_link::NodeId;
+use cluster_link::link::Introduction;
+use cluster_link::membership::Keyring;
+
+use super::tls::Tls;
+
+/// This node.
+#[derive(Debug)]
+pub(super) struct LocalNode {
+    pub(super) cluster: Box<str>,
+    pub(super) name: Box<str>,
+    pub(super) node: NodeId,
+    pub(super) run: u64,
+    pub(super) address: SocketAddr,
+    /// How long clients wait for their sessions on nodes that do not answer.
+    pub(super) session_wait: Duration,
+    pub(super) keys: Keyring,
+    pub(super) tls: Tls,
+}
+
+impl LocalNode {
+    /// What is told to nodes that may belong to another cluster.
+    pub(super) fn introduction(&self, has_left: bool) -> Introduction {
+        Introduction {
+            node: self.node,
+            has_left,
+            cluster: self.cluster.clone(),
+            name: self.name.clone(),
+        }
+    }
+}

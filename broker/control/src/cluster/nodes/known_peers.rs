@@ -1,0 +1,164 @@
+//! Which nodes belong to the cluster, in a file: after a start those that are away are waited for as before.
+
+use core::net::SocketAddr;
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Instant;
+
+use cluster_link::{NodeId, PEERS_MAX};
+use serde::{Deserialize, Serialize};
+use shard_runtime::ClusterOrder;
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tracing::{info, warn};
+
+use super::{MemberState, Nodes, Table};
+use crate::files::write_private;
+
+/// Another node that is there, or is waited for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::cluster) struct KnownPeer {
+    pub(in crate::cluster) id: NodeId,
+    pub(in crate::cluster) name: Box<str>,
+    pub(in crate::cluster) address: SocketAddr,
+    pub(in crate::cluster) is_up: bool,
+    run: u64,
+    weight: u16,
+}
+
+/// The same as it is written down.
+#[derive(Debug, Deserialize, PartialEq, Eq, Serialize)]
+struct PeerRecord {
+    id: Box<str>,
+    name: Box<str>,
+    address: SocketAddr,
+    run: u64,
+    weight: u16,
+}
+
+impl PeerRecord {
+    fn of(known: &KnownPeer) -> Self {
+        Self {
+            id: known.id.to_string().into(),
+            name: known.name.clone(),
+            address: known.address,
+            run: known.run,
+            weight: known.weight,
+        }
+    }
+
+    /// Nobody is there before gossip says so.
+    fn peer(self) -> Option<KnownPeer> {
+        Some(KnownPeer {
+            id: NodeId::parse(&self.id)?,
+            name: self.name,
+            address: self.address,
+            is_up: false,
+            run: self.run,
+            weight: self.weight,
+        })
+    }
+}
+
+impl Nodes {
+    /// Takes up those that an earlier run of this process knew. They have as long as others to come back.
+    pub(in crate::cluster) fn recall(self: &Arc<Self>, former: Vec<KnownPeer>) {
+        for known in former.into_iter().take(PEERS_MAX) {
+            let Some(peer) = self.number(known.id, true) else {
+                continue;
+            };
+            info!(code = "node_awaited", node = %known.id, name = %known.name, address = %known.address, "Waiting for a peer that was \
+             known before the restart");
+            let mut table = self.table();
+            let node = &mut table.nodes[usize::from(peer.0)];
+            (node.run, node.weight, node.name) = (known.run, known.weight, known.name);
+            (node.state, node.since) = (MemberState::Down, Instant::now());
+            node.address.send_replace(Some(known.address));
+            self.tell_roster(&table);
+            self.order_all(|| ClusterOrder::Recall(peer));
+            self.order_all(|| ClusterOrder::Down(peer));
+        }
+    }
+
+    /// Tells whoever wants to know which nodes there are. One that goes on alone still belongs to those that it has left.
+    pub(super) fn publish_known_peers(&self, table: &Table) {
+        if self.is_parted() {
+            return;
+        }
+        let nodes = table.nodes.iter();
+        let nodes = nodes.filter(|node| node.state != MemberState::Gone);
+        let known = nodes.filter_map(|node| {
+            Some(KnownPeer {
+                id: node.id,
+                name: node.name.clone(),
+                address: (*node.address.borrow())?,
+                is_up: node.state == MemberState::Up,
+                run: node.run,
+                weight: node.weight,
+            })
+        });
+        let known: Vec<KnownPeer> = known.collect();
+        self.known_peers.send_if_modified(|before| {
+            let is_news = *before != known;
+            *before = known;
+            is_news
+        });
+    }
+
+    /// Which nodes there are besides this one, whenever that changes.
+    pub(in crate::cluster) fn known_peers(&self) -> watch::Receiver<Vec<KnownPeer>> {
+        self.known_peers.subscribe()
+    }
+}
+
+/// What an earlier run has written; nothing if there is no such file. One that makes no sense is no reason not to start.
+pub(in crate::cluster) fn read(file: &Path) -> Vec<KnownPeer> {
+    let read = match fs::read(file) {
+        Ok(text) => parse(&text).map_err(io::Error::other),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Vec::new(),
+        Err(error) => Err(error),
+    };
+    read.unwrap_or_else(|error| {
+        warn!(code = "nodes_not_recalled", file = %file.display(), %error, "Could not read the list of known peers; messages are not \
+         spooled for those that are down");
+        Vec::new()
+    })
+}
+
+fn parse(text: &[u8]) -> serde_json::Result<Vec<KnownPeer>> {
+    let lines: Vec<PeerRecord> = serde_json::from_slice(text)?;
+    Ok(lines.into_iter().filter_map(PeerRecord::peer).collect())
+}
+
+fn write(known: &[KnownPeer]) -> Vec<u8> {
+    let lines: Vec<PeerRecord> = known.iter().map(PeerRecord::of).collect();
+    let mut text = serde_json::to_vec_pretty(&lines).unwrap_or_default();
+    text.push(b'\n');
+    text
+}
+
+/// Writes down which nodes there are, whenever that changes.
+pub(in crate::cluster) async fn keep(file: PathBuf, nodes: Arc<Nodes>) {
+    let (mut known, mut written) = (nodes.known_peers(), Vec::new());
+    // The sender is as old as this.
+    while known.changed().await.is_ok() {
+        let text = write(&known.borrow_and_update());
+        if text == written {
+            continue;
+        }
+        let (file, content) = (file.clone(), text.clone());
+        let done = spawn_blocking(move || write_private(&file, &content)).await;
+        match done.map_err(io::Error::other).flatten() {
+            Ok(()) => written = text,
+            Err(error) => {
+                warn!(code = "nodes_not_written", %error, "Could not save the list of known peers; after a restart, messages are not \
+                 spooled for those that are down");
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

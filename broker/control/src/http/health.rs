@@ -1,0 +1,34 @@
+//! Liveness and readiness probes. They need no API key and reveal nothing but the result.
+
+use axum::Router;
+use axum::http::StatusCode;
+use axum::routing::get;
+
+use crate::admin::BrokerHandle;
+
+pub(crate) fn routes(broker: BrokerHandle) -> Router {
+    Router::new()
+        .route("/health/live", get(live))
+        .route("/health/ready", get(ready))
+        .with_state(broker)
+}
+
+/// Fails only if a shard is stuck, so that a node is not restarted while it is drained.
+async fn live(broker: BrokerHandle) -> (StatusCode, &'static str) {
+    if broker.shards_answer().await {
+        (StatusCode::OK, "live\n")
+    } else {
+        (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "a shard does not respond\n",
+        )
+    }
+}
+
+async fn ready(broker: BrokerHandle) -> (StatusCode, &'static str) {
+    if broker.is_ready() {
+        (StatusCode::OK, "ready\n")
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, "not ready\n")
+    }
+}

@@ -1,0 +1,13 @@
+//! Metrics, their history, alarms, the status page and `$SYS` topics, made from snapshots.
+
+mod alarms;
+pub(crate) mod history;
+pub mod metrics;
+mod settings;
+pub mod status;
+pub mod sys_topics;
+
+pub use self::alarms::{Alarm, AlarmLimits};
+pub(crate) use self::alarms::{Alarms, Observation};
+pub(crate) use self::history::{EVERY_WATCHED, MetricHistory, Writer};
+pub use self::settings::MonitoringSettings;

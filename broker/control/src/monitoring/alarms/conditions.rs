@@ -1,0 +1,365 @@
+//! What can be the matter, told from two looks at the broker.
+//!
+//! Each condition is bad, good, or between the two; between them an alarm stays as it is.
+
+mod losses;
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::time::SystemTime;
+
+use shard_engine::Counters;
+use store_model::StoreState;
+
+use crate::cluster::{ClusterView, MemberState};
+use crate::monitoring::history::difference::store_latency;
+use crate::process::MachineMetrics;
+use crate::shards::Snapshot;
+
+/// From when on something is the matter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AlarmLimits {
+    /// Percent of the machine's processor time that are in use. The alarm is over with ten less, as are the next two.
+    pub cpu: u64,
+    /// Percent of the memory that the machine has, or the process may have.
+    pub memory: u64,
+    /// Percent of the open files that the process may have.
+    pub open_files: u64,
+    /// Time in which 99 of 100 groups of changes are on the disk. The alarm is over with half of it.
+    pub store_latency: Duration,
+    /// Time before the end of a certificate.
+    pub certificate_expiry: Duration,
+}
+
+/// Percent below its limit at which a share is good again.
+const SHARE_GAP: u64 = 10;
+
+/// What is busy for a moment only is not the matter.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Free bytes of a disk that are few even if the store leaves none alone.
+const FREE_BYTES_MIN: u64 = 256 << 20;
+
+/// How something is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    Bad,
+    Between,
+    Good,
+}
+
+impl State {
+    fn of(is_bad: bool) -> Self {
+        if is_bad { Self::Bad } else { Self::Good }
+    }
+}
+
+/// How something is, seen once.
+#[derive(Clone, Debug)]
+pub(super) struct Condition {
+    pub(super) name: Box<str>,
+    pub(super) state: State,
+    /// For how long it has to be bad to be the matter.
+    pub(super) patience: Duration,
+    /// What is the matter if it is bad.
+    pub(super) message: String,
+    /// The figures behind that.
+    pub(super) details: BTreeMap<Box<str>, u64>,
+}
+
+impl Condition {
+    fn new(name: impl Into<Box<str>>, state: State, message: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            state,
+            patience: Duration::ZERO,
+            message: message.into(),
+            details: BTreeMap::new(),
+        }
+    }
+
+    fn with(mut self, detail: &str, value: u64) -> Self {
+        self.details.insert(detail.into(), value);
+        self
+    }
+
+    /// It is the matter only after a while.
+    fn lasting(mut self) -> Self {
+        self.patience = PATIENCE;
+        self
+    }
+}
+
+/// What conditions are told from.
+#[derive(Clone, Copy)]
+pub(crate) struct Observation<'a> {
+    /// The last at which all shards answered.
+    pub(crate) before: Option<&'a Snapshot>,
+    pub(crate) now: &'a Snapshot,
+    pub(crate) cluster: Option<&'a ClusterView>,
+}
+
+/// Every condition; `machines` are its figures at the last look and now, `certificates` are listeners and the ends of their certificates. One that can't be told this time is
+/// between; one that is missing has ended.
+pub(super) fn conditions(
+    observation: &Observation<'_>,
+    machines: (MachineMetrics, MachineMetrics),
+    certificates: &[(Box<str>, SystemTime)],
+    limits: &AlarmLimits,
+) -> Vec<Condition> {
+    let mut all = machine(observation.now, machines, limits);
+    all.extend(store(observation, limits));
+    all.extend(shards(observation));
+    all.extend(others(observation));
+    all.extend(expiring(certificates, observation.now.now, limits));
+    all
+}
+
+/// How a share of a whole compares with its limit in percent.
+fn share(part: u64, whole: u64, limit: u64) -> (State, u64) {
+    if whole == 0 {
+        return (State::Between, 0);
+    }
+    let percent = part.saturating_mul(100) / whole;
+    let state = if percent >= limit {
+        State::Bad
+    } else if percent <= limit.saturating_sub(SHARE_GAP) {
+        State::Good
+    } else {
+        State::Between
+    };
+    (state, percent)
+}
+
+fn machine(
+    now: &Snapshot,
+    (before, machine): (MachineMetrics, MachineMetrics),
+    limits: &AlarmLimits,
+) -> Vec<Condition> {
+    let shares = [
+        (
+            "high_cpu_usage",
+            machine.cpu_busy.saturating_sub(before.cpu_busy),
+            machine.cpu_total.saturating_sub(before.cpu_total),
+            limits.cpu,
+            "of the host's CPU time is in use",
+        ),
+        (
+            "high_system_memory_usage",
+            machine.memory_bytes.saturating_sub(machine.available_bytes),
+            machine.memory_bytes,
+            limits.memory,
+            "of the host's memory is in use",
+        ),
+        (
+            "high_process_memory_usage",
+            now.process.resident_bytes,
+            machine.process_bytes_max,
+            limits.memory,
+            "of the broker's memory limit is in use",
+        ),
+        (
+            "too_many_open_files",
+            now.process.open_files,
+            now.node.open_files_max,
+            limits.open_files,
+            "of the broker's open file limit is in use; each TCP connection counts as one file",
+        ),
+    ];
+    let condition = |(name, part, whole, limit, what)| {
+        let (state, percent) = share(part, whole, limit);
+        let condition = Condition::new(name, state, format!("{percent}% {what}"));
+        condition.with("usage", percent).with("limit", limit)
+    };
+    let mut conditions: Vec<_> = shares.map(condition).into();
+    conditions[0].patience = PATIENCE;
+    conditions
+}
+
+fn store(observation: &Observation<'_>, limits: &AlarmLimits) -> Vec<Condition> {
+    let Some(store) = &observation.now.store else {
+        return Vec::new();
+    };
+    let is = |state| State::of(store.state == state);
+    let full =
+        "free disk space is below `store.reserve_bytes`: writes are paused, and publishers wait";
+    let failed = "the disk has failed: messages that must be stored are not acknowledged. Check the log, then restart the broker";
+    let took = store_latency(observation.before, observation.now);
+    let is_stuck = observation
+        .before
+        .is_some_and(|before| is_stuck(before, observation.now));
+    let slow = if is_stuck || took >= limits.store_latency {
+        State::Bad
+    } else if took <= limits.store_latency / 2 {
+        State::Good
+    } else {
+        State::Between
+    };
+    let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+    let why = if is_stuck {
+        "the store has pending writes, but has completed none since the last check".to_owned()
+    } else {
+        format!("a group commit takes up to {took_ms} ms")
+    };
+    let mut slow = Condition::new("store_slow", slow, why).with("latency_ms", took_ms);
+    if is_stuck {
+        // While somebody looks on, the last look was a moment ago.
+        slow.patience = limits.store_latency;
+    }
+    let mut conditions = vec![
+        Condition::new("store_full", is(StoreState::Full), full),
+        Condition::new("store_failed", is(StoreState::Failed), failed),
+        slow,
+    ];
+    if let Some(space) = &store.space {
+        let few = space.reserve_bytes.saturating_mul(2).max(FREE_BYTES_MIN);
+        let state = if space.free_bytes < few {
+            State::Bad
+        } else if space.free_bytes > few + few / 4 {
+            State::Good
+        } else {
+            State::Between
+        };
+        let megabytes = space.free_bytes >> 20;
+        let message = format!(
+            "the disk has {megabytes} MB free; below `store.reserve_bytes`, writes are paused"
+        );
+        let condition = Condition::new("store_nearly_full", state, message);
+        conditions.push(condition.with("free_bytes", space.free_bytes));
+    }
+    conditions
+}
+
+/// Whether what was there to be written at the last look still is, and nothing has been written since.
+fn is_stuck(before: &Snapshot, now: &Snapshot) -> bool {
+    let written = |snapshot: &Snapshot| snapshot.store.as_ref().map_or(0, |store| store.batches);
+    written(before) == written(now) && before.counters().store_batches > written(now)
+}
+
+fn shards(observation: &Observation<'_>) -> Vec<Condition> {
+    let silent = observation
+        .now
+        .shards
+        .iter()
+        .filter(|shard| shard.is_none())
+        .count();
+    let message = format!(
+        "{silent} of {} shards did not respond within a second",
+        observation.now.shards.len()
+    );
+    let mut conditions = vec![Condition::new(
+        "shard_silent",
+        State::of(silent > 0),
+        message,
+    )];
+    conditions.push(overload(observation));
+    conditions.push(congestion(observation.now));
+    conditions.extend(losses::conditions(observation));
+    let (old, new) = (
+        observation.before.map(Snapshot::counters),
+        observation.now.counters(),
+    );
+    let is_known = observation.now.is_whole();
+    let mut grows = |name: &str, figure: fn(&Counters) -> u64, what: &str| {
+        let more = figure(&new).saturating_sub(old.as_ref().map_or(0, figure));
+        let state = if is_known {
+            State::of(more > 0)
+        } else {
+            State::Between
+        };
+        let condition = Condition::new(
+            name,
+            state,
+            format!("{more} times since the last check, {what}"),
+        );
+        conditions.push(condition.with("times", more).lasting());
+    };
+    grows(
+        "ring_full",
+        |it| it.ring_full,
+        "a publish waited for another shard, which is too busy",
+    );
+    grows(
+        "queue_full",
+        |it| it.delivery_dropped_queue_full,
+        "a message was dropped because its subscriber's queue was full (`mqtt.max_mqueue_bytes`, `mqtt.max_mqueue_len`)",
+    );
+    grows(
+        "waiting_full",
+        |it| it.delivery_dropped_waiting_full,
+        "a message was dropped because the session queues on disk are full (`store.max_waiting_bytes`)",
+    );
+    conditions
+}
+
+/// Clients that are slow for long. They are one alarm, however many they are.
+fn congestion(now: &Snapshot) -> Condition {
+    let slow = now.gauges().congested_connections;
+    let message = format!(
+        "{slow} clients have been reading too slowly for longer than `alarms.client_congestion`"
+    );
+    let state = if slow == 0 && !now.is_whole() {
+        State::Between
+    } else {
+        State::of(slow > 0)
+    };
+    Condition::new("clients_congested", state, message).with("clients", slow)
+}
+
+/// Shards that refuse clients, now or since the last look. They have been patient themselves.
+fn overload(observation: &Observation<'_>) -> Condition {
+    let overloaded = observation.now.loops.iter().filter(|it| it.is_overloaded);
+    let (shards, count) = (overloaded.count(), observation.now.loops.len());
+    let refused = |snapshot: &Snapshot| snapshot.counters().client_overload_refused;
+    let before = observation.before.map_or(0, refused);
+    let refused = refused(observation.now).saturating_sub(before);
+    let message =
+        format!("{shards} of {count} shards are overloaded, and {refused} clients were refused");
+    let state = if shards == 0 && refused == 0 && !observation.now.is_whole() {
+        // The one that is silent may be the one that was overloaded.
+        State::Between
+    } else {
+        State::of(shards > 0 || refused > 0)
+    };
+    Condition::new("shard_overloaded", state, message).with("refused", refused)
+}
+
+/// Those that others are the matter of: one for each of them.
+fn others(observation: &Observation<'_>) -> Vec<Condition> {
+    let backends = observation.now.backends.iter().map(|(name, figures)| {
+        let message = format!("{name} is not responding: clients that depend on it can't connect");
+        let name = format!("backend_down/{name}");
+        Condition::new(name, State::of(!figures.is_up), message)
+    });
+    let members = observation
+        .cluster
+        .iter()
+        .flat_map(|cluster| &cluster.members);
+    let nodes = members.map(|member| {
+        let message = format!("the node {} is unreachable", member.name);
+        let name = format!("node_down/{}", member.name);
+        Condition::new(name, State::of(member.state == MemberState::Down), message)
+    });
+    backends.chain(nodes).collect()
+}
+
+fn expiring(
+    certificates: &[(Box<str>, SystemTime)],
+    now: SystemTime,
+    limits: &AlarmLimits,
+) -> Vec<Condition> {
+    let condition = |(listener, end): &(Box<str>, SystemTime)| {
+        let left = end.duration_since(now).unwrap_or_default();
+        let hours = left.as_secs() / 3600;
+        let message = format!(
+            "the certificate of {listener} expires in {hours} hours; clients will then reject it"
+        );
+        let state = State::of(left < limits.certificate_expiry);
+        let name = format!("certificate_expires/{listener}");
+        Condition::new(name, state, message).with("hours_left", hours)
+    };
+    certificates.iter().map(condition).collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,35 @@
+//! Alarms that begin with the first occurrence: acknowledged messages were dropped, or memory is short.
+
+use shard_engine::Counters;
+
+use super::{Condition, Observation, State};
+use crate::shards::Snapshot;
+
+pub(super) fn conditions(observation: &Observation<'_>) -> [Condition; 2] {
+    let (before, now) = (
+        observation.before.map(Snapshot::counters),
+        observation.now.counters(),
+    );
+    let since = |counter: fn(&Counters) -> u64| {
+        counter(&now).saturating_sub(before.as_ref().map_or(0, counter))
+    };
+    // A shard that does not answer may be the one that knows.
+    let state = |is_bad: bool| {
+        if is_bad || observation.now.is_whole() {
+            State::of(is_bad)
+        } else {
+            State::Between
+        }
+    };
+    let dropped = since(|counters| counters.delivery_dropped_acknowledged);
+    let lost = format!(
+        "{dropped} QoS 1 or 2 messages were dropped at a queue or memory limit; `skein why CLIENT` names the limit"
+    );
+    let refused = since(|counters| counters.memory_refused);
+    let is_short = refused > 0 || observation.now.gauges().memory_pressure > 0;
+    let short = format!("memory is near `node.max_memory`: {refused} requests were refused");
+    [
+        Condition::new("messages_dropped", state(dropped > 0), lost).with("messages", dropped),
+        Condition::new("memory_limit", state(is_short), short).with("refused", refused),
+    ]
+}

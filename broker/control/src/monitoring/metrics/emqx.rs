@@ -1,0 +1,98 @@
+//! Metrics under the names that EMQX gives them, for dashboards and alerts that were written for it.
+
+use broker_access::Purpose;
+
+use super::family::Families;
+use super::{Family, Kind};
+use crate::access::Provider;
+use crate::cluster::{ClusterView, MemberState};
+use crate::process;
+use crate::shards::Snapshot;
+
+/// The counters and gauges of a node.
+pub(crate) fn of_node(snapshot: &Snapshot, cluster: Option<&ClusterView>) -> Vec<Family> {
+    let mut all = Families::default();
+    let name = |dotted: &str| format!("emqx_{}", dotted.replace('.', "_"));
+    for (dotted, help, value) in snapshot.counters().iter() {
+        all.alone(&name(dotted), Kind::Counter, help, value);
+    }
+    for (dotted, help, value) in snapshot.gauges().iter().chain(snapshot.most.highest()) {
+        all.alone(&name(dotted), Kind::Gauge, help, value);
+    }
+    let members = cluster.iter().flat_map(|cluster| &cluster.members);
+    let count = |state| members.clone().filter(|it| it.state == state).count() as u64;
+    let uptime_ms = u64::try_from(snapshot.uptime().as_millis()).unwrap_or(u64::MAX);
+    for (dotted, help, value) in [
+        (
+            "cluster.nodes.running",
+            "Nodes that are up",
+            1 + count(MemberState::Up),
+        ),
+        (
+            "cluster.nodes.stopped",
+            "Nodes that are down",
+            count(MemberState::Down),
+        ),
+        (
+            "vm.max_fds",
+            "Maximum number of open file descriptors",
+            snapshot.node.open_files_max,
+        ),
+        (
+            "vm.total_memory",
+            "Bytes of memory available to the process",
+            process::machine().process_bytes_max,
+        ),
+        ("vm.uptime_ms", "Milliseconds since the start", uptime_ms),
+        (
+            "vm.used_memory",
+            "Bytes of resident memory",
+            snapshot.process.resident_bytes,
+        ),
+    ] {
+        all.alone(&name(dotted), Kind::Gauge, help, value);
+    }
+    all.0
+}
+
+/// The state and the counts of authenticators or of ACL sources, each with whether its backend is up.
+pub(crate) fn of_access(purpose: Purpose, entries: &[(Provider, bool)]) -> Vec<Family> {
+    let (prefix, label, allowed, denied) = match purpose {
+        Purpose::Authentication => ("authn", "id", "success", "failed"),
+        Purpose::Authorization => ("authz", "type", "allow", "deny"),
+    };
+    let mut all = Families::default();
+    let mut family = |name: &str, kind, help: &str, read: fn(&Provider, bool) -> u64| {
+        all.family(format!("emqx_{prefix}_{name}"), kind, help);
+        for (entry, is_up) in entries {
+            // Shards evaluate local rules without counting per source.
+            let is_local = ["built_in_database", "file"].contains(&&*entry.kind);
+            if kind == Kind::Gauge || !is_local {
+                all.sample(&[(label, &entry.id)], read(entry, *is_up));
+            }
+        }
+    };
+    family("enable", Kind::Gauge, "1 if enabled", |it, _| {
+        it.is_enabled.into()
+    });
+    family(
+        "status",
+        Kind::Gauge,
+        "1 if enabled and reachable",
+        |it, is_up| (it.is_enabled && is_up).into(),
+    );
+    family(allowed, Kind::Counter, "Requests allowed", |it, _| {
+        it.stats().allowed
+    });
+    family(denied, Kind::Counter, "Requests denied", |it, _| {
+        it.stats().denied
+    });
+    family("nomatch", Kind::Counter, "Requests passed on", |it, _| {
+        it.stats().unsure
+    });
+    family("total", Kind::Counter, "Requests", |it, _| {
+        let stats = it.stats();
+        stats.allowed + stats.denied + stats.unsure
+    });
+    all.0
+}

@@ -1,0 +1,17 @@
+//! Chance.
+
+use std::io;
+
+use ring::rand::{SecureRandom as _, SystemRandom};
+
+/// What nobody can foresee.
+///
+/// # Errors
+///
+/// If the system has none.
+pub fn random_bytes<const SIZE: usize>() -> io::Result<[u8; SIZE]> {
+    let mut random = [0; SIZE];
+    let filled = SystemRandom::new().fill(&mut random);
+    filled.map_err(|_| io::Error::other("the system's random number generator failed"))?;
+    Ok(random)
+}

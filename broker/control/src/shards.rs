@@ -1,0 +1,15 @@
+//! Communication with the shards, and what they report.
+
+pub(crate) mod dispatcher;
+mod live_access;
+mod mailbox;
+pub(crate) mod memory_limit;
+mod packet_trace;
+mod snapshot;
+
+pub(crate) use self::dispatcher::DispatcherHandle;
+pub(crate) use self::live_access::LiveAccess;
+pub use self::mailbox::Mailboxes;
+pub use self::memory_limit::default_memory_budget;
+pub use self::packet_trace::{TraceEvents, TraceSender};
+pub use self::snapshot::{LoopMetrics, Node, ShardMetrics, Snapshot};
