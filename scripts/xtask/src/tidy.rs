@@ -4,6 +4,7 @@ mod comments;
 mod dead_files;
 mod documents;
 mod fences;
+mod imports;
 mod layers;
 mod lib_files;
 mod limits;
@@ -21,9 +22,10 @@ use crate::tree::Tree;
 pub(crate) type Rule = fn(&Tree, &mut Vec<Finding>);
 
 /// All rules.
-pub(crate) const RULES: [Rule; 13] = [
+pub(crate) const RULES: [Rule; 14] = [
     top_level::check,
     layers::check,
+    imports::check,
     fences::check,
     names::check,
     sizes::check,
