@@ -58,9 +58,19 @@ impl Folder {
             let Some(state) = read::<Record>(&folder.path.join(STATE))? else {
                 return Ok(None);
             };
-            let log = read(&folder.path.join(LOG))?.filter(|log| log.id == state.id);
-            let log =
-                log.ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "the log is missing"))?;
+            let own = |path: PathBuf| read(&path).map(|log| log.filter(|log| log.id == state.id));
+            let log = match own(folder.path.join(LOG)) {
+                Ok(Some(log)) => log,
+                other => {
+                    // The process may have ended in `create`, after the state was written.
+                    let Ok(Some(log)) = own(staged(&folder.path, LOG)) else {
+                        other?;
+                        return Err(io::Error::new(ErrorKind::InvalidData, "the log is missing"));
+                    };
+                    commit(&folder.path, LOG)?;
+                    log
+                }
+            };
             *owner = state.id;
             Ok(Some((
                 LogStore::new(folder.clone(), state.id, log.content),
@@ -70,7 +80,7 @@ impl Folder {
         .await
     }
 
-    /// Replaces the member by a new one with an empty log. A crash in between leaves a state without its log.
+    /// Replaces the member by a new one with an empty log. After a crash, the former member or the new one opens.
     pub(crate) async fn create(
         &self,
         id: u64,
@@ -85,8 +95,9 @@ impl Folder {
             }
             *owner = id;
             let log = log::Log::default();
+            stage(path, LOG, &encode(id, &log)?)?;
             replace(path, STATE, &encode(id, &record)?)?;
-            replace(path, LOG, &encode(id, &log)?)?;
+            commit(path, LOG)?;
             Ok((
                 LogStore::new(folder.clone(), id, log),
                 StateMachine::new(folder.clone(), id, record),
@@ -148,13 +159,25 @@ fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<Stored<T>>> {
 
 /// Writes a file durably, and whole or not at all.
 fn replace(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let new = folder.join(format!("{name}.new"));
+    stage(folder, name, bytes)?;
+    commit(folder, name)
+}
+
+/// Where the next content of a file is written.
+fn staged(folder: &Path, name: &str) -> PathBuf {
+    folder.join(format!("{name}.new"))
+}
+
+fn stage(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(true).mode(0o600);
-    let mut file = options.open(&new)?;
+    let mut file = options.open(staged(folder, name))?;
     file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(new, folder.join(name))?;
+    file.sync_all()
+}
+
+fn commit(folder: &Path, name: &str) -> io::Result<()> {
+    fs::rename(staged(folder, name), folder.join(name))?;
     File::open(folder)?.sync_all()
 }
 

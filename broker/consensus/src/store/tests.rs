@@ -35,6 +35,26 @@ async fn a_replaced_member_writes_nothing() {
 }
 
 #[tokio::test]
+async fn a_member_opens_after_a_crash_between_its_two_files() {
+    for has_former_member in [false, true] {
+        let (place, _log, machine) = Builder.build().await.unwrap();
+        let log = place.path().join(LOG);
+        let former = fs::read(&log).unwrap();
+        machine.folder.create(2, Record::default()).await.unwrap();
+        fs::rename(&log, staged(place.path(), LOG)).unwrap();
+        if has_former_member {
+            fs::write(&log, former).unwrap();
+        }
+        for _ in 0..2 {
+            assert_eq!(machine.folder.open().await.unwrap().unwrap().1.id, 2);
+        }
+        fs::remove_file(&log).unwrap();
+        let lost = machine.folder.open().await.err().unwrap();
+        assert_eq!(lost.kind(), ErrorKind::InvalidData);
+    }
+}
+
+#[tokio::test]
 async fn format_1_opens() {
     let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats/1");
     let (mut log, mut machine) = Folder::new(sample).open().await.unwrap().unwrap();
