@@ -155,6 +155,16 @@ impl Broker {
         tasks.map(tell).collect::<Vec<_>>().join("; ")
     }
 
+    /// Whether the thread that writes the store sleeps, which it does when it has written all that it was given.
+    pub(crate) fn has_written_all(&self) -> bool {
+        let tasks = fs::read_dir(format!("/proc/{}/task", self.pid));
+        let mut tasks = tasks.into_iter().flatten().flatten();
+        tasks.any(|task| {
+            let stat = fs::read_to_string(task.path().join("stat"));
+            stat.is_ok_and(|stat| stat.contains(" (store) S "))
+        })
+    }
+
     /// Ends it at once, as it is.
     pub(crate) fn kill(&mut self) -> Result<(), String> {
         self.signal(Signal::SIGKILL)?;

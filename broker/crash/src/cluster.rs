@@ -31,7 +31,7 @@ const FORM_WITHIN: Duration = Duration::from_secs(40);
 pub struct ClusterSettings {
     /// The binary `skein`.
     pub binary: PathBuf,
-    /// Another version of it, by which a node is replaced now and then; the same one if there is none.
+    /// A later version of it, to which one node is upgraded; the same one if there is none.
     pub other: PathBuf,
 }
 
@@ -97,7 +97,10 @@ fn play(
     kinds.retain(|kind| !cluster.is_mixed || *kind != Kind::Scatter);
     for number in 0..kinds.len() {
         let at = chance.draw() % kinds.len() as u64;
-        let kind = kinds.remove(usize::try_from(at).unwrap_or(0));
+        // The upgrade comes first, so that all other faults hit a cluster of two versions.
+        let upgrade = kinds.iter().position(|kind| *kind == Kind::Restart);
+        let upgrade = upgrade.filter(|_| cluster.is_mixed);
+        let kind = kinds.remove(upgrade.unwrap_or(usize::try_from(at).unwrap_or(0)));
         let mut act = Act::new(&mut cluster, number, kind, chance.draw());
         let trouble = act.trouble();
         say(&format!("  {trouble}"));

@@ -15,7 +15,7 @@ use crate::part::{Mode, Part};
 use crate::power::{Cut, Ledger, cut};
 use crate::stage::{QUIET, Stage};
 use crate::target::{self, Target};
-use crate::{Ending, Outcome, Settings, recording};
+use crate::{Durability, Ending, Outcome, Settings, recording};
 
 /// What publishers may need to finish what they began.
 const FINISH_WITHIN: Duration = Duration::from_secs(40);
@@ -226,6 +226,15 @@ impl<'a> Round<'a> {
     fn end(&mut self, mut broker: Broker, ledger: &Ledger) -> Result<(), String> {
         // Now and then in peace, which must lose nothing either.
         let peaceful = self.settings.ending != Ending::Wiped && self.chance.once_in(6);
+        if self.settings.ending == Ending::Kill && self.settings.durability != Durability::Strict {
+            // The store syncs while it preallocates its logs. That holds up writes for as long as the disk takes.
+            if !self
+                .stage
+                .until(FINISH_WITHIN, |_| broker.has_written_all())
+            {
+                return Err("the store never catches up".to_owned());
+            }
+        }
         let now = self.stage.log.now();
         if peaceful {
             broker.ask_to_stop()?;
