@@ -22,8 +22,8 @@ use std::time::{Duration, Instant};
 use lane::{Lane, LaneSettings};
 use nix::time::{ClockId, clock_gettime};
 use shard_engine::{
-    Bookmark, ClientFilter, ControlInput, ControlOutput, Finding, Input, Inquiry, Output, Outputs,
-    QuestionId, Wanted,
+    AdminQuery, AdminReply, ClientFilter, ControlInput, ControlOutput, Input, ListCursor, Output,
+    Outputs, PageRequest, QuestionId,
 };
 use wire_message::Qos;
 use wire_mqtt::Version;
@@ -93,15 +93,15 @@ fn report(lane: &mut Lane, what: &str, filter: &ClientFilter) {
 }
 
 fn ask_all(lane: &mut Lane, filter: &ClientFilter) -> Vec<Cost> {
-    let (mut costs, mut from) = (Vec::new(), Some(Bookmark::default()));
+    let (mut costs, mut from) = (Vec::new(), Some(ListCursor::default()));
     while let Some(place) = from {
-        let wanted = Wanted {
+        let wanted = PageRequest {
             from: place,
             skip: 0,
             rows_max: usize::MAX,
             filter: filter.clone(),
         };
-        let inquiry = Inquiry::Clients(wanted);
+        let inquiry = AdminQuery::Clients(wanted);
         let question = QuestionId(1);
         let input = ControlInput::Inquire { question, inquiry };
         let mut out = Outputs::default();
@@ -124,14 +124,14 @@ fn cpu() -> Duration {
 }
 
 /// Where the list goes on.
-fn next(output: Output) -> Option<Bookmark> {
+fn next(output: Output) -> Option<ListCursor> {
     let Output::Control(output) = output else {
         return None;
     };
     let ControlOutput::Found { finding, .. } = *output else {
         return None;
     };
-    let Finding::Clients(part) = finding else {
+    let AdminReply::Clients(part) = finding else {
         return None;
     };
     part.next

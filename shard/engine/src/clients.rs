@@ -2,6 +2,30 @@
 //!
 //! Apart from the engine so that topics and routes can be walked while clients change.
 
+mod admission;
+mod alias;
+mod backpressure;
+mod congestion;
+mod connection;
+mod dedup;
+mod deliver;
+mod delivery_rate;
+mod denials;
+mod diagnostics;
+pub(crate) mod limit;
+mod listeners;
+mod memory;
+mod pending;
+mod persistent;
+mod residency;
+mod retained_replay;
+mod rewrite;
+mod session;
+mod slow_subscribers;
+mod tap;
+mod timer;
+mod zones;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -15,31 +39,44 @@ use wire_mqtt::{
     Version, encode_ack,
 };
 
-use crate::access::Access;
-use crate::backpressure::Backpressure;
-use crate::cluster::Evacuation;
-use crate::congestion::Congestion;
-use crate::connection::{Connection, OfSession, SessionKey, UNARMED};
-use crate::counters::Counters;
-use crate::decisions::Decisions;
-use crate::delays::Delays;
-use crate::denials::Denials;
-use crate::engine::Place;
-use crate::flapping::Flapping;
-use crate::key::{ConnectionKey, OfConnection};
-use crate::listeners::Listeners;
-use crate::memory::MemoryGuard;
-use crate::output::Outputs;
-use crate::parcel::index;
-use crate::persist::{Asks, Awaiting, Journal, Packet as Waiting, Quota, Waits, Writing};
-use crate::rules::Tap;
-use crate::session::Session;
-use crate::settings::Settings;
-use crate::slowest::Slowest;
-use crate::stays::StayBook;
-use crate::token::Token;
-use crate::troubles::Troubles;
-use crate::twins::Twins;
+use self::backpressure::Backpressure;
+use self::congestion::Congestion;
+use self::dedup::MergeDedup;
+use self::denials::Denials;
+use self::diagnostics::RecentDiagnostics;
+use self::memory::MemoryGuard;
+use self::persistent::Writing;
+use self::residency::Residencies;
+use self::tap::Tap;
+use crate::access::{Access, AclCache};
+use crate::admission::Flapping;
+use crate::interface::{Evacuation, Outputs};
+use crate::key::{ConnectionKey, OfConnection, OfSession, SessionKey};
+use crate::metrics::{Counters, Latencies};
+use crate::persistence::{
+    DurableWaiters, Journal, PendingReads, QueuedPacket as Waiting, Quota, Watermarks,
+};
+use crate::routing::index;
+use crate::settings::{Settings, ShardInfo};
+
+pub(crate) use self::backpressure::Episode;
+pub(crate) use self::connection::{Connection, UNARMED};
+pub(crate) use self::dedup::{CopySource, hash_of_parts};
+pub(crate) use self::deliver::Delivered;
+pub(crate) use self::listeners::{Dismissal, Listeners};
+pub(crate) use self::pending::{
+    Authorization, Authorized, Claimed, DeferringPolicy, EnhancedAuth, ResumeCheck, Wait,
+};
+pub(crate) use self::persistent::{from_record, order, to_record};
+pub(crate) use self::residency::{NOT_YET, end_doubt, joined, served, witness};
+pub(crate) use self::retained_replay::{PAUSE_MAX, PAUSE_MIN, RetainedReplay, is_owed};
+pub(crate) use self::rewrite::{
+    EffectiveTopic, Placeholders, keeps_limits, named, rewritten, split_prefix,
+};
+pub(crate) use self::session::{Identity, Redispatch, Session};
+pub(crate) use self::slow_subscribers::{SlowSubscribers, topic_of, waited};
+pub(crate) use self::tap::{Dropped, EventClient, Hooked, describe};
+pub(crate) use self::timer::TimerId;
 
 /// Connections and sessions.
 #[derive(Debug)]
@@ -49,19 +86,19 @@ pub(crate) struct Clients {
     /// What decides about clients.
     pub(crate) access: Arc<dyn Access>,
     /// How often that has been replaced.
-    pub(crate) accesses: u32,
+    pub(crate) policy_version: u32,
     /// How often operators have had rights asked for again. What was asked before counts no more.
-    pub(crate) clearances: u32,
+    pub(crate) cache_generation: u32,
     /// Whether it has anything to say about what they do.
     pub(crate) restricted: bool,
     /// What was said lately where it has not.
-    pub(crate) decisions: Decisions,
+    pub(crate) decisions: AclCache,
     /// What operators are told of denials.
-    pub(crate) denials: Denials,
+    denials: Denials,
     /// Who has gone lately, if that is watched.
-    pub(crate) flapping: Flapping,
-    /// See [`Settings::allow_quick_publishes`].
-    pub(crate) quick: bool,
+    flapping: Flapping,
+    /// See [`Settings::allows_fast_path`].
+    pub(crate) fast: bool,
     /// Whether an operator traces ACL decisions, which the fast paths do not report.
     pub(crate) traces_access: bool,
     pub(crate) rules: Tap,
@@ -70,7 +107,7 @@ pub(crate) struct Clients {
     /// The time of the call that is under way.
     pub(crate) now: Instant,
     pub(crate) counters: Counters,
-    pub(crate) delays: Delays,
+    pub(crate) delays: Latencies,
     pub(crate) connections: Slab<Connection, OfConnection>,
     pub(crate) sessions: Slab<Session, OfSession>,
     pub(crate) wheel: Wheel,
@@ -87,7 +124,7 @@ pub(crate) struct Clients {
     /// What is to be stored.
     pub(crate) journal: Journal,
     /// Who waits for what to be durable.
-    pub(crate) awaiting: Awaiting,
+    pub(crate) awaiting: DurableWaiters,
     /// The message that stored sessions get at this moment.
     pub(crate) writing: Writing,
     /// Clients whose stored sessions ended, and the batches that say so, while those are not
@@ -100,15 +137,15 @@ pub(crate) struct Clients {
     /// In a cluster: stored sessions whose lane is not the one that their number says.
     pub(crate) lanes: BTreeMap<SessionKey, Lane>,
     /// In a cluster: where sessions came from.
-    pub(crate) stays: StayBook,
+    pub(crate) stays: Residencies,
     /// Questions to the store.
-    pub(crate) asks: Asks,
+    pub(crate) asks: PendingReads,
     /// What did not go well lately.
-    pub(crate) troubles: Troubles,
+    pub(crate) diagnostics: RecentDiagnostics,
     /// Who was slow lately; `None`: nobody wants to know.
-    pub(crate) slow: Option<Box<Slowest>>,
+    pub(crate) slow: Option<Box<SlowSubscribers>>,
     /// In a cluster: what may come to a session by two ways.
-    pub(crate) twins: Twins,
+    pub(crate) dedup: MergeDedup,
     /// Connections with a session.
     pub(crate) live: u64,
     /// Messages in all queues.
@@ -124,19 +161,19 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    pub(crate) fn new(settings: Arc<Settings>, place: &Place, now: Instant) -> Self {
+    pub(crate) fn new(settings: Arc<Settings>, place: &ShardInfo, now: Instant) -> Self {
         let seed = place.seed;
         let access = Arc::clone(&settings.access);
         let rules = Tap::new(&settings.rules, place);
         Self {
             restricted: !access.permits_all(),
-            decisions: Decisions::new(seed, &*access),
+            decisions: AclCache::new(seed, &*access),
             access,
-            accesses: 0,
-            clearances: 0,
+            policy_version: 0,
+            cache_generation: 0,
             denials: Denials::default(),
             flapping: Flapping::new(seed),
-            quick: settings.allow_quick_publishes() && !rules.needs_general_path(),
+            fast: settings.allows_fast_path() && !rules.needs_general_path(),
             traces_access: false,
             rules,
             quota: Quota::new(settings.waiting_bytes_max),
@@ -146,7 +183,7 @@ impl Clients {
             here: place.shard,
             now,
             counters: Counters::default(),
-            delays: Delays::default(),
+            delays: Latencies::default(),
             connections: Slab::new(),
             sessions: Slab::new(),
             wheel: Wheel::new(now),
@@ -156,17 +193,17 @@ impl Clients {
             answers: Vec::new(),
             apart: Vec::new(),
             journal: Journal::new(place.shard, place.store, place.clock),
-            awaiting: Awaiting::new(place.shards),
+            awaiting: DurableWaiters::new(place.shards),
             writing: Writing::default(),
             endings: BTreeMap::new(),
             epochs: BTreeMap::new(),
             closed: BTreeMap::new(),
             lanes: BTreeMap::new(),
-            stays: StayBook::default(),
-            asks: Asks::new(),
-            troubles: Troubles::new(seed),
+            stays: Residencies::default(),
+            asks: PendingReads::new(),
+            diagnostics: RecentDiagnostics::new(seed),
             slow: None,
-            twins: Twins::default(),
+            dedup: MergeDedup::default(),
             live: 0,
             queued: 0,
             uncounted: None,
@@ -222,7 +259,7 @@ impl Clients {
     /// Takes a session out.
     pub(crate) fn remove(&mut self, key: SessionKey) -> Option<Session> {
         let session = self.sessions.remove(key)?;
-        self.twins.end(key);
+        self.dedup.end(key);
         self.backpressure.recheck(key);
         let hash = self.seed.hash(session.client.as_str().as_bytes());
         let entry = self.by_id.find_entry(hash, |index| *index == key.index());
@@ -252,7 +289,7 @@ impl Clients {
             && at < connection.armed
         {
             connection.armed = at;
-            self.wheel.schedule(at, Token::Connection(key).to_bits());
+            self.wheel.schedule(at, TimerId::Connection(key).to_bits());
         }
     }
 
@@ -262,7 +299,7 @@ impl Clients {
             && at < session.armed
         {
             session.armed = at;
-            self.wheel.schedule(at, Token::Session(key).to_bits());
+            self.wheel.schedule(at, TimerId::Session(key).to_bits());
         }
     }
 
@@ -345,14 +382,14 @@ impl Clients {
     ) {
         if self.connections.get(key).is_some_and(|c| c.line.is_some()) {
             let packet = waiting(index(out.bytes.len() - start));
-            self.stand_in_line(key, Waits::NONE, packet, start, out);
+            self.enqueue_packet(key, Watermarks::NONE, packet, start, out);
         } else {
             self.sent_now(key, start, out);
         }
     }
 
     /// Sends what was encoded from `start` on.
-    pub(crate) fn sent_now(&mut self, key: ConnectionKey, start: usize, out: &mut Outputs) {
+    fn sent_now(&mut self, key: ConnectionKey, start: usize, out: &mut Outputs) {
         let range = index(start)..index(out.bytes.len());
         let bytes = range.end - range.start;
         out.send(key, range, None);

@@ -1,78 +1,49 @@
 //! One shard: its tables and its entry points.
 
+mod admin;
+mod authorize;
+mod cluster;
+mod connect;
+mod events;
+mod fast_path;
+mod publish;
+mod receive;
+mod replies;
+mod ring;
+mod shutdown;
+mod storage;
+mod subscribe;
+mod timers;
+
 use core::net::SocketAddr;
 use std::sync::Arc;
 
 use shard_topics::{
-    Cursors, Epochs, FilterId, Index, Interest, Retained, RetainedLimits, RouteCache,
-    RouteCacheLimits,
+    Cursors, FilterId, Index, Interest, Retained, RetainedLimits, RouteCache, RouteCacheLimits,
 };
-use store_model::{Number, Trail, WallClock};
-use wire_message::{Instant, Seed, ShardId};
+use store_model::WallClock;
+use wire_message::{Instant, ShardId};
 
-use crate::backlog::Backlog;
-use crate::clients::Clients;
-use crate::cluster::Cluster;
-use crate::connection::{Connection, SessionKey};
-use crate::counters::Counters;
-use crate::delayed::Delayed;
-use crate::entry::Adoption;
-use crate::group_backlog::GroupBacklog;
-use crate::input::Input;
-use crate::key::ConnectionKey;
+use self::admin::Tracer;
+use self::authorize::{ExternalRecheck, Recheck};
+use self::cluster::Cluster;
+use self::publish::{Delayed, GroupBacklog, InternalPublishes};
+use self::shutdown::Stopping;
+use self::subscribe::{SearchBudget, Subscribing, SystemRetained};
+use crate::admission::{Overload, Refused};
+use crate::clients::{Clients, Connection};
+use crate::interface::{Handover, Input, MemoryPressure, Outputs};
+use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::ROUTE_BYTES_PER_TOPIC;
-use crate::links::Links;
-use crate::memory::MemoryPressure;
-use crate::output::Outputs;
-use crate::overload::Overload;
-use crate::persist::Deferred;
-use crate::random::Random;
-use crate::requests::Requests;
-use crate::retained::{SearchBudget, SystemRetained};
-use crate::review::{Round, Unjudged};
-use crate::settings::{ListenerId, Settings};
-use crate::stop::Stopping;
-use crate::subscribe::Subscribing;
-use crate::watch::Watching;
+use crate::metrics::Counters;
+use crate::persistence::{Deferred, RingProgress};
+use crate::rng::Rng;
+use crate::routing::{Requests, Rings};
+use crate::settings::{ListenerId, Settings, ShardInfo};
 
-/// Who this shard is.
-#[derive(Clone, Debug)]
-pub struct Place {
-    /// This shard.
-    pub shard: ShardId,
-    /// Shards of the process, this one included.
-    pub shards: usize,
-    /// The process's secret; the same on every shard.
-    pub seed: Seed,
-    /// The process's epochs; the same on every shard.
-    pub epochs: Arc<Epochs>,
-    /// Between the process's clock and wall time, until [`Engine::set_clock`].
-    pub clock: WallClock,
-    /// Where the store's numbers begin; `None`: nothing is stored. The seed is the store's then.
-    pub store: Option<Number>,
-    /// Where this shard's chance starts; different on every shard.
-    pub chance: u64,
-}
-
-/// Entries that came from one shard.
-#[derive(Debug, Default)]
-pub(crate) struct Arrivals {
-    /// Their number, without adoptions.
-    pub(crate) count: u64,
-    /// Which of them wait for which batches.
-    pub(crate) trail: Trail,
-}
-
-/// Why a connection is not taken.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refused {
-    /// The listener has as many connections as it may, or the tenant.
-    Connections,
-    /// More may come in a moment.
-    Rate,
-    /// The engine is stopping.
-    Stopping,
-}
+pub use self::cluster::{Member, MemberSet, Origin, OutboundLink, Placed};
+pub use self::connect::StreamInfo;
+pub use self::storage::Restored;
 
 /// One shard of the broker: sessions, routes and retained messages, without I/O.
 ///
@@ -80,51 +51,51 @@ pub enum Refused {
 /// clears it. Calls never block and do a bounded amount of work.
 #[derive(Debug)]
 pub struct Engine {
-    pub(crate) place: Place,
-    pub(crate) clients: Clients,
-    pub(crate) index: Index,
-    pub(crate) interest: Interest,
-    pub(crate) routes: RouteCache,
-    pub(crate) cursors: Cursors,
-    pub(crate) retained: Retained,
-    pub(crate) retained_system: SystemRetained,
-    pub(crate) search_budget: SearchBudget,
-    pub(crate) group_backlog: GroupBacklog,
+    place: ShardInfo,
+    clients: Clients,
+    index: Index,
+    interest: Interest,
+    routes: RouteCache,
+    cursors: Cursors,
+    retained: Retained,
+    retained_system: SystemRetained,
+    search_budget: SearchBudget,
+    group_backlog: GroupBacklog,
     /// After a pause of the process, no connection times out before this.
-    pub(crate) grace_until: Instant,
-    pub(crate) links: Links,
-    pub(crate) requests: Requests,
-    pub(crate) subscribing: Subscribing,
-    pub(crate) backlog: Backlog,
-    pub(crate) delayed: Delayed,
-    pub(crate) random: Random,
+    grace_until: Instant,
+    rings: Rings,
+    requests: Requests,
+    subscribing: Subscribing,
+    backlog: InternalPublishes,
+    delayed: Delayed,
+    random: Rng,
     /// What the other shards' entries had this one write.
-    pub(crate) arrivals: Vec<Arrivals>,
-    pub(crate) deferred: Deferred,
+    arrivals: Vec<RingProgress>,
+    deferred: Deferred,
     /// What the other shards were told last: whether this one has as much to write as it may.
-    pub(crate) told_behind: bool,
+    told_behind: bool,
     /// Connections whose publish waits for the store to catch up.
-    pub(crate) held_by_store: Vec<ConnectionKey>,
-    pub(crate) stopping: Stopping,
-    pub(crate) overload: Overload,
+    held_by_store: Vec<ConnectionKey>,
+    stopping: Stopping,
+    overload: Overload,
     /// How far new rules have been applied to sessions; `None`: to all.
-    pub(crate) reviewed: Option<Round>,
+    reviewed: Option<Recheck>,
     /// What those rules leave to others.
-    pub(crate) unjudged: Unjudged,
+    external_recheck: ExternalRecheck,
     /// Empty without a cluster.
-    pub(crate) cluster: Cluster,
+    cluster: Cluster,
     /// Whose packets are shown to operators, if anybody's are.
-    pub(crate) watching: Option<Box<Watching>>,
+    tracer: Option<Box<Tracer>>,
     /// Subscriptions of all sessions, and the shared ones among them.
-    pub(crate) subscriptions: u64,
-    pub(crate) subscriptions_shared: u64,
+    subscriptions: u64,
+    subscriptions_shared: u64,
     /// Those below `$SYS`.
-    pub(crate) subscriptions_system: u32,
+    subscriptions_system: u32,
     /// Filters that match the topic at hand; kept for its memory.
-    pub(crate) matches: Vec<FilterId>,
+    matches: Vec<FilterId>,
     /// Sessions whose clients are to be disconnected at the end of the call, because their queues
     /// are full; empty between calls.
-    pub(crate) refused: Vec<SessionKey>,
+    refused: Vec<SessionKey>,
 }
 
 impl Engine {
@@ -134,7 +105,7 @@ impl Engine {
     ///
     /// If `settings` has no listener or `place` names a shard that does not exist.
     #[must_use]
-    pub fn new(settings: Arc<Settings>, place: Place, now: Instant) -> Self {
+    pub fn new(settings: Arc<Settings>, place: ShardInfo, now: Instant) -> Self {
         assert!(!settings.listeners.is_empty(), "an engine has a listener");
         assert!(
             place.shard.index() < place.shards,
@@ -161,22 +132,22 @@ impl Engine {
             search_budget: SearchBudget::default(),
             group_backlog: GroupBacklog::default(),
             grace_until: Instant::ZERO,
-            links: Links::new(place.shards),
+            rings: Rings::new(place.shards),
             requests: Requests::new(seed),
             subscribing: Subscribing::new(),
-            backlog: Backlog::new(),
+            backlog: InternalPublishes::new(),
             delayed: Delayed::new(),
-            random: Random::new(place.chance),
-            arrivals: (0..place.shards).map(|_| Arrivals::default()).collect(),
+            random: Rng::new(place.chance),
+            arrivals: (0..place.shards).map(|_| RingProgress::default()).collect(),
             deferred: Deferred::new(),
             told_behind: false,
             held_by_store: Vec::new(),
             stopping: Stopping::No,
             overload: Overload::new(settings.overload),
             reviewed: None,
-            unjudged: Unjudged::default(),
+            external_recheck: ExternalRecheck::default(),
             cluster: Cluster::new(&place),
-            watching: None,
+            tracer: None,
             subscriptions: 0,
             subscriptions_shared: 0,
             subscriptions_system: 0,
@@ -213,7 +184,7 @@ impl Engine {
         }
         let settings = self.clients.listeners.of(listener);
         let (connections_max, rate) = (settings.connections_max, settings.connect_rate);
-        if let Err(refused) = settings.door.admit(connections_max, rate, now) {
+        if let Err(refused) = settings.limiter.admit(connections_max, rate, now) {
             self.clients.counters.client_refused += 1;
             return Err(refused);
         }
@@ -229,7 +200,7 @@ impl Engine {
         self.stopping == Stopping::No
             && !self.is_overloaded()
             && self.clients.memory.pressure() < MemoryPressure::Critical
-            && settings.door.connections() < settings.connections_max
+            && settings.limiter.connections() < settings.connections_max
     }
 
     /// Counts a connection that the driver refused because of the client's address.
@@ -238,20 +209,20 @@ impl Engine {
     }
 
     /// Another shard handed a connection over. Its bytes come next, by [`Self::received`].
-    pub fn adopted(&mut self, adoption: &Adoption, now: Instant) -> ConnectionKey {
+    pub fn accept_handover(&mut self, handover: &Handover, now: Instant) -> ConnectionKey {
         let mut connection =
-            Connection::new(adoption.listener, adoption.peer, adoption.accepted_at);
-        connection.tls = adoption.tls;
-        if let Some(introduction) = &adoption.introduction {
-            connection.hold_mut().introduction = Some(Arc::clone(introduction));
+            Connection::new(handover.listener, handover.peer, handover.accepted_at);
+        connection.tls = handover.tls;
+        if let Some(transport_info) = &handover.transport_info {
+            connection.hold_mut().transport_info = Some(Arc::clone(transport_info));
         }
-        if adoption.process.is_some() {
-            connection.hold_mut().process = adoption.process;
+        if handover.process.is_some() {
+            connection.hold_mut().process = handover.process;
         }
-        if let Some(certificate) = &adoption.certificate {
+        if let Some(certificate) = &handover.certificate {
             connection.hold_mut().certificate = Some(Arc::clone(certificate));
         }
-        if let Some(granted) = &adoption.granted {
+        if let Some(granted) = &handover.granted {
             connection.hold_mut().authenticated = Some(Ok(granted.clone()));
         }
         self.take_in(connection, now)
@@ -292,25 +263,25 @@ impl Engine {
     }
 
     fn handle_room(&mut self, to: ShardId, slots: usize, out: &mut Outputs) {
-        self.links.set_room(to, slots, out);
+        self.rings.set_room(to, slots, out);
         self.go_on_towards(to, out);
     }
 
     /// Lets those go on that waited for room towards a shard, if there is some.
-    pub(crate) fn go_on_towards(&mut self, to: ShardId, out: &mut Outputs) {
-        for connection in self.links.take_waiting(to) {
-            self.resume(connection, crate::hold::Wait::Room, out);
+    fn go_on_towards(&mut self, to: ShardId, out: &mut Outputs) {
+        for connection in self.rings.take_waiting(to) {
+            self.resume(connection, crate::clients::Wait::Room, out);
         }
         self.unblock_backlog();
     }
 
     /// Takes the publishes on that this call has made possible.
     #[inline]
-    pub(crate) fn settle(&mut self, now: Instant, out: &mut Outputs) {
+    fn settle(&mut self, now: Instant, out: &mut Outputs) {
         // One question for each packet, not three.
         let waiting =
             self.refused.len() | self.ready_backlog() | self.clients.backpressure.changes();
-        if waiting != 0 || self.watching.is_some() || self.clients.rules.is_dirty {
+        if waiting != 0 || self.tracer.is_some() || self.clients.rules.is_dirty {
             self.settle_all(now, out);
         }
     }
@@ -329,7 +300,7 @@ impl Engine {
             self.disconnect_refused(now, out);
         }
         self.settle_backpressure(now, out);
-        if self.watching.is_some() {
+        if self.tracer.is_some() {
             self.see_sent(now, out);
         }
     }

@@ -7,19 +7,13 @@
 
 mod counters;
 mod effects;
-mod events;
-mod hooks;
-mod job;
 mod publishers;
 mod runner;
 mod set;
-mod tap;
 
-pub use counters::{BufferLevel, RuleCount, RuleCounters};
-pub use effects::{Lineage, RuleEffects, RuleReport};
-pub(crate) use events::{ClientView, Dropped};
-pub(crate) use job::{Ack, Job};
-pub(crate) use publishers::Publisher;
-pub use runner::RuleRunner;
-pub use set::{BufferTarget, RuleAction, RuleEntry, RuleMode, RuleOptions, RuleSet};
-pub(crate) use tap::Tap;
+pub use self::counters::{BufferLevel, RuleCount, RuleCounters};
+pub(crate) use self::effects::{FROM_MESSAGE_EVENT, Republication};
+pub use self::effects::{Lineage, RuleEffects, RuleReport};
+pub(crate) use self::publishers::Publisher;
+pub use self::runner::RuleRunner;
+pub use self::set::{BufferTarget, RuleAction, RuleEntry, RuleMode, RuleOptions, RuleSet};

@@ -1,19 +1,23 @@
 //! What an engine is told once, at start: checked values, units applied.
 
-use core::time::Duration;
-use std::sync::Arc;
-
 mod listener;
 mod mqtt;
 mod topics;
 
+use core::time::Duration;
+use std::sync::Arc;
+
+use shard_topics::Epochs;
+use store_model::{Number, WallClock};
+use wire_message::{Seed, ShardId};
+
 use crate::access::{Access, Open};
-use crate::overload::OverloadSettings;
+use crate::admission::OverloadSettings;
 use crate::rules::RuleSet;
 
-pub use listener::{Durability, ListenerId, ListenerSettings, Zone};
-pub use mqtt::{MqttSettings, Overlap};
-pub use topics::{
+pub use self::listener::{Durability, ListenerId, ListenerSettings, Zone};
+pub use self::mqtt::{MqttSettings, Overlap};
+pub use self::topics::{
     AutoSubscription, DelayedSettings, EventSettings, RetainedSettings, RewriteAction, RewriteRule,
     SharedSettings,
 };
@@ -38,9 +42,9 @@ pub struct Settings {
     pub shared: SharedSettings,
     /// `$SYS` events of clients.
     pub events: EventSettings,
-    /// Subscriptions that every client gets when it connects; at most [`crate::limits::AUTO_SUBSCRIPTIONS_MAX`].
+    /// Subscriptions that every client gets when it connects; at most [`crate::AUTO_SUBSCRIPTIONS_MAX`].
     pub auto_subscribe: Vec<AutoSubscription>,
-    /// Topic rewriting, in order, the last match wins; at most [`crate::limits::REWRITE_RULES_MAX`].
+    /// Topic rewriting, in order, the last match wins; at most [`crate::REWRITE_RULES_MAX`].
     pub rewrite: Vec<RewriteRule>,
     /// How long a publish that needs the store is held while that is behind or can't write, and how
     /// long a client waits for what was promised; then it is told 0x97.
@@ -110,4 +114,59 @@ impl Default for Settings {
             rules: Arc::default(),
         }
     }
+}
+
+/// Who this shard is.
+#[derive(Clone, Debug)]
+pub struct ShardInfo {
+    /// This shard.
+    pub shard: ShardId,
+    /// Shards of the process, this one included.
+    pub shards: usize,
+    /// The process's secret; the same on every shard.
+    pub seed: Seed,
+    /// The process's epochs; the same on every shard.
+    pub epochs: Arc<Epochs>,
+    /// Between the process's clock and wall time, until [`Engine::set_clock`].
+    pub clock: WallClock,
+    /// Where the store's numbers begin; `None`: nothing is stored. The seed is the store's then.
+    pub store: Option<Number>,
+    /// Where this shard's chance starts; different on every shard.
+    pub chance: u64,
+}
+
+/// Which time counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SlowKind {
+    /// Until the client was sent the message.
+    Internal,
+    /// From then on, until it has acknowledged it.
+    Response,
+    /// Both: since the message came to the broker, or the client if that was later.
+    Whole,
+}
+
+impl SlowKind {
+    /// What counts of a message that has waited for so long, and of that was `sent` for so long.
+    pub(crate) fn measure(self, waits: Duration, sent: Option<Duration>) -> Duration {
+        let sent = sent.unwrap_or_default();
+        match self {
+            Self::Internal => waits.saturating_sub(sent),
+            Self::Response => sent,
+            Self::Whole => waits,
+        }
+    }
+}
+
+/// Which clients are kept.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SlowSettings {
+    /// Which time counts.
+    pub kind: SlowKind,
+    /// From which time on.
+    pub threshold: Duration,
+    /// For how long.
+    pub keep: Duration,
+    /// Clients and their topics. More: the quickest goes.
+    pub rows_max: usize,
 }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
-    ConnectionKey, ControlInput, ControlOutput, Engine, EventSettings, Input, ListenerId, Next,
-    Occasion, Output, Outputs, Outside, Permission, Place, Received, Settings,
+    AclTrigger, ConnectionKey, ControlInput, ControlOutput, Engine, EventSettings, ExternalAccess,
+    Input, ListenerId, Next, Output, Outputs, Permission, Received, Settings, ShardInfo,
 };
 use shard_topics::Epochs;
 use store_model::{Event, Number, UnixMillis, WallClock};
@@ -119,7 +119,7 @@ impl Lane {
         };
         let engine_settings = Arc::new(Settings {
             events,
-            access: Arc::new(Outside {
+            access: Arc::new(ExternalAccess {
                 connecting: false,
                 acting: settings.remembered,
             }),
@@ -134,7 +134,7 @@ impl Lane {
             } else {
                 (shard, shards, Arc::clone(&epochs))
             };
-            let place = Place {
+            let place = ShardInfo {
                 shard: shard_id(shard),
                 shards,
                 seed: SEED,
@@ -511,7 +511,7 @@ impl Lane {
         };
         let answer = ControlInput::Authorized {
             connection,
-            occasion: Occasion::Packet,
+            occasion: AclTrigger::Packet,
             verdicts: vec![Permission::Allow; wishes.len()],
             lasts: Duration::from_hours(24),
         };

@@ -2,7 +2,9 @@
 
 use cluster_link::link::{Hello, Receiver};
 use cluster_link::{NodeId, Peer};
-use shard_engine::{Engine, Entry, InletKey, Origin, Outlet, Outputs, Partner};
+use shard_engine::{
+    Engine, InboundLinkKey, Origin, OutboundLink, Outputs, PeerIncarnation, RingMessage,
+};
 use wire_message::ShardId;
 
 use super::NOW;
@@ -18,9 +20,9 @@ const WRITE_BYTES: usize = 64 << 10;
 
 /// Both ends of a link, and memory for what is on its way.
 pub(crate) struct Link {
-    outlet: Outlet,
+    outlet: OutboundLink,
     receiver: Receiver,
-    inlet: InletKey,
+    inlet: InboundLinkKey,
     settled: u64,
     bytes: Vec<u8>,
 }
@@ -39,12 +41,12 @@ impl Link {
             shard: ShardId(0),
             shards: 1,
         };
-        let partner = Partner {
+        let partner = PeerIncarnation {
             peer: OTHER,
             run: 1,
             shards: 1,
         };
-        let mut outlet = Outlet::new(origin, OTHER, NOW);
+        let mut outlet = OutboundLink::new(origin, OTHER, NOW);
         if is_compressed {
             outlet.compress();
         }
@@ -53,7 +55,7 @@ impl Link {
         let hello = Hello::read(&greeting).expect("it is sound");
         let (hello, _) = hello.expect("it is whole");
         let mut receiver = Receiver::new(&hello, WINDOW);
-        let inlet = to.open_inlet(partner, &hello, out);
+        let inlet = to.open_inbound_link(partner, &hello, out);
         receiver.connect(&hello, &mut answer).expect("they agree");
         outlet.handle_bytes(&answer).expect("they agree");
         Self {
@@ -70,7 +72,7 @@ impl Link {
 
 /// Takes what an engine has pushed.
 #[inline(never)]
-pub(crate) fn counted_push(engine: &mut Engine, link: &mut Link, entry: Entry) {
+pub(crate) fn counted_push(engine: &mut Engine, link: &mut Link, entry: RingMessage) {
     engine.push_to_node(&mut link.outlet, entry, NOW, &mut link.bytes);
 }
 

@@ -1,6 +1,7 @@
 //! Counters that shards share with the control side: those of a rule, and the level of an action's buffer.
 
-use core::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+use core::sync::atomic::Ordering::Relaxed;
+use core::sync::atomic::{AtomicI64, AtomicU64};
 
 /// What an entry costs in a buffer besides its output, in bytes.
 const ENTRY_BYTES: u64 = 64;

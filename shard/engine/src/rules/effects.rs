@@ -7,14 +7,14 @@ use shard_rules::{HookMessage, Notification, Republished};
 use store_model::Append;
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId};
 
-use super::RuleSet;
+use super::set::RuleSet;
 use crate::limits::{RULE_JOB_BYTES_MAX, RULE_JOB_MESSAGES_MAX};
 
 /// The publisher of a republished message. The IDs of clients are odd.
 pub(super) const REPUBLISHED: PublisherId = PublisherId(2);
 
 /// The publisher of a message that descends from a message event. It raises no such event itself, which would never end.
-pub(super) const FROM_MESSAGE_EVENT: PublisherId = PublisherId(4);
+pub(crate) const FROM_MESSAGE_EVENT: PublisherId = PublisherId(4);
 
 /// How an event came about, as far as rules had a part in it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl Lineage {
         Some((lineage, event))
     }
 
-    pub(super) fn join(self, event: &[u8]) -> Box<[u8]> {
+    pub(crate) fn join(self, event: &[u8]) -> Box<[u8]> {
         let flags = u8::from(self.is_acknowledged) | u8::from(self.is_from_message_event) << 1;
         [
             &[self.depth, flags][..],
@@ -88,7 +88,7 @@ pub enum RuleReport {
     Notification(Notification),
     /// The rules that a shard no longer uses. Freeing them takes too long for a shard.
     Replaced(Arc<RuleSet>),
-    /// An input of a [sampled](super::RuleMode::Sampled) rule.
+    /// An input of a [sampled](crate::RuleMode::Sampled) rule.
     Sample {
         /// The rule's ID.
         rule: Arc<str>,
@@ -99,16 +99,16 @@ pub enum RuleReport {
 
 /// A message that a rule publishes.
 #[derive(Clone, Debug)]
-pub(super) struct Republication {
-    pub(super) message: Arc<Message>,
+pub(crate) struct Republication {
+    pub(crate) message: Arc<Message>,
     /// The rule's ID, which is the message's `clientid`, and its lineage. `None`: rules skip the message.
-    pub(super) origin: Option<(Arc<str>, Lineage)>,
+    pub(crate) origin: Option<(Arc<str>, Lineage)>,
 }
 
 /// What remains to be done for the outputs of rules.
 #[derive(Debug, Default)]
 pub struct RuleEffects {
-    pub(super) republications: VecDeque<Republication>,
+    pub(crate) republications: VecDeque<Republication>,
     /// Entries for action buffers, whose levels include them already.
     pub appends: Vec<Append>,
     /// What the control side is told.

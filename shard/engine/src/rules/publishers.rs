@@ -29,7 +29,7 @@ impl Publisher {
         }
     }
 
-    pub(super) fn client(&self) -> Client<'_> {
+    pub(crate) fn client(&self) -> Client<'_> {
         Client {
             id: &self.id,
             username: self.username.as_deref(),
@@ -40,10 +40,10 @@ impl Publisher {
 }
 
 /// A lock-free, direct-mapped cache.
-pub(super) struct Publishers(Box<[ArcSwapOption<Publisher>]>);
+pub(crate) struct Publishers(Box<[ArcSwapOption<Publisher>]>);
 
 impl Publishers {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(
             (0..PUBLISHER_NAMES_MAX)
                 .map(|_| ArcSwapOption::empty())
@@ -56,7 +56,7 @@ impl Publishers {
         &self.0[usize::try_from((hash.0 >> 1) % self.0.len() as u64).unwrap_or(0)]
     }
 
-    pub(super) fn remember(&self, hash: PublisherId, client: &Client<'_>) {
+    pub(crate) fn remember(&self, hash: PublisherId, client: &Client<'_>) {
         let slot = self.slot(hash);
         let is_same =
             |known: &Publisher| known.hash == hash && known.username.as_deref() == client.username;
@@ -65,7 +65,7 @@ impl Publishers {
         }
     }
 
-    pub(super) fn find(&self, hash: PublisherId) -> Option<Arc<Publisher>> {
+    pub(crate) fn find(&self, hash: PublisherId) -> Option<Arc<Publisher>> {
         self.slot(hash)
             .load_full()
             .filter(|known| known.hash == hash)

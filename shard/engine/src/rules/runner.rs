@@ -8,11 +8,11 @@ use shard_rules::{
 use store_model::{Append, UnixMillis};
 use wire_message::{Instant, Seed};
 
-use super::effects::{FROM_MESSAGE_EVENT, REPUBLISHED, Republication, to_message};
-use super::{
-    BufferTarget, Lineage, RuleAction, RuleCount, RuleEffects, RuleEntry, RuleMode, RuleOptions,
-    RuleReport, RuleSet,
+use super::counters::RuleCount;
+use super::effects::{
+    FROM_MESSAGE_EVENT, Lineage, REPUBLISHED, Republication, RuleEffects, RuleReport, to_message,
 };
+use super::set::{BufferTarget, RuleAction, RuleEntry, RuleMode, RuleOptions, RuleSet};
 use crate::limits::{
     RULE_DEPTH_MAX, RULE_ERRORS_PER_SECOND_MAX, RULE_INPUT_SHOWN_BYTES_MAX, RULE_JOB_BYTES_MAX,
     RULE_JOB_MESSAGES_MAX, RULE_REPORT_BYTES_PER_SECOND_MAX,
@@ -30,7 +30,7 @@ pub struct RuleRunner {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The thread's slot in [`super::RuleCounters`].
+    /// The thread's slot in [`crate::RuleCounters`].
     slot: usize,
     now_ns: i64,
     /// Always zero outside of a shard.
@@ -85,13 +85,13 @@ impl RuleRunner {
     }
 
     /// Sets what only a shard knows.
-    pub(super) const fn set_shard_state(&mut self, now: Instant, is_store_behind: bool) {
+    pub(crate) const fn set_shard_state(&mut self, now: Instant, is_store_behind: bool) {
         self.state.now = now;
         self.state.is_store_behind = is_store_behind;
     }
 
     /// A time close to `now` that no other message of this thread has. It makes the column `id` unique.
-    pub(super) fn stamp(&mut self, now: Instant) -> Instant {
+    pub(crate) fn stamp(&mut self, now: Instant) -> Instant {
         self.state.stamp(now)
     }
 

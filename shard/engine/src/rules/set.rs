@@ -8,8 +8,8 @@ use shard_rules::{Environment, EventKind, EventSet, Formats, Hook, Republish, Ru
 use shard_topics::FilterSet;
 use wire_message::Seed;
 
+use super::counters::{BufferLevel, RuleCounters};
 use super::publishers::Publishers;
-use super::{BufferLevel, RuleCounters};
 
 /// The events that name both the publisher and the subscriber.
 const DELIVERY_EVENTS: [EventKind; 3] = [
@@ -37,7 +37,7 @@ impl BufferTarget {
     }
 
     /// An entry that cannot be refused any more, because its message has been accepted, may use as much space again.
-    pub(super) fn has_room(&self, is_acknowledged: bool) -> bool {
+    pub(crate) fn has_room(&self, is_acknowledged: bool) -> bool {
         let factor = if self.refuses && is_acknowledged {
             2
         } else {
@@ -90,12 +90,12 @@ pub struct RuleEntry {
 }
 
 impl RuleEntry {
-    /// Identifies the rule in a message's [`Lineage`](super::Lineage).
-    pub(super) fn tag(&self) -> u64 {
+    /// Identifies the rule in a message's [`Lineage`](crate::Lineage).
+    pub(crate) fn tag(&self) -> u64 {
         Seed(0).hash(self.id.as_bytes()) | 1
     }
 
-    pub(super) fn buffers(&self) -> impl Iterator<Item = &BufferTarget> {
+    pub(crate) fn buffers(&self) -> impl Iterator<Item = &BufferTarget> {
         let (actions, own) = match &self.mode {
             RuleMode::Inline(actions) => (&actions[..], None),
             RuleMode::Deferred(buffer) => (&[][..], Some(buffer)),
@@ -149,17 +149,17 @@ impl RuleOptions {
 /// Rules in the order in which they run, indexed by their inputs.
 #[derive(Debug, Default)]
 pub struct RuleSet {
-    pub(super) entries: Vec<RuleEntry>,
-    pub(super) options: RuleOptions,
-    pub(super) topics: Arc<FilterSet>,
+    pub(crate) entries: Vec<RuleEntry>,
+    pub(crate) options: RuleOptions,
+    pub(crate) topics: Arc<FilterSet>,
     /// The same with the filters of publish hooks.
-    pub(super) tapped: Arc<FilterSet>,
+    pub(crate) tapped: Arc<FilterSet>,
     /// The kinds that rules or hooks want.
-    pub(super) events: EventSet,
+    pub(crate) events: EventSet,
     /// The kinds that hooks want.
-    pub(super) hook_events: EventSet,
+    pub(crate) hook_events: EventSet,
     /// Present if a rule selects delivery events.
-    pub(super) publishers: Option<Publishers>,
+    pub(crate) publishers: Option<Publishers>,
     /// Indexed by [`EventKind`].
     by_event: Vec<Vec<u32>>,
 }
@@ -226,7 +226,7 @@ impl RuleSet {
     }
 
     /// Whether a rule selects events that the fast paths do not raise.
-    pub(super) const fn needs_general_path(&self) -> bool {
+    pub(crate) const fn needs_general_path(&self) -> bool {
         self.publishers.is_some()
             || self.events.contains(EventKind::Dropped)
             || self.events.contains(EventKind::Authorization)

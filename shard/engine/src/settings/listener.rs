@@ -6,16 +6,15 @@ use std::sync::Arc;
 use shard_session::Rate;
 use wire_mqtt::Version;
 
-use crate::door::Door;
-use crate::pace::DeliveryRates;
+use crate::admission::{ConnectionLimiter, DeliveryRates};
 
-/// The number of a listener, on every shard the same: the first are those of [`super::Settings::listeners`] in
+/// The number of a listener, on every shard the same: the first are those of [`crate::Settings::listeners`] in
 /// their order, others follow by [`crate::Engine::listen`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ListenerId(pub u16);
 
-/// A group of listeners whose clients have limits of their own: its place in [`super::Settings::zones`], counted
-/// from 1; by default those of [`super::Settings::mqtt`].
+/// A group of listeners whose clients have limits of their own: its place in [`crate::Settings::zones`], counted
+/// from 1; by default those of [`crate::Settings::mqtt`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Zone(pub u8);
 
@@ -37,7 +36,7 @@ pub struct ListenerSettings {
     /// Name, for events and logs: `tcp:default`.
     pub name: Box<str>,
     /// What counts its connections, the same on every shard.
-    pub door: Arc<Door>,
+    pub limiter: Arc<ConnectionLimiter>,
     /// Connections at the most, on all shards together. More: closed right after accept, counted.
     pub connections_max: u32,
     /// New connections per second, on all shards together. More: closed right after accept, counted.
@@ -103,7 +102,7 @@ impl Default for ListenerSettings {
     fn default() -> Self {
         Self {
             name: "tcp:default".into(),
-            door: Arc::default(),
+            limiter: Arc::default(),
             connections_max: u32::MAX,
             connect_rate: None,
             zone: Zone::default(),

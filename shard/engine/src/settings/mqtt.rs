@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use shard_session::{ConnectLimits, InboundLimits, QueueLimits};
 
-use crate::flapping::FlappingSettings;
-use crate::tenant::Tenant;
+use crate::admission::{FlappingSettings, Tenant};
 
 /// What a client gets whose subscriptions overlap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

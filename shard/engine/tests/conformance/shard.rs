@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
-    ConnectionKey, Engine, Input, ListenerId, Next, Output, Outputs, Place, Settings,
+    ConnectionKey, Engine, Input, ListenerId, Next, Output, Outputs, Settings, ShardInfo,
 };
 use shard_topics::Epochs;
 use store_model::{UnixMillis, WallClock};
@@ -46,7 +46,7 @@ pub(crate) struct Peer {
 impl Shard {
     pub(crate) fn new(settings: Settings) -> Self {
         let now = Instant::from_secs(1);
-        let place = Place {
+        let place = ShardInfo {
             shard: ShardId(0),
             shards: 1,
             seed: Seed(1),

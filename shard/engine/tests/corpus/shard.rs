@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shard_engine::{
-    Adoption, ConnectionKey, Engine, Input, Next, Output, Outputs, Place, Settings,
+    ConnectionKey, Engine, Handover, Input, Next, Output, Outputs, Settings, ShardInfo,
 };
 use shard_topics::Epochs;
 use store_model::{UnixMillis, WallClock};
@@ -53,7 +53,7 @@ impl Shard {
         settings: &Arc<Settings>,
         epochs: &Arc<Epochs>,
     ) -> Self {
-        let place = Place {
+        let place = ShardInfo {
             shard: id,
             shards,
             seed: Seed(7),
@@ -86,12 +86,12 @@ impl Shard {
     /// A connection comes from another shard.
     pub(crate) fn adopt(
         &mut self,
-        adoption: &Adoption,
+        handover: &Handover,
         mut connection: Connection,
         now: Instant,
         rings: &mut Rings,
     ) {
-        let key = self.engine.adopted(adoption, now);
+        let key = self.engine.accept_handover(handover, now);
         (connection.is_due, connection.is_paused) = (true, false);
         self.add(key, connection);
         self.perform(rings);
@@ -235,14 +235,14 @@ impl Shard {
                 Output::HandOver {
                     connection,
                     to,
-                    adoption,
+                    handover,
                 } => {
                     assert!(
                         !packets.contains_key(&connection),
                         "sent before it was handed over"
                     );
                     let gone = self.void(connection);
-                    rings.hand_over(self.id, to, *adoption, gone);
+                    rings.hand_over(self.id, to, *handover, gone);
                     self.rooms[to.index()] = self.rooms[to.index()].saturating_sub(1);
                 }
                 Output::Push { to, entry } => {

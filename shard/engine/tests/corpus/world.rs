@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use shard_engine::limits::{REQUESTS_PER_PEER_MAX, RING_RESERVE};
 use shard_engine::{
-    Adoption, Answer, ConnectionKey, ControlInput, Entry, Input, QuestionId, Settings,
+    ConnectionKey, ControlInput, Handover, Input, QuestionId, RingMessage, RingReply, Settings,
 };
 use shard_topics::Epochs;
 use wire_message::{Instant, ShardId};
@@ -18,13 +18,13 @@ use super::shard::{Connection, Shard};
 /// Small, so that scripts reach its end.
 pub(crate) const RING_ENTRIES: usize = RING_RESERVE + 16;
 
-type Slot = (Entry, Option<Connection>);
+type Slot = (RingMessage, Option<Connection>);
 
 /// The rings between all shards, and how full they may be.
 #[derive(Default)]
 pub(crate) struct Rings {
     entries: BTreeMap<(ShardId, ShardId), VecDeque<Slot>>,
-    answers: BTreeMap<(ShardId, ShardId), VecDeque<Answer>>,
+    answers: BTreeMap<(ShardId, ShardId), VecDeque<RingReply>>,
 }
 
 impl Rings {
@@ -34,7 +34,7 @@ impl Rings {
     }
 
     /// An entry without a connection.
-    pub(crate) fn push(&mut self, from: ShardId, to: ShardId, entry: Entry) {
+    pub(crate) fn push(&mut self, from: ShardId, to: ShardId, entry: RingMessage) {
         self.put(from, to, (entry, None));
     }
 
@@ -43,10 +43,14 @@ impl Rings {
         &mut self,
         from: ShardId,
         to: ShardId,
-        adoption: Adoption,
+        adoption: Handover,
         gone: Connection,
     ) {
-        self.put(from, to, (Entry::Adopt(Box::new(adoption)), Some(gone)));
+        self.put(
+            from,
+            to,
+            (RingMessage::Adopt(Box::new(adoption)), Some(gone)),
+        );
     }
 
     fn put(&mut self, from: ShardId, to: ShardId, slot: Slot) {
@@ -61,7 +65,7 @@ impl Rings {
     }
 
     /// An answer.
-    pub(crate) fn answer(&mut self, from: ShardId, to: ShardId, answer: Answer) {
+    pub(crate) fn answer(&mut self, from: ShardId, to: ShardId, answer: RingReply) {
         assert_ne!(from, to, "an answer to itself");
         let ring = self.answers.entry((from, to)).or_default();
         ring.push_back(answer);
@@ -211,7 +215,7 @@ impl World {
                     let ring = self.rings.entries.entry((from, shard.id)).or_default();
                     match ring.pop_front() {
                         None => break,
-                        Some((Entry::Adopt(adoption), Some(connection))) => {
+                        Some((RingMessage::Adopt(adoption), Some(connection))) => {
                             shard.adopt(&adoption, connection, self.now, &mut self.rings);
                         }
                         Some((entry, _)) => {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
-    Access, ControlInput, ControlOutput, Input, Intent, Introduction, Occasion, Outside,
-    Permission, Proof, Rules, Settings, Welcome, Who,
+    Access, AclAction, AclRules, AclTrigger, AuthDecision, ControlInput, ControlOutput,
+    CredentialKind, ExternalAccess, Input, Permission, Principal, Settings, TransportInfo,
 };
 use store_model::UnixMillis;
 use wire_message::Qos;
@@ -22,9 +22,10 @@ const BANNED: &str = "10.0.0.66:4000";
 #[derive(Debug)]
 struct Fenced;
 
-impl Rules for Fenced {
-    fn permit(&self, who: &Who<'_>, intent: &Intent<'_>) -> Permission {
-        let (Intent::Publish { topic, .. } | Intent::Subscribe { filter: topic, .. }) = intent;
+impl AclRules for Fenced {
+    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
+        let (AclAction::Publish { topic, .. } | AclAction::Subscribe { filter: topic, .. }) =
+            intent;
         if topic.starts_with("home") && !who.address.is_loopback() {
             Permission::Deny
         } else {
@@ -34,12 +35,17 @@ impl Rules for Fenced {
 }
 
 impl Access for Fenced {
-    fn welcome(&self, who: &Who<'_>, _proof: Proof, now: UnixMillis) -> Welcome {
+    fn welcome(
+        &self,
+        who: &Principal<'_>,
+        _proof: CredentialKind,
+        now: UnixMillis,
+    ) -> AuthDecision {
         let refused = self.expels(who, now);
-        refused.map_or(Welcome::Accept, Welcome::Refuse)
+        refused.map_or(AuthDecision::Accept, AuthDecision::Refuse)
     }
 
-    fn expels(&self, who: &Who<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+    fn expels(&self, who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
         let is_banned = who.address == IpAddr::from([10, 0, 0, 66]);
         is_banned.then_some(ReasonCode::Banned)
     }
@@ -95,9 +101,9 @@ fn a_page_from_elsewhere_is_not_on_this_machine() {
     let mut broker = broker(Arc::new(Fenced));
     for (is_foreign, told) in [(false, "NoMatchingSubscribers"), (true, "NotAuthorized")] {
         let client = broker.open(0);
-        let introduction = Introduction {
+        let introduction = TransportInfo {
             is_foreign,
-            ..Introduction::default()
+            ..TransportInfo::default()
         };
         broker.introduce(client, introduction);
         broker.send(client, &Packet::Connect(Connect::new(Version::V5, "c")));
@@ -111,7 +117,7 @@ fn a_page_from_elsewhere_is_not_on_this_machine() {
 
 #[test]
 fn what_was_said_about_a_right_holds_for_the_address_that_it_was_said_about() {
-    let mut broker = broker(Arc::new(Outside {
+    let mut broker = broker(Arc::new(ExternalAccess {
         connecting: false,
         acting: true,
     }));
@@ -127,7 +133,7 @@ fn what_was_said_about_a_right_holds_for_the_address_that_it_was_said_about() {
         };
         let answer = ControlInput::Authorized {
             connection,
-            occasion: Occasion::Packet,
+            occasion: AclTrigger::Packet,
             verdicts: vec![Permission::Allow],
             lasts: Duration::from_secs(10),
         };

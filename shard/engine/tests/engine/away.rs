@@ -11,7 +11,7 @@ use super::nodes::Nodes;
 /// Bytes that a node has on its disk for others.
 fn kept(nodes: &Nodes, node: usize) -> u64 {
     let engines = nodes.brokers[node].engines.iter();
-    engines.map(shard_engine::Engine::kept_for_nodes).sum()
+    engines.map(shard_engine::Engine::spooled_for_nodes).sum()
 }
 
 fn numbers(from: u32, to: u32) -> Vec<String> {

@@ -9,8 +9,8 @@ use cluster_link::interest::Delta;
 use cluster_link::link::{Content, Fence, Freight, Letter, Replica, Replicas, Sums};
 use shard_engine::limits::SURVEYED_FILTERS_MAX;
 use shard_engine::{
-    Address, ConnectionKey, Engine, Entry, InletKey, Input, ListenerId, Next, Output, Outputs,
-    Partner, Place, Post, Settings, Tidings,
+    Address, ConnectionKey, Engine, InboundLinkKey, Input, InterestUpdate, ListenerId, Next,
+    Output, Outputs, PeerIncarnation, RingMessage, RpcEnvelope, Settings, ShardInfo,
 };
 use shard_topics::{Epochs, TopicKey};
 use store_model::{UnixMillis, WallClock};
@@ -32,7 +32,7 @@ const PUBLISH: &[u8] = b"\x30\x06\x00\x03a/bx";
 const PUBLISH_QOS1: &[u8] = b"\x32\x08\x00\x03a/b\x00\x07y";
 
 /// The other one as shards know it.
-const PARTNER: Partner = Partner {
+const PARTNER: PeerIncarnation = PeerIncarnation {
     peer: OTHER,
     run: 1,
     shards: 1,
@@ -47,13 +47,13 @@ struct Node {
     frames: Vec<Vec<u8>>,
     /// Frames that came from there.
     arrived: u64,
-    inlet: Option<InletKey>,
+    inlet: Option<InboundLinkKey>,
 }
 
 impl Node {
     /// A node of one shard with a client.
     fn new() -> Self {
-        let place = Place {
+        let place = ShardInfo {
             shard: ShardId(0),
             shards: 1,
             seed: SEED,
@@ -128,7 +128,8 @@ impl Node {
                 first: 1,
                 versions: (1, 1),
             };
-            self.engine.open_inlet(PARTNER, &hello, &mut self.out)
+            self.engine
+                .open_inbound_link(PARTNER, &hello, &mut self.out)
         });
         for frame in frames {
             self.arrived += 1;
@@ -306,7 +307,7 @@ fn what_is_for_a_new_node_waits_until_its_shard_has_heard_of_that() {
         shard: ShardId(0),
     };
     let letter = Letter::Fence(Fence { number: 1 });
-    let entry = Entry::Letter(Box::new(Post { address, letter }));
+    let entry = RingMessage::Letter(Box::new(RpcEnvelope { address, letter }));
     let from = ShardId(0);
     broker.input(1, Input::Entry { from, entry });
     broker.call(1, |engine, now, out| {
@@ -316,7 +317,7 @@ fn what_is_for_a_new_node_waits_until_its_shard_has_heard_of_that() {
     });
     broker.settle();
     let posted = broker.posted.iter();
-    let are_letters = posted.map(|(_, _, entry)| matches!(entry, Entry::Letter(_)));
+    let are_letters = posted.map(|(_, _, entry)| matches!(entry, RingMessage::Letter(_)));
     assert_eq!(are_letters.collect::<Vec<_>>(), [true, false]);
 }
 
@@ -327,12 +328,12 @@ fn a_forgotten_node_does_not_come_back_by_what_another_shard_has_heard() {
     node.engine.meet(PARTNER, &mut node.out);
     assert_eq!(unknown(&node), 1);
     node.engine.forget(OTHER);
-    let tidings = Box::new(Tidings {
+    let tidings = Box::new(InterestUpdate {
         partner: PARTNER,
         shard: ShardId(0),
         content: Content::Delta(Delta::default()),
     });
-    let (from, entry) = (ShardId(0), Entry::NodeInterest(tidings));
+    let (from, entry) = (ShardId(0), RingMessage::NodeInterest(tidings));
     let input = Input::Entry { from, entry };
     node.engine.handle_input(input, NOW, &mut node.out);
     assert_eq!(unknown(&node), 0);

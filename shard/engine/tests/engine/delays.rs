@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use shard_engine::{ControlInput, ControlOutput, Input, QuestionId, Times};
+use shard_engine::{ControlInput, ControlOutput, Durations, Input, QuestionId};
 use wire_message::Qos;
 use wire_mqtt::{Ack, Packet, ReasonCode, Version};
 
@@ -13,7 +13,7 @@ use super::stored::{payloads, persistent, stored};
 const SECOND: Duration = Duration::from_secs(1);
 
 /// How long messages waited until they were sent.
-fn deliveries(broker: &mut Broker) -> Times {
+fn deliveries(broker: &mut Broker) -> Durations {
     let question = ControlInput::Report(QuestionId(1));
     broker.input(0, Input::Control(Box::new(question)));
     let Some(ControlOutput::Report { delays, .. }) = broker.control.pop() else {

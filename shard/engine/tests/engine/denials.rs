@@ -5,8 +5,8 @@ use std::time::Duration;
 use regex::Regex;
 use shard_engine::limits::DENIALS_PER_S_MAX;
 use shard_engine::{
-    Act, Hindrance, ListenerId, ListenerSettings, Refused, RewriteAction, RewriteRule, Settings,
-    Wish,
+    AclRequest, DeniedAction, DenyReason, ListenerId, ListenerSettings, Refused, RewriteAction,
+    RewriteRule, Settings,
 };
 use wire_message::{Qos, TopicFilter};
 use wire_mqtt::{Connect, ReasonCode, Version, Will, WillProperties};
@@ -21,14 +21,16 @@ fn told(broker: &mut Broker) -> Vec<String> {
     let denials = broker.denials.drain(..);
     let told = denials.map(|denial| {
         let (verb, wish) = match denial.act {
-            Act::Connect => ("connect", None),
-            Act::Keep(wish) => ("keep", Some(wish)),
-            Act::Stay => ("stay", None),
-            Act::Will(wish) => ("will", Some(wish)),
-            Act::Wish(wish) => ("do", Some(wish)),
+            DeniedAction::Connect => ("connect", None),
+            DeniedAction::Keep(wish) => ("keep", Some(wish)),
+            DeniedAction::Stay => ("stay", None),
+            DeniedAction::Will(wish) => ("will", Some(wish)),
+            DeniedAction::Wish(wish) => ("do", Some(wish)),
         };
-        let Some(Wish::Publish { topic, .. } | Wish::Subscribe { filter: topic, .. }) = wish else {
-            return format!("{} {verb} {:?}", denial.asker.client, denial.hindrance);
+        let Some(AclRequest::Publish { topic, .. } | AclRequest::Subscribe { filter: topic, .. }) =
+            wish
+        else {
+            return format!("{} {verb} {:?}", denial.asker.client, denial.deny_reason);
         };
         format!("{} {verb} {topic}", denial.asker.client)
     });
@@ -124,7 +126,7 @@ fn a_client_without_a_place_is_told_of() {
     });
     assert_eq!(
         told(&mut broker),
-        [format!("c connect {:?}", Hindrance::Place)]
+        [format!("c connect {:?}", DenyReason::Place)]
     );
 }
 
@@ -165,8 +167,15 @@ fn a_connection_that_its_listener_refuses_is_told_of() {
         engine.tell_refused(ListenerId(0), peer, Refused::Stopping, now, out);
     });
     let denials = broker.denials.iter();
-    let told = denials.map(|it| (it.hindrance, it.reason, it.asker.peer, &*it.asker.listener));
-    let because = |reason| (Hindrance::Door, reason, peer, "tcp:default");
+    let told = denials.map(|it| {
+        (
+            it.deny_reason,
+            it.reason,
+            it.asker.peer,
+            &*it.asker.listener,
+        )
+    });
+    let because = |reason| (DenyReason::Door, reason, peer, "tcp:default");
     let expected = [ReasonCode::QuotaExceeded, ReasonCode::NotAuthorized].map(because);
     assert!(told.eq(expected), "{:?}", broker.denials);
     // A flood costs no more than a number.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use shard_engine::{Division, Input};
+use shard_engine::{Input, StreamInfo};
 use shard_session::Aside;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, PacketId, Publish, Version};
@@ -11,7 +11,7 @@ use super::harness::{Broker, Client};
 
 impl Broker {
     /// Has the client use several streams.
-    pub(crate) fn divide(&mut self, client: Client) -> Option<Division> {
+    pub(crate) fn divide(&mut self, client: Client) -> Option<StreamInfo> {
         let (shard, connection) = self.place_of(client);
         self.engines[shard].divide(connection)
     }

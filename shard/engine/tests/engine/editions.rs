@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
-    Access, ControlInput, ControlOutput, Input, Inquiry, Intent, Occasion, Permission, Proof,
-    QuestionId, Rules, Settings, Welcome, Who,
+    Access, AclAction, AclRules, AclTrigger, AdminQuery, AuthDecision, ControlInput, ControlOutput,
+    CredentialKind, Input, Permission, Principal, QuestionId, Settings,
 };
 use store_model::UnixMillis;
 use wire_message::Qos;
@@ -40,18 +40,23 @@ impl Edition {
     }
 }
 
-impl Rules for Edition {
-    fn permit(&self, _who: &Who<'_>, _intent: &Intent<'_>) -> Permission {
+impl AclRules for Edition {
+    fn permit(&self, _who: &Principal<'_>, _intent: &AclAction<'_>) -> Permission {
         self.says
     }
 }
 
 impl Access for Edition {
-    fn welcome(&self, _who: &Who<'_>, _proof: Proof, _now: UnixMillis) -> Welcome {
-        Welcome::Accept
+    fn welcome(
+        &self,
+        _who: &Principal<'_>,
+        _proof: CredentialKind,
+        _now: UnixMillis,
+    ) -> AuthDecision {
+        AuthDecision::Accept
     }
 
-    fn expels(&self, _who: &Who<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+    fn expels(&self, _who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
         None
     }
 
@@ -63,8 +68,9 @@ impl Access for Edition {
         self.number
     }
 
-    fn keeps(&self, edition: u64, who: &Who<'_>, intent: &Intent<'_>) -> bool {
-        let (Intent::Publish { topic, .. } | Intent::Subscribe { filter: topic, .. }) = intent;
+    fn keeps(&self, edition: u64, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
+        let (AclAction::Publish { topic, .. } | AclAction::Subscribe { filter: topic, .. }) =
+            intent;
         edition + 1 == self.number && !format!("{}/{topic}", who.client).starts_with(self.changed)
     }
 }
@@ -87,7 +93,7 @@ fn a_change_of_rules_has_only_that_asked_again_that_it_is_about() {
                     asked.push(format!("{name}/{topic}"));
                     let answer = ControlInput::Authorized {
                         connection,
-                        occasion: Occasion::Packet,
+                        occasion: AclTrigger::Packet,
                         verdicts: vec![Permission::Allow],
                         lasts: Duration::from_mins(1),
                     };
@@ -117,7 +123,7 @@ fn a_change_of_rules_has_only_that_asked_again_that_it_is_about() {
         assert_eq!(asked(&mut broker), expected, "{what}");
         assert_eq!(asked(&mut broker), [""; 0], "{what}: it is remembered");
     }
-    let (question, inquiry) = (QuestionId(1), Inquiry::ForgetRights(None));
+    let (question, inquiry) = (QuestionId(1), AdminQuery::ForgetRights(None));
     let forget = ControlInput::Inquire { question, inquiry };
     broker.input(0, Input::Control(Box::new(forget)));
     assert!(matches!(

@@ -9,9 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
-    Access, AuthenticationStep, Certificate, ConnectionKey, ControlInput, ControlOutput, Grant,
-    Hindrance, Input, Intent, Introduction, ListenerId, ListenerSettings, Memory, MqttSettings,
-    Occasion, Outside, Permission, Proof, Rules, Settings, Welcome, Who, Zone,
+    Access, AclAction, AclRules, AclTrigger, AuthDecision, AuthState, AuthenticationStep,
+    Certificate, ConnectionKey, ControlInput, ControlOutput, CredentialKind, DenyReason,
+    ExternalAccess, Grant, Input, ListenerId, ListenerSettings, MqttSettings, Permission,
+    Principal, Settings, TransportInfo, Zone,
 };
 use store_model::UnixMillis;
 use wire_message::Qos;
@@ -22,7 +23,7 @@ use super::harness::{Broker, Client};
 const METHOD: &str = "M";
 
 fn settings() -> Settings {
-    let access = Outside {
+    let access = ExternalAccess {
         connecting: true,
         acting: false,
     };
@@ -71,7 +72,7 @@ fn challenge(broker: &mut Broker, connection: ConnectionKey, memory: u32) {
     let challenge = ControlInput::Challenge {
         connection,
         data: b"more"[..].into(),
-        memory: Memory(Arc::new(memory)),
+        memory: AuthState(Arc::new(memory)),
     };
     say(broker, challenge);
 }
@@ -275,22 +276,27 @@ fn a_connected_client_can_prove_itself_anew() {
 #[derive(Debug)]
 struct NotUsers;
 
-impl Rules for NotUsers {
-    fn permit(&self, who: &Who<'_>, intent: &Intent<'_>) -> Permission {
+impl AclRules for NotUsers {
+    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
         match intent {
-            Intent::Subscribe { .. } => Permission::Allow,
-            Intent::Publish { .. } if who.is_user => Permission::Deny,
-            Intent::Publish { .. } => Permission::Undecided,
+            AclAction::Subscribe { .. } => Permission::Allow,
+            AclAction::Publish { .. } if who.is_user => Permission::Deny,
+            AclAction::Publish { .. } => Permission::Undecided,
         }
     }
 }
 
 impl Access for NotUsers {
-    fn welcome(&self, _who: &Who<'_>, _proof: Proof, _now: UnixMillis) -> Welcome {
-        Welcome::Ask
+    fn welcome(
+        &self,
+        _who: &Principal<'_>,
+        _proof: CredentialKind,
+        _now: UnixMillis,
+    ) -> AuthDecision {
+        AuthDecision::Ask
     }
 
-    fn expels(&self, _who: &Who<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+    fn expels(&self, _who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
         None
     }
 
@@ -318,7 +324,7 @@ fn rules_about_who_a_client_is_now_count_more_than_what_was_said_of_it_before() 
         if let Some(ControlOutput::Authorize { connection, .. }) = question {
             let answer = ControlInput::Authorized {
                 connection,
-                occasion: Occasion::Packet,
+                occasion: AclTrigger::Packet,
                 verdicts: vec![Permission::Allow],
                 lasts: Duration::from_mins(1),
             };
@@ -347,8 +353,8 @@ fn nobody_becomes_somebody_else() {
     grant(&mut broker, connection, "mallory");
     assert_eq!(heard(&mut broker, client).0, ReasonCode::NotAuthorized);
     assert!(broker.is_closed(client));
-    let told = broker.denials.iter().map(|denial| denial.hindrance);
-    assert!(told.eq([Hindrance::Name]), "{:?}", broker.denials);
+    let told = broker.denials.iter().map(|denial| denial.deny_reason);
+    assert!(told.eq([DenyReason::Name]), "{:?}", broker.denials);
 }
 
 #[test]
@@ -365,7 +371,7 @@ fn nobody_goes_on_under_a_name_by_proving_something_else() {
 
 #[test]
 fn what_the_transport_has_proved_outlasts_what_is_proved_anew() {
-    let access = Outside {
+    let access = ExternalAccess {
         connecting: true,
         acting: true,
     };
@@ -408,9 +414,9 @@ fn whoever_judges_a_client_is_told_what_its_certificate_says() {
             .find(|name| broker.home(name) + 1 == shards);
         let name = name.expect("there are many");
         let client = broker.open(0);
-        let introduction = Introduction {
+        let introduction = TransportInfo {
             certificate: certificate.clone(),
-            ..Introduction::default()
+            ..TransportInfo::default()
         };
         broker.introduce(client, introduction);
         broker.send(client, &Packet::Connect(connect(&name)));
@@ -492,16 +498,16 @@ fn rules_know_a_client_by_its_certificate_and_its_zone() {
             ..ListenerSettings::default()
         };
         let settings = Settings {
-            access: Arc::new(Outside { connecting, acting }),
+            access: Arc::new(ExternalAccess { connecting, acting }),
             listeners: vec![listener],
             zones: vec![MqttSettings::default()],
             ..Settings::default()
         };
         let mut broker = Broker::with(settings, 1);
         let client = broker.open(0);
-        let introduction = Introduction {
+        let introduction = TransportInfo {
             certificate: Some(Arc::clone(&certificate)),
-            ..Introduction::default()
+            ..TransportInfo::default()
         };
         broker.introduce(client, introduction);
         broker.send(client, &Packet::Connect(Connect::new(Version::V5, "c")));

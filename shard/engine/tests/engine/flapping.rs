@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use shard_engine::{
-    FlappingSettings, Introduction, ListenerSettings, MqttSettings, Settings, Zone,
+    FlappingSettings, ListenerSettings, MqttSettings, Settings, TransportInfo, Zone,
 };
 use wire_mqtt::{Connect, Packet, Version};
 
@@ -124,9 +124,9 @@ fn nobody_keeps_the_client_of_another_user_outside() {
     let mut broker = watchful();
     let mut come = |name: &str| {
         let client = broker.open(0);
-        let introduction = Introduction {
+        let introduction = TransportInfo {
             username: Some(name.into()),
-            ..Introduction::default()
+            ..TransportInfo::default()
         };
         broker.introduce(client, introduction);
         broker.send(client, &Packet::Connect(Connect::new(Version::V5, "c")));

@@ -54,7 +54,7 @@ impl Nodes {
         self.slow.insert((OLD, 0, NEW));
         self.cut(FAR, OLD, false);
         self.settle();
-        assert_eq!(self.brokers[FAR].engines[0].kept_for_nodes(), 0);
+        assert_eq!(self.brokers[FAR].engines[0].spooled_for_nodes(), 0);
         client
     }
 
@@ -369,7 +369,7 @@ fn what_a_node_passes_on_has_a_bound() {
     assert!(dropped > 0);
     // For the new node; and for the far one, whose word on what it wants comes behind them.
     assert_eq!(dropped + nodes.passed_on(), 2 * 100);
-    assert!(nodes.brokers[OLD].engines[0].kept_for_nodes() < 5_000);
+    assert!(nodes.brokers[OLD].engines[0].spooled_for_nodes() < 5_000);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use shard_engine::Entry;
+use shard_engine::RingMessage;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, Publish, Version};
 
@@ -65,7 +65,7 @@ fn publishes_that_come_together_go_in_one_entry_and_are_acknowledged_in_order() 
         let posted = &nodes.brokers[0].posted;
         let are_packets = posted
             .iter()
-            .map(|(_, _, entry)| matches!(entry, Entry::Packets(_)));
+            .map(|(_, _, entry)| matches!(entry, RingMessage::Packets(_)));
         assert_eq!(are_packets.collect::<Vec<_>>(), [true], "{qos:?}");
         if super::STORED {
             let early = nodes.acknowledged(0, publisher);

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use regex::Regex;
 use shard_engine::{
-    AutoSubscription, ClientAttributes, ClientFilter, ControlInput, ControlOutput, Grant,
-    Hindrance, Input, ListenerSettings, MqttSettings, Outside, RewriteAction, RewriteRule,
+    AutoSubscription, ClientAttributes, ClientFilter, ControlInput, ControlOutput, DenyReason,
+    ExternalAccess, Grant, Input, ListenerSettings, MqttSettings, RewriteAction, RewriteRule,
     Settings, Tenant, TenantSettings, Zone,
 };
 use shard_session::Rate;
@@ -174,7 +174,7 @@ fn a_name_that_could_be_proved_and_is_not_has_no_place() {
         ..ListenerSettings::default()
     };
     let settings = |connecting| Settings {
-        access: Arc::new(Outside {
+        access: Arc::new(ExternalAccess {
             connecting,
             acting: false,
         }),
@@ -424,7 +424,7 @@ fn clients_of_a_zone_share_its_limits() {
     let refused = broker.connect(&Connect::new(Version::V5, "c"));
     assert!(broker.take(refused)[0].contains("QuotaExceeded") && broker.is_closed(refused));
     let told = broker.denials.pop();
-    assert!(told.is_some_and(|denial| denial.hindrance == Hindrance::Limit));
+    assert!(told.is_some_and(|denial| denial.deny_reason == DenyReason::Limit));
     let (granted, full) = (ReasonCode::GrantedQos1, ReasonCode::QuotaExceeded);
     for (client, filter, expected) in [
         (member, "1", granted),
@@ -474,7 +474,7 @@ fn a_grant_holds_for_its_client_and_its_time() {
     broker.pass(Duration::from_secs(2));
     assert!(broker.take(client)[0].contains("MaximumConnectTime"));
     assert!(broker.is_closed(client));
-    let told = broker.denials.iter().map(|denial| denial.hindrance);
-    assert!(told.eq([Hindrance::Expiry]), "{:?}", broker.denials);
+    let told = broker.denials.iter().map(|denial| denial.deny_reason);
+    assert!(told.eq([DenyReason::Expiry]), "{:?}", broker.denials);
     assert_eq!(broker.engines[0].counters().client_grant_expired, 1);
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use shard_engine::{
-    ConnectionKey, Engine, Input, ListenerId, Next, Output, Outputs, Place, Settings,
+    ConnectionKey, Engine, Input, ListenerId, Next, Output, Outputs, Settings, ShardInfo,
 };
 use shard_topics::Epochs;
 use store_model::{UnixMillis, WallClock};
@@ -21,7 +21,7 @@ fn connected() -> (Engine, ConnectionKey, Outputs) {
     let mut settings = Settings::default();
     settings.listeners[0].unsent_bytes_max = UNSENT_MAX;
     settings.mqtt.connect.packet_bytes_max = PACKET_MAX;
-    let place = Place {
+    let place = ShardInfo {
         shard: ShardId(0),
         shards: 1,
         seed: SEED,

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
-    Access, ControlInput, ControlOutput, Counters, Grant, Input, Intent, Occasion, Outside,
-    Permission, Proof, Rules, Settings, Welcome, Who,
+    Access, AclAction, AclRules, AclTrigger, AuthDecision, ControlInput, ControlOutput, Counters,
+    CredentialKind, ExternalAccess, Grant, Input, Permission, Principal, Settings,
 };
 use store_model::UnixMillis;
 use wire_message::Qos;
@@ -18,12 +18,12 @@ use super::harness::{Broker, Client};
 #[derive(Debug)]
 struct Letters;
 
-impl Rules for Letters {
-    fn permit(&self, who: &Who<'_>, intent: &Intent<'_>) -> Permission {
+impl AclRules for Letters {
+    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
         self.judge(who, intent).0
     }
 
-    fn judge(&self, who: &Who<'_>, intent: &Intent<'_>) -> (Permission, bool) {
+    fn judge(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> (Permission, bool) {
         match intent.topic().as_bytes().first() {
             _ if who.grant.is_some_and(|grant| grant.superuser) => (Permission::Allow, true),
             Some(b'a') => (Permission::Allow, true),
@@ -35,15 +35,20 @@ impl Rules for Letters {
 }
 
 impl Access for Letters {
-    fn welcome(&self, _who: &Who<'_>, proof: Proof, _now: UnixMillis) -> Welcome {
-        if proof == Proof::Password {
-            Welcome::Ask
+    fn welcome(
+        &self,
+        _who: &Principal<'_>,
+        proof: CredentialKind,
+        _now: UnixMillis,
+    ) -> AuthDecision {
+        if proof == CredentialKind::Password {
+            AuthDecision::Ask
         } else {
-            Welcome::Accept
+            AuthDecision::Accept
         }
     }
 
-    fn expels(&self, _who: &Who<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+    fn expels(&self, _who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
         None
     }
 
@@ -145,7 +150,7 @@ fn what_others_decide_is_counted_as_asked_and_then_as_known() {
         };
         let answer = ControlInput::Authorized {
             connection,
-            occasion: Occasion::Packet,
+            occasion: AclTrigger::Packet,
             verdicts: vec![Permission::Allow],
             lasts: Duration::from_secs(9),
         };
@@ -199,7 +204,7 @@ fn who_is_let_in_is_counted_by_what_it_has_proved() {
 
 #[test]
 fn nothing_is_counted_where_nobody_is_asked() {
-    let outside = Outside {
+    let outside = ExternalAccess {
         connecting: true,
         acting: false,
     };

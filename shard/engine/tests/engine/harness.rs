@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
-    Adoption, Answer, ConnectionKey, ControlOutput, Counters, Denial, Engine, Entry, Input,
-    Introduction, ListenerId, Next, Output, Outputs, Place, Refused, Settings,
+    ConnectionKey, ControlOutput, Counters, Denial, Engine, Handover, Input, ListenerId, Next,
+    Output, Outputs, Refused, RingMessage, RingReply, Settings, ShardInfo, TransportInfo,
 };
 use shard_topics::{Epochs, TopicKey};
 use store_memory::{Disk, FaultPlan, MemoryStore};
@@ -40,7 +40,7 @@ pub(crate) struct Broker {
     /// Whether the store does nothing for now.
     pub(crate) store_rests: bool,
     /// Entries for other nodes: from which shard, and to which node by its number.
-    pub(crate) posted: Vec<(usize, usize, Entry)>,
+    pub(crate) posted: Vec<(usize, usize, RingMessage)>,
 }
 
 /// What brokers are called that are nodes of a cluster.
@@ -48,9 +48,9 @@ pub(crate) const NODE: &str = "a node";
 
 enum Item {
     Durable(u64),
-    Adopt(Adoption, usize),
-    Answer(Answer),
-    Entry(Entry),
+    Adopt(Handover, usize),
+    Answer(RingReply),
+    Entry(RingMessage),
 }
 
 /// The far end of a connection.
@@ -149,7 +149,7 @@ impl Broker {
         let (settings, epochs) = (Arc::new(settings), Arc::new(epochs));
         let now = Instant::from_secs(1_000);
         let engine = |shard: usize| {
-            let place = Place {
+            let place = ShardInfo {
                 shard: ShardId(u8::try_from(shard).expect("few shards")),
                 shards,
                 seed,
@@ -307,9 +307,9 @@ impl Broker {
     }
 
     /// Its transport has found out who the client is.
-    pub(crate) fn introduce(&mut self, client: Client, introduction: Introduction) {
+    pub(crate) fn introduce(&mut self, client: Client, introduction: TransportInfo) {
         let (shard, connection) = self.peers[client.0].place.expect("it is connected");
-        self.engines[shard].introduce(connection, introduction);
+        self.engines[shard].set_transport_info(connection, introduction);
     }
 
     /// The client goes on from another address.
@@ -452,8 +452,8 @@ impl Broker {
         while let Some((from, to, item)) = self.rings.pop_front() {
             let shard = ShardId(u8::try_from(from).expect("few shards"));
             match item {
-                Item::Adopt(adoption, client) => {
-                    let key = self.engines[to].adopted(&adoption, self.now);
+                Item::Adopt(handover, client) => {
+                    let key = self.engines[to].accept_handover(&handover, self.now);
                     self.peers[client].place = Some((to, key));
                     self.wires
                         .insert((u8::try_from(to).expect("few"), key), client);
@@ -530,7 +530,7 @@ impl Broker {
             Output::HandOver {
                 connection,
                 to,
-                adoption,
+                handover,
             } => {
                 let client = self
                     .wires
@@ -538,7 +538,7 @@ impl Broker {
                     .expect("an open connection");
                 self.peers[client].place = None;
                 self.rings
-                    .push_back((shard, to.index(), Item::Adopt(*adoption, client)));
+                    .push_back((shard, to.index(), Item::Adopt(*handover, client)));
             }
             Output::Push { to, entry } if to.index() >= self.engines.len() => {
                 let node = to.index() - self.engines.len();

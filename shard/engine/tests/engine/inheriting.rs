@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
-    Access, AutoSubscription, ControlInput, ControlOutput, FlappingSettings, Input, Intent,
-    ListenerSettings, MqttSettings, Occasion, Permission, Proof, Rules, Settings, Welcome, Who,
-    Wish,
+    Access, AclAction, AclRequest, AclRules, AclTrigger, AuthDecision, AutoSubscription,
+    ControlInput, ControlOutput, CredentialKind, FlappingSettings, Input, ListenerSettings,
+    MqttSettings, Permission, Principal, Settings,
 };
 use shard_topics::RetainHandling;
 use store_memory::Disk;
@@ -30,11 +30,11 @@ struct Own {
     others: Permission,
 }
 
-impl Rules for Own {
-    fn permit(&self, who: &Who<'_>, intent: &Intent<'_>) -> Permission {
+impl AclRules for Own {
+    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
         match intent {
-            Intent::Publish { .. } => Permission::Allow,
-            Intent::Subscribe { filter, .. } => {
+            AclAction::Publish { .. } => Permission::Allow,
+            AclAction::Subscribe { filter, .. } => {
                 let is_own = who.username.is_some_and(|name| filter.starts_with(name));
                 if is_own || filter.starts_with("all") {
                     Permission::Allow
@@ -47,11 +47,16 @@ impl Rules for Own {
 }
 
 impl Access for Own {
-    fn welcome(&self, _who: &Who<'_>, _proof: Proof, _now: UnixMillis) -> Welcome {
-        Welcome::Accept
+    fn welcome(
+        &self,
+        _who: &Principal<'_>,
+        _proof: CredentialKind,
+        _now: UnixMillis,
+    ) -> AuthDecision {
+        AuthDecision::Accept
     }
 
-    fn expels(&self, _who: &Who<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+    fn expels(&self, _who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
         None
     }
 
@@ -182,13 +187,13 @@ fn the_same_user_gets_what_was_sent_before_he_unsubscribed() {
 }
 
 /// What the control side is asked, and by whom.
-fn question(broker: &mut Broker) -> Option<(shard_engine::ConnectionKey, String, Vec<Wish>)> {
+fn question(broker: &mut Broker) -> Option<(shard_engine::ConnectionKey, String, Vec<AclRequest>)> {
     match broker.control.pop()? {
         ControlOutput::Authorize {
             connection,
             asker,
             wishes,
-            occasion: Occasion::Return,
+            occasion: AclTrigger::Return,
         } => Some((connection, asker.username?.into(), wishes)),
         other => panic!("{other:?}"),
     }
@@ -197,7 +202,7 @@ fn question(broker: &mut Broker) -> Option<(shard_engine::ConnectionKey, String,
 fn answer(broker: &mut Broker, connection: shard_engine::ConnectionKey, verdicts: Vec<Permission>) {
     let answer = ControlInput::Authorized {
         connection,
-        occasion: Occasion::Return,
+        occasion: AclTrigger::Return,
         verdicts,
         lasts: Duration::ZERO,
     };
@@ -205,8 +210,8 @@ fn answer(broker: &mut Broker, connection: shard_engine::ConnectionKey, verdicts
     broker.settle();
 }
 
-fn wish(filter: &str) -> Wish {
-    Wish::Subscribe {
+fn wish(filter: &str) -> AclRequest {
+    AclRequest::Subscribe {
         filter: filter.into(),
         qos: Qos::AtLeastOnce,
     }
@@ -321,7 +326,7 @@ fn an_answer_is_none_about_what_has_changed_since() {
     answer(&mut broker, connection, vec![Permission::Allow]);
     assert!(broker.take(bob).is_empty());
     let (_, _, wishes) = question(&mut broker).expect("it asks for what there is now");
-    let now = Wish::Subscribe {
+    let now = AclRequest::Subscribe {
         filter: "alice/#".into(),
         qos: Qos::ExactlyOnce,
     };

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use shard_engine::limits::{INQUIRY_ROWS_MAX, INQUIRY_WORK_MAX};
 use shard_engine::{
-    Bookmark, ClientFilter, ClientView, ControlInput, ControlOutput, Finding, Input, Inquiry,
-    MqttSettings, Posting, QuestionId, RetainedQuery, Settings, SubscriptionFilter,
-    SubscriptionView, SubscriptionWish, Wanted,
+    AdminQuery, AdminReply, AdminSubscription, ClientFilter, ClientView, ControlInput,
+    ControlOutput, Input, ListCursor, MqttSettings, PageRequest, PublishRequest, QuestionId,
+    RetainedQuery, Settings, SubscriptionFilter, SubscriptionView,
 };
 use shard_topics::Subscription;
 use wire_message::{Qos, TopicFilter, TopicName};
@@ -19,7 +19,7 @@ use wire_mqtt::{
 use super::clients::{id, topic};
 use super::harness::Broker;
 
-pub(crate) fn inquire(broker: &mut Broker, shard: usize, inquiry: Inquiry) -> Finding {
+pub(crate) fn inquire(broker: &mut Broker, shard: usize, inquiry: AdminQuery) -> AdminReply {
     let question = QuestionId(7);
     let input = ControlInput::Inquire { question, inquiry };
     broker.input(shard, Input::Control(Box::new(input)));
@@ -37,15 +37,15 @@ pub(crate) fn inquire(broker: &mut Broker, shard: usize, inquiry: Inquiry) -> Fi
 
 /// All clients that fit, and into how many parts they came.
 pub(crate) fn clients(broker: &mut Broker, filter: &ClientFilter) -> (Vec<ClientView>, usize) {
-    let (mut all, mut parts, mut from) = (Vec::new(), 0, Bookmark::default());
+    let (mut all, mut parts, mut from) = (Vec::new(), 0, ListCursor::default());
     loop {
-        let wanted = Wanted {
+        let wanted = PageRequest {
             from,
             skip: 0,
             rows_max: usize::MAX,
             filter: filter.clone(),
         };
-        let Finding::Clients(part) = inquire(broker, 0, Inquiry::Clients(wanted)) else {
+        let AdminReply::Clients(part) = inquire(broker, 0, AdminQuery::Clients(wanted)) else {
             unreachable!("clients were asked for")
         };
         assert!(part.rows.len() <= INQUIRY_ROWS_MAX);
@@ -64,15 +64,15 @@ fn subscriptions(
     filter: SubscriptionFilter,
     rows_max: usize,
 ) -> Vec<SubscriptionView> {
-    let mut wanted = Wanted {
+    let mut wanted = PageRequest {
         rows_max,
         filter,
-        ..Wanted::default()
+        ..PageRequest::default()
     };
     let mut all = Vec::new();
     loop {
-        let inquiry = Inquiry::Subscriptions(wanted.clone());
-        let Finding::Subscriptions(part) = inquire(broker, 0, inquiry) else {
+        let inquiry = AdminQuery::Subscriptions(wanted.clone());
+        let AdminReply::Subscriptions(part) = inquire(broker, 0, inquiry) else {
             unreachable!("subscriptions were asked for")
         };
         assert!(part.rows.len() <= rows_max);
@@ -209,23 +209,23 @@ fn what_is_passed_over_is_counted() {
     for id in ["a", "b", "c"] {
         broker.client(Version::V5, id);
     }
-    let wanted = Wanted {
+    let wanted = PageRequest {
         skip: 1,
         rows_max: 1,
-        ..Wanted::default()
+        ..PageRequest::default()
     };
-    let Finding::Clients(part) = inquire(&mut broker, 0, Inquiry::Clients(wanted)) else {
+    let AdminReply::Clients(part) = inquire(&mut broker, 0, AdminQuery::Clients(wanted)) else {
         unreachable!("clients were asked for")
     };
     assert_eq!((names(&part.rows), part.skipped), (vec!["b"], 1));
     let next = part.next.expect("one is left");
-    let wanted = Wanted {
+    let wanted = PageRequest {
         from: next,
         skip: 5,
         rows_max: 1,
         filter: ClientFilter::default(),
     };
-    let Finding::Clients(part) = inquire(&mut broker, 0, Inquiry::Clients(wanted)) else {
+    let AdminReply::Clients(part) = inquire(&mut broker, 0, AdminQuery::Clients(wanted)) else {
         unreachable!("clients were asked for")
     };
     assert_eq!((part.rows.len(), part.skipped, part.next), (0, 1, None));
@@ -313,18 +313,18 @@ fn an_end_is_one_for_clients_that_are_there_and_for_those_that_are_not() {
     };
     let client = broker.connect(&connect);
     broker.take(client);
-    let end = || Inquiry::End("c".into());
-    assert_eq!(inquire(&mut broker, 0, end()), Finding::Done(true));
+    let end = || AdminQuery::End("c".into());
+    assert_eq!(inquire(&mut broker, 0, end()), AdminReply::Done(true));
     assert!(broker.is_closed(client));
     let packets = broker.take(client);
     let reason = format!("{:?}", ReasonCode::AdministrativeAction);
     assert!(packets[0].starts_with("Disconnect") && packets[0].contains(&reason));
     assert_eq!(broker.messages(watcher).len(), 1);
-    assert_eq!(inquire(&mut broker, 0, end()), Finding::Done(false));
+    assert_eq!(inquire(&mut broker, 0, end()), AdminReply::Done(false));
     let client = broker.connect(&connect);
     assert!(broker.take(client)[0].contains("session_present: false"));
     broker.lose(client);
-    assert_eq!(inquire(&mut broker, 0, end()), Finding::Done(true));
+    assert_eq!(inquire(&mut broker, 0, end()), AdminReply::Done(true));
     assert_eq!(broker.engines[0].gauges().sessions, 1);
 }
 
@@ -336,7 +336,7 @@ fn a_posting_is_published_to_all_shards_and_ends_in_time() {
     for client in clients {
         broker.subscribe(client, "news", Qos::AtLeastOnce);
     }
-    let posting = Posting {
+    let posting = PublishRequest {
         topic: TopicName::try_from("news").expect("valid"),
         payload: (*b"hello").into(),
         properties: Box::default(),
@@ -344,8 +344,8 @@ fn a_posting_is_published_to_all_shards_and_ends_in_time() {
         retain: true,
         expiry_s: Some(10),
     };
-    let published = inquire(&mut broker, 0, Inquiry::Publish(vec![posting; 2]));
-    assert_eq!(published, Finding::Published(2));
+    let published = inquire(&mut broker, 0, AdminQuery::Publish(vec![posting; 2]));
+    assert_eq!(published, AdminReply::Published(2));
     for client in clients {
         let hello = ("news".to_owned(), "hello".to_owned());
         assert_eq!(broker.messages(client), [hello.clone(), hello]);
@@ -378,7 +378,8 @@ fn retained_messages_are_listed_and_forgotten_where_they_are() {
                 filter: TopicFilter::try_from(filter).expect("valid"),
                 after: None,
             };
-            let Finding::Retained(part) = inquire(broker, shard, Inquiry::Retained(query)) else {
+            let AdminReply::Retained(part) = inquire(broker, shard, AdminQuery::Retained(query))
+            else {
                 unreachable!("retained messages were asked for")
             };
             let rows = part.rows.iter();
@@ -391,14 +392,14 @@ fn retained_messages_are_listed_and_forgotten_where_they_are() {
     assert_eq!(list(&mut broker, "+/1"), "a/1 b/1");
     let forget = |broker: &mut Broker| {
         let topic = TopicName::try_from("a/1").expect("valid");
-        [0, 1].map(|shard| inquire(broker, shard, Inquiry::Forget(topic.clone())))
+        [0, 1].map(|shard| inquire(broker, shard, AdminQuery::Forget(topic.clone())))
     };
     let mut done = forget(&mut broker);
-    done.sort_by_key(|finding| *finding == Finding::Done(true));
-    assert_eq!(done, [Finding::Done(false), Finding::Done(true)]);
+    done.sort_by_key(|finding| *finding == AdminReply::Done(true));
+    assert_eq!(done, [AdminReply::Done(false), AdminReply::Done(true)]);
     assert_eq!(
         forget(&mut broker),
-        [Finding::Done(false), Finding::Done(false)]
+        [AdminReply::Done(false), AdminReply::Done(false)]
     );
 }
 
@@ -412,14 +413,14 @@ fn topics_are_listed_once_however_many_want_them() {
         }
         broker.subscribe(client, "$share/g/t/+", Qos::AtMostOnce);
     }
-    let (mut all, mut from) = (Vec::new(), Some(Bookmark::default()));
+    let (mut all, mut from) = (Vec::new(), Some(ListCursor::default()));
     while let Some(place) = from {
-        let wanted = Wanted {
+        let wanted = PageRequest {
             from: place,
             rows_max: 100,
-            ..Wanted::default()
+            ..PageRequest::default()
         };
-        let Finding::Topics(part) = inquire(&mut broker, 0, Inquiry::Topics(wanted)) else {
+        let AdminReply::Topics(part) = inquire(&mut broker, 0, AdminQuery::Topics(wanted)) else {
             unreachable!("topics were asked for")
         };
         assert!(part.rows.len() <= 100);
@@ -434,8 +435,11 @@ fn topics_are_listed_once_however_many_want_them() {
     all.dedup();
     assert_eq!(all.len(), INQUIRY_ROWS_MAX + 1);
     let asked = ["t/1", "t/+", "$share/g/t/+", "$share/h/t/+", "#/"].map(Into::into);
-    let wants = inquire(&mut broker, 0, Inquiry::Wants(asked.to_vec()));
-    assert_eq!(wants, Finding::Wants(vec![true, false, true, false, false]));
+    let wants = inquire(&mut broker, 0, AdminQuery::Wants(asked.to_vec()));
+    assert_eq!(
+        wants,
+        AdminReply::Wants(vec![true, false, true, false, false])
+    );
 }
 
 #[test]
@@ -447,13 +451,13 @@ fn an_operator_subscribes_for_a_client_and_ends_that() {
     );
     let home = broker.home("c");
     let told = |broker: &mut Broker, inquiry| {
-        let Finding::Subscribed(told) = inquire(broker, home, inquiry) else {
+        let AdminReply::Subscribed(told) = inquire(broker, home, inquiry) else {
             unreachable!("that was asked for")
         };
         told
     };
     let subscribe = |client: &str, filter: &str| {
-        Inquiry::Subscribe(Box::new(SubscriptionWish {
+        AdminQuery::Subscribe(Box::new(AdminSubscription {
             client: client.into(),
             filter: filter.into(),
             subscription: Subscription {
@@ -462,7 +466,7 @@ fn an_operator_subscribes_for_a_client_and_ends_that() {
             },
         }))
     };
-    let unsubscribe = |filter: &str| Inquiry::Unsubscribe("c".into(), filter.into());
+    let unsubscribe = |filter: &str| AdminQuery::Unsubscribe("c".into(), filter.into());
     for (inquiry, code) in [
         (subscribe("nobody", "t"), None),
         (subscribe("c", "#/t"), Some(ReasonCode::TopicFilterInvalid)),

@@ -52,7 +52,7 @@ fn the_limit_on_connections_holds_for_all_shards_together() {
         connections_max: 3,
         ..ListenerSettings::default()
     };
-    let door = listener.door.clone();
+    let door = listener.limiter.clone();
     let mut broker = with(listener, 3);
     let clients: Vec<_> = (0..3).map(|shard| broker.open(shard)).collect();
     assert_eq!(broker.try_open(), Err(Refused::Connections));
@@ -65,7 +65,7 @@ fn the_limit_on_connections_holds_for_all_shards_together() {
 #[test]
 fn a_connection_that_moves_to_its_home_is_counted_once() {
     let listener = ListenerSettings::default();
-    let door = listener.door.clone();
+    let door = listener.limiter.clone();
     let mut broker = with(listener, 3);
     let ids: Vec<_> = (0..20).map(|number| format!("client-{number}")).collect();
     let clients: Vec<_> = ids
@@ -160,7 +160,7 @@ fn clients_of_a_stopped_listener_stay_or_go_and_others_stay() {
         assert!(told.contains("AdministrativeAction"), "{told}");
     }
     assert!(other.is_ok());
-    assert_eq!(second.door.connections(), 1);
+    assert_eq!(second.limiter.connections(), 1);
     // Whoever has not said CONNECT yet is told when it does.
     assert!(!broker.is_closed(silent));
     let refused = connack(&mut broker, Version::V5);

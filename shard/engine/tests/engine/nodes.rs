@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use cluster_link::link::{Hello, Receiver};
 use cluster_link::{NodeId, Peer};
-use shard_engine::{InletKey, Input, Origin, Outlet, Partner, Roster, Settings, Voter};
+use shard_engine::{
+    InboundLinkKey, Input, Member, MemberSet, Origin, OutboundLink, PeerIncarnation, Settings,
+};
 use store_memory::Disk;
 use wire_message::{Instant, ShardId};
 
@@ -36,7 +38,7 @@ pub(crate) struct Nodes {
 
 /// The link from a shard to a node: both ends, and what is on its way.
 struct Link {
-    outlet: Outlet,
+    outlet: OutboundLink,
     receiver: Option<Receiver>,
     /// Frames on their way.
     wire: VecDeque<Vec<u8>>,
@@ -79,7 +81,7 @@ impl Nodes {
     /// Tells all nodes who is there, as the gossip would.
     pub(crate) fn meet(&mut self) {
         for here in 0..self.brokers.len() {
-            let voter = |node: usize| Voter {
+            let voter = |node: usize| Member {
                 node: NodeId([u8::try_from(node + 1).expect("few nodes"); 16]),
                 run: self.runs[node],
                 weight: self.weights[node],
@@ -87,7 +89,7 @@ impl Nodes {
             let others = (0..self.brokers.len()).filter(|there| *there != here);
             let is_up = |there| !self.is_cut(here, there) && !self.unheard.contains(&(here, there));
             let others: Vec<_> = others.map(|there| (voter(there), is_up(there))).collect();
-            let roster = Arc::new(Roster::new(voter(here), &others, PATIENCE));
+            let roster = Arc::new(MemberSet::new(voter(here), &others, PATIENCE));
             for shard in 0..self.brokers[here].engines.len() {
                 let roster = Arc::clone(&roster);
                 for there in (0..self.brokers.len()).filter(|there| *there != here) {
@@ -101,7 +103,7 @@ impl Nodes {
                     });
                 }
                 self.brokers[here].call(shard, |engine, now, out| {
-                    engine.set_roster(roster, now, out);
+                    engine.set_members(roster, now, out);
                 });
             }
         }
@@ -186,7 +188,7 @@ impl Nodes {
                 let outlet = &mut link.expect("it is there").outlet;
                 self.brokers[here].call(shard, |engine, _, _| {
                     engine.forget(peer);
-                    engine.clear_outlet(outlet, now);
+                    engine.clear_outbound_link(outlet, now);
                 });
             }
         }
@@ -236,9 +238,9 @@ impl Nodes {
     }
 
     /// `there` as `here` knows it.
-    fn partner(&self, here: usize, there: usize) -> Partner {
+    fn partner(&self, here: usize, there: usize) -> PeerIncarnation {
         let number = if there < here { there } else { there - 1 };
-        Partner {
+        PeerIncarnation {
             peer: Peer(u8::try_from(number).expect("few nodes")),
             run: self.runs[there],
             shards: u16::try_from(self.brokers[there].engines.len()).expect("few shards"),
@@ -290,8 +292,8 @@ impl Nodes {
     }
 
     /// How a node knows a link that comes to it.
-    fn inlet(&self, from: usize, shard: usize, to: usize) -> InletKey {
-        InletKey {
+    fn inlet(&self, from: usize, shard: usize, to: usize) -> InboundLinkKey {
+        InboundLinkKey {
             peer: self.partner(to, from).peer,
             shard: ShardId(u8::try_from(shard).expect("few shards")),
         }
@@ -309,7 +311,7 @@ impl Nodes {
             shards: u16::try_from(shards).expect("few shards"),
         };
         self.links.entry((from, shard, to)).or_insert_with(|| Link {
-            outlet: Outlet::new(origin, peer, now),
+            outlet: OutboundLink::new(origin, peer, now),
             receiver: None,
             wire: VecDeque::new(),
             settled: 0,
@@ -355,11 +357,11 @@ impl Nodes {
                 link.receiver = Some(Receiver::new(&hello, WINDOW));
                 link.settled = hello.first - 1;
                 self.brokers[to].call(receiver, |engine, _, out| {
-                    engine.open_inlet(partner, &hello, out);
+                    engine.open_inbound_link(partner, &hello, out);
                 });
             } else {
                 self.brokers[to].call(receiver, |engine, _, out| {
-                    engine.reopen_inlet(key, out);
+                    engine.reopen_inbound_link(key, out);
                 });
             }
             let receiver = link.receiver.as_mut().expect("it was just made");
@@ -432,7 +434,7 @@ fn node(settings: Settings, shards: usize, disk: Disk) -> Broker {
         Broker::with(settings, shards)
     };
     for shard in 0..shards {
-        broker.engines[shard].await_roster();
+        broker.engines[shard].await_members();
         for peer in (0..8).map(Peer) {
             broker.call(shard, |engine, now, out| {
                 engine.expect_node(peer);

@@ -4,7 +4,8 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use shard_engine::{
-    Cause, ControlInput, ControlOutput, Finding, Input, Inquiry, QuestionId, Settings, Trouble,
+    AdminQuery, AdminReply, Cause, ControlInput, ControlOutput, Diagnostic, Input, QuestionId,
+    Settings,
 };
 use wire_message::Qos;
 use wire_mqtt::{
@@ -15,15 +16,15 @@ use wire_mqtt::{
 use super::clients::{id, topic};
 use super::harness::{Broker, Client};
 
-pub(crate) fn troubles(broker: &mut Broker, client: &str) -> Vec<Trouble> {
+pub(crate) fn troubles(broker: &mut Broker, client: &str) -> Vec<Diagnostic> {
     let home = broker.home(client);
     let question = QuestionId(1);
-    let inquiry = Inquiry::Troubles(client.into());
+    let inquiry = AdminQuery::Troubles(client.into());
     let input = ControlInput::Inquire { question, inquiry };
     broker.input(home, Input::Control(Box::new(input)));
     let found = broker.control.pop();
     let Some(ControlOutput::Found {
-        finding: Finding::Troubles(troubles),
+        finding: AdminReply::Troubles(troubles),
         ..
     }) = found
     else {

@@ -255,11 +255,11 @@ fn what_was_on_its_way_at_a_cut_comes_once_though_a_start_finds_it_on_the_disk()
     nodes.publish_once(publisher, false);
     nodes.until_it_has_come();
     nodes.cut(0, 1, true);
-    assert!(nodes.brokers[0].engines[0].kept_for_nodes() > 0);
+    assert!(nodes.brokers[0].engines[0].spooled_for_nodes() > 0);
     nodes.restart(0);
     nodes.cut(0, 1, false);
     nodes.pass(SECOND);
-    assert_eq!(nodes.brokers[0].engines[0].kept_for_nodes(), 0);
+    assert_eq!(nodes.brokers[0].engines[0].spooled_for_nodes(), 0);
     assert_eq!(nodes.receive(1, guest), ["first", "once"]);
 }
 

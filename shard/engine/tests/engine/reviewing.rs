@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
-    ConnectionKey, ControlInput, ControlOutput, Finding, Input, Inquiry, Occasion, Permission,
-    QuestionId, Settings, Wish,
+    AclRequest, AclTrigger, AdminQuery, AdminReply, ConnectionKey, ControlInput, ControlOutput,
+    Input, Permission, QuestionId, Settings,
 };
 use wire_message::Qos;
 use wire_mqtt::{
@@ -35,7 +35,7 @@ fn change(broker: &mut Broker, access: Edition) {
 }
 
 /// What the control side is asked: about whom, and what. Nothing else is asked at the same time.
-fn question(broker: &mut Broker) -> Option<(ConnectionKey, Occasion, String)> {
+fn question(broker: &mut Broker) -> Option<(ConnectionKey, AclTrigger, String)> {
     let asked = broker.control.pop()?;
     assert!(broker.control.is_empty(), "{:?}", broker.control);
     let ControlOutput::Authorize {
@@ -48,8 +48,8 @@ fn question(broker: &mut Broker) -> Option<(ConnectionKey, Occasion, String)> {
         panic!("{asked:?}");
     };
     let topics = wishes.iter().map(|wish| match wish {
-        Wish::Publish { topic, .. } => format!("will {topic}"),
-        Wish::Subscribe { filter, .. } => filter.to_string(),
+        AclRequest::Publish { topic, .. } => format!("will {topic}"),
+        AclRequest::Subscribe { filter, .. } => filter.to_string(),
     });
     let topics = topics.collect::<Vec<_>>().join(" ");
     let text = format!("{}: {topics}", asker.client.as_str());
@@ -58,7 +58,7 @@ fn question(broker: &mut Broker) -> Option<(ConnectionKey, Occasion, String)> {
 
 fn answer(
     broker: &mut Broker,
-    (connection, occasion): (ConnectionKey, Occasion),
+    (connection, occasion): (ConnectionKey, AclTrigger),
     verdicts: &[Permission],
 ) {
     let answer = ControlInput::Authorized {
@@ -74,7 +74,7 @@ fn answer(
 /// Answers what is asked for a review, and says what that was.
 fn review(broker: &mut Broker, verdicts: &[Permission]) -> String {
     let (connection, occasion, text) = question(broker).expect("it asks");
-    assert_eq!(occasion, Occasion::Review);
+    assert_eq!(occasion, AclTrigger::Review);
     answer(broker, (connection, occasion), verdicts);
     text
 }
@@ -90,7 +90,7 @@ fn subscribe(broker: &mut Broker, client: Client, filters: &[&str]) {
         };
         broker.send(client, &Packet::Subscribe(subscribe));
         let (connection, occasion, _) = question(broker).expect("it asks");
-        assert_eq!(occasion, Occasion::Packet);
+        assert_eq!(occasion, AclTrigger::Packet);
         answer(broker, (connection, occasion), &[Permission::Allow]);
     }
     broker.take(client);
@@ -165,7 +165,7 @@ fn a_client_does_not_wait_for_what_is_asked_about_it() {
     let (connection, occasion, _) = question(&mut broker).expect("it asks");
     broker.publish(client, "a", "x", Qos::AtMostOnce);
     let (_, packet, _) = question(&mut broker).expect("it asks");
-    assert_eq!(packet, Occasion::Packet);
+    assert_eq!(packet, AclTrigger::Packet);
     answer(&mut broker, (connection, packet), &[Permission::Allow]);
     assert_eq!(broker.messages(client).len(), 1);
     answer(&mut broker, (connection, occasion), &[Permission::Deny]);
@@ -231,7 +231,7 @@ fn an_operator_can_have_everything_judged_again() {
     let mut broker = broker();
     let client = broker.client(Version::V5, "c");
     subscribe(&mut broker, client, &["a", "b"]);
-    let (question, inquiry) = (QuestionId(1), Inquiry::ForgetRights(None));
+    let (question, inquiry) = (QuestionId(1), AdminQuery::ForgetRights(None));
     let forget = ControlInput::Inquire { question, inquiry };
     broker.input(0, Input::Control(Box::new(forget)));
     broker.control.clear();
@@ -250,12 +250,12 @@ fn an_operator_can_have_one_client_judged_again() {
     }
     let forget = |client: &str| ControlInput::Inquire {
         question: QuestionId(1),
-        inquiry: Inquiry::ForgetRights(Some(client.into())),
+        inquiry: AdminQuery::ForgetRights(Some(client.into())),
     };
     for (client, is_here) in [("x", false), ("d", true)] {
         broker.input(0, Input::Control(Box::new(forget(client))));
         let is_found = |output: &ControlOutput| {
-            let expected = Finding::Done(is_here);
+            let expected = AdminReply::Done(is_here);
             matches!(output, ControlOutput::Found { finding, .. } if *finding == expected)
         };
         assert!(broker.control.iter().any(is_found), "{client}");

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use regex::Regex;
 use shard_engine::{
-    Access, ControlInput, ControlOutput, DelayedSettings, Input, Intent, ListenerSettings,
-    Occasion, Outside, Permission, Proof, RewriteAction, RewriteRule, Rules, Settings, Welcome,
-    Who,
+    Access, AclAction, AclRules, AclTrigger, AuthDecision, ControlInput, ControlOutput,
+    CredentialKind, DelayedSettings, ExternalAccess, Input, ListenerSettings, Permission,
+    Principal, RewriteAction, RewriteRule, Settings,
 };
 use store_memory::Disk;
 use store_model::UnixMillis;
@@ -25,9 +25,10 @@ use super::harness::{Broker, Client};
 #[derive(Clone, Debug)]
 struct Forbidden(Vec<&'static str>);
 
-impl Rules for Forbidden {
-    fn permit(&self, who: &Who<'_>, intent: &Intent<'_>) -> Permission {
-        let (Intent::Publish { topic, .. } | Intent::Subscribe { filter: topic, .. }) = intent;
+impl AclRules for Forbidden {
+    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
+        let (AclAction::Publish { topic, .. } | AclAction::Subscribe { filter: topic, .. }) =
+            intent;
         if who.grant.is_some_and(|grant| grant.superuser) {
             Permission::Allow
         } else if topic.starts_with("trap") {
@@ -41,15 +42,17 @@ impl Rules for Forbidden {
 }
 
 impl Access for Forbidden {
-    fn welcome(&self, who: &Who<'_>, proof: Proof, now: UnixMillis) -> Welcome {
+    fn welcome(&self, who: &Principal<'_>, proof: CredentialKind, now: UnixMillis) -> AuthDecision {
         match self.expels(who, now) {
-            Some(reason) => Welcome::Refuse(reason),
-            None if matches!(proof, Proof::Password | Proof::Both) => Welcome::Ask,
-            None => Welcome::Accept,
+            Some(reason) => AuthDecision::Refuse(reason),
+            None if matches!(proof, CredentialKind::Password | CredentialKind::Both) => {
+                AuthDecision::Ask
+            }
+            None => AuthDecision::Accept,
         }
     }
 
-    fn expels(&self, who: &Who<'_>, _now: UnixMillis) -> Option<ReasonCode> {
+    fn expels(&self, who: &Principal<'_>, _now: UnixMillis) -> Option<ReasonCode> {
         let is_banned = [Some(who.client), who.username].contains(&Some("mallory"));
         let is_banned = is_banned && !self.0.is_empty();
         is_banned.then_some(ReasonCode::Banned)
@@ -60,7 +63,7 @@ impl Access for Forbidden {
     }
 
     /// A rule is called like its word.
-    fn rests_on(&self, rule: &str, _who: &Who<'_>, intent: &Intent<'_>) -> bool {
+    fn rests_on(&self, rule: &str, _who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
         intent.topic().starts_with(rule)
     }
 }
@@ -275,7 +278,7 @@ fn a_will_needs_the_right_to_publish_it() {
 fn the_control_side_can_be_asked_about_a_will() {
     for allowed in [false, true] {
         let settings = Settings {
-            access: Arc::new(Outside {
+            access: Arc::new(ExternalAccess {
                 connecting: false,
                 acting: true,
             }),
@@ -294,7 +297,7 @@ fn the_control_side_can_be_asked_about_a_will() {
         };
         let answer = ControlInput::Authorized {
             connection,
-            occasion: Occasion::Packet,
+            occasion: AclTrigger::Packet,
             verdicts: vec![verdict],
             lasts: Duration::ZERO,
         };
@@ -307,7 +310,7 @@ fn the_control_side_can_be_asked_about_a_will() {
 #[test]
 fn a_right_to_subscribe_is_none_to_publish() {
     let settings = Settings {
-        access: Arc::new(Outside {
+        access: Arc::new(ExternalAccess {
             connecting: false,
             acting: true,
         }),
@@ -335,7 +338,7 @@ fn a_right_to_subscribe_is_none_to_publish() {
             };
             let answer = ControlInput::Authorized {
                 connection,
-                occasion: Occasion::Packet,
+                occasion: AclTrigger::Packet,
                 verdicts: vec![Permission::Allow],
                 lasts: Duration::ZERO,
             };
@@ -348,7 +351,7 @@ fn a_right_to_subscribe_is_none_to_publish() {
 /// What was asked for by rules that are gone may have been another wish of the same packet.
 #[test]
 fn an_answer_that_new_rules_have_overtaken_counts_for_nothing() {
-    let access = Outside {
+    let access = ExternalAccess {
         connecting: false,
         acting: true,
     };
@@ -369,7 +372,7 @@ fn an_answer_that_new_rules_have_overtaken_counts_for_nothing() {
         }
         let answer = ControlInput::Authorized {
             connection,
-            occasion: Occasion::Packet,
+            occasion: AclTrigger::Packet,
             verdicts: vec![verdict],
             lasts: Duration::from_secs(10),
         };
@@ -382,7 +385,7 @@ fn an_answer_that_new_rules_have_overtaken_counts_for_nothing() {
 
 #[test]
 fn an_answer_about_a_right_lasts_as_long_as_it_says() {
-    let access = Outside {
+    let access = ExternalAccess {
         connecting: false,
         acting: true,
     };
@@ -410,7 +413,7 @@ fn an_answer_about_a_right_lasts_as_long_as_it_says() {
         };
         let answer = ControlInput::Authorized {
             connection,
-            occasion: Occasion::Packet,
+            occasion: AclTrigger::Packet,
             verdicts: vec![verdict],
             lasts: Duration::from_secs(10),
         };

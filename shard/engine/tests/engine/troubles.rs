@@ -4,8 +4,8 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use shard_engine::{
-    Cause, ControlInput, ControlOutput, Finding, Input, Inquiry, QuestionId, Settings, SlowKind,
-    SlowSettings, Trouble, Wanted,
+    AdminQuery, AdminReply, Cause, ControlInput, ControlOutput, Diagnostic, Input, PageRequest,
+    QuestionId, Settings, SlowKind, SlowSettings,
 };
 use wire_message::Qos;
 use wire_mqtt::{Connect, Disconnect, Packet, ReasonCode, Version};
@@ -18,7 +18,7 @@ use super::rights::{change, forbidding};
 /// Causes, topics and how often, the newest first.
 fn short(broker: &mut Broker, client: &str) -> Vec<(Cause, String, u64)> {
     let troubles = troubles(broker, client).into_iter();
-    let short = |it: Trouble| {
+    let short = |it: Diagnostic| {
         (
             it.cause,
             it.topic.map_or_else(String::new, String::from),
@@ -124,16 +124,16 @@ fn who_keeps_messages_waiting_is_found_and_who_was_away_is_not() {
 
 /// Clients that have kept a message waiting for longer than that.
 fn slow_clients(broker: &mut Broker, longer_than: Duration) -> Vec<String> {
-    let wanted = Wanted {
+    let wanted = PageRequest {
         filter: longer_than,
         rows_max: 10,
-        ..Wanted::default()
+        ..PageRequest::default()
     };
-    let (question, inquiry) = (QuestionId(1), Inquiry::Slow(wanted));
+    let (question, inquiry) = (QuestionId(1), AdminQuery::Slow(wanted));
     let input = ControlInput::Inquire { question, inquiry };
     broker.input(0, Input::Control(Box::new(input)));
     let Some(ControlOutput::Found {
-        finding: Finding::Slow(part),
+        finding: AdminReply::Slow(part),
         ..
     }) = broker.control.pop()
     else {
@@ -189,7 +189,7 @@ fn who_was_slow_is_known_for_a_while() {
             keep: Duration::from_mins(1),
             rows_max: 10,
         };
-        ask(&mut broker, Inquiry::KeepSlow(Some(settings)));
+        ask(&mut broker, AdminQuery::KeepSlow(Some(settings)));
         let slow = patient(&mut broker, is_lasting);
         let quick = broker.client(Version::V5, "quick");
         let publisher = broker.client(Version::V5, "p");
@@ -206,7 +206,7 @@ fn who_was_slow_is_known_for_a_while() {
             broker.puback(slow, packet_id);
         }
         let kept = |broker: &mut Broker| {
-            let Finding::KeptSlow(rows) = ask(broker, Inquiry::KeptSlow) else {
+            let AdminReply::KeptSlow(rows) = ask(broker, AdminQuery::KeptSlow) else {
                 unreachable!("that was asked for")
             };
             rows

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use shard_engine::limits::RING_RESERVE;
 use shard_engine::{
-    ControlInput, ControlOutput, Grant, Input, ListenerSettings, Occasion, Outside, Permission,
-    Settings, Wish,
+    AclRequest, AclTrigger, ControlInput, ControlOutput, ExternalAccess, Grant, Input,
+    ListenerSettings, Permission, Settings,
 };
 use shard_session::Rate;
 use wire_message::{Qos, ShardId};
@@ -236,7 +236,7 @@ fn a_client_that_was_not_read_because_of_its_rate_was_not_silent() {
 #[test]
 fn the_control_side_decides_who_may_connect() {
     let settings = Settings {
-        access: Arc::new(Outside {
+        access: Arc::new(ExternalAccess {
             connecting: true,
             acting: false,
         }),
@@ -276,7 +276,7 @@ fn the_control_side_decides_who_may_connect() {
 #[test]
 fn the_control_side_decides_who_may_publish_and_subscribe() {
     let settings = Settings {
-        access: Arc::new(Outside {
+        access: Arc::new(ExternalAccess {
             connecting: false,
             acting: true,
         }),
@@ -291,7 +291,7 @@ fn the_control_side_decides_who_may_publish_and_subscribe() {
     else {
         panic!("the control side is asked");
     };
-    let wish = Wish::Publish {
+    let wish = AclRequest::Publish {
         topic: "t".into(),
         qos: Qos::AtLeastOnce,
         retain: false,
@@ -300,7 +300,7 @@ fn the_control_side_decides_who_may_publish_and_subscribe() {
     let verdicts = vec![Permission::Deny];
     let answer = ControlInput::Authorized {
         connection,
-        occasion: Occasion::Packet,
+        occasion: AclTrigger::Packet,
         verdicts,
         lasts: Duration::ZERO,
     };

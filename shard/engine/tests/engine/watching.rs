@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use shard_engine::limits::SIGHT_BYTES_PER_S_MAX;
 use shard_engine::{
-    ControlInput, ControlOutput, Finding, Input, Inquiry, QuestionId, Settings, Sight, Watched,
+    AdminQuery, AdminReply, ControlInput, ControlOutput, Input, QuestionId, Settings, TraceEvent,
+    TraceTarget,
 };
 use wire_message::{Qos, TopicFilter, TopicName, TopicRef};
 use wire_mqtt::{Connect, Disconnect, Frame, Packet, Publish, ReasonCode, Side, Version, frame};
@@ -12,14 +13,14 @@ use wire_mqtt::{Connect, Disconnect, Frame, Packet, Publish, ReasonCode, Side, V
 use super::harness::Broker;
 use super::rights::forbidding;
 
-fn watch(broker: &mut Broker, watched: &[Watched]) {
+fn watch(broker: &mut Broker, watched: &[TraceTarget]) {
     for shard in 0..broker.engines.len() {
         let input = ControlInput::Watch(Arc::from(watched));
         broker.input(shard, Input::Control(Box::new(input)));
     }
 }
 
-fn sights(broker: &mut Broker) -> Vec<Sight> {
+fn sights(broker: &mut Broker) -> Vec<TraceEvent> {
     let seen = broker.control.drain(..).filter_map(|output| {
         if let ControlOutput::Seen(sight) = output {
             Some(*sight)
@@ -31,7 +32,7 @@ fn sights(broker: &mut Broker) -> Vec<Sight> {
 }
 
 /// The packets that one side sent, as text.
-fn packets(sights: &[Sight], is_from_client: bool) -> Vec<String> {
+fn packets(sights: &[TraceEvent], is_from_client: bool) -> Vec<String> {
     let side = if is_from_client {
         Side::Server
     } else {
@@ -57,7 +58,7 @@ fn packets(sights: &[Sight], is_from_client: bool) -> Vec<String> {
 #[test]
 fn all_that_a_watched_client_sends_and_gets_is_told_and_nothing_else() {
     let mut broker = Broker::with(Settings::default(), 2);
-    watch(&mut broker, &[Watched::Client("c".into())]);
+    watch(&mut broker, &[TraceTarget::Client("c".into())]);
     let other = broker.client(Version::V5, "other");
     let client = broker.connect(&Connect::new(Version::V5, "c"));
     let mut got = broker.take(client);
@@ -100,7 +101,7 @@ fn an_address_is_watched_and_too_much_is_left_out_and_counted() {
     let client = broker.client(Version::V311, "c");
     watch(
         &mut broker,
-        &[Watched::Address("127.0.0.1".parse().expect("valid"))],
+        &[TraceTarget::Address("127.0.0.1".parse().expect("valid"))],
     );
     let half = "x".repeat(SIGHT_BYTES_PER_S_MAX / 2);
     for _ in 0..5 {
@@ -123,21 +124,22 @@ fn what_is_published_to_a_watched_topic_is_told_whoever_sends_or_gets_it() {
     let subscriber = broker.connect(&connect);
     broker.subscribe(subscriber, "#", Qos::AtMostOnce);
     let publisher = broker.client(Version::V311, "p");
-    watch(&mut broker, &[Watched::Topic(filter.clone())]);
+    watch(&mut broker, &[TraceTarget::Topic(filter.clone())]);
     for topic in ["a/b", "other", "a/b"] {
         broker.publish(publisher, topic, topic, Qos::AtMostOnce);
     }
     let seen = sights(&mut broker);
     let of = |client: &str, is_from_client| {
-        let told =
-            |sight: &&Sight| &*sight.client == client && sight.is_from_client == is_from_client;
+        let told = |sight: &&TraceEvent| {
+            &*sight.client == client && sight.is_from_client == is_from_client
+        };
         seen.iter().filter(told).count()
     };
     assert_eq!((of("p", true), of("s", false), seen.len()), (2, 2, 4));
     for sight in &seen {
         let topic = sight.topic.as_ref().map(TopicName::as_str);
-        assert!(topic == Some("a/b") && Watched::Topic(filter.clone()).wants(sight));
-        assert!(!Watched::Client("p".into()).wants(sight));
+        assert!(topic == Some("a/b") && TraceTarget::Topic(filter.clone()).wants(sight));
+        assert!(!TraceTarget::Client("p".into()).wants(sight));
     }
 }
 
@@ -146,13 +148,13 @@ fn messages_of_a_topic_are_counted_whoever_else_is_watched() {
     let mut broker = Broker::with(Settings::default(), 1);
     let client = broker.client(Version::V5, "c");
     broker.subscribe(client, "#", Qos::AtLeastOnce);
-    let counted = Watched::Counted(TopicFilter::try_from("a/+").expect("valid"));
+    let counted = TraceTarget::Counted(TopicFilter::try_from("a/+").expect("valid"));
     let counts = |broker: &mut Broker| {
-        let (question, inquiry) = (QuestionId(1), Inquiry::TopicCounts);
+        let (question, inquiry) = (QuestionId(1), AdminQuery::TopicCounts);
         let input = ControlInput::Inquire { question, inquiry };
         broker.input(0, Input::Control(Box::new(input)));
         let Some(ControlOutput::Found {
-            finding: Finding::TopicCounts(counts),
+            finding: AdminReply::TopicCounts(counts),
             ..
         }) = broker.control.pop()
         else {
@@ -173,7 +175,7 @@ fn messages_of_a_topic_are_counted_whoever_else_is_watched() {
         sights(&mut broker).is_empty(),
         "who is counted is not shown"
     );
-    watch(&mut broker, &[Watched::Client("other".into()), counted]);
+    watch(&mut broker, &[TraceTarget::Client("other".into()), counted]);
     assert_eq!(counts(&mut broker), Some(([2, 1, 0], [2, 1, 0])));
     // As clients do that have a single message.
     let hasty = broker.client(Version::V311, "hasty");
@@ -200,7 +202,10 @@ fn what_a_watched_rule_has_decided_is_told_and_nothing_else() {
     broker.publish(client, "yes", "quick", Qos::AtMostOnce);
     watch(
         &mut broker,
-        &[Watched::Rule("no".into()), Watched::Rule("yes".into())],
+        &[
+            TraceTarget::Rule("no".into()),
+            TraceTarget::Rule("yes".into()),
+        ],
     );
     for topic in ["yes", "no/a", "other"] {
         broker.publish(client, topic, topic, Qos::AtMostOnce);
@@ -209,7 +214,7 @@ fn what_a_watched_rule_has_decided_is_told_and_nothing_else() {
     let seen = sights(&mut broker);
     let rulings: Vec<_> = seen
         .iter()
-        .map(|sight| sight.ruling.as_ref().expect("only rules are watched"))
+        .map(|sight| sight.acl_trace.as_ref().expect("only rules are watched"))
         .map(|it| (&*it.rule, it.allowed.concat(), it.denied.concat()))
         .collect();
     let text = str::to_owned;
@@ -227,7 +232,8 @@ fn what_a_watched_rule_has_decided_is_told_and_nothing_else() {
         .collect();
     assert_eq!(kinds, ["Publish", "Publish", "Subscribe"]);
     assert!(
-        Watched::Rule("no".into()).wants(&seen[1]) && !Watched::Client("c".into()).wants(&seen[1])
+        TraceTarget::Rule("no".into()).wants(&seen[1])
+            && !TraceTarget::Client("c".into()).wants(&seen[1])
     );
     watch(&mut broker, &[]);
     broker.publish(client, "no/a", "x", Qos::AtMostOnce);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use shard_engine::{ControlInput, Finding, Input, Inquiry, Settings, SubscriptionWish};
+use shard_engine::{AdminQuery, AdminReply, AdminSubscription, ControlInput, Input, Settings};
 use shard_topics::Subscription;
 use wire_mqtt::{Connect, ReasonCode, Version};
 
@@ -12,13 +12,13 @@ use super::harness::Broker;
 use super::inquiries::inquire;
 
 fn subscribe(broker: &mut Broker, filter: &str) {
-    let wish = SubscriptionWish {
+    let wish = AdminSubscription {
         client: "c".into(),
         filter: filter.into(),
         subscription: Subscription::default(),
     };
-    let told = inquire(broker, 0, Inquiry::Subscribe(Box::new(wish)));
-    assert_eq!(told, Finding::Subscribed(Some(ReasonCode::Success)));
+    let told = inquire(broker, 0, AdminQuery::Subscribe(Box::new(wish)));
+    assert_eq!(told, AdminReply::Subscribed(Some(ReasonCode::Success)));
 }
 
 fn change(broker: &mut Broker, number: u64, about: &'static str) {

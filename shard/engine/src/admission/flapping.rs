@@ -1,0 +1,90 @@
+//! Clients that come and go too often stay outside for a while.
+//!
+//! Each return costs a handshake, a password, a session: a device that fails at once, or two that have one client id and take
+//! the connection from each other, cost as much as thousands that stay. Who is connected stays: of two that fight for a
+//! client id the last one wins.
+//!
+//! Any user may come with the client id of another. So each has a count of his own, and what others do to his connections
+//! is not counted: nobody keeps him outside but himself.
+//!
+//! The zone that a client leaves says whether it was once too often, and every zone where that is watched keeps it outside.
+
+use core::time::Duration;
+
+use shard_table::Recent;
+use wire_message::{Instant, Seed};
+
+use crate::limits::DEPARTURES_MAX;
+
+/// When a client comes and goes too often.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FlappingSettings {
+    /// So many connections that end
+    pub departures_max: u32,
+    /// within this time
+    pub window: Duration,
+    /// cost the client so much.
+    pub ban: Duration,
+}
+
+/// Clients that have gone lately. A client's session always lives on the same shard, so that one sees all of them.
+#[derive(Debug)]
+pub(crate) struct Flapping {
+    seed: Seed,
+    /// By client id and user, see [`Self::place`].
+    recent: Recent<u64, Departures>,
+}
+
+#[derive(Debug)]
+struct Departures {
+    count: u32,
+    /// When the first of them was.
+    since: Instant,
+    /// Until when the client stays outside.
+    banned_until: Instant,
+}
+
+impl Flapping {
+    pub(crate) fn new(seed: Seed) -> Self {
+        Self {
+            seed,
+            recent: Recent::new(DEPARTURES_MAX, seed),
+        }
+    }
+
+    /// Where a client id is counted for a user; `None`: for all who have not proved to be one. The hash is a secret one.
+    pub(crate) fn place(&self, client: &str, user: Option<&str>) -> u64 {
+        let user = user.map_or(0, |name| self.seed.hash(name.as_bytes()).rotate_left(32));
+        self.seed.hash(client.as_bytes()) ^ user
+    }
+
+    /// A client is gone; whether it was once too often.
+    pub(crate) fn note(&mut self, key: u64, settings: &FlappingSettings, now: Instant) -> bool {
+        if self.recent.find(key).is_none() {
+            let none = Departures {
+                count: 0,
+                since: now,
+                banned_until: Instant::ZERO,
+            };
+            self.recent.insert(key, none);
+        }
+        let Some(known) = self.recent.find(key) else {
+            return false;
+        };
+        if known.since + settings.window <= now {
+            (known.count, known.since) = (0, now);
+        }
+        known.count += 1;
+        let is_over = known.count >= settings.departures_max;
+        if is_over {
+            (known.count, known.since) = (0, now);
+            known.banned_until = now + settings.ban;
+        }
+        is_over
+    }
+
+    pub(crate) fn bans(&mut self, key: u64, now: Instant) -> bool {
+        let known = self.recent.find(key);
+        known.is_some_and(|departures| departures.banned_until > now)
+    }
+}

@@ -1,0 +1,248 @@
+//! A shard that can't keep up takes no new clients.
+//!
+//! What a client sends waits until the driver's loop comes round, so the time that a turn of the loop takes is what everybody
+//! waits for. A late turn now and then means nothing: somebody else had the processor, or a message went to a hundred
+//! thousand clients. So time in late turns is added up, all other time is taken off, and the shard is overloaded once the sum
+//! has reached its bound, until it is back at nothing.
+//!
+//! It begins quickly, before those who are connected notice much, and ends slowly, or the door would open and close with each
+//! crowd that it lets in.
+
+use core::time::Duration;
+
+use wire_message::Instant;
+
+/// One turn counts as this part of the patience at the most, for the whole machine may have stood still.
+const LATE_TURNS_MIN: u32 = 4;
+
+/// How much slower an overload ends than it begins, and begins while [`START_UP`] lasts.
+const SLOWER: u32 = 8;
+
+/// For how long all clients may come at once, from the first one on: they come back to a process that has just begun, and few
+/// are there that could suffer.
+const START_UP: Duration = Duration::from_secs(30);
+
+/// The user property that tells a client after how many seconds it should try again. HTTP's word for it.
+pub(crate) const RETRY_AFTER: &str = "retry-after";
+
+/// The least that it says.
+pub(crate) const RETRY_S_MIN: u64 = 5;
+
+/// Over how many seconds clients are spread, so that they don't all come back at once.
+pub(crate) const RETRY_S_SPREAD: u64 = 25;
+
+/// When a shard is overloaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OverloadSettings {
+    /// A turn that takes longer is late. While the shard is overloaded, one that takes longer than half of it is.
+    pub delay_max: Duration,
+    /// So much more time in late turns than other time begins an overload, and eight times as much the other way ends it.
+    pub patience: Duration,
+}
+
+impl Default for OverloadSettings {
+    /// 50 ms, and half a second.
+    fn default() -> Self {
+        Self {
+            delay_max: Duration::from_millis(50),
+            patience: Duration::from_millis(500),
+        }
+    }
+}
+
+/// Whether a shard is overloaded.
+#[derive(Debug)]
+pub(crate) struct Overload {
+    /// None: it never is.
+    settings: Option<OverloadSettings>,
+    /// Time in late turns that other time has not made up for; `patience` at the most.
+    late: Duration,
+    pub(crate) is_here: bool,
+    /// When [`START_UP`] is over; `None`: nobody has come yet.
+    settled_at: Option<Instant>,
+}
+
+impl Overload {
+    pub(crate) const fn new(settings: Option<OverloadSettings>) -> Self {
+        Self {
+            settings,
+            late: Duration::ZERO,
+            is_here: false,
+            settled_at: None,
+        }
+    }
+
+    /// A client has come.
+    pub(crate) fn note_client(&mut self, now: Instant) {
+        self.settled_at.get_or_insert(now + START_UP);
+    }
+
+    /// A turn took `busy`, and then there was nothing to do for `idle`. Whether an overload has begun or ended by that.
+    #[inline]
+    pub(crate) fn turned(&mut self, busy: Duration, idle: Duration, now: Instant) -> bool {
+        let Some(settings) = self.settings else {
+            return false;
+        };
+        let is_well = self.late.is_zero() && busy <= settings.delay_max;
+        !is_well && self.weigh(&settings, busy, idle, now)
+    }
+
+    fn weigh(
+        &mut self,
+        settings: &OverloadSettings,
+        busy: Duration,
+        idle: Duration,
+        now: Instant,
+    ) -> bool {
+        let OverloadSettings {
+            delay_max,
+            patience,
+        } = *settings;
+        let before = self.is_here;
+        let bound = if before { delay_max / 2 } else { delay_max };
+        let is_settled = self.settled_at.is_some_and(|at| at <= now);
+        let slower = if before || !is_settled { SLOWER } else { 1 };
+        if busy > bound {
+            let counted = busy.min(patience / LATE_TURNS_MIN) / slower;
+            self.late = patience.min(self.late + counted);
+        } else {
+            self.late = self.late.saturating_sub(busy / slower);
+        }
+        self.is_here |= self.late == patience;
+        self.late = self.late.saturating_sub(idle / slower);
+        self.is_here &= !self.late.is_zero();
+        self.is_here != before
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Turns in milliseconds, and how long the shard had nothing to do after each.
+    type Load = &'static [(u64, u64)];
+
+    const NOTHING: Duration = Duration::ZERO;
+
+    const fn ms(millis: u64) -> Duration {
+        Duration::from_millis(millis)
+    }
+
+    /// A shard by default, whose clients have been there for long.
+    fn shard() -> Overload {
+        let mut shard = Overload::new(Some(OverloadSettings::default()));
+        shard.settled_at = Some(Instant::ZERO);
+        shard
+    }
+
+    /// After how many milliseconds of a load the state changes; none: it doesn't in ten minutes.
+    fn changes_after(shard: &mut Overload, load: Load) -> Option<u64> {
+        let mut now = Instant::from_secs(1);
+        for (busy, idle) in load.iter().cycle() {
+            now = now + ms(*busy);
+            let has_changed = shard.turned(ms(*busy), ms(*idle), now);
+            let passed = now.since(Instant::from_secs(1));
+            if has_changed {
+                return u64::try_from(passed.as_millis()).ok();
+            }
+            if passed > Duration::from_mins(10) {
+                return None;
+            }
+            now = now + ms(*idle);
+        }
+        None
+    }
+
+    #[test]
+    fn a_shard_is_overloaded_when_its_clients_have_waited_for_half_a_second() {
+        let loads: [(&str, Load, Option<u64>); 13] = [
+            ("little to do", &[(1, 9)], None),
+            ("no rest, and prompt", &[(5, 0)], None),
+            ("at the bound", &[(50, 0)], None),
+            ("above it", &[(60, 0)], Some(540)),
+            ("far above it", &[(125, 0)], Some(500)),
+            ("very far above it", &[(300, 0)], Some(1200)),
+            ("above it most of the time", &[(60, 0), (10, 0)], Some(690)),
+            (
+                "above it half of the time",
+                &[(60, 0), (30, 0), (30, 0)],
+                None,
+            ),
+            ("to very many clients each second", &[(400, 599)], None),
+            ("above it, and rest", &[(80, 80)], None),
+            (
+                "the machine stands still five times a second",
+                &[(51, 0), (1, 148)],
+                None,
+            ),
+            (
+                "the same without rest",
+                &[(70, 0), (20, 0), (20, 0), (20, 0), (20, 0)],
+                None,
+            ),
+            (
+                "the machine stands still for long, and there is much to make up for",
+                &[(10_000, 0), (200, 0), (90, 0), (45, 0), (20, 0), (10, 500)],
+                None,
+            ),
+        ];
+        for (name, load, expected) in loads {
+            assert_eq!(changes_after(&mut shard(), load), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_load_that_grows_is_met_before_clients_wait_for_long() {
+        let mut shard = shard();
+        let mut turns =
+            (1..1000).map(|took| (took, shard.turned(ms(took), NOTHING, Instant::ZERO)));
+        let begins = turns.find(|(_, has_changed)| *has_changed);
+        assert_eq!(begins, Some((60, true)));
+    }
+
+    #[test]
+    fn an_overload_ends_when_other_time_has_made_up_for_it() {
+        let loads: [(&str, Load, Option<u64>); 5] = [
+            ("prompt", &[(25, 0)], Some(4000)),
+            ("little to do", &[(1, 24)], Some(3976)),
+            ("better than before, and not good yet", &[(26, 0)], None),
+            ("above the bound, and as much rest", &[(60, 60)], None),
+            ("above the bound, and more rest", &[(60, 100)], Some(15_740)),
+        ];
+        for (name, load, expected) in loads {
+            let mut shard = shard();
+            assert_eq!(changes_after(&mut shard, &[(125, 0)]), Some(500));
+            assert_eq!(changes_after(&mut shard, load), expected, "{name}");
+            assert_eq!(shard.is_here, expected.is_none(), "{name}");
+        }
+    }
+
+    #[test]
+    fn all_may_come_at_once_to_a_process_that_has_just_begun() {
+        let start = Instant::from_secs(1);
+        for (first_at, expected) in [
+            (None, 4020),
+            (Some(start), 4020),
+            // It is not new any more.
+            (Some(Instant::ZERO), 540),
+        ] {
+            let mut shard = Overload::new(Some(OverloadSettings::default()));
+            if let Some(at) = first_at {
+                shard.note_client(at);
+            }
+            if first_at == Some(Instant::ZERO) {
+                shard.settled_at = Some(start);
+            }
+            let begins = changes_after(&mut shard, &[(60, 0)]);
+            assert_eq!(begins, Some(expected), "{first_at:?}");
+        }
+    }
+
+    #[test]
+    fn without_settings_nothing_is_an_overload() {
+        assert_eq!(
+            changes_after(&mut Overload::new(None), &[(3_600_000, 0)]),
+            None
+        );
+    }
+}

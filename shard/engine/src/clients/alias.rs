@@ -1,0 +1,33 @@
+//! Topic aliases towards clients.
+
+use shard_session::AliasUse;
+use wire_mqtt::forward::{Form, size};
+
+use super::Clients;
+use crate::key::ConnectionKey;
+use crate::routing::{DeliveryOptions, Envelope};
+
+impl Clients {
+    /// The alias with which a PUBLISH is sent for certain to a client that allows some, if a packet with both
+    /// alias and topic is not larger than it accepts, \[v5 3.1.2-24\].
+    pub(super) fn alias(
+        &mut self,
+        key: ConnectionKey,
+        wish: &DeliveryOptions<'_>,
+        envelope: &Envelope<'_>,
+    ) -> Option<AliasUse> {
+        let connection = self.connections.get_mut(key)?;
+        let (maximum, limit) = (connection.topic_alias_max, connection.packet_bytes_max);
+        let form = Form {
+            topic_alias: Some((maximum, true)),
+            ..envelope.form(connection.version, wish)
+        };
+        if limit < u32::MAX && size(envelope.message(), &form) > limit as usize {
+            return None;
+        }
+        let aliases = connection.aliases.get_or_insert_default();
+        aliases
+            .outbound
+            .assign(envelope.message().topic, maximum, self.seed)
+    }
+}

@@ -1,0 +1,129 @@
+//! Sessions whose queues hold publishers back.
+//!
+//! When a session's queue passes its mark, its shard announces the session's filters to all shards. Until it withdraws them,
+//! QoS 1 and 2 publishes that match are paused or refused on the publisher's shard, before they are acknowledged. What was
+//! under way by then is still queued.
+
+use std::collections::BTreeMap;
+
+use shard_topics::{FilterId, Index, SessionIndex, Subscription, SubscriptionId, TopicKey};
+use wire_message::{FilterTarget, Instant, Seed, TopicRef};
+
+use crate::interface::{Block, BlockNotice};
+use crate::key::{ConnectionKey, SessionKey};
+
+/// The time for which a session of this shard blocks.
+#[derive(Debug)]
+pub(crate) struct Episode {
+    pub(crate) notice: BlockNotice,
+    /// When a session that pauses is disconnected, and one that refuses is looked at again.
+    pub(crate) deadline: Instant,
+}
+
+/// Who blocks what, and who waits.
+#[derive(Debug)]
+pub(crate) struct Backpressure {
+    seed: Seed,
+    /// The blocked filters of all shards, with a [`Block`] in place of a session. Made when it is first needed.
+    filters: Option<Box<Index>>,
+    /// How many sessions block each of them.
+    counts: BTreeMap<(SubscriptionId, Block), u32>,
+    /// Kept for its memory.
+    matches: Vec<FilterId>,
+    pub(crate) episodes: BTreeMap<SessionKey, Episode>,
+    /// Sessions whose episodes may begin or end at the end of the call.
+    pub(crate) changed: Vec<SessionKey>,
+    paused: Vec<ConnectionKey>,
+}
+
+impl Backpressure {
+    pub(crate) const fn new(seed: Seed) -> Self {
+        Self {
+            seed,
+            filters: None,
+            counts: BTreeMap::new(),
+            matches: Vec::new(),
+            episodes: BTreeMap::new(),
+            changed: Vec::new(),
+            paused: Vec::new(),
+        }
+    }
+
+    /// What holds for a QoS 1 or 2 publish to the topic.
+    #[inline]
+    pub(crate) fn block_of(&mut self, topic: TopicRef<'_>) -> Option<Block> {
+        if self.counts.is_empty() {
+            None
+        } else {
+            self.look_up(topic)
+        }
+    }
+
+    #[cold]
+    fn look_up(&mut self, topic: TopicRef<'_>) -> Option<Block> {
+        let filters = self.filters.as_ref()?;
+        self.matches.clear();
+        filters.lookup(TopicKey::new(topic, self.seed), &mut self.matches);
+        let block_of = |id: &FilterId| {
+            let refuses = self.counts.contains_key(&((*id).into(), Block::Refuse));
+            if refuses { Block::Refuse } else { Block::Pause }
+        };
+        self.matches.iter().map(block_of).max()
+    }
+
+    /// Whether a session of this shard blocks publishers.
+    #[inline]
+    pub(crate) fn is_blocking(&self, key: SessionKey) -> bool {
+        !self.episodes.is_empty() && self.episodes.contains_key(&key)
+    }
+
+    /// Has a session looked at again if it blocks: its queue has shrunk, its client has gone, or its timer has fired.
+    #[inline]
+    pub(crate) fn recheck(&mut self, key: SessionKey) {
+        if self.is_blocking(key) {
+            self.check(key);
+        }
+    }
+
+    pub(crate) fn check(&mut self, key: SessionKey) {
+        if self.changed.last() != Some(&key) {
+            self.changed.push(key);
+        }
+    }
+
+    /// Number of sessions to be looked at.
+    #[inline]
+    pub(crate) const fn changes(&self) -> usize {
+        self.changed.len()
+    }
+
+    /// A connection waits until a pause ends.
+    pub(crate) fn pause(&mut self, key: ConnectionKey) {
+        self.paused.push(key);
+    }
+
+    /// Applies a notice of any shard. Returns the connections that may try again.
+    pub(crate) fn apply(&mut self, notice: &BlockNotice) -> Vec<ConnectionKey> {
+        let seed = self.seed;
+        let filters = self
+            .filters
+            .get_or_insert_with(|| Box::new(Index::new(seed)));
+        let blocker = SessionIndex(notice.block as u32);
+        for filter in notice.filters.iter() {
+            let target = FilterTarget::Plain(filter.as_ref());
+            let id = filters
+                .subscribe(target, blocker, Subscription::default())
+                .id;
+            let count = self.counts.entry((id, notice.block)).or_default();
+            *count = if notice.is_on { *count + 1 } else { *count - 1 };
+            if *count == 0 {
+                self.counts.remove(&(id, notice.block));
+                filters.unsubscribe(id, blocker);
+            }
+        }
+        if notice.is_on || notice.block == Block::Refuse {
+            return Vec::new();
+        }
+        core::mem::take(&mut self.paused)
+    }
+}

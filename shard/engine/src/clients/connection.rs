@@ -1,0 +1,222 @@
+//! What the engine keeps of one connection: a small entry, with boxes for what few need.
+
+use core::net::SocketAddr;
+use std::sync::Arc;
+
+use shard_session::{Charge, InboundAliases, KeepAlive, Limiter, OutboundAliases};
+use wire_message::Instant;
+use wire_mqtt::Version;
+
+use super::delivery_rate::DeliveryLimiter;
+use super::pending::Pending;
+use crate::access::{PeerAddress, TlsSuite};
+use crate::admission::{Cost, Rates, TenantPermit};
+use crate::key::SessionKey;
+use crate::persistence::AckQueue;
+use crate::settings::{ListenerId, ListenerSettings, Zone};
+
+/// One connection, from accept or adoption to close.
+#[derive(Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is a question of its own"
+)]
+pub(crate) struct Connection {
+    /// The session, once CONNECT was accepted.
+    pub(crate) session: Option<SessionKey>,
+    /// What the packet at the front of the driver's buffer waits for, or has been granted.
+    pub(crate) hold: Option<Box<Pending>>,
+    /// Token buckets, if the listener limits rates.
+    pub(crate) throttle: Option<Box<Throttle>>,
+    /// Topic aliases, once one is used.
+    pub(crate) aliases: Option<Box<Aliases>>,
+    /// Packets that wait for the disk, if there are any.
+    pub(crate) line: Option<Box<AckQueue>>,
+    /// When the next timer of the connection fires, if one is armed.
+    pub(crate) armed: Instant,
+    /// When the connection was accepted.
+    pub(crate) accepted_at: Instant,
+    pub(crate) keep_alive: KeepAlive,
+    /// Bytes given to the driver and not yet reported as sent.
+    pub(crate) unsent: u32,
+    /// Bytes of `unsent` above which the client counts as slow.
+    pub(crate) unsent_max: u32,
+    /// Since when the client takes nothing although it counts as slow; [`UNARMED`]: it takes.
+    pub(crate) stalled: Instant,
+    /// Largest packet the client accepts.
+    pub(crate) packet_bytes_max: u32,
+    /// Highest alias the client accepts.
+    pub(crate) topic_alias_max: u16,
+    pub(crate) peer: PeerAddress,
+    pub(crate) listener: ListenerId,
+    /// The cipher suite, if the connection has TLS.
+    pub(crate) tls: Option<TlsSuite>,
+    /// Whose limits hold for it.
+    pub(crate) zone: Zone,
+    pub(crate) version: Version,
+    /// Whether the client takes every packet as it is: any size, no alias, no mount point, at any pace.
+    pub(crate) plain: bool,
+    /// Whether the session has a mount point, to be taken off the topics of deliveries.
+    pub(crate) mounted: bool,
+    /// Whether the client counts as slow: messages wait in the session's queue.
+    pub(crate) congested: bool,
+    /// Whether what promises something waits for the disk.
+    pub(crate) strict: bool,
+    /// Whether CONNACK waits, and so everything else.
+    pub(crate) silent: bool,
+    /// Whether the client has proved itself anew: rules may say something else of it than when others were asked.
+    pub(crate) renewed: bool,
+    /// Whether the client set the bridge bit of the protocol level.
+    pub(crate) is_bridge: bool,
+    /// The Clean Start flag of its CONNECT.
+    pub(crate) clean_start: bool,
+}
+
+/// A connection's token buckets.
+#[derive(Debug, Default)]
+pub(crate) struct Throttle {
+    messages: Limiter,
+    subscriptions: Limiter,
+    bytes: Limiter,
+    /// Those for what it gets, if that is limited.
+    pub(super) pace: Option<Box<DeliveryLimiter>>,
+    /// With whom it shares others.
+    pub(super) tenant: Option<Arc<TenantPermit>>,
+}
+
+/// A connection's topic aliases.
+#[derive(Debug, Default)]
+pub(crate) struct Aliases {
+    pub(crate) inbound: InboundAliases,
+    pub(crate) outbound: OutboundAliases,
+}
+
+/// No timer is armed.
+pub(crate) const UNARMED: Instant = Instant::from_nanos(u64::MAX);
+
+impl Connection {
+    /// A connection whose CONNECT has not come.
+    pub(crate) fn new(listener: ListenerId, peer: SocketAddr, accepted_at: Instant) -> Self {
+        Self {
+            session: None,
+            hold: None,
+            throttle: None,
+            aliases: None,
+            line: None,
+            armed: UNARMED,
+            accepted_at,
+            keep_alive: KeepAlive::new(0, 0, accepted_at),
+            unsent: 0,
+            unsent_max: 0,
+            stalled: UNARMED,
+            packet_bytes_max: u32::MAX,
+            topic_alias_max: 0,
+            peer: peer.into(),
+            listener,
+            tls: None,
+            zone: Zone::default(),
+            version: Version::V311,
+            plain: false,
+            mounted: false,
+            congested: false,
+            strict: false,
+            silent: false,
+            renewed: false,
+            is_bridge: false,
+            clean_start: false,
+        }
+    }
+
+    /// Has the client pay for what it sends, and for what it gets.
+    pub(crate) fn limit(&mut self, sending: bool, getting: bool) {
+        if sending || getting {
+            let throttle = self.throttle.get_or_insert_default();
+            if getting {
+                throttle.pace.get_or_insert_default();
+            }
+        }
+    }
+
+    /// The same for what it shares with others.
+    pub(crate) fn limit_together(&mut self, tenant: &Arc<TenantPermit>) {
+        let (sending, getting) = (tenant.is_limited(), tenant.limits_deliveries());
+        self.limit(sending, getting);
+        if let Some(throttle) = self.throttle.as_mut().filter(|_| sending || getting) {
+            throttle.tenant = Some(Arc::clone(tenant));
+        }
+    }
+
+    /// Whether the packet at the front waits for something.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.hold
+            .as_ref()
+            .is_some_and(|hold| hold.waiting.is_some())
+    }
+}
+
+impl Throttle {
+    /// Pays for a packet; if the rates do not allow it yet, when they will. All or nothing.
+    pub(crate) fn charge(
+        &mut self,
+        settings: &ListenerSettings,
+        cost: Cost,
+        now: Instant,
+    ) -> Option<Instant> {
+        let mut left = [self.messages, self.subscriptions, self.bytes];
+        let rates = [
+            (settings.messages_rate, cost.messages),
+            (settings.subscribes_rate, cost.subscriptions),
+            (settings.bytes_rate, cost.bytes),
+        ];
+        for (limiter, (rate, units)) in left.iter_mut().zip(rates) {
+            if let Some(rate) = rate.filter(|_| units > 0)
+                && let Charge::Wait(until) = limiter.charge(units, rate, now)
+            {
+                return Some(until);
+            }
+        }
+        [self.messages, self.subscriptions, self.bytes] = left;
+        None
+    }
+
+    /// Pays what all clients of the listener, and those of the client's tenant, have to pay together, and says when the packet
+    /// may pass; `None`: now.
+    pub(crate) fn reserve(
+        &self,
+        settings: &ListenerSettings,
+        cost: Cost,
+        now: Instant,
+    ) -> Option<Instant> {
+        let rates = Rates {
+            messages: settings.total_messages_rate,
+            subscriptions: settings.total_subscribes_rate,
+            bytes: settings.total_bytes_rate,
+        };
+        let listener = settings.limiter.reserve(&rates, cost, now);
+        let tenant = self.tenant.as_ref();
+        let tenant = tenant.and_then(|permit| permit.reserve(cost, now));
+        listener.max(tenant)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_survives_its_compact_form() {
+        for text in ["127.0.0.1:1883", "[::1]:8883", "[2001:db8::7]:1"] {
+            let address: SocketAddr = text.parse().expect("the test's address is valid");
+            assert_eq!(SocketAddr::from(PeerAddress::from(address)), address);
+        }
+    }
+
+    #[test]
+    fn a_connection_is_small() {
+        assert!(
+            size_of::<Connection>() <= 136,
+            "{}",
+            size_of::<Connection>()
+        );
+    }
+}

@@ -1,0 +1,279 @@
+//! Delivering a message to one session: at once, or through its queue.
+
+mod send;
+
+use shard_rules::EventKind;
+use shard_session::{Acknowledged, Delivery, DropReason, Resend};
+use wire_message::{Instant, Qos};
+use wire_mqtt::{AckKind, PacketId, ReasonCode};
+
+use super::Clients;
+use crate::interface::{Cause, Outputs};
+use crate::key::{ConnectionKey, SessionKey};
+use crate::limits::PUMP_MESSAGES_MAX;
+use crate::persistence::Watermarks;
+use crate::routing::{DeliveryOptions, Envelope};
+
+/// What became of a delivery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Delivered {
+    /// Sent, queued, or dropped and counted.
+    Done,
+    /// The session's queue is full and its client is to be disconnected for it.
+    Refused,
+}
+
+impl Clients {
+    /// Delivers a message: now if the client is there and keeps up, otherwise through the queue.
+    pub(crate) fn deliver(
+        &mut self,
+        key: SessionKey,
+        wish: &DeliveryOptions<'_>,
+        envelope: &mut Envelope<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Delivered {
+        let Some(session) = self.sessions.get_mut(key) else {
+            return Delivered::Done;
+        };
+        let connection = session.connection.and_then(|key| {
+            let connection = self.connections.get_mut(key)?;
+            Some((key, connection))
+        });
+        let may_go =
+            session.is_drained() && (wish.qos == Qos::AtMostOnce || session.outbound.has_room());
+        let Some((connection_key, connection)) =
+            connection.filter(|(_, connection)| may_go && !connection.congested)
+        else {
+            return self.enqueue(key, wish, envelope);
+        };
+        let account = (&self.listeners, &mut self.counters);
+        if let Some(until) = connection.delays(account, envelope.message(), now) {
+            self.hold_back(connection_key, until);
+            return self.enqueue(key, wish, envelope);
+        }
+        let unbounded = connection.packet_bytes_max == u32::MAX;
+        if wish.qos == Qos::AtMostOnce {
+            let (is_plain, version) = (connection.plain, connection.version);
+            if connection.line.as_ref().is_some_and(|line| line.delivers()) {
+                if !self.is_too_large(connection_key, wish, envelope) {
+                    self.send_once(connection_key, wish, envelope, Watermarks::NONE, out);
+                }
+            } else if is_plain {
+                // What most deliveries are: a form that others may share, nothing to look up.
+                let encoded = envelope.encoded(version, wish, &mut out.bytes);
+                self.counters.messages_delivered += 1;
+                self.raise_delivered(connection_key, envelope.message(), (wish.qos, wish.retain));
+                self.emit(connection_key, encoded, None, envelope, wish.qos, out);
+            } else {
+                self.send_publish(connection_key, wish, None, envelope, out);
+            }
+            return Delivered::Done;
+        }
+        if !unbounded && self.is_too_large(connection_key, wish, envelope) {
+            return Delivered::Done;
+        }
+        if self.stored(key).is_some() {
+            self.deliver_stored(key, connection_key, wish, envelope, out);
+            return Delivered::Done;
+        }
+        let delivery = wish.delivery(envelope);
+        let id = self.put_in_flight(key, delivery, now);
+        self.send_publish(connection_key, wish, id, envelope, out);
+        Delivered::Done
+    }
+
+    /// Gives a delivery its packet identifier. `message.acked` needs the message, which most sessions do not keep.
+    fn put_in_flight(
+        &mut self,
+        key: SessionKey,
+        delivery: Delivery,
+        now: Instant,
+    ) -> Option<PacketId> {
+        let outbound = &mut self.sessions.get_mut(key)?.outbound;
+        if self.rules.wants(EventKind::Acked) {
+            outbound.set_keeps(true);
+        }
+        outbound.push(delivery, now)
+    }
+
+    /// Puts a message into a session's queue, by the queue's rules.
+    fn enqueue(
+        &mut self,
+        key: SessionKey,
+        wish: &DeliveryOptions<'_>,
+        envelope: &mut Envelope<'_>,
+    ) -> Delivered {
+        if self.stored(key).is_some() {
+            return self.enqueue_stored(key, wish, envelope);
+        }
+        let delivery = wish.delivery(envelope);
+        self.enqueue_in_memory(key, delivery).0
+    }
+
+    /// Sends what waits for a client: first what must be sent again, then its queue, as far as
+    /// its window and its speed allow. True if it could take more.
+    pub(crate) fn pump(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) -> bool {
+        let is_paced = self.is_paced(key);
+        for _ in 0..PUMP_MESSAGES_MAX {
+            if is_paced && self.is_next_early(key, now) {
+                return false;
+            }
+            let Some(session) = self.sessions.get_mut(key) else {
+                return false;
+            };
+            let Some(connection) = session.connection else {
+                return false;
+            };
+            if self
+                .connections
+                .get(connection)
+                .is_none_or(|connection| connection.congested)
+            {
+                return false;
+            }
+            if session.outbound.has_resends() {
+                if !self.resend_next(key, connection, now, out) {
+                    return false;
+                }
+                continue;
+            }
+            let limits = &self.settings.zone(session.zone).queue;
+            let before = session.queue.len() as u64;
+            // What comes next, and with which quality of service, shows only without these.
+            let mut expired = Vec::new();
+            session
+                .queue
+                .expire(limits, now, |delivery, _| expired.push(delivery));
+            let has_room = session.outbound.has_room();
+            let next_qos = session.queue.peek(limits).map(Delivery::qos);
+            let next = match next_qos {
+                Some(Qos::AtLeastOnce | Qos::ExactlyOnce) if !has_room => None,
+                Some(_) => session.queue.pop(limits, now, |_, _| {}),
+                None => None,
+            };
+            self.queued = self.queued + session.queue.len() as u64 - before;
+            let (number, is_drained) = (session.number, session.is_drained());
+            for delivery in expired {
+                self.counters
+                    .count_drop(DropReason::Expired, delivery.qos());
+                let topic = delivery.message().topic().as_str();
+                self.note(key, Cause::Expired, Some(topic));
+                self.raise_delivery_dropped(
+                    key,
+                    &(**delivery.message()).as_ref(),
+                    DropReason::Expired,
+                );
+                if delivery.record().is_some() {
+                    self.write_removal(number, &delivery, None);
+                }
+            }
+            self.read_on(key);
+            let Some(next) = next else {
+                return next_qos.is_none() && has_room && is_drained;
+            };
+            self.note_sending(connection, &next, now);
+            let received_at = next.message().arrived_at();
+            self.send_waited(connection, received_at, now, |clients| {
+                clients.send_delivery(key, connection, next, now, out);
+            });
+        }
+        // More is possible, but this client has had its share of the turn.
+        self.arm_session(key, now);
+        false
+    }
+
+    /// Sends a delivery that waited, for the first time.
+    pub(crate) fn send_delivery(
+        &mut self,
+        key: SessionKey,
+        connection: ConnectionKey,
+        delivery: Delivery,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let message = delivery.message().clone();
+        let mut envelope = Envelope::shared(&message, now);
+        let ids: Vec<u32> = delivery.subscription_ids().collect();
+        let wish = DeliveryOptions {
+            qos: delivery.qos(),
+            retain: delivery.retain(),
+            ids: &ids,
+            group: delivery.group(),
+            group_hash: 0,
+        };
+        let stored = self.stored(key).filter(|_| delivery.record().is_some());
+        let is_dropped = self.is_too_large(connection, &wish, &envelope);
+        if wish.qos == Qos::AtMostOnce || is_dropped {
+            if let Some(number) = stored {
+                self.write_removal(number, &delivery, None);
+            }
+            if is_dropped {
+                return;
+            }
+            if stored.is_some() && self.is_strict(connection) {
+                self.journal.hurry();
+                let waits = self.waits_written();
+                self.send_once(connection, &wish, &envelope, waits, out);
+            } else if self.has_waiting_publish(connection) {
+                self.send_once(connection, &wish, &envelope, Watermarks::NONE, out);
+            } else {
+                self.send_publish(connection, &wish, None, &mut envelope, out);
+            }
+            return;
+        }
+        if let Some(number) = stored {
+            self.send_stored(key, connection, number, delivery, out);
+            return;
+        }
+        if self.stored(key).is_some() {
+            // A retained message: it has not been in the queue, and is written down with its id.
+            self.deliver_stored(key, connection, &wish, &mut envelope, out);
+            return;
+        }
+        let id = self.put_in_flight(key, delivery, now);
+        self.send_publish(connection, &wish, id, &mut envelope, out);
+    }
+
+    /// Sends the next packet of a resumed session again; false if the window is full.
+    fn resend_next(
+        &mut self,
+        key: SessionKey,
+        connection: ConnectionKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> bool {
+        let Some(session) = self.sessions.get_mut(key) else {
+            return false;
+        };
+        match session.outbound.next_resend(now) {
+            None => false,
+            Some(Resend::Pubrel(id)) => {
+                self.send_ack(connection, AckKind::Pubrel, id, ReasonCode::Success, out);
+                true
+            }
+            Some(Resend::Publish(id, delivery)) => {
+                let delivery = delivery.clone();
+                if !self.send_again(connection, id, &delivery, now, out) {
+                    self.give_up(key, id, now);
+                }
+                true
+            }
+        }
+    }
+
+    /// Forgets a delivery that its client does not accept, as if it had been acknowledged.
+    pub(crate) fn give_up(&mut self, key: SessionKey, id: PacketId, now: Instant) {
+        let Some(session) = self.sessions.get_mut(key) else {
+            return;
+        };
+        let number = session.number;
+        let mut given_up = session.outbound.puback(id);
+        if given_up == Acknowledged::Unknown {
+            given_up = session.outbound.pubrec(id, true, now);
+        }
+        if let Acknowledged::Done(Some(delivery)) = given_up {
+            self.write_removal(number, &delivery, Some(id));
+        }
+    }
+}

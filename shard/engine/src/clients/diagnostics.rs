@@ -1,0 +1,299 @@
+//! Why something did not go as a client may have expected: the last reasons, for operators who ask.
+//!
+//! A small table that is there from the first trouble on. Nothing is noted while all is well, and a note costs a hash and a
+//! look at a few entries. Clients have places by the hash of their ids, so that one with much trouble hides that of a few
+//! others at the most.
+
+use shard_session::DropReason;
+use store_model::WallClock;
+use wire_message::{ClientId, Instant, Message, Seed};
+use wire_mqtt::ReasonCode;
+
+use super::connection::Connection;
+use super::pending::Wait;
+use super::{Clients, limit};
+use crate::interface::{Cause, Diagnostic};
+use crate::key::{ConnectionKey, SessionKey};
+use crate::limits::{TROUBLE_GROUPS, TROUBLE_TOPIC_BYTES_MAX, TROUBLES_PER_GROUP};
+
+/// Entries of the same client and cause with other topics. More: the oldest of them makes place.
+const TOPICS_MAX: usize = TROUBLES_PER_GROUP / 2;
+
+/// What is noted of a trouble.
+#[derive(Clone, Debug)]
+struct Entry {
+    /// The hash of the client's id.
+    client: u64,
+    cause: Cause,
+    reason: Option<ReasonCode>,
+    limit: Option<&'static str>,
+    topic: Option<Box<str>>,
+    times: u64,
+    first: Instant,
+    last: Instant,
+}
+
+/// The last troubles of a shard's clients.
+#[derive(Debug)]
+pub(crate) struct RecentDiagnostics {
+    seed: Seed,
+    /// Groups of places, one after the other; none before the first trouble.
+    places: Vec<Option<Entry>>,
+}
+
+impl RecentDiagnostics {
+    pub(crate) const fn new(seed: Seed) -> Self {
+        let places = Vec::new();
+        Self { seed, places }
+    }
+
+    /// Notes a trouble of a client.
+    #[cold]
+    pub(crate) fn note(
+        &mut self,
+        client: &str,
+        (cause, reason): (Cause, Option<ReasonCode>),
+        topic: Option<&str>,
+        now: Instant,
+    ) {
+        self.note_with_limit(client, (cause, reason), limit::of(cause), topic, now);
+    }
+
+    /// The same with the limit that caused it.
+    #[cold]
+    pub(crate) fn note_with_limit(
+        &mut self,
+        client: &str,
+        (cause, reason): (Cause, Option<ReasonCode>),
+        limit: Option<&'static str>,
+        topic: Option<&str>,
+        now: Instant,
+    ) {
+        if self.places.is_empty() {
+            self.places = vec![None; TROUBLE_GROUPS * TROUBLES_PER_GROUP];
+        }
+        let client = self.seed.hash(client.as_bytes());
+        let topic = topic.map(shortened);
+        let start = group(client);
+        let places = &mut self.places[start..start + TROUBLES_PER_GROUP];
+        let is_same = |entry: &Entry| entry.client == client && entry.cause == cause;
+        let known = places.iter_mut().flatten().find(|entry| {
+            is_same(entry)
+                && (entry.reason, entry.limit) == (reason, limit)
+                && entry.topic.as_deref() == topic
+        });
+        if let Some(entry) = known {
+            (entry.times, entry.last) = (entry.times + 1, now);
+            return;
+        }
+        let alike = places.iter().flatten().filter(|entry| is_same(entry));
+        let has_many = alike.count() >= TOPICS_MAX;
+        let may_go = |entry: &Option<Entry>| !has_many || entry.as_ref().is_some_and(is_same);
+        let age = |entry: &&mut Option<Entry>| entry.as_ref().map(|entry| entry.last);
+        // An empty place is older than all others.
+        let oldest = places
+            .iter_mut()
+            .filter(|entry| may_go(entry))
+            .min_by_key(age);
+        if let Some(place) = oldest {
+            *place = Some(Entry {
+                client,
+                cause,
+                reason,
+                limit,
+                topic: topic.map(Into::into),
+                times: 1,
+                first: now,
+                last: now,
+            });
+        }
+    }
+
+    /// Notes a message that left a client's queue, or did not enter it, without being sent.
+    #[cold]
+    pub(super) fn note_drop(
+        &mut self,
+        client: &ClientId,
+        reason: DropReason,
+        message: &Message,
+        now: Instant,
+    ) {
+        let cause = match reason {
+            DropReason::Expired => Cause::Expired,
+            DropReason::Full => Cause::QueueFull,
+            // That a client which is away gets none of them is as it should be.
+            DropReason::Qos0 => return,
+        };
+        let topic = Some(message.topic().as_str());
+        self.note(client.as_str(), (cause, None), topic, now);
+    }
+
+    /// What is known of a client, the newest first.
+    pub(crate) fn of(&self, client: &str, clock: WallClock) -> Vec<Diagnostic> {
+        let client = self.seed.hash(client.as_bytes());
+        let places = self.places.iter().skip(group(client));
+        let entries = places.take(TROUBLES_PER_GROUP).flatten();
+        let mut own: Vec<_> = entries.filter(|entry| entry.client == client).collect();
+        own.sort_by_key(|entry| core::cmp::Reverse(entry.last));
+        let diagnostic = |entry: &Entry| Diagnostic {
+            cause: entry.cause,
+            reason: entry.reason,
+            limit: entry.limit,
+            topic: entry.topic.clone(),
+            times: entry.times,
+            first: clock.at(entry.first),
+            last: clock.at(entry.last),
+        };
+        own.into_iter().map(diagnostic).collect()
+    }
+}
+
+/// Where the places of a client begin.
+fn group(client: u64) -> usize {
+    // The low bits say which shard a client lives on.
+    let group = (client >> 32) % TROUBLE_GROUPS as u64;
+    usize::try_from(group).unwrap_or_default() * TROUBLES_PER_GROUP
+}
+
+fn shortened(topic: &str) -> &str {
+    &topic[..topic.floor_char_boundary(TROUBLE_TOPIC_BYTES_MAX)]
+}
+
+impl Clients {
+    /// Notes a trouble of a session's client.
+    #[cold]
+    pub(crate) fn note(&mut self, key: SessionKey, cause: Cause, topic: Option<&str>) {
+        if let Some(session) = self.sessions.get(key) {
+            let client = session.client.as_str();
+            self.diagnostics
+                .note(client, (cause, None), topic, self.now);
+        }
+    }
+
+    /// Notes that `limit` refused a message or subscription of a session's client.
+    #[cold]
+    pub(crate) fn note_limit(&mut self, key: SessionKey, limit: &'static str, topic: Option<&str>) {
+        if let Some(session) = self.sessions.get(key) {
+            let (client, cause) = (session.client.as_str(), (Cause::LimitReached, None));
+            self.diagnostics
+                .note_with_limit(client, cause, Some(limit), topic, self.now);
+        }
+    }
+
+    /// Remembers the limit that is about to end or refuse a connection.
+    #[cold]
+    pub(crate) fn set_limit(&mut self, key: ConnectionKey, limit: &'static str) {
+        if let Some(connection) = self.connections.get_mut(key) {
+            connection.hold_mut().limit = Some(limit);
+        }
+    }
+
+    /// Notes why a session's connection ended, by the word that events have for it.
+    pub(crate) fn note_end(&mut self, key: SessionKey, connection: &Connection, word: &str) {
+        let limit = connection.hold.as_ref().and_then(|hold| hold.limit);
+        if let Some(session) = limit.and_then(|_| self.sessions.get(key)) {
+            let (client, cause) = (session.client.as_str(), (Cause::LimitExceeded, None));
+            self.diagnostics
+                .note_with_limit(client, cause, limit, None, self.now);
+        } else if let Some(cause) = Cause::of_end(word) {
+            self.note(key, cause, None);
+        }
+    }
+
+    /// Notes that a connected client's packet waits, if that is somebody's fault.
+    pub(crate) fn note_wait(&mut self, key: ConnectionKey, wait: Wait) {
+        if let Some(cause) = Cause::of_wait(wait)
+            && let Some(session) = self.connections.get(key).and_then(|it| it.session)
+        {
+            self.note(session, cause, None);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use store_model::UnixMillis;
+
+    use super::*;
+
+    const CLOCK: WallClock = WallClock::new(UnixMillis(0));
+
+    fn note(diagnostics: &mut RecentDiagnostics, client: &str, cause: Cause, topic: &str, s: u64) {
+        diagnostics.note(client, (cause, None), Some(topic), Instant::from_secs(s));
+    }
+
+    #[test]
+    fn every_bad_end_has_a_cause() {
+        for cause in Cause::ALL {
+            let expected = (cause.kind() == "disconnect").then_some(*cause);
+            assert_eq!(Cause::of_end(cause.name()), expected, "{cause:?}");
+        }
+        assert_eq!(Cause::of_end("normal"), None);
+    }
+
+    #[test]
+    fn the_same_is_counted_and_the_newest_comes_first() {
+        let mut diagnostics = RecentDiagnostics::new(Seed(1));
+        assert!(diagnostics.of("c", CLOCK).is_empty());
+        for s in 1..=5 {
+            note(&mut diagnostics, "c", Cause::QueueFull, "a", s);
+        }
+        note(&mut diagnostics, "c", Cause::QueueFull, "b", 6);
+        note(&mut diagnostics, "c", Cause::Expired, "a", 7);
+        let found = diagnostics.of("c", CLOCK);
+        let rows: Vec<_> = found
+            .iter()
+            .map(|it| (it.cause, it.topic.as_deref(), it.times))
+            .collect();
+        let expected = [
+            (Cause::Expired, Some("a"), 1),
+            (Cause::QueueFull, Some("b"), 1),
+            (Cause::QueueFull, Some("a"), 5),
+        ];
+        assert_eq!(rows, expected);
+        assert_eq!(
+            (found[2].first, found[2].last),
+            (UnixMillis(1000), UnixMillis(5000))
+        );
+        assert!(diagnostics.of("d", CLOCK).is_empty());
+    }
+
+    #[test]
+    fn many_topics_do_not_hide_another_cause_and_many_clients_need_no_more_room() {
+        let mut diagnostics = RecentDiagnostics::new(Seed(1));
+        note(&mut diagnostics, "c", Cause::PublishDenied, "x", 1);
+        for s in 2..1000 {
+            note(&mut diagnostics, "c", Cause::QueueFull, &s.to_string(), s);
+        }
+        let found = diagnostics.of("c", CLOCK);
+        assert_eq!(found.len(), TOPICS_MAX + 1);
+        assert_eq!(found[TOPICS_MAX].cause, Cause::PublishDenied);
+        assert_eq!(found[0].topic.as_deref(), Some("999"));
+        for client in 0..10_000 {
+            note(
+                &mut diagnostics,
+                &client.to_string(),
+                Cause::Expired,
+                "",
+                2000,
+            );
+        }
+        assert_eq!(
+            diagnostics.places.len(),
+            TROUBLE_GROUPS * TROUBLES_PER_GROUP
+        );
+        assert!(diagnostics.places.iter().all(Option::is_some));
+    }
+
+    #[test]
+    fn long_topics_are_cut_between_characters() {
+        let mut diagnostics = RecentDiagnostics::new(Seed(1));
+        let topic = "ü".repeat(TROUBLE_TOPIC_BYTES_MAX);
+        for _ in 0..2 {
+            note(&mut diagnostics, "c", Cause::Expired, &topic, 1);
+        }
+        let found = diagnostics.of("c", CLOCK);
+        let length = found[0].topic.as_ref().map(|topic| topic.len());
+        assert_eq!((found.len(), length), (1, Some(TROUBLE_TOPIC_BYTES_MAX)));
+    }
+}

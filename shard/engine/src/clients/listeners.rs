@@ -1,0 +1,88 @@
+//! Listeners that come, change and go while the shard runs.
+
+use crate::settings::{ListenerId, ListenerSettings, Zone};
+
+/// All listeners that the shard was told of, by number. None is forgotten, for it may have connections.
+#[derive(Debug)]
+pub(crate) struct Listeners {
+    pub(crate) all: Vec<Listener>,
+    /// The names of zones by number, as far as listeners had them: their clients keep them when a listener has another zone.
+    zones: Vec<Box<str>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Listener {
+    pub(crate) settings: ListenerSettings,
+    /// Its clients are told to go: from which connection on there may be some left.
+    pub(crate) dismissed: Option<Dismissal>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Dismissal {
+    From(u32),
+    Over,
+}
+
+impl Listeners {
+    pub(crate) fn new(settings: &[ListenerSettings]) -> Self {
+        let mut listeners = Self {
+            all: Vec::new(),
+            zones: Vec::new(),
+        };
+        for (number, settings) in settings.iter().enumerate() {
+            listeners.set(number, settings.clone());
+        }
+        listeners
+    }
+
+    /// What holds for a listener's connections now.
+    ///
+    /// # Panics
+    ///
+    /// If there is no such listener: the driver accepts on listeners that it told of only.
+    pub(crate) fn of(&self, listener: ListenerId) -> &ListenerSettings {
+        &self.all[usize::from(listener.0)].settings
+    }
+
+    /// Whether the clients of a listener are told to go.
+    pub(crate) fn is_dismissed(&self, listener: ListenerId) -> bool {
+        self.all[usize::from(listener.0)].dismissed.is_some()
+    }
+
+    /// The name of a zone that connections have; empty: none.
+    pub(crate) fn zone_name(&self, Zone(zone): Zone) -> &str {
+        self.zones.get(usize::from(zone)).map_or("", |name| name)
+    }
+
+    /// The name by which a session's zone is found again after a start, or on another node; empty: it has none.
+    pub(crate) fn name_to_keep(&self, zone: Zone) -> &str {
+        if zone == Zone::default() {
+            return "";
+        }
+        self.zone_name(zone)
+    }
+
+    /// The zone of this name, if a listener has it; by default none.
+    pub(crate) fn zone_named(&self, name: &str) -> Zone {
+        let mut zones = self.zones.iter().zip(0..=u8::MAX);
+        let named = zones.find(|(zone, _)| !name.is_empty() && ***zone == *name);
+        named.map_or(Zone::default(), |(_, number)| Zone(number))
+    }
+
+    /// Makes a listener known, or changes it.
+    pub(crate) fn set(&mut self, number: usize, settings: ListenerSettings) {
+        let zone = usize::from(settings.zone.0);
+        if self.zones.len() <= zone {
+            self.zones.resize_with(zone + 1, Box::default);
+        }
+        self.zones[zone].clone_from(&settings.zone_name);
+        let listener = Listener {
+            settings,
+            dismissed: None,
+        };
+        match self.all.get_mut(number) {
+            Some(known) => *known = listener,
+            None => self.all.push(listener),
+        }
+    }
+}

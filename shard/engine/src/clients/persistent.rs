@@ -1,0 +1,14 @@
+//! Deliveries to persistent sessions, and their records in the store.
+
+mod ack_queue;
+mod deliver;
+mod entries;
+mod overflow;
+mod queue;
+mod reads;
+mod records;
+mod recount;
+
+pub(crate) use self::entries::Writing;
+pub(crate) use self::queue::order;
+pub(crate) use self::records::{from_record, to_record};

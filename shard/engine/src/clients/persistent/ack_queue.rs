@@ -1,0 +1,203 @@
+//! Sending packets once what they promise is durable.
+
+use wire_message::Instant;
+use wire_mqtt::{AckKind, PacketId, ReasonCode, Version, encode_ack};
+
+use crate::clients::Clients;
+use crate::interface::Outputs;
+use crate::key::ConnectionKey;
+use crate::persistence::{AckQueue, DurableWaiter, QueuedPacket, Watermarks};
+use crate::routing::{DeliveryOptions, Envelope};
+
+impl Clients {
+    /// Sends PUBACK, PUBREC, PUBREL or PUBCOMP when `waits` allows, in its turn.
+    pub(crate) fn send_ack_after(
+        &mut self,
+        key: ConnectionKey,
+        (kind, id, reason): (AckKind, PacketId, ReasonCode),
+        waits: Watermarks,
+        out: &mut Outputs,
+    ) {
+        if waits.is_empty() {
+            self.send_ack(key, kind, id, reason, out);
+            return;
+        }
+        let Some(connection) = self.connections.get(key) else {
+            return;
+        };
+        let start = out.bytes.len();
+        encode_ack(kind, id, reason, connection.version, &mut out.bytes);
+        self.counters.count_ack(kind);
+        let length = crate::routing::index(out.bytes.len() - start);
+        let packet = match kind {
+            AckKind::Puback => QueuedPacket::Puback(Some(id), length),
+            AckKind::Pubcomp | AckKind::Pubrec | AckKind::Pubrel => QueuedPacket::Bytes(length),
+        };
+        self.enqueue_packet(key, waits, packet, start, out);
+    }
+
+    /// Puts a PUBACK of success to the last packet in line, if that is another one and waits for the same; false if it needs
+    /// a place of its own.
+    #[inline]
+    pub(crate) fn join_ack_queue(
+        &mut self,
+        key: ConnectionKey,
+        waits: &Watermarks,
+        id: PacketId,
+    ) -> bool {
+        let Some(connection) = self.connections.get_mut(key) else {
+            return false;
+        };
+        let Some(line) = connection.line.as_mut() else {
+            return false;
+        };
+        if !line.join(waits, id) {
+            return false;
+        }
+        connection.congested |= line.bytes.len() > connection.unsent_max as usize;
+        self.counters.packets_puback_sent += 1;
+        let session = connection.session;
+        if let Some(session) = session.and_then(|session| self.sessions.get_mut(session)) {
+            session.inbound.put_off();
+        }
+        true
+    }
+
+    /// Whether deliveries to a connection wait: others stand behind them.
+    pub(crate) fn has_waiting_publish(&self, key: ConnectionKey) -> bool {
+        let connection = self.connections.get(key);
+        let line = connection.and_then(|connection| connection.line.as_ref());
+        line.is_some_and(|line| line.delivers())
+    }
+
+    /// Tells a publisher that what it waits for does not get to the disk, message by message;
+    /// false if it waits for something else too.
+    pub(crate) fn refuse_ack_queue(&mut self, key: ConnectionKey, out: &mut Outputs) -> bool {
+        let Some(connection) = self.connections.get_mut(key) else {
+            return false;
+        };
+        let Some(line) = connection.line.as_ref() else {
+            return false;
+        };
+        let Some(ids) = line.promised() else {
+            return false;
+        };
+        if connection.version != Version::V5 {
+            return false;
+        }
+        connection.line = None;
+        if let Some(session) = connection.session {
+            self.note(session, crate::interface::Cause::PublishRefused, None);
+        }
+        for id in ids {
+            self.counters.store_refused += 1;
+            self.count_acknowledged(key, 1);
+            self.send_ack(key, AckKind::Puback, id, ReasonCode::QuotaExceeded, out);
+        }
+        true
+    }
+
+    /// So many PUBACKs leave the line: the client may send as many more.
+    pub(crate) fn count_acknowledged(&mut self, key: ConnectionKey, count: u32) {
+        if let Some((_, session)) = self.session_of(key) {
+            (0..count).for_each(|_| session.inbound.acknowledged());
+        }
+    }
+
+    /// Puts a packet, whose bytes were encoded from `start` on, in line; sends it if nobody stands
+    /// there and it waits for nothing.
+    pub(crate) fn enqueue_packet(
+        &mut self,
+        key: ConnectionKey,
+        waits: Watermarks,
+        packet: QueuedPacket,
+        start: usize,
+        out: &mut Outputs,
+    ) {
+        let unmet = self.awaiting.unmet(&waits);
+        let now = self.now;
+        let Some(connection) = self.connections.get_mut(key) else {
+            out.bytes.truncate(start);
+            return;
+        };
+        if matches!(packet, QueuedPacket::Puback(..))
+            && (unmet.is_some() || connection.line.is_some())
+            && let Some(session) = connection.session
+            && let Some(session) = self.sessions.get_mut(session)
+        {
+            session.inbound.put_off();
+        }
+        if let Some(line) = connection.line.as_mut() {
+            line.push(waits, packet, &out.bytes[start..]);
+            out.bytes.truncate(start);
+            // Messages of quality of service 0 have no window: the rest stays in the queue.
+            connection.congested |= line.bytes.len() > connection.unsent_max as usize;
+            return;
+        }
+        let Some(unmet) = unmet else {
+            self.let_out(key, packet, start, out);
+            return;
+        };
+        let mut line = AckQueue::new(now);
+        line.push(waits, packet, &out.bytes[start..]);
+        out.bytes.truncate(start);
+        connection.line = Some(Box::new(line));
+        connection.silent |= matches!(packet, QueuedPacket::Connack(_));
+        connection.congested |= connection.silent;
+        self.awaiting
+            .register(unmet, DurableWaiter::Connection(key));
+        self.arm_connection(key, now + self.settings.store_wait_max);
+    }
+
+    /// Sends a packet whose bytes, if it has any, were encoded from `start` on.
+    pub(crate) fn let_out(
+        &mut self,
+        key: ConnectionKey,
+        packet: QueuedPacket,
+        start: usize,
+        out: &mut Outputs,
+    ) {
+        match packet {
+            QueuedPacket::Bytes(_)
+            | QueuedPacket::Connack(_)
+            | QueuedPacket::Once(_)
+            | QueuedPacket::Promise(_)
+            | QueuedPacket::Puback(..) => {
+                self.sent_now(key, start, out);
+            }
+            QueuedPacket::Pubacks(count) => {
+                self.sent_now(key, start, out);
+                self.counters.packets_sent += u64::from(count - 1);
+            }
+            QueuedPacket::Publish(id) => self.publish_waited(key, id, out),
+        }
+    }
+
+    /// When the message came that is in flight under a packet id.
+    pub(crate) fn received_at(&mut self, key: ConnectionKey, id: PacketId) -> Option<Instant> {
+        let (_, session) = self.session_of(key)?;
+        let delivery = session.outbound.delivery(id)?;
+        Some(delivery.message().arrived_at())
+    }
+
+    /// Sends the delivery under a packet id for the first time, if it is still wanted.
+    pub(super) fn publish_waited(&mut self, key: ConnectionKey, id: PacketId, out: &mut Outputs) {
+        let now = self.now;
+        let Some((_, session)) = self.session_of(key) else {
+            return;
+        };
+        let Some(delivery) = session.outbound.delivery(id).cloned() else {
+            return;
+        };
+        let ids: Vec<u32> = delivery.subscription_ids().collect();
+        let wish = DeliveryOptions {
+            qos: delivery.qos(),
+            retain: delivery.retain(),
+            ids: &ids,
+            group: None,
+            group_hash: 0,
+        };
+        let mut envelope = Envelope::shared(delivery.message(), now);
+        self.send_publish(key, &wish, Some(id), &mut envelope, out);
+    }
+}

@@ -1,0 +1,214 @@
+//! A stored session's queue at its bounds.
+//!
+//! The oldest entries of an offline session are on the disk only. So a new message is written first, and the queue is trimmed
+//! once the store has said which entries those are.
+
+use shard_session::limits::OVERSHOOT_BYTES_MAX;
+use shard_session::{DropReason, Overflow, QueueLimits};
+use store_model::{EntryKey, EntryPlace, Number, Operation, Read};
+use wire_message::{Message, Qos};
+
+use crate::clients::Clients;
+use crate::clients::session::Session;
+use crate::interface::Cause;
+use crate::key::SessionKey;
+use crate::persistence::{Qos0, ReadKind};
+
+/// Whether a queue takes a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Room {
+    /// It fits.
+    Free,
+    /// It is taken beyond the bounds.
+    Borrowed,
+    /// It is dropped, and counted.
+    Dropped,
+    /// The same, and the client is to be disconnected.
+    Refused,
+}
+
+impl Session {
+    /// Number and bytes of the messages that wait, in memory and on the disk.
+    pub(crate) fn queued(&self) -> (u64, u64) {
+        let disk = self.disk.as_ref();
+        let (entries, bytes) = disk.map_or((0, 0), |disk| (disk.entries(), disk.bytes));
+        (
+            self.queue.len() as u64 + entries,
+            self.queue.bytes() + bytes,
+        )
+    }
+
+    /// Whether the queue would be within its bounds with so many messages and bytes more.
+    fn fits(&self, (count, cost): (u64, u64), limits: &QueueLimits) -> bool {
+        let (length, bytes) = self.queued();
+        length + count <= limits.messages_max.into() && bytes + cost <= limits.bytes_max
+    }
+
+    /// Whether the front of the queue is in memory, or on its way there.
+    fn is_read(&self) -> bool {
+        let disk = self.disk.as_ref();
+        self.connection.is_some() || disk.is_some_and(|disk| disk.is_loaded || disk.asked)
+    }
+
+    /// Whether the bound for all sessions together applies. A connected client keeps a share whatever the others hold.
+    pub(crate) fn is_under_quota(&self, limits: &QueueLimits) -> bool {
+        let on_disk = self.disk.as_ref().map_or(0, |disk| disk.bytes);
+        self.is_stored() && (self.connection.is_none() || on_disk > limits.memory_bytes_max)
+    }
+}
+
+impl Clients {
+    /// Decides about a message that goes to the disk only and takes `waiting_bytes` there.
+    pub(super) fn make_room(
+        &mut self,
+        key: SessionKey,
+        priority: u8,
+        message: &Message,
+        (qos, waiting_bytes): (Qos, u64),
+    ) -> Room {
+        let Some(session) = self.sessions.get_mut(key) else {
+            return Room::Dropped;
+        };
+        let limits = &self.settings.zone(session.zone).queue;
+        let is_acknowledged = qos != Qos::AtMostOnce;
+        if !is_acknowledged && !limits.store_qos0 {
+            self.counters.count_drop(DropReason::Qos0, qos);
+            self.raise_delivery_dropped(key, &message.as_ref(), DropReason::Qos0);
+            return Room::Dropped;
+        }
+        let overflow = limits.overflow;
+        let overshoots = is_acknowledged && overflow == Overflow::RefusePublisher;
+        let is_full = session.is_under_quota(limits)
+            && !self.quota.admits(waiting_bytes)
+            && !(overshoots && self.quota.excess() < OVERSHOOT_BYTES_MAX);
+        // Nobody who publishes at quality of service 0 is held because the store is behind.
+        if is_full || !is_acknowledged && self.journal.is_congested() {
+            self.counters.delivery_dropped += 1;
+            self.counters.delivery_dropped_waiting_full += 1;
+            self.counters.delivery_dropped_acknowledged += u64::from(is_acknowledged);
+            self.note(key, Cause::WaitingFull, Some(message.topic().as_str()));
+            self.raise_delivery_dropped(key, &message.as_ref(), DropReason::Full);
+            return Room::Dropped;
+        }
+        let cost = message.cost_bytes() as u64;
+        let fits = session.fits((1, cost), limits);
+        let excess = (session.queued().1 + cost).saturating_sub(limits.bytes_max);
+        let evicts = overflow.evicts() && cost <= limits.bytes_max && limits.messages_max > 0;
+        let unread = session.unread;
+        let disk = session.disk_mut();
+        if unread && !disk.is_measured && !disk.asks_measure {
+            disk.asks_measure = true;
+            self.ask(key, ReadKind::Measure, |session| Read::Measure { session });
+        }
+        if fits {
+            return Room::Free;
+        }
+        if overshoots && excess <= OVERSHOOT_BYTES_MAX
+            || evicts && self.evict_for(key, (priority, qos), cost)
+        {
+            return Room::Borrowed;
+        }
+        self.counters.count_drop(DropReason::Full, qos);
+        self.note(key, Cause::QueueFull, Some(message.topic().as_str()));
+        self.raise_delivery_dropped(key, &message.as_ref(), DropReason::Full);
+        if overflow == Overflow::Refuse {
+            Room::Refused
+        } else {
+            Room::Dropped
+        }
+    }
+
+    /// Drops what is in memory for a new message; false if the new one is to be dropped instead.
+    fn evict_for(&mut self, key: SessionKey, (priority, qos): (u8, Qos), cost: u64) -> bool {
+        let Some(session) = self.sessions.get_mut(key) else {
+            return false;
+        };
+        let is_acknowledged = qos != Qos::AtMostOnce;
+        if !session.is_read() {
+            return is_acknowledged || session.disk_mut().trimming_mut().qos0 != Qos0::Absent;
+        }
+        let limits = &self.settings.zone(session.zone).queue;
+        let mut victims = Vec::new();
+        let mut evicted = |victim| victims.push(victim);
+        while !session.fits((1, cost), limits)
+            && session.queue.evict((priority, qos), limits, &mut evicted)
+        {}
+        // With nothing left in memory the oldest are in the next page, and go when the next message comes.
+        let is_taken =
+            session.fits((1, cost), limits) || is_acknowledged && session.queue.is_empty();
+        let (number, is_connected) = (session.number, session.connection.is_some());
+        for victim in victims {
+            self.counters.count_drop(DropReason::Full, victim.qos());
+            self.note(
+                key,
+                Cause::QueueFull,
+                Some(victim.message().topic().as_str()),
+            );
+            self.raise_delivery_dropped(key, &(**victim.message()).as_ref(), DropReason::Full);
+            self.queued -= 1;
+            self.write_removal(number, &victim, None);
+        }
+        if is_connected {
+            self.read_on(key);
+        }
+        is_taken
+    }
+
+    /// Brings the queue of an offline session back within its bounds, as far as its oldest entries are known, and asks for more.
+    pub(super) fn trim(&mut self, key: SessionKey) {
+        while let Some(session) = self.sessions.get_mut(key) {
+            let limits = &self.settings.zone(session.zone).queue;
+            if !limits.overflow.evicts() || session.is_read() || session.fits((0, 0), limits) {
+                return;
+            }
+            let disk = session.disk_mut();
+            // An entry that two questions find would be removed twice, and with it a message that others still have.
+            if disk.asks_oldest || disk.asks_measure {
+                return;
+            }
+            let Some((place, bytes, qos)) = disk.trimming_mut().next() else {
+                disk.asks_oldest = true;
+                let (only_qos0, after) = disk.trimming_mut().question();
+                let first = |session| EntryKey {
+                    session,
+                    priority: u8::MAX,
+                    number: Number(0),
+                };
+                return self.ask(key, ReadKind::Oldest { only_qos0 }, |session| {
+                    Read::Oldest {
+                        after: after.unwrap_or_else(|| first(session)),
+                        priority: u8::MAX,
+                        only_qos0,
+                    }
+                });
+            };
+            disk.bytes = disk.bytes.saturating_sub(bytes);
+            disk.took(1, &mut self.quota);
+            self.queued = self.queued.saturating_sub(1);
+            self.journal.push(Operation::Remove(place));
+            self.counters.count_drop(DropReason::Full, qos);
+            self.note(key, Cause::QueueFull, None);
+        }
+    }
+
+    /// The oldest entries of a queue that has too many, or too large ones.
+    pub(crate) fn oldest_answered(
+        &mut self,
+        key: SessionKey,
+        only_qos0: bool,
+        oldest: Vec<(EntryPlace, u64)>,
+    ) {
+        let Some(session) = self.sessions.get_mut(key) else {
+            return;
+        };
+        let is_read = session.is_read();
+        let Some(disk) = session.disk.as_mut() else {
+            return;
+        };
+        disk.asks_oldest = false;
+        // If they are in memory by now, they are dropped there.
+        if !is_read && disk.trimming_mut().answered(only_qos0, oldest) {
+            self.trim(key);
+        }
+    }
+}

@@ -1,0 +1,239 @@
+//! Messages that wait for a stored session: on the disk, and in memory as well while nothing
+//! before them is on the disk only.
+
+use std::sync::Arc;
+
+use shard_rules::EventKind;
+use shard_session::{Delivery, DropReason, Pushed};
+use store_model::{EntryKey, Number};
+use wire_message::Qos;
+
+use super::overflow::Room;
+use crate::clients::Clients;
+use crate::clients::deliver::Delivered;
+use crate::clients::session::Session;
+use crate::interface::MemoryPressure;
+use crate::key::SessionKey;
+use crate::limits::SHORT_QUEUE_BYTES_MAX;
+use crate::persistence::{ENTRY_BYTES, StoredState, part_bytes};
+use crate::routing::{DeliveryOptions, Envelope};
+
+impl Clients {
+    /// Puts a message into a stored session's queue, by the queue's rules.
+    pub(crate) fn enqueue_stored(
+        &mut self,
+        key: SessionKey,
+        wish: &DeliveryOptions<'_>,
+        envelope: &mut Envelope<'_>,
+    ) -> Delivered {
+        let session = self.sessions.get(key);
+        let is_present = session.is_some_and(|s| s.connection.is_some() && !s.is_paged());
+        if wish.qos == Qos::AtMostOnce && is_present {
+            // What a client misses because it is slow is not worth the disk.
+            return self.enqueue_in_memory(key, wish.delivery(envelope)).0;
+        }
+        let record = self.next_record(envelope.message().topic);
+        let delivery = wish.delivery(envelope).with_record(record);
+        let Some(session) = self.sessions.get_mut(key) else {
+            return Delivered::Done;
+        };
+        let number = session.number;
+        let entry = EntryKey {
+            session: number,
+            priority: record.priority,
+            number: Number(record.number),
+        };
+        let limits = &self.settings.zone(session.zone).queue;
+        let is_long = session.queue.bytes() > self.memory.bound(limits.spill_bytes);
+        if is_long && !session.is_paged() && record.priority == limits.priorities.lowest() {
+            session.disk_mut().spill(entry);
+        }
+        if session.is_behind(entry) {
+            return self.enqueue_on_disk(key, entry, delivery, wish, envelope);
+        }
+        let (delivered, kept) = self.enqueue_in_memory(key, delivery);
+        if kept {
+            let message = Arc::clone(envelope.owned());
+            self.write_entry(number, record, wish, None, &message);
+        }
+        delivered
+    }
+
+    /// Puts a delivery into the queue in memory; whether it is there now. What is dropped for it
+    /// leaves the disk too.
+    pub(crate) fn enqueue_in_memory(
+        &mut self,
+        key: SessionKey,
+        delivery: Delivery,
+    ) -> (Delivered, bool) {
+        let own = delivery.record();
+        let Some(session) = self.sessions.get_mut(key) else {
+            return (Delivered::Done, false);
+        };
+        let before = session.queue.len() as u64;
+        let (online, number) = (session.connection.is_some(), session.number);
+        let mut removed = Vec::new();
+        let raises_events = self.rules.wants(EventKind::DeliveryDropped);
+        let (counters, diagnostics, now) = (&mut self.counters, &mut self.diagnostics, self.now);
+        let limits = &self.settings.zone(session.zone).queue;
+        if self.memory.pressure() >= MemoryPressure::High
+            && delivery.qos() == Qos::AtMostOnce
+            && session.queue.bytes() > SHORT_QUEUE_BYTES_MAX
+        {
+            counters.count_drop(DropReason::Full, Qos::AtMostOnce);
+            diagnostics.note_drop(&session.client, DropReason::Full, delivery.message(), now);
+            self.raise_delivery_dropped(key, &(**delivery.message()).as_ref(), DropReason::Full);
+            return (Delivered::Done, false);
+        }
+        let pushed = session
+            .queue
+            .push(delivery, online, limits, |dropped, reason| {
+                counters.count_drop(reason, dropped.qos());
+                diagnostics.note_drop(&session.client, reason, dropped.message(), now);
+                let is_stored = dropped.record().is_some() && dropped.record() != own;
+                if is_stored || raises_events {
+                    removed.push((dropped, reason, is_stored));
+                }
+            });
+        self.queued = self.queued + session.queue.len() as u64 - before;
+        for (dropped, reason, is_stored) in removed {
+            self.raise_delivery_dropped(key, &(**dropped.message()).as_ref(), reason);
+            if is_stored {
+                self.write_removal(number, &dropped, None);
+            }
+        }
+        self.note_growth(key);
+        match pushed {
+            Pushed::Refused => (Delivered::Refused, false),
+            Pushed::Dropped => (Delivered::Done, false),
+            Pushed::Queued => (Delivered::Done, true),
+        }
+    }
+
+    fn enqueue_on_disk(
+        &mut self,
+        key: SessionKey,
+        entry: EntryKey,
+        delivery: Delivery,
+        wish: &DeliveryOptions<'_>,
+        envelope: &mut Envelope<'_>,
+    ) -> Delivered {
+        let message = Arc::clone(envelope.owned());
+        let record = delivery.record().expect("it was given one");
+        let whole = part_bytes(&message, 1);
+        let is_there = record.is_shared && !self.writing.waiting.is_empty();
+        let added = ENTRY_BYTES + if is_there { 0 } else { whole };
+        let fits = match self.make_room(key, entry.priority, &message, (wish.qos, added)) {
+            Room::Free => true,
+            Room::Borrowed => false,
+            Room::Dropped => return Delivered::Done,
+            Room::Refused => return Delivered::Refused,
+        };
+        self.write_entry(entry.session, record, wish, None, &message);
+        let Some(session) = self.sessions.get_mut(key) else {
+            return Delivered::Done;
+        };
+        let disk = session.disk_mut();
+        disk.added(entry, delivery);
+        // What several share is divided when it is known how many they are.
+        let own = ENTRY_BYTES + if record.is_shared { 0 } else { whole };
+        disk.set_waiting(disk.waiting_bytes() + own, &mut self.quota);
+        if record.is_shared {
+            self.writing.waiting.push(key);
+        }
+        self.queued += 1;
+        if !fits {
+            self.trim(key);
+        }
+        self.note_growth(key);
+        Delivered::Done
+    }
+
+    /// How many entries wait for a session from an earlier run, and the bytes of their messages and of those in flight.
+    pub(crate) fn measured(
+        &mut self,
+        key: SessionKey,
+        (entries, bytes): (u64, u64),
+        (flying, flying_bytes): (u64, u64),
+    ) {
+        let all_bytes = ENTRY_BYTES * (entries + flying) + bytes + flying_bytes;
+        let Some(session) = self.sessions.get_mut(key) else {
+            return;
+        };
+        if !session.unread || all_bytes == 0 && session.disk.is_none() {
+            // It has been read meanwhile, or has nothing.
+            if let Some(disk) = session.disk.as_mut() {
+                disk.asks_measure = false;
+            }
+            return;
+        }
+        let disk = session.disk_mut();
+        if disk.is_measured {
+            // Who counts what there is may have asked as well. What is over the bound is being looked for: entries that were
+            // found twice would be removed twice, and with them a message that others still have.
+            return;
+        }
+        disk.asks_measure = false;
+        disk.is_measured = true;
+        let (has_grown, more) = (disk.entries() > 0, entries.saturating_sub(disk.entries()));
+        disk.add_entries(more);
+        disk.set_flying(flying);
+        disk.more |= all_bytes > 0;
+        disk.bytes = disk.bytes.max(bytes);
+        disk.set_waiting(all_bytes.max(disk.waiting_bytes()), &mut self.quota);
+        self.queued += more;
+        // What came before it was known how many there are was taken all the same. Without that, nothing is dropped for
+        // the sake of limits that were higher when it came.
+        if has_grown {
+            self.trim(key);
+        }
+        self.note_growth(key);
+    }
+}
+
+impl Clients {
+    /// Entries have come to a session that may stand before the last one that it has lost.
+    pub(crate) fn forget_dropped(&mut self, key: SessionKey) {
+        if let Some(disk) = self.disk_of(key) {
+            disk.forget_dropped();
+        }
+    }
+
+    /// A session's other half, if there is something in it.
+    pub(crate) fn disk_of(&mut self, key: SessionKey) -> Option<&mut StoredState> {
+        self.sessions.get_mut(key)?.disk.as_deref_mut()
+    }
+}
+
+impl Session {
+    /// Whether an entry stands behind others that are on the disk only, or all are there.
+    fn is_behind(&self, entry: EntryKey) -> bool {
+        let is_away = self.connection.is_none();
+        let Some(disk) = self.disk.as_ref() else {
+            return is_away;
+        };
+        // Once its queue is read for it a client is as good as there: what stands before that is not read again.
+        if is_away && !disk.is_loaded {
+            return true;
+        }
+        let is_passed = |after: EntryKey| order(entry) < order(after);
+        disk.asked || disk.more && !disk.after().is_some_and(is_passed)
+    }
+
+    /// Whether something of its queue is on the disk only.
+    fn is_paged(&self) -> bool {
+        self.disk
+            .as_ref()
+            .is_some_and(|disk| disk.more || disk.asked)
+    }
+
+    /// Its other half, made if there is none.
+    pub(crate) fn disk_mut(&mut self) -> &mut StoredState {
+        self.disk.get_or_insert_default()
+    }
+}
+
+/// As keys sort.
+pub(crate) fn order(key: EntryKey) -> (u8, u64) {
+    (u8::MAX - key.priority, key.number.0)
+}

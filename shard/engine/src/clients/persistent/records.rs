@@ -1,0 +1,196 @@
+//! Sessions, subscriptions and wills as they are written down.
+
+use std::sync::Arc;
+
+use store_model::{
+    DelayedKey, Number, Operation, PutSession, PutSubscription, PutWill, StoredSession,
+    Subscription,
+};
+use wire_message::{ClientId, Instant, Message, Qos};
+
+use crate::clients::Clients;
+use crate::key::SessionKey;
+use crate::persistence::Watermarks;
+
+impl Clients {
+    /// The number of a session that is stored.
+    pub(crate) fn stored(&self, key: SessionKey) -> Option<Number> {
+        let session = self.sessions.get(key)?;
+        session.is_stored().then_some(session.number)
+    }
+
+    /// Writes a session's head down, if it is stored.
+    pub(crate) fn write_head(&mut self, key: SessionKey) {
+        self.write_head_as(key, false);
+    }
+
+    /// Writes a session's head down, if it is stored, and whether the rest is still to come: without that it is worth
+    /// nothing.
+    pub(crate) fn write_head_as(&mut self, key: SessionKey, is_arriving: bool) {
+        let Some(session) = self.sessions.get(key).filter(|session| session.is_stored()) else {
+            return;
+        };
+        let clock = self.journal.clock();
+        let detached_at = session.connection.is_none();
+        let head = PutSession {
+            session: session.number,
+            client: session.client.clone(),
+            username: session.username().map(Into::into),
+            mount: session.mount().into(),
+            expiry_s: session.expiry.interval_s(),
+            detached_at: detached_at.then(|| clock.at(session.detached_at)),
+            epoch: self.epoch_of(key),
+            is_arriving,
+            zone: self.listeners.name_to_keep(session.zone).into(),
+            lane: self.lanes.get(&key).map(|lane| lane.number()),
+            stays: self.stays.of(key).cloned(),
+        };
+        self.journal.push(Operation::PutSession(Box::new(head)));
+    }
+
+    /// Writes down that a session ended, if it was stored.
+    pub(crate) fn write_end(&mut self, key: SessionKey) {
+        let session = self.sessions.get(key).filter(|session| session.is_stored());
+        if let Some(session) = session {
+            let (client, session) = (session.client.clone(), session.number);
+            let batch = self.journal.push(Operation::DropSession { session });
+            self.endings.insert(client, batch.0);
+        }
+    }
+
+    /// What must be durable before a client may be told that it has no session.
+    pub(crate) fn waits_ended(&self, client: &ClientId) -> Watermarks {
+        let batch = self.endings.get(client).copied();
+        Watermarks::on(self.here, batch.unwrap_or(0))
+    }
+
+    /// Writes a session's will down, if it is stored and has one.
+    pub(crate) fn write_will(&mut self, key: SessionKey, now: Instant) {
+        let will = self.sessions.get(key).and_then(|session| session.will());
+        if let Some((session, will)) = self.stored(key).zip(will) {
+            let put = PutWill {
+                session,
+                message: Arc::new(will.message_at(now).to_message()),
+                expiry_s: will.expiry_s(),
+                delay_s: will.delay_s(),
+            };
+            self.journal.push(Operation::PutWill(Box::new(put)));
+        }
+    }
+
+    /// Writes a delayed message down, if anything is stored.
+    pub(crate) fn write_delayed(
+        &mut self,
+        due: Instant,
+        message: &Arc<Message>,
+    ) -> Option<DelayedKey> {
+        if !self.journal.is_on() {
+            return None;
+        }
+        let due = self.journal.clock().at(due);
+        let number = self.journal.take_number();
+        self.journal.push(Operation::Delay {
+            number,
+            due,
+            message: Arc::clone(message),
+        });
+        Some(DelayedKey { due, number })
+    }
+
+    /// Writes a subscription down, if its session is stored; and whether retained messages are still
+    /// to be sent for it.
+    pub(crate) fn write_subscription(
+        &mut self,
+        key: SessionKey,
+        filter: Box<str>,
+        subscription: &shard_topics::Subscription,
+        owes_retained: bool,
+    ) {
+        let Some(session) = self.stored(key) else {
+            return;
+        };
+        let put = PutSubscription {
+            session,
+            filter,
+            subscription: Subscription {
+                owes_retained,
+                ..to_record(subscription)
+            },
+        };
+        self.journal.push(Operation::PutSubscription(Box::new(put)));
+    }
+
+    /// Writes down that a subscription ended, if its session is stored.
+    pub(crate) fn write_unsubscription(&mut self, key: SessionKey, filter: Box<str>) {
+        if let Some(session) = self.stored(key) {
+            let operation = Operation::DropSubscription { session, filter };
+            self.journal.push(operation);
+        }
+    }
+}
+
+impl Clients {
+    /// Writes down a session that begins to come from another node.
+    pub(crate) fn write_arriving(&mut self, stored: &StoredSession) {
+        let session = stored.number;
+        if session == Number(0) {
+            return;
+        }
+        let head = PutSession {
+            is_arriving: true,
+            ..stored.head()
+        };
+        self.journal.push(Operation::PutSession(Box::new(head)));
+        if let Some(will) = &stored.will {
+            let will = PutWill {
+                session,
+                message: Arc::new(will.message.clone()),
+                expiry_s: will.expiry_s,
+                delay_s: will.delay_s,
+            };
+            self.journal.push(Operation::PutWill(Box::new(will)));
+        }
+        for one in &stored.subscriptions {
+            let put = PutSubscription {
+                session,
+                filter: one.filter.clone(),
+                subscription: one.subscription,
+            };
+            self.journal.push(Operation::PutSubscription(Box::new(put)));
+        }
+    }
+}
+
+/// A subscription as it is written down, but for the retained messages that are owed.
+pub(crate) fn to_record(subscription: &shard_topics::Subscription) -> Subscription {
+    Subscription {
+        qos: subscription.qos,
+        no_local: subscription.no_local,
+        retain_as_published: subscription.retain_as_published,
+        retain_handling: match subscription.retain_handling {
+            shard_topics::RetainHandling::Always => 0,
+            shard_topics::RetainHandling::IfNew => 1,
+            shard_topics::RetainHandling::Never => 2,
+        },
+        exclusive: subscription.exclusive,
+        identifier: subscription.identifier,
+        owes_retained: false,
+    }
+}
+
+/// The inverse.
+pub(crate) fn from_record(subscription: &Subscription, qos_max: Qos) -> shard_topics::Subscription {
+    shard_topics::Subscription {
+        qos: subscription.qos.min(qos_max),
+        no_local: subscription.no_local,
+        retain_as_published: subscription.retain_as_published,
+        retain_handling: match subscription.retain_handling {
+            0 => shard_topics::RetainHandling::Always,
+            1 => shard_topics::RetainHandling::IfNew,
+            _ => shard_topics::RetainHandling::Never,
+        },
+        exclusive: subscription.exclusive,
+        persistent: true,
+        identifier: subscription.identifier,
+    }
+}

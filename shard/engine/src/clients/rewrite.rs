@@ -1,0 +1,343 @@
+//! The broker's name for what a client names: rewriting, then the listener's mount point.
+
+mod placeholders;
+
+use std::borrow::Cow;
+
+use regex::Captures;
+use wire_message::{ClientId, TopicName, TopicRef};
+use wire_mqtt::{Connect, ReasonCode};
+
+use self::placeholders::attributes_in;
+use super::Clients;
+use super::session::Session;
+use crate::access::Granted;
+use crate::key::{ConnectionKey, SessionKey};
+use crate::settings::{MqttSettings, RewriteAction, RewriteRule};
+
+pub(crate) use self::placeholders::Placeholders;
+
+/// A topic that may be the packet's own or a new one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum EffectiveTopic<'a> {
+    Borrowed(TopicRef<'a>),
+    Owned(TopicName),
+}
+
+impl EffectiveTopic<'_> {
+    pub(crate) fn as_ref(&self) -> TopicRef<'_> {
+        match self {
+            Self::Borrowed(topic) => *topic,
+            Self::Owned(topic) => topic.as_ref(),
+        }
+    }
+}
+
+impl Clients {
+    /// Whether the names of a client that wants to connect can stand where the settings put them into topics.
+    /// With a wildcard in it, a name would stand for those of others; behind a slash in a mount point, it would
+    /// be in somebody else's place, and so would one that nobody has proved. The same holds for attributes, and a client that
+    /// lacks one would be in the place of all who lack it.
+    pub(crate) fn can_be_placed(
+        &self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        (client, granted): (&ClientId, &Granted),
+    ) -> bool {
+        let Some(connection) = self.connections.get(key) else {
+            return true;
+        };
+        let mountpoint = &*self.listeners.of(connection.listener).mountpoint;
+        let (subscribed, rewrite) = (&self.settings.auto_subscribe, &self.settings.rewrite);
+        if mountpoint.is_empty() && subscribed.is_empty() && rewrite.is_empty() {
+            return true;
+        }
+        let names = [
+            ("${clientid}", client.as_str()),
+            ("${username}", connect.username.unwrap_or("")),
+        ];
+        let fits = |template: &str, marks: &[char]| {
+            let mut names = names.iter();
+            names.all(|(place, name)| !template.contains(place) || !name.contains(marks))
+        };
+        let is_filled = |template: &str, marks: &[char]| {
+            let text = |name| granted.attribute(name);
+            attributes_in(template).all(|it| text(it).is_some_and(|text| !text.contains(marks)))
+        };
+        let holder = Placeholders {
+            client: client.as_str(),
+            username: connect.username.unwrap_or(""),
+            peer: connection.peer.into(),
+            grant: granted.more.as_deref(),
+        };
+        let is_claim = connect.username.is_some_and(|name| !name.is_empty());
+        let is_claim = is_claim && !granted.is_user && self.access.proves_names();
+        let is_anybodys = |template: &str| is_claim && template.contains("${username}");
+        // Topics that begin like that are the broker's own.
+        let is_hidden = || mountpoint.starts_with("${") && holder.fill(mountpoint).starts_with('$');
+        let (levels, wildcards) = (&['/', '+', '#'], &['+', '#']);
+        let filters = subscribed.iter().map(|automatic| &*automatic.filter);
+        let destinations = rewrite.iter().map(|rule| &*rule.destination);
+        let mut others = filters.clone().chain(destinations);
+        fits(mountpoint, levels)
+            && is_filled(mountpoint, levels)
+            && !is_hidden()
+            && !is_anybodys(mountpoint)
+            && others.all(|template| {
+                fits(template, wildcards)
+                    && !is_anybodys(template)
+                    && !(mountpoint.is_empty() && holder.hides(template))
+            })
+            && filters
+                .clone()
+                .all(|template| is_filled(template, wildcards))
+    }
+
+    /// The broker's topic for a client's.
+    ///
+    /// # Errors
+    ///
+    /// [`ReasonCode::TopicNameInvalid`] if rewriting gives something that is no topic, [`ReasonCode::NotAuthorized`] if it gives
+    /// one of those in which the broker tells about itself.
+    pub(crate) fn name_topic<'t>(
+        &self,
+        key: SessionKey,
+        topic: TopicRef<'t>,
+        action: RewriteAction,
+    ) -> Result<EffectiveTopic<'t>, ReasonCode> {
+        let mounted = |session: &Session| !session.mount().is_empty();
+        if self.settings.rewrite.is_empty() && !self.sessions.get(key).is_some_and(mounted) {
+            return Ok(EffectiveTopic::Borrowed(topic));
+        }
+        match self.name(key, topic.as_str(), action) {
+            Cow::Borrowed(_) => Ok(EffectiveTopic::Borrowed(topic)),
+            Cow::Owned(text) if text.starts_with("$SYS/") => Err(ReasonCode::NotAuthorized),
+            Cow::Owned(text) => {
+                let named = TopicName::try_from(text.as_str());
+                named
+                    .map(EffectiveTopic::Owned)
+                    .map_err(|_| ReasonCode::TopicNameInvalid)
+            }
+        }
+    }
+
+    /// The broker's text for a client's topic, or for the text of its subscription.
+    pub(crate) fn name<'t>(
+        &self,
+        key: SessionKey,
+        text: &'t str,
+        action: RewriteAction,
+    ) -> Cow<'t, str> {
+        let Some(session) = self.sessions.get(key) else {
+            return Cow::Borrowed(text);
+        };
+        let client = (session.client.as_str(), session.username().unwrap_or(""));
+        named(
+            &self.settings.rewrite,
+            session.mount(),
+            text,
+            action,
+            client,
+        )
+    }
+}
+
+/// The broker's text for that of a client whose topics stand behind `mount`.
+pub(crate) fn named<'t>(
+    rules: &[RewriteRule],
+    mount: &str,
+    text: &'t str,
+    action: RewriteAction,
+    names: (&str, &str),
+) -> Cow<'t, str> {
+    if rules.is_empty() && mount.is_empty() {
+        return Cow::Borrowed(text);
+    }
+    let (prefix, topic) = split_prefix(text);
+    let rewritten = rewrite(rules, topic, action, names);
+    if rewritten.is_none() && mount.is_empty() {
+        return Cow::Borrowed(text);
+    }
+    let topic = rewritten.as_deref().unwrap_or(topic);
+    Cow::Owned([prefix, mount, topic].concat())
+}
+
+/// The topic that the rules make, or the same if none matches.
+pub(crate) fn rewritten<'t>(
+    rules: &[RewriteRule],
+    topic: &'t str,
+    action: RewriteAction,
+    names: (&str, &str),
+) -> Cow<'t, str> {
+    rewrite(rules, topic, action, names).map_or(Cow::Borrowed(topic), Cow::Owned)
+}
+
+/// The topic that the last matching rule makes.
+fn rewrite(
+    rules: &[RewriteRule],
+    topic: &str,
+    action: RewriteAction,
+    (client, username): (&str, &str),
+) -> Option<String> {
+    let applies = |rule: &&RewriteRule| {
+        (rule.action == RewriteAction::All || rule.action == action) && covers(rule, topic)
+    };
+    rules.iter().rev().filter(applies).find_map(|rule| {
+        let groups = rule.pattern.captures(topic)?;
+        Some(expand(&rule.destination, &groups, client, username))
+    })
+}
+
+/// Whether a rule's source covers a topic; a filter is read as if its wildcards were levels.
+fn covers(rule: &RewriteRule, topic: &str) -> bool {
+    if let Ok(topic) = TopicRef::new(topic) {
+        return rule.source.as_ref().matches(topic);
+    }
+    let mut levels = topic.split('/');
+    for level in rule.source.as_ref().levels() {
+        match levels.next() {
+            _ if level == "#" => return true,
+            Some(name) if level == "+" || level == name => {}
+            _ => return false,
+        }
+    }
+    levels.next().is_none()
+}
+
+/// Puts `$1` and on, `${clientid}` and `${username}` into a destination.
+fn expand(template: &str, groups: &Captures<'_>, client: &str, username: &str) -> String {
+    let mut text = String::with_capacity(template.len());
+    let mut rest = template;
+    while let Some((before, after)) = rest.split_once('$') {
+        text.push_str(before);
+        let digits = after.bytes().take_while(u8::is_ascii_digit).count();
+        let (value, left) = if digits > 0 {
+            let group = after[..digits].parse().ok();
+            let group = group.and_then(|number| groups.get(number));
+            (group.map_or("", |group| group.as_str()), &after[digits..])
+        } else if let Some(left) = after.strip_prefix("{clientid}") {
+            (client, left)
+        } else if let Some(left) = after.strip_prefix("{username}") {
+            (username, left)
+        } else {
+            ("$", after)
+        };
+        text.push_str(value);
+        rest = left;
+    }
+    text.push_str(rest);
+    text
+}
+
+/// Splits off what is not part of the topic: `$share/<group>/`, `$queue/`, `$exclusive/`,
+/// `$delayed/<seconds>/`.
+pub(crate) fn split_prefix(text: &str) -> (&str, &str) {
+    let levels = match text.split('/').next() {
+        Some("$share" | "$delayed") => 2,
+        Some("$queue" | "$exclusive") => 1,
+        _ => return ("", text),
+    };
+    match text.match_indices('/').nth(levels - 1) {
+        Some((at, _)) => text.split_at(at + 1),
+        None => ("", text),
+    }
+}
+
+/// Whether a topic or filter keeps to the limits on both.
+pub(crate) fn keeps_limits(text: &str, mqtt: &MqttSettings) -> bool {
+    let levels_max = usize::from(mqtt.topic_levels_max);
+    // So many levels need as many bytes, which most topics don't have.
+    let few_levels = text.len() < levels_max || text.split('/').count() <= levels_max;
+    text.len() <= usize::from(mqtt.topic_bytes_max) && few_levels
+}
+
+#[cfg(test)]
+mod tests {
+    use regex::Regex;
+    use wire_message::TopicFilter;
+
+    use super::*;
+
+    fn rule(action: RewriteAction, source: &str, pattern: &str, destination: &str) -> RewriteRule {
+        RewriteRule {
+            action,
+            source: TopicFilter::try_from(source).expect("valid"),
+            pattern: Regex::new(pattern).expect("valid"),
+            destination: destination.into(),
+        }
+    }
+
+    #[test]
+    fn the_last_matching_rule_wins() {
+        let rules = [
+            rule(RewriteAction::All, "y/+/z/#", "^y/(.+)/z/(.+)$", "y/z/$2"),
+            rule(
+                RewriteAction::Publish,
+                "y/#",
+                "^y/(.+)/z/(.+)$",
+                "x/$1/${clientid}",
+            ),
+            rule(RewriteAction::Subscribe, "y/#", "^nothing$", "never"),
+        ];
+        let publish = rewrite(&rules, "y/a/z/b", RewriteAction::Publish, ("c", "u"));
+        assert_eq!(publish.as_deref(), Some("x/a/c"));
+        let subscribe = rewrite(&rules, "y/a/z/b", RewriteAction::Subscribe, ("c", "u"));
+        assert_eq!(subscribe.as_deref(), Some("y/z/b"));
+        assert_eq!(
+            rewrite(&rules, "n", RewriteAction::Publish, ("c", "u")),
+            None
+        );
+    }
+
+    #[test]
+    fn filters_are_rewritten_as_text() {
+        let rules = [rule(RewriteAction::All, "a/#", "^a/(.*)$", "b/$1")];
+        let rewritten = rewrite(&rules, "a/+/c", RewriteAction::Subscribe, ("", ""));
+        assert_eq!(rewritten.as_deref(), Some("b/+/c"));
+    }
+
+    #[test]
+    fn prefixes_stay_in_front() {
+        assert_eq!(split_prefix("$share/g/a/b"), ("$share/g/", "a/b"));
+        assert_eq!(split_prefix("$delayed/5/a"), ("$delayed/5/", "a"));
+        assert_eq!(split_prefix("$queue/a"), ("$queue/", "a"));
+        assert_eq!(split_prefix("$SYS/a"), ("", "$SYS/a"));
+        assert_eq!(split_prefix("$share/g"), ("", "$share/g"));
+    }
+
+    #[test]
+    fn placeholders_are_filled() {
+        let peer = "10.0.0.1:7".parse().expect("valid");
+        let holder = Placeholders {
+            client: "c",
+            username: "u",
+            peer,
+            grant: None,
+        };
+        assert_eq!(
+            holder.fill("t/${clientid}/${username}/${host}/${port}"),
+            "t/c/u/10.0.0.1/7"
+        );
+        let nested = Placeholders {
+            client: "${username}",
+            ..holder
+        };
+        assert_eq!(
+            nested.fill("${clientid}-${other}-$"),
+            "${username}-${other}-$"
+        );
+    }
+
+    #[test]
+    fn names_in_rewritten_topics_stand_for_themselves() {
+        let rules = [rule(
+            RewriteAction::All,
+            "a/#",
+            "^a/(.*)$",
+            "${clientid}/$1/$9$",
+        )];
+        let names = ("${username}$1", "+");
+        let rewritten = rewrite(&rules, "a/b", RewriteAction::All, names);
+        assert_eq!(rewritten.as_deref(), Some("${username}$1/b/$"));
+    }
+}

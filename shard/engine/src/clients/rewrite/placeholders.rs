@@ -1,0 +1,72 @@
+//! What a client puts into templates of topics.
+
+use core::net::SocketAddr;
+use std::borrow::Cow;
+
+use super::split_prefix;
+use crate::access::Grant;
+
+/// What placeholders stand for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Placeholders<'a> {
+    pub(crate) client: &'a str,
+    pub(crate) username: &'a str,
+    pub(crate) peer: SocketAddr,
+    /// What its authentication brought.
+    pub(crate) grant: Option<&'a Grant>,
+}
+
+/// How places for attributes begin.
+const ATTRIBUTE: &str = "client_attrs.";
+
+impl Placeholders<'_> {
+    /// Replaces `${clientid}`, `${username}`, `${host}`, `${port}` and `${client_attrs.<name>}`.
+    pub(crate) fn fill(&self, template: &str) -> String {
+        let mut text = String::with_capacity(template.len());
+        let mut rest = template;
+        // In one pass, so that a name with a placeholder in it stands for itself.
+        while let Some((before, after)) = rest.split_once("${") {
+            text.push_str(before);
+            let place = after.split_once('}');
+            let known = place.and_then(|(name, left)| Some((self.value(name)?, left)));
+            let (value, left) = known.unwrap_or((Cow::Borrowed("${"), after));
+            text.push_str(&value);
+            rest = left;
+        }
+        text.push_str(rest);
+        text
+    }
+
+    /// Whether a name at the start of a template makes a topic of it that begins like the broker's own.
+    pub(super) fn hides(&self, template: &str) -> bool {
+        let (_, topic) = split_prefix(template);
+        let place = topic.strip_prefix("${").and_then(|it| it.split_once('}'));
+        let is_name = place.is_some_and(|(name, _)| self.value(name).is_some());
+        is_name && self.fill(topic).starts_with('$')
+    }
+
+    /// What a place stands for; `None`: for itself.
+    fn value(&self, name: &str) -> Option<Cow<'_, str>> {
+        Some(match name {
+            "clientid" => Cow::Borrowed(self.client),
+            "username" => Cow::Borrowed(self.username),
+            "host" => Cow::Owned(self.peer.ip().to_string()),
+            "port" => Cow::Owned(self.peer.port().to_string()),
+            _ => {
+                let name = name.strip_prefix(ATTRIBUTE)?;
+                let grant = self.grant;
+                Cow::Borrowed(
+                    grant
+                        .and_then(|grant| grant.attributes.find(name))
+                        .unwrap_or(""),
+                )
+            }
+        })
+    }
+}
+
+/// The attributes that a template has places for.
+pub(super) fn attributes_in(template: &str) -> impl Iterator<Item = &str> {
+    let places = template.split("${").skip(1);
+    places.filter_map(|place| place.split_once('}')?.0.strip_prefix(ATTRIBUTE))
+}

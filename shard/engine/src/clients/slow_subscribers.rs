@@ -1,0 +1,225 @@
+//! Clients that took long for a message, kept for a while so that operators see who was slow.
+//!
+//! Nothing is kept unless somebody wants it, and then only of those that are slow: others cost a look at the message when they
+//! acknowledge it.
+
+use core::time::Duration;
+
+use shard_session::{Delivery, Untaken};
+use shard_topics::RouteCache;
+use store_model::WallClock;
+use wire_message::{ClientId, Instant, Qos};
+
+use super::Clients;
+use super::connection::Connection;
+use crate::interface::{SlowState, SlowView};
+use crate::key::ConnectionKey;
+use crate::limits::TROUBLE_TOPIC_BYTES_MAX;
+use crate::settings::SlowSettings;
+
+/// The slowest clients of a shard.
+#[derive(Debug)]
+pub(crate) struct SlowSubscribers {
+    pub(crate) settings: SlowSettings,
+    /// One for each client and topic, in no order.
+    rows: Vec<Row>,
+    /// All places are taken by those that took longer, until one of them is free again.
+    full: Option<(Duration, Instant)>,
+}
+
+/// The message for which a client took longest.
+#[derive(Debug)]
+struct Row {
+    client: ClientId,
+    topic: Box<str>,
+    took: Duration,
+    at: Instant,
+}
+
+impl SlowSubscribers {
+    pub(crate) const fn new(settings: SlowSettings) -> Self {
+        Self {
+            settings,
+            rows: Vec::new(),
+            full: None,
+        }
+    }
+
+    /// Whether something that took so long may find a place.
+    pub(crate) fn wants(&self, took: Duration, now: Instant) -> bool {
+        let is_full = |(least, until): (Duration, Instant)| took <= least && now < until;
+        took >= self.settings.threshold && !self.full.is_some_and(is_full)
+    }
+
+    pub(crate) fn note(&mut self, client: &ClientId, topic: &str, took: Duration, now: Instant) {
+        let SlowSettings { keep, rows_max, .. } = self.settings;
+        self.rows.retain(|row| now.since(row.at) < keep);
+        let topic = &topic[..topic.floor_char_boundary(TROUBLE_TOPIC_BYTES_MAX)];
+        let is_same = |row: &Row| row.client == *client && *row.topic == *topic;
+        let same = self.rows.iter().position(is_same);
+        let quickest = |rows: &[Row]| {
+            let rows = rows.iter().enumerate();
+            rows.min_by_key(|(_, row)| row.took).map(|(place, _)| place)
+        };
+        let place = same.or_else(|| {
+            let is_full = self.rows.len() >= rows_max;
+            quickest(&self.rows).filter(|_| is_full)
+        });
+        if place.is_none_or(|place| self.rows[place].took <= took) {
+            if let Some(place) = place {
+                self.rows.swap_remove(place);
+            }
+            self.rows.push(Row {
+                client: client.clone(),
+                topic: topic.into(),
+                took,
+                at: now,
+            });
+        }
+        let least = self.rows.iter().map(|row| row.took).min();
+        let first = self.rows.iter().map(|row| row.at + keep).min();
+        self.full = least.zip(first).filter(|_| self.rows.len() >= rows_max);
+    }
+
+    /// Those that are kept, in no order.
+    pub(crate) fn rows(&self, now: Instant, clock: WallClock) -> Vec<SlowView> {
+        let rows = self.rows.iter();
+        let rows = rows.filter(|row| now.since(row.at) < self.settings.keep);
+        let view = |row: &Row| SlowView {
+            client: row.client.clone(),
+            topic: row.topic.clone(),
+            waits: row.took,
+            state: SlowState::Taken,
+            at: clock.at(row.at),
+        };
+        rows.map(view).collect()
+    }
+
+    /// Begins anew.
+    pub(crate) fn forget(&mut self) {
+        *self = Self::new(self.settings.clone());
+    }
+}
+
+/// How long a client that is there has waited for a message: not while it was away.
+pub(crate) fn waited(message: Untaken<'_>, connection: &Connection, now: Instant) -> Duration {
+    let received_at = match message {
+        Untaken::Kept(delivery) => delivery.message().arrived_at(),
+        Untaken::Seen(sight) => sight.received_at,
+    };
+    now.since(received_at.max(connection.accepted_at))
+}
+
+/// The message's topic; empty if it was forgotten meanwhile.
+pub(crate) fn topic_of<'a>(routes: &'a RouteCache, message: Untaken<'a>) -> &'a str {
+    match message {
+        Untaken::Kept(delivery) => delivery.message().topic().as_str(),
+        Untaken::Seen(sight) => {
+            let topic = routes.topic(sight.topic_hash);
+            topic.map_or("", |topic| topic.as_str())
+        }
+    }
+}
+
+impl Clients {
+    /// The same of a message that is sent now and is acknowledged by nobody.
+    pub(super) fn note_sending(
+        &mut self,
+        key: ConnectionKey,
+        delivery: &Delivery,
+        now: Instant,
+    ) -> Option<()> {
+        self.slow.as_ref()?;
+        let waits = self.waited(key, delivery.message().arrived_at(), now);
+        let slow = self.slow.as_mut()?;
+        let took = slow.settings.kind.measure(waits, None);
+        if delivery.qos() == Qos::AtMostOnce && slow.wants(took, now) {
+            let session = self.connections.get(key)?.session?;
+            let client = &self.sessions.get(session)?.client;
+            slow.note(client, delivery.message().topic().as_str(), took, now);
+        }
+        Some(())
+    }
+
+    /// Has a message sent that came at `received_at`, and counts how long it waited for its client. If it is not sent now, because
+    /// it waits for the disk as well or is too large, nothing is counted.
+    pub(crate) fn send_waited(
+        &mut self,
+        connection: ConnectionKey,
+        received_at: Instant,
+        now: Instant,
+        send: impl FnOnce(&mut Self),
+    ) {
+        let waited = self.waited(connection, received_at, now);
+        let before = self.counters.messages_sent;
+        send(self);
+        let count = self.counters.messages_sent - before;
+        if count > 0 {
+            self.delays.delivery.count(waited, count);
+        }
+    }
+
+    /// How long a message that came at `received_at` has waited for a client, which may have come later.
+    fn waited(&self, connection: ConnectionKey, received_at: Instant, now: Instant) -> Duration {
+        let came = self.connections.get(connection).map(|it| it.accepted_at);
+        now.since(came.map_or(now, |came| came.max(received_at)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use store_model::UnixMillis;
+
+    use super::*;
+    use crate::settings::SlowKind;
+
+    /// Client, topic, seconds taken.
+    fn rows(slowest: &SlowSubscribers, now_s: u64) -> Vec<(String, String, u64)> {
+        let clock = WallClock::new(UnixMillis(0));
+        let mut rows: Vec<_> = slowest
+            .rows(Instant::from_secs(now_s), clock)
+            .into_iter()
+            .map(|row| {
+                (
+                    row.client.as_str().into(),
+                    row.topic.into(),
+                    row.waits.as_secs(),
+                )
+            })
+            .collect();
+        rows.sort();
+        rows
+    }
+
+    #[test]
+    fn the_slowest_are_kept_each_for_its_time() {
+        let mut slowest = SlowSubscribers::new(SlowSettings {
+            kind: SlowKind::Whole,
+            threshold: Duration::from_secs(1),
+            keep: Duration::from_secs(100),
+            rows_max: 2,
+        });
+        let mut note = |client: &str, topic: &str, took_s: u64, now_s: u64| {
+            let client = ClientId::new(client);
+            let (took, now) = (Duration::from_secs(took_s), Instant::from_secs(now_s));
+            let is_wanted = slowest.wants(took, now);
+            if is_wanted {
+                slowest.note(&client, topic, took, now);
+            }
+            (is_wanted, rows(&slowest, now_s))
+        };
+        let row = |client: &str, topic: &str, took_s| (client.to_owned(), topic.to_owned(), took_s);
+        assert!(!note("a", "t", 0, 1).0);
+        note("a", "t", 5, 1);
+        note("a", "t", 3, 2);
+        assert_eq!(note("b", "t", 2, 3).1, [row("a", "t", 5), row("b", "t", 2)]);
+        assert!(!note("c", "t", 2, 4).0, "others took longer");
+        assert_eq!(note("c", "t", 3, 5).1, [row("a", "t", 5), row("c", "t", 3)]);
+        // The time of the first is over.
+        assert_eq!(
+            note("a", "u", 1, 101).1,
+            [row("a", "u", 1), row("c", "t", 3)]
+        );
+        assert_eq!(rows(&slowest, 150), [row("a", "u", 1)]);
+    }
+}

@@ -1,0 +1,252 @@
+//! A shard's rules and their state: which rules select a topic or an event, and running them.
+
+mod events;
+mod hooks;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use shard_rules::{Client, Event, EventKind, EventSet, HookContext};
+use shard_topics::{FilterId, FilterSet};
+use store_model::WallClock;
+use wire_message::{Instant, MessageRef, TopicRef};
+
+use self::hooks::HookPoints;
+use crate::key::SessionKey;
+use crate::persistence::Journal;
+use crate::rng::Rng;
+use crate::rules::{Lineage, RuleEffects, RuleEntry, RuleRunner, RuleSet};
+use crate::settings::ShardInfo;
+
+pub(crate) use self::events::{Dropped, EventClient};
+pub(crate) use self::hooks::Hooked;
+
+/// User properties that outlive their packet.
+pub(super) type OwnedProperties = Vec<(Box<str>, Box<str>)>;
+
+/// The rules of a shard.
+#[derive(Debug)]
+pub(crate) struct Tap {
+    /// The kinds of inputs that any rule selects.
+    events: EventSet,
+    pub(crate) hooks: HookPoints,
+    /// Whether there has ever been a publish hook, whose verdict a parked packet may still have.
+    pub(crate) had_publish_hooks: bool,
+    /// Whether `pending` needs attention.
+    pub(crate) is_dirty: bool,
+    pub(crate) state: Box<TapState>,
+}
+
+/// What is not needed while there are no rules.
+#[derive(Debug)]
+pub(crate) struct TapState {
+    pub(crate) set: Arc<RuleSet>,
+    runner: RuleRunner,
+    hook_context: HookContext,
+    /// The rules that select the topic at hand.
+    selected: Vec<u32>,
+    filters: Vec<FilterId>,
+    /// The effects of events. They arise in the middle of other work, and are applied at the end of the call.
+    pub(crate) pending: RuleEffects,
+    /// Whether earlier republications of events are still on their way.
+    pub(crate) has_event_job: bool,
+    /// The user properties of the SUBSCRIBE that a session's client is waiting on, if a rule may read them.
+    subscribe_properties: BTreeMap<SessionKey, OwnedProperties>,
+}
+
+impl Tap {
+    pub(crate) fn new(set: &Arc<RuleSet>, place: &ShardInfo) -> Self {
+        let (mut random, mut seed) = (Rng::new(!place.chance), [0; 32]);
+        for chunk in seed.chunks_mut(8) {
+            chunk.copy_from_slice(&random.next().to_le_bytes());
+        }
+        let state = TapState {
+            set: Arc::clone(set),
+            runner: RuleRunner::new(place.shard.index(), seed),
+            hook_context: HookContext {
+                thread: place.shard.index(),
+                ..HookContext::default()
+            },
+            selected: Vec::new(),
+            filters: Vec::new(),
+            pending: RuleEffects::default(),
+            has_event_job: false,
+            subscribe_properties: BTreeMap::new(),
+        };
+        let hooks = HookPoints::of(&set.options.hooks);
+        Self {
+            events: set.events,
+            hooks,
+            had_publish_hooks: hooks.publish,
+            is_dirty: false,
+            state: Box::new(state),
+        }
+    }
+
+    /// Swaps the rules, and returns the former ones.
+    pub(crate) fn replace(&mut self, set: Arc<RuleSet>) -> Arc<RuleSet> {
+        self.events = set.events;
+        self.hooks = HookPoints::of(&set.options.hooks);
+        self.had_publish_hooks |= self.hooks.publish;
+        self.state.selected.clear();
+        core::mem::replace(&mut self.state.set, set)
+    }
+
+    /// Whether there is any rule.
+    #[inline]
+    pub(crate) fn is_active(&self) -> bool {
+        self.events != EventSet::default()
+    }
+
+    /// Whether a rule selects this kind of event.
+    #[inline]
+    pub(crate) const fn wants(&self, kind: EventKind) -> bool {
+        self.events.contains(kind)
+    }
+
+    /// Whether the fast paths must be off for all topics.
+    pub(crate) fn needs_general_path(&self) -> bool {
+        self.state.set.needs_general_path()
+    }
+
+    /// The filters whose topics the fast paths must decline.
+    pub(crate) fn filters(&self) -> Option<Arc<FilterSet>> {
+        let topics = &self.state.set.tapped;
+        (!topics.is_empty()).then(|| Arc::clone(topics))
+    }
+
+    /// When a message that arrives `now` counts as received; see [`RuleRunner::stamp`].
+    #[inline]
+    pub(crate) fn stamp(&mut self, now: Instant) -> Instant {
+        if self.is_active() || self.hooks.publish {
+            self.state.runner.stamp(now)
+        } else {
+            now
+        }
+    }
+
+    /// Selects the rules for a topic; false if there are none.
+    pub(crate) fn select(&mut self, topic: TopicRef<'_>) -> bool {
+        let TapState {
+            set,
+            selected,
+            filters,
+            ..
+        } = &mut *self.state;
+        set.topics.owners(topic, filters, selected);
+        if !set.options.sees_system && topic.as_str().starts_with("$SYS/") {
+            selected.clear();
+        }
+        !selected.is_empty()
+    }
+
+    /// Whether a selected rule writes to a buffer.
+    pub(crate) fn selects_buffer(&self) -> bool {
+        self.selected()
+            .any(|entry| entry.buffers().next().is_some())
+    }
+
+    fn selected(&self) -> impl Iterator<Item = &RuleEntry> {
+        let TapState { set, selected, .. } = &*self.state;
+        selected.iter().map(|number| &set.entries[*number as usize])
+    }
+
+    /// Whether a selected rule would write to a full buffer that refuses publishes.
+    pub(crate) fn is_refused(
+        &mut self,
+        event: &Event<'_>,
+        journal: &Journal,
+        now: Instant,
+    ) -> bool {
+        let state = &mut *self.state;
+        state.prepare(journal, now);
+        state.runner.is_refused(&state.set, &state.selected, event)
+    }
+
+    /// Runs the selected rules on a routed message, and raises `message.dropped` if nobody subscribes to it.
+    pub(crate) fn run_selected(
+        &mut self,
+        (client, message): (&Client<'_>, &shard_rules::Message<'_>),
+        (lineage, is_dropped): (Lineage, bool),
+        (journal, now): (&Journal, Instant),
+        effects: &mut RuleEffects,
+    ) {
+        let state = &mut *self.state;
+        if !state.selected.is_empty() {
+            state.prepare(journal, now);
+            let event = (&Event::Publish { client, message }, client.id);
+            state
+                .runner
+                .run(&state.set, &state.selected, event, lineage, effects);
+        }
+        if is_dropped && self.wants(EventKind::Dropped) {
+            let reason = "no_subscribers";
+            self.raise(
+                &Event::Dropped {
+                    client,
+                    message,
+                    reason,
+                },
+                client.id,
+                journal,
+                now,
+            );
+        }
+    }
+
+    /// Runs the rules that select an event about `client`.
+    pub(crate) fn raise(
+        &mut self,
+        event: &Event<'_>,
+        client: &str,
+        journal: &Journal,
+        now: Instant,
+    ) {
+        let state = &mut *self.state;
+        state.prepare(journal, now);
+        let (rules, lineage) = (state.set.selecting(event.kind()), Lineage::default());
+        state.runner.run(
+            &state.set,
+            rules,
+            (event, client),
+            lineage,
+            &mut state.pending,
+        );
+        self.is_dirty |= !state.pending.is_empty();
+        if state.set.hook_events.contains(event.kind()) {
+            self.observe(event, journal.clock(), now);
+        }
+    }
+}
+
+impl TapState {
+    fn prepare(&mut self, journal: &Journal, now: Instant) {
+        let nanos = journal.clock().at(now).0 * 1_000_000 + now.as_nanos() % 1_000_000;
+        self.runner.set_time(nanos.cast_signed());
+        self.runner.set_shard_state(now, journal.is_congested());
+    }
+}
+
+/// A message as rules see it.
+pub(crate) fn describe<'a>(
+    message: &MessageRef<'a>,
+    clock: WallClock,
+    now: Instant,
+) -> shard_rules::Message<'a> {
+    let received_ms = clock.at(message.received_at).0;
+    // Ordered by time, and the same in all events of the message while it stays in memory.
+    let id = u128::from(received_ms) << 80
+        | u128::from(message.received_at.as_nanos() % 1_000_000) << 60
+        | u128::from(message.publisher.0 >> 4);
+    shard_rules::Message {
+        id,
+        topic: message.topic.as_str(),
+        payload: message.payload,
+        qos: message.qos,
+        retain: message.retain,
+        dup: false,
+        properties: message.properties,
+        expiry_interval_s: message.expiry.remaining_s(now),
+        received_at_ms: received_ms.cast_signed(),
+    }
+}

@@ -1,0 +1,56 @@
+//! Whose limits hold for a client: those of the zone of its listener.
+
+use std::sync::Arc;
+
+use wire_mqtt::ReasonCode;
+
+use super::Clients;
+use crate::access::Granted;
+use crate::admission::Refused;
+use crate::key::{ConnectionKey, SessionKey};
+use crate::settings::{MqttSettings, Zone};
+
+impl Clients {
+    /// What holds for a connection.
+    #[inline]
+    pub(crate) fn mqtt_at(&self, key: ConnectionKey) -> &MqttSettings {
+        if self.settings.zones.is_empty() {
+            return &self.settings.mqtt;
+        }
+        self.settings.zone(self.zone_at(key))
+    }
+
+    /// What a client gets that may connect, with a place among those of its zone.
+    ///
+    /// # Errors
+    ///
+    /// What it is told if all are taken, or too many come at once.
+    pub(crate) fn permit(
+        &self,
+        key: ConnectionKey,
+        mut granted: Granted,
+    ) -> Result<Granted, ReasonCode> {
+        let Some(together) = &self.mqtt_at(key).together else {
+            return Ok(granted);
+        };
+        let permit = together.admit(self.now).map_err(|refused| match refused {
+            Refused::Rate => ReasonCode::ConnectionRateExceeded,
+            Refused::Connections | Refused::Stopping => ReasonCode::QuotaExceeded,
+        })?;
+        let grant = Arc::make_mut(granted.more.get_or_insert_default());
+        grant.tenant = Some(Arc::new(permit.beside(grant.tenant.take())));
+        Ok(granted)
+    }
+
+    /// The zone of a connection.
+    pub(crate) fn zone_at(&self, key: ConnectionKey) -> Zone {
+        let connection = self.connections.get(key);
+        connection.map_or(Zone::default(), |connection| connection.zone)
+    }
+
+    /// What holds for a session.
+    pub(crate) fn mqtt_of(&self, key: SessionKey) -> &MqttSettings {
+        let zone = self.sessions.get(key).map(|session| session.zone);
+        self.settings.zone(zone.unwrap_or_default())
+    }
+}

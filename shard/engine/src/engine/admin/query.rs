@@ -1,0 +1,175 @@
+//! What operators ask and want of one shard: lists of clients, subscriptions and retained messages,
+//! an end, a publish.
+//!
+//! Each inquiry costs a shard a bounded amount of work. A list that is longer comes in parts: who asks again from
+//! [`ListPage::next`] gets the next one, and the shard serves its clients in between. It keeps nothing for whoever asks.
+
+mod clients;
+mod delayed;
+mod messages;
+mod retained;
+mod slow;
+mod subscribe;
+mod subscriptions;
+mod topics;
+
+use wire_message::{Expiry, Instant, MessageRef, PublisherId};
+use wire_mqtt::ReasonCode;
+
+use crate::access::AclCache;
+use crate::engine::Engine;
+use crate::engine::subscribe::Requested;
+use crate::interface::{AdminQuery, AdminReply, ListPage, Outputs, PageRequest, PublishRequest};
+use crate::limits::{INQUIRY_ROWS_MAX, INQUIRY_WORK_MAX, NEVER_JUDGED};
+
+/// A part that is being put together.
+struct Search<T> {
+    part: ListPage<T>,
+    skip: u32,
+    rows_max: usize,
+    /// What it has cost, see [`INQUIRY_WORK_MAX`].
+    work: usize,
+}
+
+/// Work of looking at a session, which stands beside the one before.
+const NEAR: usize = 1;
+
+/// Work of looking at a session and what belongs to it elsewhere in memory.
+const FAR: usize = 2;
+
+impl<T> Search<T> {
+    fn new<F>(wanted: &PageRequest<F>) -> Self {
+        Self {
+            part: ListPage {
+                rows: Vec::new(),
+                skipped: 0,
+                next: None,
+            },
+            skip: wanted.skip,
+            rows_max: wanted.rows_max.min(INQUIRY_ROWS_MAX),
+            work: 0,
+        }
+    }
+
+    /// Whether the part has its rows, or has cost enough.
+    fn is_over(&self) -> bool {
+        self.part.rows.len() >= self.rows_max || self.work >= INQUIRY_WORK_MAX
+    }
+
+    /// Takes in something that fits.
+    fn found(&mut self, row: impl FnOnce() -> T) {
+        if self.part.skipped < self.skip {
+            self.part.skipped += 1;
+        } else {
+            self.part.rows.push(row());
+        }
+    }
+}
+
+impl Engine {
+    /// Finds out, or does, what an operator wants.
+    pub(super) fn admin_query(
+        &mut self,
+        inquiry: AdminQuery,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> AdminReply {
+        match inquiry {
+            AdminQuery::Cancel(id) => AdminReply::Done(self.cancel_delayed(id)),
+            AdminQuery::Clients(wanted) => AdminReply::Clients(self.list_clients(&wanted)),
+            AdminQuery::Delayed(behind) => AdminReply::Delayed(self.list_delayed(behind)),
+            AdminQuery::End(client) => AdminReply::Done(self.end_client(&client, now, out)),
+            AdminQuery::Forget(topic) => AdminReply::Done(self.forget_retained(&topic, now)),
+            AdminQuery::ForgetRights(None) => {
+                self.clients.cache_generation = self.clients.cache_generation.wrapping_add(1);
+                self.clients.decisions = AclCache::new(self.clients.seed, &*self.clients.access);
+                self.review_all(NEVER_JUDGED, now);
+                AdminReply::Done(true)
+            }
+            AdminQuery::ForgetRights(Some(client)) => {
+                AdminReply::Done(self.forget_rights_of(&client, now, out))
+            }
+            AdminQuery::ForgetSlow => AdminReply::Done(self.forget_slow()),
+            AdminQuery::Gateway { .. } => AdminReply::Gateway(Vec::new()),
+            AdminQuery::KeepSlow(settings) => {
+                self.keep_slow(settings);
+                AdminReply::Done(true)
+            }
+            AdminQuery::KeptSlow => AdminReply::KeptSlow(self.list_kept_slow(now)),
+            AdminQuery::Messages(wanted) => AdminReply::Messages(self.list_messages(&wanted)),
+            AdminQuery::Publish(postings) => AdminReply::Published(self.post(&postings, now)),
+            AdminQuery::Retained(query) => AdminReply::Retained(self.list_retained(query, now)),
+            AdminQuery::Slow(wanted) => AdminReply::Slow(self.list_slow(&wanted, now)),
+            AdminQuery::TopicCounts => AdminReply::TopicCounts(self.topic_counts()),
+            AdminQuery::Subscribe(wish) => {
+                let asked = Requested {
+                    text: &wish.filter,
+                    subscription: wish.subscription,
+                };
+                AdminReply::Subscribed(self.subscribe_client(&wish.client, &asked, now, out))
+            }
+            AdminQuery::Subscriptions(wanted) => {
+                AdminReply::Subscriptions(self.list_subscriptions(&wanted))
+            }
+            AdminQuery::Topics(wanted) => AdminReply::Topics(self.list_topics(&wanted)),
+            AdminQuery::Unsubscribe(client, filter) => {
+                AdminReply::Subscribed(self.unsubscribe_client(&client, &filter, out))
+            }
+            AdminQuery::WantedFar(text) => AdminReply::WantedFar(self.wanted_far(&text)),
+            AdminQuery::Wants(texts) => AdminReply::Wants(self.want_topics(&texts)),
+            AdminQuery::Troubles(client) => {
+                let clock = self.place.clock;
+                AdminReply::Troubles(self.clients.diagnostics.of(&client, clock))
+            }
+        }
+    }
+
+    fn forget_rights_of(&mut self, client: &str, now: Instant, out: &mut Outputs) -> bool {
+        let Some(key) = self.clients.find(client) else {
+            return false;
+        };
+        let session = self.clients.sessions.get(key);
+        if let Some(connection) = session.and_then(|session| session.connection) {
+            self.clients.cache_generation = self.clients.cache_generation.wrapping_add(1);
+            self.clients.decisions.forget(connection);
+            self.review_anew(key, now, out);
+        }
+        true
+    }
+
+    fn end_client(&mut self, client: &str, now: Instant, out: &mut Outputs) -> bool {
+        let Some(key) = self.clients.find(client) else {
+            return false;
+        };
+        let session = self.clients.sessions.get(key);
+        if let Some(connection) = session.and_then(|session| session.connection) {
+            self.disconnect(connection, ReasonCode::AdministrativeAction, now, out);
+        }
+        // It may have ended with its connection.
+        if self.clients.sessions.contains(key) {
+            self.end_session(key, now, out);
+        }
+        true
+    }
+
+    fn post(&mut self, postings: &[PublishRequest], now: Instant) -> usize {
+        let cap = self.clients.settings.mqtt.message_expiry_max_s;
+        for (taken, request) in postings.iter().enumerate() {
+            if !self.backlog.has_room() {
+                return taken;
+            }
+            let message = MessageRef {
+                topic: request.topic.as_ref(),
+                payload: &request.payload,
+                properties: &request.properties,
+                qos: request.qos,
+                retain: request.retain,
+                expiry: Expiry::after(request.expiry_s.into_iter().chain(cap).min(), now),
+                received_at: self.clients.rules.stamp(now),
+                publisher: PublisherId::BROKER,
+            };
+            self.publish_own(message.to_message().into());
+        }
+        postings.len()
+    }
+}

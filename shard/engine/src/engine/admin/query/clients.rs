@@ -1,0 +1,139 @@
+//! Sessions and their clients, as operators see them.
+
+use wire_message::{ClientId, ShardId};
+
+use super::{FAR, NEAR, Search};
+use crate::clients::{Connection, Session};
+use crate::engine::Engine;
+use crate::interface::{
+    ClientFilter, ClientView, ConnectionView, ListCursor, ListPage, PageRequest,
+};
+use crate::key::ConnectionKey;
+
+impl Engine {
+    /// The connection of a client, if it is connected to this shard.
+    #[must_use]
+    pub fn connection_of_client(&self, client: &str) -> Option<ConnectionKey> {
+        let session = self.clients.find(client)?;
+        self.clients.sessions.get(session)?.connection
+    }
+
+    /// The shard that has the session of a client ID.
+    #[must_use]
+    pub fn home_of_client(&self, client: &str) -> ShardId {
+        ClientId::home(client, self.place.shards, self.place.seed)
+    }
+
+    pub(super) fn list_clients(&self, wanted: &PageRequest<ClientFilter>) -> ListPage<ClientView> {
+        let mut search = Search::new(wanted);
+        let sessions = &self.clients.sessions;
+        if let Some(client) = &wanted.filter.client {
+            let key = self.clients.find(client);
+            if let Some(key) = key.filter(|key| key.index() >= wanted.from.session)
+                && let Some(session) = sessions.get(key)
+                && self.fits(session, &wanted.filter)
+            {
+                search.found(|| self.view(session));
+            }
+            return search.part;
+        }
+        let work = if wanted.filter.is_about_sessions() {
+            NEAR
+        } else {
+            FAR
+        };
+        let mut next = sessions.key_from(wanted.from.session);
+        while let Some(key) = next.filter(|_| !search.is_over()) {
+            search.work += work;
+            if let Some(session) = sessions.get(key)
+                && self.fits(session, &wanted.filter)
+            {
+                search.found(|| self.view(session));
+            }
+            next = sessions.key_from(key.index() + 1);
+        }
+        search.part.next = next.map(|key| ListCursor {
+            session: key.index(),
+            subscription: 0,
+        });
+        search.part
+    }
+
+    fn connection_of(&self, session: &Session) -> Option<&Connection> {
+        self.clients.connections.get(session.connection?)
+    }
+
+    fn fits(&self, session: &Session, filter: &ClientFilter) -> bool {
+        let id = session.client.as_str();
+        let has = |part: &Option<Box<str>>, text: &str| {
+            part.as_ref().is_none_or(|part| text.contains(&**part))
+        };
+        let is_there = session.connection.is_some();
+        if !has(&filter.client_part, id) || filter.connected.is_some_and(|want| want != is_there) {
+            return false;
+        }
+        if filter.username.is_some() || filter.username_part.is_some() {
+            let same = |name: &str| filter.username.as_deref().is_none_or(|want| want == name);
+            let name = session.username();
+            if !name.is_some_and(|name| same(name) && has(&filter.username_part, name)) {
+                return false;
+            }
+        }
+        if !filter.is_about_connections() {
+            return true;
+        }
+        self.connection_of(session).is_some_and(|connection| {
+            let listener = &self.clients.listeners.of(connection.listener).name;
+            let came = self.place.clock.at(connection.accepted_at);
+            let names =
+                |it: &str| it == &**listener || it.ends_with(':') && listener.starts_with(it);
+            filter.address.is_none_or(|it| it == connection.peer.ip())
+                && filter.listener.as_deref().is_none_or(names)
+                && filter.version.is_none_or(|it| it == connection.version)
+                && filter
+                    .clean_start
+                    .is_none_or(|it| it == connection.clean_start)
+                && filter.since.is_none_or(|it| it <= came)
+                && filter.until.is_none_or(|it| came <= it)
+        })
+    }
+
+    fn view(&self, session: &Session) -> ClientView {
+        let mqtt = self.clients.settings.zone(session.zone);
+        let clock = self.place.clock;
+        let connection = self.connection_of(session).map(|connection| {
+            let listener = self.clients.listeners.of(connection.listener);
+            ConnectionView {
+                peer: connection.peer.into(),
+                listener: listener.name.clone(),
+                version: connection.version,
+                clean_start: connection.clean_start,
+                tls: connection.tls,
+                keep_alive_s: connection.keep_alive.interval_s(mqtt.keep_alive_percent),
+                since: clock.at(connection.accepted_at),
+            }
+        });
+        let on_disk = session.disk.as_ref();
+        let (waiting, flying) = on_disk.map_or((0, 0), |disk| (disk.entries(), disk.flying()));
+        ClientView {
+            client: session.client.clone(),
+            username: session.username().map(Into::into),
+            attributes: session
+                .grant()
+                .map(|grant| grant.attributes.clone())
+                .unwrap_or_default(),
+            mountpoint: session.mount().into(),
+            connection: connection.ok_or_else(|| clock.at(session.detached_at)),
+            expiry_s: session.expiry.interval_s(),
+            is_stored: session.is_stored(),
+            subscriptions: session.subscriptions.len(),
+            subscriptions_max: mqtt.subscriptions_max,
+            inflight: session.outbound.len() + flying,
+            inflight_max: mqtt.connect.inflight_max,
+            queued: session.queue.len() as u64 + waiting,
+            queued_max: mqtt.queue.messages_max,
+            awaiting_release: session.inbound.awaited(),
+            awaiting_release_max: mqtt.inbound.awaited_max,
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Messages that are published later, as operators see them.
+
+use std::sync::Arc;
+
+use store_model::{DelayedKey, Operation};
+use wire_message::{Instant, Message};
+
+use crate::engine::Engine;
+use crate::interface::{DelayedId, DelayedView};
+use crate::limits::INQUIRY_ROWS_MAX;
+
+impl Engine {
+    /// The next ones, the first due first; fewer than [`INQUIRY_ROWS_MAX`]: there are no more.
+    pub(super) fn list_delayed(&self, behind: DelayedId) -> Vec<DelayedView> {
+        let clock = self.place.clock;
+        let view = |((due, number), message): ((Instant, u64), &Arc<Message>)| DelayedView {
+            id: DelayedId { due, number },
+            message: Arc::clone(message),
+            since: clock.at(message.received_at()),
+            due: clock.at(due),
+        };
+        let place = (behind.due, behind.number);
+        let later = self.delayed.due_from(behind.due);
+        let later = later.filter(|(it, _)| *it > place);
+        later.take(INQUIRY_ROWS_MAX).map(view).collect()
+    }
+
+    /// Forgets one that is not published yet; false if there is none.
+    pub(super) fn cancel_delayed(&mut self, id: DelayedId) -> bool {
+        let place = (id.due, id.number);
+        if self.delayed.get(place).is_none() {
+            return false;
+        }
+        if let Some(DelayedKey { due, number }) = self.delayed.take(place) {
+            let operation = Operation::DropDelayed { due, number };
+            self.clients.journal.push(operation);
+        }
+        true
+    }
+}

@@ -1,0 +1,24 @@
+//! Retained messages, as operators see them.
+
+use std::sync::Arc;
+
+use wire_message::{Instant, Message};
+
+use crate::engine::Engine;
+use crate::interface::{RetainedPage, RetainedQuery, RetainedView};
+
+impl Engine {
+    pub(super) fn list_retained(&self, query: RetainedQuery, now: Instant) -> RetainedPage {
+        let clock = self.place.clock;
+        let chunk = self.retained_chunk(query, now);
+        let view = |message: Arc<Message>| RetainedView {
+            since: clock.at(message.received_at()),
+            until: clock.expires_at(message.expiry()),
+            message,
+        };
+        RetainedPage {
+            rows: chunk.messages.into_iter().map(view).collect(),
+            next: chunk.after,
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Clients that keep messages waiting at this moment, and those that did.
+
+use core::time::Duration;
+
+use shard_session::Untaken;
+use wire_message::Instant;
+
+use super::{FAR, Search};
+use crate::clients::{Session, SlowSubscribers, topic_of, waited};
+use crate::engine::Engine;
+use crate::interface::{ListCursor, ListPage, PageRequest, SlowState, SlowView};
+use crate::settings::{SlowKind, SlowSettings};
+
+impl Engine {
+    /// Has slow clients be kept from now on, or not.
+    pub(super) fn keep_slow(&mut self, settings: Option<SlowSettings>) {
+        let known = self.clients.slow.as_ref().map(|slow| &slow.settings);
+        if known != settings.as_ref() {
+            self.clients.slow = settings.map(|settings| Box::new(SlowSubscribers::new(settings)));
+        }
+    }
+
+    /// Forgets those that are kept; false: none are.
+    pub(super) fn forget_slow(&mut self) -> bool {
+        let Some(slow) = &mut self.clients.slow else {
+            return false;
+        };
+        slow.forget();
+        true
+    }
+
+    /// Those that are kept.
+    pub(super) fn list_kept_slow(&self, now: Instant) -> Vec<SlowView> {
+        let slow = self.clients.slow.as_ref();
+        slow.map_or_else(Vec::new, |slow| slow.rows(now, self.place.clock))
+    }
+
+    /// Those that keep a message waiting for as long as is wanted.
+    pub(super) fn list_slow(
+        &self,
+        wanted: &PageRequest<Duration>,
+        now: Instant,
+    ) -> ListPage<SlowView> {
+        let mut search = Search::new(wanted);
+        let sessions = &self.clients.sessions;
+        let mut next = sessions.key_from(wanted.from.session);
+        while let Some(key) = next.filter(|_| !search.is_over()) {
+            search.work += FAR;
+            let session = sessions.get(key);
+            let slow = session.and_then(|session| self.slowness(session, now));
+            if let Some((oldest, waits, is_sent)) = slow.filter(|slow| slow.1 >= wanted.filter)
+                && let Some(session) = session
+            {
+                search.found(|| SlowView {
+                    client: session.client.clone(),
+                    topic: topic_of(&self.routes, oldest).into(),
+                    waits,
+                    state: if is_sent {
+                        SlowState::Sent
+                    } else {
+                        SlowState::Waiting
+                    },
+                    at: self.place.clock.at(now),
+                });
+            }
+            next = sessions.key_from(key.index() + 1);
+        }
+        search.part.next = next.map(|key| ListCursor {
+            session: key.index(),
+            subscription: 0,
+        });
+        search.part
+    }
+
+    /// The message that a client which is there keeps waiting for longest, for how long, and whether it was sent.
+    fn slowness<'a>(
+        &self,
+        session: &'a Session,
+        now: Instant,
+    ) -> Option<(Untaken<'a>, Duration, bool)> {
+        let connection = self.clients.connections.get(session.connection?)?;
+        let limits = &self.clients.settings.zone(session.zone).queue;
+        let kept = self.clients.slow.as_ref();
+        let kind = kept.map_or(SlowKind::Whole, |slow| slow.settings.kind);
+        let queued = session.queue.peek(limits);
+        let queued = queued.map(|delivery| (Untaken::Kept(delivery), None));
+        let both = queued
+            .into_iter()
+            .chain(session.outbound.oldest_untaken(now));
+        let measured = both.map(|(message, sent)| {
+            let waits = kind.measure(waited(message, connection, now), sent);
+            (message, waits, sent.is_some())
+        });
+        measured.max_by_key(|(_, waits, _)| *waits)
+    }
+}

@@ -1,0 +1,46 @@
+//! Topic filters that sessions want, each once.
+
+use cluster_link::PeerSet;
+use shard_topics::SubscriptionId;
+use wire_message::FilterTarget;
+
+use super::{FAR, Search};
+use crate::engine::Engine;
+use crate::engine::events::text_of;
+use crate::interface::{ListCursor, ListPage, PageRequest};
+
+impl Engine {
+    /// What sessions of this shard want: with mount point, and `$share/<group>/` if it is shared.
+    pub(super) fn list_topics(&self, wanted: &PageRequest<()>) -> ListPage<Box<str>> {
+        let mut search = Search::new(wanted);
+        let mut from = wanted.from.subscription;
+        while let Some((id, target)) = self.index.first_from(SubscriptionId::from_bits(from)) {
+            if search.is_over() {
+                search.part.next = Some(ListCursor {
+                    session: 0,
+                    subscription: id.to_bits(),
+                });
+                break;
+            }
+            search.work += FAR;
+            if let Some(target) = target {
+                search.found(|| text_of(target).into());
+            }
+            from = id.to_bits() + 1;
+        }
+        search.part
+    }
+
+    /// Whether sessions of this shard want each of these.
+    pub(super) fn want_topics(&self, texts: &[Box<str>]) -> Vec<bool> {
+        let targets = texts.iter().map(|text| FilterTarget::parse(text));
+        let is_wanted = |target| self.index.find(target).is_some();
+        targets.map(|target| target.is_ok_and(is_wanted)).collect()
+    }
+
+    /// The other nodes that want this, as far as this shard knows.
+    pub(super) fn wanted_far(&self, text: &str) -> PeerSet {
+        let target = FilterTarget::parse(text);
+        target.map_or(PeerSet::EMPTY, |target| self.interest.far_wanting(target))
+    }
+}

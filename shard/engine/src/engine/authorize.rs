@@ -1,0 +1,385 @@
+//! What clients may do: decided by the shard's snapshot, and by the control side where that can't.
+//!
+//! Everything is judged by the name that the broker gives it, so that no prefix and no rewriting
+//! leads around a rule.
+
+mod purge;
+mod recheck;
+
+use wire_message::{ClientId, TopicRef};
+use wire_mqtt::{Connect, Publish, ReasonCode, Subscribe};
+
+use super::Engine;
+use crate::access::{AclAction, AclRequest, DecisionCounts, Granted, Permission, Principal};
+use crate::clients::{Authorization, Clients, DeferringPolicy, Wait, rewritten, split_prefix};
+use crate::interface::{
+    AclTrigger, ControlOutput, DeniedAction, DenyReason, Output, Outputs, OwnedPrincipal,
+};
+use crate::key::{ConnectionKey, SessionKey};
+use crate::settings::RewriteAction;
+
+pub(crate) use self::recheck::{ExternalRecheck, Recheck};
+
+impl Clients {
+    /// The snapshot that decides now.
+    pub(super) fn asks(&self) -> DeferringPolicy {
+        DeferringPolicy {
+            policy_version: self.policy_version,
+            edition: self.access.edition(),
+            cache_generation: self.cache_generation,
+        }
+    }
+
+    /// Whether the answer counts to what a snapshot has asked about a client: no change since then is about it. If rules
+    /// change faster than somebody answers, it would be asked for again and again.
+    pub(super) fn counts<'i>(
+        &self,
+        asked_by: DeferringPolicy,
+        who: &Principal<'_>,
+        mut intents: impl Iterator<Item = AclAction<'i>>,
+    ) -> bool {
+        let keeps = |intent| self.access.keeps(asked_by.edition, who, &intent);
+        asked_by == self.asks()
+            || asked_by.cache_generation == self.cache_generation && intents.all(keeps)
+    }
+
+    /// Whether the snapshot lets a connected client do something, and whether a rule was about it.
+    fn judge(&self, key: SessionKey, intent: &AclAction<'_>) -> (Permission, bool) {
+        let Some(session) = self.sessions.get(key) else {
+            return (Permission::Deny, true);
+        };
+        let connection = session
+            .connection
+            .and_then(|connection| self.connections.get(connection));
+        let Some(connection) = connection else {
+            return (Permission::Deny, true);
+        };
+        let who = session.who(connection, &self.listeners);
+        self.access.judge(&who, intent)
+    }
+
+    /// Whether the snapshot lets a connected client do something.
+    fn permission(&self, key: SessionKey, intent: &AclAction<'_>) -> Permission {
+        self.judge(key, intent).0
+    }
+
+    /// The topic or filter that rules see, of the broker's name for it.
+    pub(super) fn visible<'t>(&self, key: SessionKey, named: &'t str) -> &'t str {
+        let (_, topic) = split_prefix(named);
+        let session = self.sessions.get(key);
+        let mount = session.map_or("", |session| session.mount());
+        self.settings.as_ruled(topic, mount).unwrap_or(topic)
+    }
+}
+
+impl Engine {
+    /// Whether a client may publish, and on what that rests.
+    pub(super) fn rights_to_publish(
+        &mut self,
+        key: ConnectionKey,
+        session: SessionKey,
+        publish: &Publish<'_>,
+        named: TopicRef<'_>,
+        out: &mut Outputs,
+    ) -> (Authorization, DecisionCounts) {
+        if !self.clients.restricted {
+            return (Authorization::ALL, DecisionCounts::default());
+        }
+        let intent = AclAction::Publish {
+            topic: self.clients.visible(session, named.as_str()),
+            qos: publish.qos,
+            retain: publish.retain,
+        };
+        let (permission, is_matched) = self.clients.judge(session, &intent);
+        let judged = [(intent, permission)];
+        if self.tracer.is_some() {
+            self.note_acl_traces(key, |it| it.asker(session), &judged);
+        }
+        let rights = if permission == Permission::Allow {
+            Authorization::ALL
+        } else {
+            self.rights_of(key, session, &judged, out)
+        };
+        let unmatched = u64::from(!is_matched);
+        let decision_counts = self
+            .clients
+            .decision_counts(key, session, &judged, &rights, unmatched);
+        (rights, decision_counts)
+    }
+
+    /// Which of the subscriptions a client may make, and on what that rests.
+    pub(super) fn rights_to_subscribe(
+        &mut self,
+        key: ConnectionKey,
+        session: SessionKey,
+        subscribe: &Subscribe<'_>,
+        out: &mut Outputs,
+    ) -> (Authorization, DecisionCounts) {
+        if !self.clients.restricted {
+            return (Authorization::ALL, DecisionCounts::default());
+        }
+        let requests = subscribe.requests.iter();
+        let named: Vec<_> = requests
+            .map(|request| {
+                let action = RewriteAction::Subscribe;
+                let named = self.clients.name(session, request.filter, action);
+                (named, request.qos)
+            })
+            .collect();
+        let intents = named.iter().map(|(named, qos)| AclAction::Subscribe {
+            filter: self.clients.visible(session, named),
+            qos: *qos,
+        });
+        let mut unmatched = 0;
+        let judge = |intent| {
+            let (permission, is_matched) = self.clients.judge(session, &intent);
+            unmatched += u64::from(!is_matched);
+            (intent, permission)
+        };
+        let judged: Vec<_> = intents.map(judge).collect();
+        if self.tracer.is_some() {
+            self.note_acl_traces(key, |it| it.asker(session), &judged);
+        }
+        let rights = self.rights_of(key, session, &judged, out);
+        let decision_counts = self
+            .clients
+            .decision_counts(key, session, &judged, &rights, unmatched);
+        (rights, decision_counts)
+    }
+
+    /// Whether a client that wants to connect may publish its will.
+    pub(super) fn right_to_will(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        client: &ClientId,
+        granted: &Granted,
+        out: &mut Outputs,
+    ) -> Authorization {
+        let Some(will) = connect.will.as_ref().filter(|_| self.clients.restricted) else {
+            return Authorization::ALL;
+        };
+        let settings = self.clients.settings.clone();
+        let names = (client.as_str(), connect.username.unwrap_or(""));
+        let (_, topic) = split_prefix(will.topic.as_str());
+        let mut topic = rewritten(&settings.rewrite, topic, RewriteAction::Publish, names);
+        if settings.rules_see_mounts {
+            let identity = self.identity(key, connect, (client, granted));
+            topic.to_mut().insert_str(0, &identity.mount);
+        }
+        let intent = AclAction::Publish {
+            topic: &topic,
+            qos: will.qos,
+            retain: will.retain,
+        };
+        let Some(who) = self.clients.newcomer(key, connect, client, granted) else {
+            return Authorization::Forfeited;
+        };
+        let permission = self.clients.access.permit(&who, &intent);
+        let asker = |clients: &Clients| clients.new_asker(key, connect, (client, granted));
+        if self.tracer.is_some() {
+            self.note_acl_traces(key, asker, &[(intent, permission)]);
+        }
+        if permission == Permission::Allow {
+            return Authorization::ALL;
+        }
+        self.settle_rights(key, asker, &[(intent, permission)], DeniedAction::Will, out)
+    }
+
+    fn rights_of(
+        &mut self,
+        key: ConnectionKey,
+        session: SessionKey,
+        judged: &[(AclAction<'_>, Permission)],
+        out: &mut Outputs,
+    ) -> Authorization {
+        let asker = |clients: &Clients| clients.asker(session);
+        self.settle_rights(key, asker, judged, DeniedAction::Wish, out)
+    }
+
+    /// Puts together what the snapshot has decided and what the control side says about the rest, now or lately.
+    fn settle_rights(
+        &mut self,
+        key: ConnectionKey,
+        asker: impl Fn(&Clients) -> Option<OwnedPrincipal>,
+        judged: &[(AclAction<'_>, Permission)],
+        act: fn(AclRequest) -> DeniedAction,
+        out: &mut Outputs,
+    ) -> Authorization {
+        if self.clients.decisions.has_earlier() {
+            self.renew_decisions(key, &asker, judged);
+        }
+        let is_answered = self.is_answered(key, &asker, judged);
+        let permissions = match self.permissions(key, judged, is_answered) {
+            Some(Ok(permissions)) => permissions,
+            Some(Err(wishes)) => return self.ask_for_rights(key, asker, wishes, out),
+            None => return Authorization::Forfeited,
+        };
+        for ((intent, _), permission) in judged.iter().zip(&permissions) {
+            if *permission != Permission::Allow {
+                let act = act(intent.to_request());
+                let clients = &mut self.clients;
+                let why = (DenyReason::Access, ReasonCode::NotAuthorized);
+                clients.tell_denial(&asker, act, why, out);
+            }
+        }
+        Authorization::of(&permissions)
+    }
+
+    /// Has answers from before the last change of rules hold on where that is not about them.
+    fn renew_decisions(
+        &mut self,
+        key: ConnectionKey,
+        asker: &impl Fn(&Clients) -> Option<OwnedPrincipal>,
+        judged: &[(AclAction<'_>, Permission)],
+    ) {
+        let clients = &mut self.clients;
+        let Some(connection) = clients.connections.get(key) else {
+            return;
+        };
+        let whose = (key, connection.peer);
+        for (intent, _) in judged {
+            if let Some(edition) = clients.decisions.earlier(whose, intent)
+                && let Some(asker) = asker(clients)
+                && clients.access.keeps(edition, &asker.who(), intent)
+            {
+                clients.decisions.renew(whose, intent);
+            }
+        }
+    }
+
+    /// Whether there is an answer to what the control side was asked about a packet, and it counts.
+    fn is_answered(
+        &self,
+        key: ConnectionKey,
+        asker: &impl Fn(&Clients) -> Option<OwnedPrincipal>,
+        judged: &[(AclAction<'_>, Permission)],
+    ) -> bool {
+        let connection = self.clients.connections.get(key);
+        let hold = connection.and_then(|connection| connection.hold.as_ref());
+        let Some(hold) = hold.filter(|hold| hold.authorized.is_some()) else {
+            return false;
+        };
+        asker(&self.clients).is_some_and(|asker| {
+            let intents = judged.iter().map(|(intent, _)| *intent);
+            self.clients.counts(hold.asked_by, &asker.who(), intents)
+        })
+    }
+
+    /// What holds for each of the wishes, or those that the control side has to be asked about; `None`: the connection is gone.
+    fn permissions(
+        &mut self,
+        key: ConnectionKey,
+        judged: &[(AclAction<'_>, Permission)],
+        is_answered: bool,
+    ) -> Option<Result<Vec<Permission>, Vec<AclRequest>>> {
+        let Clients {
+            connections,
+            decisions,
+            now,
+            ..
+        } = &mut self.clients;
+        let connection = connections.get_mut(key)?;
+        let whose = (key, connection.peer);
+        let mut permissions: Vec<_> = judged.iter().map(|(_, permission)| *permission).collect();
+        let mut open = Vec::new();
+        for ((intent, _), permission) in judged.iter().zip(&mut permissions) {
+            if *permission == Permission::Undecided {
+                match decisions.find(whose, intent, *now) {
+                    Some(known) => *permission = known,
+                    None => open.push((intent, permission)),
+                }
+            }
+        }
+        let answers = connection
+            .hold
+            .as_mut()
+            .filter(|_| is_answered)
+            .and_then(|hold| hold.authorized.take());
+        // A snapshot that is gone may have asked about other wishes of the packet, and whoever answered it is gone, too.
+        let answers = answers.filter(|answers| answers.verdicts.len() == open.len());
+        let Some(answers) = answers else {
+            let wishes: Vec<_> = open.iter().map(|(intent, _)| intent.to_request()).collect();
+            let is_settled = wishes.is_empty() || permissions.contains(&Permission::Disconnect);
+            return Some(if is_settled {
+                Ok(permissions)
+            } else {
+                Err(wishes)
+            });
+        };
+        for ((intent, permission), verdict) in open.into_iter().zip(&answers.verdicts) {
+            *permission = *verdict;
+            decisions.note(whose, intent, *verdict, answers.until, *now);
+        }
+        // The packet may be held for something else and come again.
+        connection.hold_mut().authorized = Some(answers);
+        Some(Ok(permissions))
+    }
+
+    fn ask_for_rights(
+        &mut self,
+        key: ConnectionKey,
+        asker: impl FnOnce(&Clients) -> Option<OwnedPrincipal>,
+        wishes: Vec<AclRequest>,
+        out: &mut Outputs,
+    ) -> Authorization {
+        let Some(asker) = asker(&self.clients) else {
+            return Authorization::Forfeited;
+        };
+        self.hold(key, Wait::Authorized);
+        let asked_by = self.clients.asks();
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.hold_mut().asked_by = asked_by;
+        }
+        self.clients.counters.client_authorize += 1;
+        let question = ControlOutput::Authorize {
+            connection: key,
+            asker,
+            wishes,
+            occasion: AclTrigger::Packet,
+        };
+        out.actions.push(Output::Control(Box::new(question)));
+        Authorization::Asked
+    }
+}
+
+impl Clients {
+    /// On what the rights of a packet rest that is decided upon; nothing if somebody is being asked.
+    fn decision_counts(
+        &self,
+        key: ConnectionKey,
+        session: SessionKey,
+        judged: &[(AclAction<'_>, Permission)],
+        rights: &Authorization,
+        unmatched: u64,
+    ) -> DecisionCounts {
+        let all = judged.len() as u64;
+        let (allowed, denied) = match rights {
+            Authorization::Asked => return DecisionCounts::default(),
+            Authorization::Forfeited => (0, 1),
+            Authorization::Known(verdicts) => {
+                let denied = verdicts.iter().filter(|verdict| verdict.is_err());
+                let denied = denied.count() as u64;
+                (all - denied, denied)
+            }
+        };
+        let undecided = judged
+            .iter()
+            .filter(|(_, permission)| *permission == Permission::Undecided);
+        let undecided = undecided.count() as u64;
+        let hold = self.connections.get(key).and_then(|it| it.hold.as_ref());
+        let answers = hold.and_then(|hold| hold.authorized.as_ref());
+        let asked = answers.map_or(0, |answers| answers.verdicts.len() as u64);
+        let asked = asked.min(undecided);
+        let grant = self.sessions.get(session).and_then(|it| it.grant());
+        let is_superuser = grant.is_some_and(|grant| grant.superuser);
+        DecisionCounts {
+            allowed,
+            denied,
+            asked,
+            remembered: undecided - asked,
+            of_superuser: if is_superuser { allowed } else { 0 },
+            unmatched,
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! What waits for a client that may not have it any more: messages that came through subscriptions whose right has ended.
+//!
+//! They are known by matching none of the client's subscriptions, so that nothing has to be remembered of those, and what
+//! is read from the disk later is dropped as well.
+
+use shard_topics::{FilterId, Index, SubscriptionId, TopicKey};
+use wire_message::{Qos, TopicRef};
+use wire_mqtt::PacketId;
+
+use crate::access::{AclAction, Permission};
+use crate::clients::{Clients, Session};
+use crate::engine::Engine;
+use crate::key::SessionKey;
+
+impl Engine {
+    /// Drops what waits in memory for a client and matches none of its subscriptions. Nobody has to get what he has
+    /// unsubscribed from before it was sent: MQTT 5.0 section 3.10.4.
+    pub(crate) fn sift(&mut self, key: SessionKey) {
+        let (index, seed, matches) = (&self.index, self.place.seed, &mut self.matches);
+        let clients = &mut self.clients;
+        let Some(session) = clients.sessions.get_mut(key) else {
+            return;
+        };
+        let (subscriptions, number) = (&session.subscriptions, session.number);
+        let limits = &clients.settings.zone(session.zone).queue;
+        let dropped = session.queue.take_all(limits, |delivery| {
+            let topic = TopicKey::new(delivery.message().topic(), seed);
+            !is_among(index, topic, matches, |id| {
+                subscriptions.contains(id.to_bits())
+            })
+        });
+        clients.queued -= dropped.len() as u64;
+        clients.counters.count_revoked(dropped.len());
+        for delivery in &dropped {
+            clients.write_removal(number, delivery, None);
+        }
+    }
+
+    /// Takes back what was on its way to a client that has come back and may not have it: what matches no subscription,
+    /// unless it could subscribe to that. So whoever has unsubscribed gets what was sent before, \[v5 3.10.4-3\], and
+    /// nobody else does.
+    pub(crate) fn withdraw_foreign(&mut self, key: SessionKey) {
+        let Some(session) = self.clients.sessions.get(key) else {
+            return;
+        };
+        let (index, seed, matches) = (&self.index, self.place.seed, &mut self.matches);
+        let (clients, subscriptions) = (&self.clients, &session.subscriptions);
+        let foreign = session.outbound.in_flight().filter(|(_, delivery)| {
+            let Some(delivery) = delivery else {
+                return false;
+            };
+            let topic = delivery.message().topic();
+            let place = TopicKey::new(topic, seed);
+            !is_among(index, place, matches, |id| {
+                subscriptions.contains(id.to_bits())
+            }) && !clients.may_receive(key, session, topic, delivery.qos())
+        });
+        let foreign: Vec<PacketId> = foreign.map(|(id, _)| id).collect();
+        self.clients.counters.count_revoked(foreign.len());
+        for id in foreign {
+            self.clients.withdraw(key, id);
+        }
+    }
+}
+
+impl Clients {
+    /// Whether there are topics that a client could not have.
+    pub(crate) fn is_guarded(&self, key: SessionKey) -> bool {
+        let session = self.sessions.get(key);
+        self.restricted || session.is_some_and(|session| !session.mount().is_empty())
+    }
+
+    /// Whether a client could subscribe to a topic, as far as that is known here.
+    fn may_receive(
+        &self,
+        key: SessionKey,
+        session: &Session,
+        topic: TopicRef<'_>,
+        qos: Qos,
+    ) -> bool {
+        let Some(filter) = self.settings.as_ruled(topic.as_str(), session.mount()) else {
+            return false;
+        };
+        let intent = AclAction::Subscribe { filter, qos };
+        !self.restricted || self.permission(key, &intent) == Permission::Allow
+    }
+
+    fn withdraw(&mut self, key: SessionKey, id: PacketId) {
+        let Some(session) = self.sessions.get_mut(key) else {
+            return;
+        };
+        let number = session.number;
+        let Some(delivery) = session.outbound.withdraw(id) else {
+            return;
+        };
+        if delivery.qos() == Qos::ExactlyOnce {
+            self.write_release(number, &delivery, id);
+        } else {
+            self.write_removal(number, &delivery, Some(id));
+        }
+    }
+}
+
+/// Whether a topic matches one of the subscriptions that `has` knows.
+fn is_among(
+    index: &Index,
+    topic: TopicKey<'_>,
+    matches: &mut Vec<FilterId>,
+    has: impl Fn(SubscriptionId) -> bool,
+) -> bool {
+    matches.clear();
+    index.lookup(topic, matches);
+    matches.iter().any(|filter| {
+        let mut groups = index.filter(*filter).groups().iter();
+        has((*filter).into()) || groups.any(|group| has((*group).into()))
+    })
+}

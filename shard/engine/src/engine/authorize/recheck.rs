@@ -1,0 +1,331 @@
+//! New rules for clients that are there: who is banned goes, subscriptions that are no longer allowed
+//! end, wills are taken back.
+//!
+//! What clients send is judged by the new rules at once. Their sessions are looked at a few at a time.
+
+mod external;
+
+use core::iter;
+use std::sync::Arc;
+
+use shard_topics::{SessionIndex, SubscriptionId};
+use wire_message::{FilterTarget, Instant, Qos};
+use wire_mqtt::{ReasonCode, UserProperties};
+
+use crate::access::{Access, AclRequest, Permission};
+use crate::clients::{Connection, Placeholders, TimerId, named};
+use crate::engine::Engine;
+use crate::engine::events::text_as_indexed;
+use crate::interface::{
+    Cause, ControlOutput, DeniedAction, DenyReason, Output, Outputs, OwnedPrincipal,
+};
+use crate::key::SessionKey;
+use crate::limits::{NEVER_JUDGED, REVIEWS_PER_TURN_MAX};
+use crate::settings::RewriteAction;
+
+pub(crate) use self::external::ExternalRecheck;
+
+/// A walk over all sessions.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Recheck {
+    /// Where it goes on.
+    next: u32,
+    /// Where it began, and ends when it has begun at the first again.
+    start: u32,
+    has_turned: bool,
+    /// Under which rights the sessions from here on were judged last, or earlier ones.
+    since: u64,
+    /// Which held when it was at the first session.
+    from_first: u64,
+}
+
+/// Something that a client has, and needs a right to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Held {
+    Subscription(SubscriptionId),
+    Will,
+}
+
+/// What a client may not have any more, and what others have to judge.
+#[derive(Debug, Default)]
+struct RecheckVerdict {
+    lost: Vec<(Held, AclRequest)>,
+    open: Vec<(Held, AclRequest)>,
+}
+
+impl Engine {
+    /// Has `access` decide from now on.
+    pub(crate) fn change_access(
+        &mut self,
+        access: Arc<dyn Access>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        self.clients.restricted = !access.permits_all();
+        let former = core::mem::replace(&mut self.clients.access, access);
+        self.clients.policy_version = self.clients.policy_version.wrapping_add(1);
+        self.clients.decisions.change(&*self.clients.access);
+        self.review_all(former.edition(), now);
+        let replaced = ControlOutput::Replaced(former);
+        out.actions.push(Output::Control(Box::new(replaced)));
+    }
+
+    /// Has all sessions looked at, which were judged last under the rights of that edition.
+    pub(crate) fn review_all(&mut self, since: u64, now: Instant) {
+        let Some(round) = &mut self.reviewed else {
+            self.reviewed = Some(Recheck {
+                next: 0,
+                start: 0,
+                has_turned: false,
+                since,
+                from_first: self.clients.access.edition(),
+            });
+            self.clients.wheel.schedule(now, TimerId::Review.to_bits());
+            return;
+        };
+        // It has another round before it, from where it is: if rules change all the time, the last sessions are looked at as
+        // often as the first.
+        *round = Recheck {
+            next: round.next,
+            start: round.next,
+            has_turned: false,
+            since: round.since.min(since),
+            from_first: round.from_first.min(since),
+        };
+    }
+
+    /// Looks at the next sessions.
+    pub(crate) fn go_on_reviewing(&mut self, now: Instant, out: &mut Outputs) {
+        let mut looked_at = 0;
+        while looked_at < REVIEWS_PER_TURN_MAX {
+            let Some(round) = self.reviewed else { return };
+            let key = self.clients.sessions.key_from(round.next);
+            let key = key.filter(|key| !round.has_turned || key.index() < round.start);
+            let Some(key) = key else {
+                let turned = Recheck {
+                    next: 0,
+                    has_turned: true,
+                    since: round.from_first,
+                    from_first: self.clients.access.edition(),
+                    ..round
+                };
+                self.reviewed = (!round.has_turned && round.start > 0).then_some(turned);
+                continue;
+            };
+            self.reviewed = Some(Recheck {
+                next: key.index() + 1,
+                ..round
+            });
+            let session = self.clients.sessions.get(key);
+            looked_at += 1 + session.map_or(0, |session| session.subscriptions.as_slice().len());
+            self.review(key, round.since, now, out);
+        }
+        self.clients.wheel.schedule(now, TimerId::Review.to_bits());
+    }
+
+    /// Judges a client that is connected as if nobody had done so before: it is another one to rules.
+    pub(crate) fn review_anew(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        self.external_recheck.discard_answer(key);
+        self.review(key, NEVER_JUDGED, now, out);
+    }
+
+    /// Takes from a client what it may not have: if it is gone, its will. `since`: under which rights it was judged last.
+    fn review(&mut self, key: SessionKey, since: u64, now: Instant, out: &mut Outputs) {
+        let Some(session) = self.clients.sessions.get(key) else {
+            return;
+        };
+        let Some(connection_key) = session.connection else {
+            self.review_left_will(key, out);
+            return;
+        };
+        let Some(connection) = self.clients.connections.get(connection_key) else {
+            return;
+        };
+        let who = session.who(connection, &self.clients.listeners);
+        let time = self.place.clock.at(now);
+        if let Some(reason) = self.clients.access.expels(&who, time) {
+            self.clients.deny(key, DeniedAction::Stay, reason, out);
+            // It would be published when the connection ends.
+            let mut lost = self.judge_held(key, since, now).lost;
+            lost.retain(|(thing, _)| *thing == Held::Will);
+            self.take_away(key, &lost, out);
+            // MQTT 5.0 section 3.14.2.1: a ban can be told in CONNACK only.
+            let reason = if reason == ReasonCode::Banned {
+                ReasonCode::AdministrativeAction
+            } else {
+                reason
+            };
+            self.disconnect(connection_key, reason, now, out);
+            return;
+        }
+        if !self.clients.restricted {
+            return;
+        }
+        let RecheckVerdict { lost, open } = self.judge_held(key, since, now);
+        self.take_away(key, &lost, out);
+        if !open.is_empty() {
+            self.leave_to_others(key, since, now, out);
+        }
+    }
+
+    /// Keeps with the will of a client that is gone what rules may ask about it, if it is to be published later.
+    pub(crate) fn note_author(&mut self, key: SessionKey, connection: &Connection, now: Instant) {
+        let Some(wish) = self.options_for(key, Held::Will, now) else {
+            return;
+        };
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        let who = session.who(connection, &self.clients.listeners);
+        let (peer, grant) = (connection.peer.into(), session.shared_grant());
+        let mut asker = OwnedPrincipal::new(&session.client, &who, peer, grant);
+        // It is none of its tenant's clients any more.
+        if let Some(grant) = asker.grant.as_mut().filter(|it| it.tenant.is_some()) {
+            Arc::make_mut(grant).tenant = None;
+        }
+        session.set_author(asker, wish);
+    }
+
+    /// Takes back the will of a client that is gone, if it may not have it published any more. What others have said about it
+    /// holds.
+    fn review_left_will(&mut self, key: SessionKey, out: &mut Outputs) {
+        let session = self.clients.sessions.get(key);
+        let Some((asker, wish)) = session.and_then(|session| session.author()) else {
+            return;
+        };
+        match self.clients.access.permit(&asker.who(), &wish.intent()) {
+            Permission::Allow | Permission::Undecided => return,
+            Permission::Deny | Permission::Disconnect => {}
+        }
+        let (asker, act) = (asker.clone(), DeniedAction::Keep(wish.clone()));
+        let why = (DenyReason::Access, ReasonCode::NotAuthorized);
+        self.clients.tell_denial(|_| Some(asker), act, why, out);
+        self.clients.discard_will(key);
+    }
+
+    /// Looks at what a client has: its subscriptions and its will. What others have said about it holds if no change of rules
+    /// since then is about it.
+    fn judge_held(&self, key: SessionKey, since: u64, now: Instant) -> RecheckVerdict {
+        let mut judged = RecheckVerdict::default();
+        let clients = &self.clients;
+        let Some(session) = clients.sessions.get(key) else {
+            return judged;
+        };
+        let connection = session.connection;
+        let Some(connection) = connection.and_then(|key| clients.connections.get(key)) else {
+            return judged;
+        };
+        let holder = Placeholders {
+            client: session.client.as_str(),
+            username: session.username().unwrap_or(""),
+            peer: connection.peer.into(),
+            grant: session.grant(),
+        };
+        let who = session.who(connection, &clients.listeners);
+        let automatic = self.automatic_filters(&holder, session.mount());
+        let is_automatic = |id| {
+            let subscription = self.subscription(key, id);
+            subscription.is_some_and(|(text, _)| automatic.contains(&text))
+        };
+        let ids = session.subscriptions.as_slice().iter();
+        let ids = ids.map(|bits| SubscriptionId::from_bits(*bits));
+        let ids = ids.filter(|id| automatic.is_empty() || !is_automatic(*id));
+        for thing in iter::once(Held::Will).chain(ids.map(Held::Subscription)) {
+            let Some(wish) = self.options_for(key, thing, now) else {
+                continue;
+            };
+            let intent = wish.intent();
+            match clients.access.permit(&who, &intent) {
+                Permission::Allow => {}
+                // It has what it may not ask for, because an operator has subscribed for it. That holds until a rule changes
+                // that is about it.
+                Permission::Deny | Permission::Disconnect
+                    if thing != Held::Will && clients.access.keeps(since, &who, &intent) => {}
+                Permission::Deny | Permission::Disconnect => judged.lost.push((thing, wish)),
+                Permission::Undecided if clients.access.keeps(since, &who, &intent) => {}
+                Permission::Undecided => judged.open.push((thing, wish)),
+            }
+        }
+        judged
+    }
+
+    /// What a client would have to want to get what it has, if it has it.
+    fn options_for(&self, key: SessionKey, thing: Held, now: Instant) -> Option<AclRequest> {
+        match thing {
+            Held::Subscription(id) => {
+                let (text, qos) = self.subscription(key, id)?;
+                let filter = self.clients.visible(key, &text).into();
+                Some(AclRequest::Subscribe { filter, qos })
+            }
+            Held::Will => {
+                let message = self.clients.sessions.get(key)?.will()?.message_at(now);
+                Some(AclRequest::Publish {
+                    topic: self.clients.visible(key, message.topic.as_str()).into(),
+                    qos: message.qos,
+                    retain: message.retain,
+                })
+            }
+        }
+    }
+
+    /// A client's subscription as the broker calls it, if it has it.
+    fn subscription(&self, key: SessionKey, id: SubscriptionId) -> Option<(String, Qos)> {
+        let subscription = self.index.subscription(id, SessionIndex(key.index()))?;
+        let text = text_as_indexed(self.index.target(id), &subscription);
+        Some((text, subscription.qos))
+    }
+
+    /// Ends what is no longer allowed. No client has to go for it: it was allowed when it was made, and would be there again
+    /// after each return.
+    fn take_away(&mut self, key: SessionKey, lost: &[(Held, AclRequest)], out: &mut Outputs) {
+        let mut ids = Vec::new();
+        for (thing, wish) in lost {
+            match thing {
+                Held::Subscription(id) => ids.push(*id),
+                Held::Will => {
+                    let reason = ReasonCode::NotAuthorized;
+                    self.clients
+                        .deny(key, DeniedAction::Keep(wish.clone()), reason, out);
+                    self.clients.discard_will(key);
+                }
+            }
+        }
+        if ids.iter().any(|id| id.group().is_some()) {
+            self.redispatch_queued(key);
+        }
+        self.revoke(key, &ids, out);
+    }
+
+    /// Ends subscriptions that a client may not have, and drops what waits in memory through them.
+    pub(crate) fn revoke(&mut self, key: SessionKey, lost: &[SubscriptionId], out: &mut Outputs) {
+        for id in lost {
+            let Some((text, qos)) = self.subscription(key, *id) else {
+                continue;
+            };
+            let filter = self.clients.visible(key, &text).into();
+            let lost = DeniedAction::Keep(AclRequest::Subscribe { filter, qos });
+            let reason = ReasonCode::NotAuthorized;
+            self.clients.deny(key, lost, reason, out);
+            let target = FilterTarget::parse(&text).expect("it was subscribed to");
+            self.unsubscribe(key, target, UserProperties::default(), out);
+            self.clients.counters.client_revoked += 1;
+            self.clients
+                .note(key, Cause::SubscriptionRevoked, Some(&text));
+        }
+        if !lost.is_empty() {
+            self.sift(key);
+        }
+    }
+
+    /// The broker's names for what it subscribes a client to by itself, whatever the rules say.
+    pub(crate) fn automatic_filters(&self, holder: &Placeholders<'_>, mount: &str) -> Vec<String> {
+        let settings = &self.clients.settings;
+        let names = (holder.client, holder.username);
+        let action = RewriteAction::Subscribe;
+        let filters = settings.auto_subscribe.iter().map(|automatic| {
+            let filter = holder.fill(&automatic.filter);
+            named(&settings.rewrite, mount, &filter, action, names).into_owned()
+        });
+        filters.collect()
+    }
+}

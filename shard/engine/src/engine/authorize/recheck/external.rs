@@ -1,0 +1,226 @@
+//! What clients have and new rules leave to others: the control side is asked about one client after the other.
+//!
+//! So a change that is about a million subscriptions has a server asked for minutes, and not at once, and what clients
+//! want to do meanwhile does not wait for that. They keep what they have until somebody says no.
+
+use core::iter;
+use core::ops::Bound;
+use std::collections::BTreeMap;
+
+use wire_message::Instant;
+
+use super::Held;
+use crate::access::{AclRequest, Permission};
+use crate::clients::{DeferringPolicy, TimerId, UNARMED};
+use crate::engine::Engine;
+use crate::interface::{AclTrigger, ControlOutput, Output, Outputs};
+use crate::key::{ConnectionKey, SessionKey};
+use crate::limits::{REVIEWS_PER_TURN_MAX, SILENCE};
+
+/// Clients that have something that others have to judge: no more than there are sessions.
+#[derive(Debug)]
+pub(crate) struct ExternalRecheck {
+    /// Each with the edition of rights under which it was judged last.
+    waiting: BTreeMap<SessionKey, u64>,
+    /// Those about whom nobody could tell everything. They wait again after [`SILENCE`].
+    silent: Vec<(SessionKey, u64)>,
+    /// Who was asked about last.
+    last: Option<SessionKey>,
+    asked: Option<Asked>,
+    /// When the next timer fires, if one is armed.
+    armed: Instant,
+}
+
+/// What the control side is being asked.
+#[derive(Debug)]
+struct Asked {
+    session: SessionKey,
+    connection: ConnectionKey,
+    since: u64,
+    /// The snapshot that left it to others.
+    by: DeferringPolicy,
+    things: Vec<(Held, AclRequest)>,
+    /// The client is another one by now, and waits again.
+    is_discarded: bool,
+}
+
+impl Default for ExternalRecheck {
+    fn default() -> Self {
+        Self {
+            waiting: BTreeMap::new(),
+            silent: Vec::new(),
+            last: None,
+            asked: None,
+            armed: UNARMED,
+        }
+    }
+}
+
+impl ExternalRecheck {
+    /// What is being said about a client counts for nothing.
+    pub(super) fn discard_answer(&mut self, key: SessionKey) {
+        if let Some(asked) = self.asked.as_mut().filter(|asked| asked.session == key) {
+            asked.is_discarded = true;
+        }
+    }
+
+    fn add(&mut self, key: SessionKey, since: u64) {
+        let known = self.waiting.entry(key).or_insert(since);
+        *known = since.min(*known);
+    }
+
+    /// Each in its turn, also if rules change all the time.
+    fn take_next(&mut self) -> Option<(SessionKey, u64)> {
+        let after = self.last.map_or(Bound::Unbounded, Bound::Excluded);
+        let next = self.waiting.range((after, Bound::Unbounded)).next();
+        let (key, _) = next.or_else(|| self.waiting.iter().next())?;
+        let key = *key;
+        self.last = Some(key);
+        self.waiting.remove_entry(&key)
+    }
+}
+
+impl Engine {
+    /// Has others judge what a client has, in its turn.
+    pub(super) fn leave_to_others(
+        &mut self,
+        key: SessionKey,
+        since: u64,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        self.external_recheck.add(key, since);
+        self.ask_about_next(now, out);
+    }
+
+    /// Goes on with those about whom nobody could tell, or where it was too much for one turn.
+    pub(crate) fn ask_again(&mut self, now: Instant, out: &mut Outputs) {
+        if now < self.external_recheck.armed {
+            // An entry that an earlier one has replaced.
+            return;
+        }
+        self.external_recheck.armed = UNARMED;
+        for (key, since) in core::mem::take(&mut self.external_recheck.silent) {
+            self.external_recheck.add(key, since);
+        }
+        self.ask_about_next(now, out);
+    }
+
+    /// Asks about the next client, unless an answer is awaited.
+    fn ask_about_next(&mut self, now: Instant, out: &mut Outputs) {
+        let mut looked_at = 0;
+        while self.external_recheck.asked.is_none() && now < self.external_recheck.armed {
+            if looked_at >= REVIEWS_PER_TURN_MAX {
+                return self.arm_external_recheck(now);
+            }
+            let Some((key, since)) = self.external_recheck.take_next() else {
+                return;
+            };
+            let session = self.clients.sessions.get(key);
+            looked_at += 1 + session.map_or(0, |session| session.subscriptions.as_slice().len());
+            self.external_recheck.asked = self.ask_about(key, since, now, out);
+        }
+    }
+
+    /// Asks about what a client has; `None`: there is nothing to ask.
+    fn ask_about(
+        &mut self,
+        key: SessionKey,
+        since: u64,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<Asked> {
+        let mut things = self.judge_held(key, since, now).open;
+        let clients = &mut self.clients;
+        let connection = clients.sessions.get(key)?.connection?;
+        let whose = (connection, clients.connections.get(connection)?.peer);
+        // It may have asked for the same lately, or somebody was silent about something else.
+        let mut known = |wish: &AclRequest| clients.decisions.find(whose, &wish.intent(), now);
+        things.retain(|(_, wish)| known(wish) != Some(Permission::Allow));
+        if things.is_empty() {
+            return None;
+        }
+        let question = ControlOutput::Authorize {
+            connection,
+            asker: clients.asker(key)?,
+            wishes: things.iter().map(|(_, wish)| wish.clone()).collect(),
+            occasion: AclTrigger::Review,
+        };
+        clients.counters.client_authorize += 1;
+        out.actions.push(Output::Control(Box::new(question)));
+        Some(Asked {
+            session: key,
+            connection,
+            since,
+            by: clients.asks(),
+            things,
+            is_discarded: false,
+        })
+    }
+
+    /// Hears what a client may keep, and asks about the next one.
+    pub(crate) fn hear_review(
+        &mut self,
+        connection: ConnectionKey,
+        verdicts: &[Permission],
+        until: Instant,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let asked = &mut self.external_recheck.asked;
+        if let Some(asked) = asked.take_if(|asked| asked.connection == connection) {
+            if !asked.is_discarded {
+                self.apply(asked, verdicts, until, now, out);
+            }
+            self.ask_about_next(now, out);
+        }
+    }
+
+    /// Takes from a client what it may not keep. One that is gone is judged when it comes back.
+    fn apply(
+        &mut self,
+        asked: Asked,
+        verdicts: &[Permission],
+        until: Instant,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<()> {
+        let (key, clients) = (asked.session, &mut self.clients);
+        let whose = (
+            asked.connection,
+            clients.connections.get(asked.connection)?.peer,
+        );
+        let client = clients.asker(key)?;
+        let verdicts = verdicts.iter().chain(iter::repeat(&Permission::Undecided));
+        let (mut lost, mut is_open) = (Vec::new(), false);
+        for ((thing, wish), verdict) in asked.things.into_iter().zip(verdicts) {
+            let intent = wish.intent();
+            // Meanwhile others may decide.
+            let counts = clients.counts(asked.by, &client.who(), iter::once(intent));
+            if *verdict == Permission::Undecided || !counts {
+                is_open = true;
+                continue;
+            }
+            clients.decisions.note(whose, &intent, *verdict, until, now);
+            if *verdict != Permission::Allow {
+                lost.push((thing, wish));
+            }
+        }
+        // It may have something else in that place by now.
+        lost.retain(|(thing, wish)| self.options_for(key, *thing, now).as_ref() == Some(wish));
+        self.take_away(key, &lost, out);
+        if is_open {
+            self.external_recheck.silent.push((key, asked.since));
+            self.arm_external_recheck(now + SILENCE);
+        }
+        Some(())
+    }
+
+    fn arm_external_recheck(&mut self, at: Instant) {
+        if at < self.external_recheck.armed {
+            self.external_recheck.armed = at;
+            let token = TimerId::ExternalRecheck.to_bits();
+            self.clients.wheel.schedule(at, token);
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! Delayed messages of a node that gives its clients away: another node publishes them when they are due.
+//!
+//! One letter with some of them is under way at a time. They are gone here when they are on the other node's disk. If
+//! that is not heard of, they go to a third node or are published here: so a message can come twice, and none is lost.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cluster_link::link::{Delay, Delayed, Delays, Letter};
+use store_model::{DelayedKey, Operation};
+use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
+
+use super::{AGAIN, REST};
+use crate::engine::Engine;
+use crate::engine::publish::Place;
+use crate::engine::shutdown::Stopping;
+use crate::interface::{Address, Outputs};
+use crate::limits::{REPLICAS_BYTES_MAX, REPLICAS_PER_LETTER_MAX};
+use crate::persistence::Watermarks;
+
+/// Messages that are due sooner are published here.
+const SOON: Duration = Duration::from_secs(30);
+
+/// When another node is tried.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// What is under way. It goes on when the evacuation is stopped: the other node may have it already.
+#[derive(Debug, Default)]
+pub(crate) struct DelayedExport {
+    batch: Option<Batch>,
+    /// The number of the last one.
+    last: u64,
+    rests_until: Instant,
+}
+
+impl DelayedExport {
+    /// Whether an answer is awaited.
+    pub(crate) const fn is_busy(&self) -> bool {
+        self.batch.is_some()
+    }
+}
+
+#[derive(Debug)]
+struct Batch {
+    number: u64,
+    to: Address,
+    places: Vec<Place>,
+    since: Instant,
+    asked_at: Instant,
+}
+
+/// The last letter that came from each shard of other nodes.
+#[derive(Debug, Default)]
+pub(crate) struct DelayedImport(BTreeMap<Address, Receipt>);
+
+#[derive(Debug)]
+struct Receipt {
+    number: u64,
+    /// What must be on the disk before the other node may forget the messages.
+    waits: Watermarks,
+    is_told: bool,
+}
+
+impl DelayedImport {
+    /// Whether an answer is owed.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.0.values().any(|receipt| !receipt.is_told)
+    }
+}
+
+impl Engine {
+    /// Sends the next delayed messages to another node if all are to leave, or the last ones again.
+    pub(crate) fn send_delays(&mut self, now: Instant, out: &mut Outputs) {
+        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+            return;
+        };
+        let departure = registry.departure.as_deref();
+        let are_leaving = departure.is_some_and(|departure| departure.terms.is_whole);
+        let DelayedExport {
+            batch, rests_until, ..
+        } = &mut registry.sending;
+        if now < *rests_until
+            || batch
+                .as_ref()
+                .is_some_and(|it| now.since(it.asked_at) < AGAIN)
+        {
+            return;
+        }
+        let again = batch.take().filter(|it| now.since(it.since) < PATIENCE);
+        let next = || are_leaving.then(|| self.next_delays(now)).flatten();
+        let Some(mut batch) = again.or_else(next) else {
+            return;
+        };
+        batch.asked_at = now;
+        let messages = batch.places.iter();
+        let messages = messages.filter_map(|place| Some((place.0, self.delayed.get(*place)?)));
+        let delays = messages.map(|(due, message)| told(due, message, now));
+        let delays = Delays {
+            number: batch.number,
+            delays: delays.collect(),
+        };
+        let to = batch.to;
+        if let Some(registry) = self.cluster.registry.as_deref_mut() {
+            registry.sending.last = batch.number;
+            registry.sending.batch = Some(batch);
+        }
+        self.send_letter(to, Letter::Delays(delays), now, out);
+    }
+
+    fn next_delays(&self, now: Instant) -> Option<Batch> {
+        let (mut bytes, mut places) = (0, Vec::new());
+        for (place, message) in self.delayed.due_from(now + SOON) {
+            bytes += message.cost_bytes();
+            let is_full = bytes > REPLICAS_BYTES_MAX || places.len() == REPLICAS_PER_LETTER_MAX;
+            if is_full && !places.is_empty() {
+                break;
+            }
+            places.push(place);
+        }
+        // Of wall time, so that it is higher than those of earlier runs; that may be set back in this one.
+        let registry = self.cluster.registry.as_deref();
+        let last = registry.map_or(0, |registry| registry.sending.last);
+        let number = self.place.clock.at(now).0.max(last + 1);
+        let to = self.arbiter_of(self.place.seed.hash(&number.to_le_bytes()));
+        Some(Batch {
+            number,
+            to: to.filter(|to| to.node.is_some() && !places.is_empty())?,
+            places,
+            since: now,
+            asked_at: now,
+        })
+    }
+
+    /// Another node has messages on its disk, or wants none.
+    pub(crate) fn delays_taken(&mut self, from: Address, told: &Delayed, now: Instant) {
+        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+            return;
+        };
+        let is_answer = |batch: &mut Batch| batch.to == from && batch.number == told.number;
+        let Some(batch) = registry.sending.batch.take_if(is_answer) else {
+            return;
+        };
+        if !told.are_taken {
+            registry.sending.rests_until = now + REST;
+            return;
+        }
+        for place in batch.places {
+            if let Some(DelayedKey { due, number }) = self.delayed.take(place) {
+                let operation = Operation::DropDelayed { due, number };
+                self.clients.journal.push(operation);
+            }
+        }
+    }
+
+    /// Another node gives messages away.
+    pub(crate) fn take_delays(
+        &mut self,
+        from: Address,
+        delays: Delays,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let number = delays.number;
+        let all = self.delayed.len() + delays.delays.len();
+        let has_room = all <= self.clients.settings.delayed.messages_max as usize;
+        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+            return;
+        };
+        let takes = has_room && registry.departure.is_none() && self.stopping == Stopping::No;
+        match registry.received.0.get_mut(&from) {
+            Some(receipt) if receipt.number == number => receipt.is_told = false,
+            Some(receipt) if receipt.number > number => return,
+            Some(_) | None if self.clients.journal.is_congested() => return,
+            Some(_) | None if takes => {
+                for delay in delays.delays {
+                    self.take_delay(&delay, now);
+                }
+                self.clients.journal.hurry();
+                let receipt = Receipt {
+                    number,
+                    waits: self.clients.waits_written(),
+                    is_told: false,
+                };
+                if let Some(registry) = self.cluster.registry.as_deref_mut() {
+                    registry.received.0.insert(from, receipt);
+                }
+            }
+            Some(_) | None => {
+                let are_taken = false;
+                let answer = Letter::Delayed(Delayed { number, are_taken });
+                self.send_letter(from, answer, now, out);
+            }
+        }
+        self.tell_received(now, out);
+        self.tick_soon(now);
+    }
+
+    fn take_delay(&mut self, delay: &Delay, now: Instant) {
+        let topic = TopicRef::new(&delay.topic).ok();
+        let Some((topic, qos)) = topic.zip(Qos::from_bits(delay.qos)) else {
+            return;
+        };
+        let due = now + Duration::from_millis(delay.delay_ms);
+        let end = delay.life_ms.map(|life| now + Duration::from_millis(life));
+        let message = MessageRef {
+            topic,
+            payload: &delay.payload,
+            properties: &delay.properties,
+            qos,
+            retain: delay.retain,
+            expiry: end.map_or(Expiry::NEVER, Expiry::at),
+            received_at: now,
+            publisher: PublisherId(delay.publisher),
+        };
+        let message = Arc::new(message.to_message());
+        let record = self.clients.write_delayed(due, &message);
+        self.keep_delayed(due, message, record);
+    }
+
+    /// Tells nodes which of their messages are on the disk here.
+    pub(crate) fn tell_received(&mut self, now: Instant, out: &mut Outputs) {
+        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+            return;
+        };
+        let mut durable = Vec::new();
+        for (from, receipt) in &mut registry.received.0 {
+            if !receipt.is_told && self.clients.awaiting.unmet(&receipt.waits).is_none() {
+                receipt.is_told = true;
+                durable.push((*from, receipt.number));
+            }
+        }
+        for (to, number) in durable {
+            let are_taken = true;
+            self.send_letter(to, Letter::Delayed(Delayed { number, are_taken }), now, out);
+        }
+    }
+}
+
+fn told(due: Instant, message: &Message, now: Instant) -> Delay {
+    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    let life = message.expiry().instant().map(|end| end.since(now));
+    Delay {
+        delay_ms: millis(due.since(now)),
+        topic: message.topic().as_str().into(),
+        properties: message.properties().into(),
+        payload: message.payload().into(),
+        publisher: message.publisher().0,
+        qos: message.qos().bits(),
+        retain: message.retain(),
+        life_ms: life.map(millis),
+    }
+}

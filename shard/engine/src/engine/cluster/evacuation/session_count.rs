@@ -1,0 +1,171 @@
+//! How many sessions this node has above its share: each shard asks all others, and answers for its own part.
+
+use core::time::Duration;
+use std::collections::BTreeSet;
+
+use cluster_link::link::{Count, Counted, Letter};
+use wire_message::Instant;
+
+use super::{AGAIN, Stage};
+use crate::engine::Engine;
+use crate::interface::{Address, Outputs};
+
+/// How long answers are awaited. Nodes of earlier versions give none, and then nobody knows what this node's share is.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Sessions by the answers that have come.
+#[derive(Debug)]
+pub(super) struct SessionCount {
+    number: u64,
+    since: Instant,
+    /// Who has not answered.
+    missing: BTreeSet<Address>,
+    asked_at: Instant,
+    /// On this node.
+    here: u64,
+    /// On others that take clients.
+    there: u64,
+}
+
+impl Engine {
+    /// Begins to ask all shards of nodes that take clients, and those of this one.
+    pub(super) fn begin_count(&mut self, now: Instant, out: &mut Outputs) {
+        let session_count = SessionCount {
+            number: now.as_nanos(),
+            since: now,
+            missing: self.session_count_peers(),
+            asked_at: now,
+            here: self.clients.sessions.len() as u64,
+            there: 0,
+        };
+        if let Some(departure) = self.departure() {
+            departure.stage = Stage::Counting(session_count);
+        }
+        self.ask_counts(now, out);
+        self.end_count();
+    }
+
+    fn session_count_peers(&self) -> BTreeSet<Address> {
+        let Some(registry) = self.cluster.registry.as_deref() else {
+            return BTreeSet::new();
+        };
+        let others = self.others().into_iter();
+        let takes = |to: &Address| to.node.is_none_or(|peer| registry.members.takes(peer));
+        others.filter(takes).collect()
+    }
+
+    fn ask_counts(&mut self, now: Instant, out: &mut Outputs) {
+        let Some(departure) = self.departure() else {
+            return;
+        };
+        let Stage::Counting(session_count) = &mut departure.stage else {
+            return;
+        };
+        session_count.asked_at = now;
+        let number = session_count.number;
+        for to in session_count.missing.clone() {
+            self.send_letter(to, Letter::Count(Count { number }), now, out);
+        }
+    }
+
+    /// Asks again where no answer came, and no longer where none will.
+    pub(super) fn count_again(&mut self, now: Instant, out: &mut Outputs) {
+        let takers = self.session_count_peers();
+        let Some(departure) = self.departure() else {
+            return;
+        };
+        let Stage::Counting(session_count) = &mut departure.stage else {
+            return;
+        };
+        session_count.missing.retain(|one| takers.contains(one));
+        if !session_count.missing.is_empty() && now.since(session_count.since) >= PATIENCE {
+            departure.stage = Stage::Over;
+            return;
+        }
+        if now.since(session_count.asked_at) >= AGAIN {
+            self.ask_counts(now, out);
+        }
+        self.end_count();
+    }
+
+    /// Another shard asks how many sessions there are.
+    pub(crate) fn tell_count(
+        &mut self,
+        from: Address,
+        count: &Count,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let counted = Counted {
+            number: count.number,
+            sessions: self.clients.sessions.len() as u64,
+        };
+        self.send_letter(from, Letter::Counted(counted), now, out);
+    }
+
+    /// Another shard has answered.
+    pub(crate) fn counted(&mut self, from: Address, counted: &Counted) {
+        let Some(departure) = self.departure() else {
+            return;
+        };
+        if let Stage::Counting(session_count) = &mut departure.stage
+            && session_count.number == counted.number
+            && session_count.missing.remove(&from)
+        {
+            let side = if from.node.is_some() {
+                &mut session_count.there
+            } else {
+                &mut session_count.here
+            };
+            *side = side.saturating_add(counted.sessions);
+            self.end_count();
+        }
+    }
+
+    /// Has as many sessions leave as this shard has of the surplus, if all have answered.
+    fn end_count(&mut self) {
+        let mine = self.clients.sessions.len() as u64;
+        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+            return;
+        };
+        let weights = registry.members.weights();
+        let Some(departure) = registry.departure.as_deref_mut() else {
+            return;
+        };
+        if let Stage::Counting(session_count) = &departure.stage
+            && session_count.missing.is_empty()
+        {
+            let surplus = surplus(session_count.here, session_count.there, weights);
+            departure.stage = match surplus * mine / session_count.here.max(1) {
+                0 => Stage::Over,
+                left => Stage::Leaving {
+                    next: 0,
+                    left,
+                    has_sent: false,
+                },
+            };
+        }
+    }
+}
+
+/// Sessions that a node has above its share of all. A fiftieth more or less is none: clients come and go all the time.
+fn surplus(here: u64, there: u64, (own, all): (u64, u64)) -> u64 {
+    let share = here.saturating_add(there).saturating_mul(own) / all.max(1);
+    let surplus = here.saturating_sub(share);
+    if surplus * 50 < share { 0 } else { surplus }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_keeps_its_share() {
+        assert_eq!(surplus(1_000, 500, (100, 300)), 500);
+        assert_eq!(surplus(500, 1_000, (100, 300)), 0);
+        assert_eq!(surplus(1_000, 500, (200, 300)), 0);
+        assert_eq!(surplus(1_000, 0, (100, 100)), 0, "it is alone");
+        assert_eq!(surplus(509, 991, (100, 300)), 0, "nearly the same");
+        assert_eq!(surplus(0, 0, (100, 300)), 0);
+    }
+}

@@ -1,0 +1,318 @@
+//! Entries for another node as frames, and back.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use cluster_link::link::{
+    Freight, Leavers, Letter, LinkError, MessageFreight, PacketsFreight, Ticket, Witness,
+};
+use store_model::{UnixMillis, WallClock};
+use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicRef};
+use wire_mqtt::{PlainPublish, Version};
+
+use crate::interface::{
+    BatchBuffer, BatchOrigin, PublishBatch, PublishBatchRef, RingMessage, SpoolRef,
+};
+
+/// Bytes of a frame beside what clients have sent, as long as no shared subscription is among them.
+const PARTICULARS_BYTES: usize = 64 + Ticket::BYTES;
+
+impl RingMessage {
+    /// Appends what a frame to the node holds for which the entry was pushed, at `now` on `clock`; messages with their
+    /// `ticket`.
+    ///
+    /// # Panics
+    ///
+    /// If the entry is one of those that stay in a process.
+    pub fn write_frame(
+        &self,
+        ticket: Option<Ticket>,
+        clock: WallClock,
+        now: Instant,
+        out: &mut Vec<u8>,
+    ) {
+        let freight = match self {
+            Self::Kept(frame) => return frame.write_to(now, out),
+            Self::NodeInterest(update) => Freight::Interest(update.shard, update.content.clone()),
+            Self::Letter(post) => Freight::Letter(post.address.shard, Cow::Borrowed(&post.letter)),
+            Self::Packets(packets) => Freight::Packets(packets.freight(ticket, clock)),
+            Self::Publish(publish) => {
+                let message = &publish.message;
+                let groups = publish.picks.iter().flat_map(|picks| &picks.groups);
+                Freight::Message(MessageFreight {
+                    topic: message.topic().as_str().as_bytes(),
+                    properties: message.properties(),
+                    payload: message.payload(),
+                    publisher: message.publisher().0,
+                    expiry_s: message.expiry().remaining_s(now),
+                    qos: message.qos().bits(),
+                    retain: message.retain(),
+                    plain: publish.plain,
+                    groups: groups.map(|group| group.hash).collect(),
+                    received_at: Some(clock.at(message.received_at()).0),
+                    ticket,
+                    witnesses: publish
+                        .taking
+                        .as_ref()
+                        .map(|it| it.witnesses.clone())
+                        .unwrap_or_default(),
+                    leavers: publish.picks.as_ref().and_then(|picks| picks.leavers),
+                    // Until the node has said to have it, another member of a group may get it.
+                    is_patient: !publish.stored && publish.picks.is_none(),
+                })
+            }
+            Self::Adopt(_)
+            | Self::Backpressure(_)
+            | Self::ExclusiveClaim(..)
+            | Self::ExclusiveRelease(..)
+            | Self::Fence(_)
+            | Self::GroupBacklog(..)
+            | Self::InterestAdd(..)
+            | Self::InterestRemove(_)
+            | Self::NodeBack(_)
+            | Self::Presence(_)
+            | Self::RetainedQuery(..)
+            | Self::RetainedStore(..)
+            | Self::RouteQuery(..)
+            | Self::StoreBehind(_) => unreachable!("{self:?} stays in its process"),
+        };
+        freight.write(out);
+    }
+
+    /// About as many bytes as [`Self::write_frame`] appends, for messages; it may be more.
+    pub(super) fn frame_bytes(&self) -> usize {
+        let content = if let Self::Packets(packets) = self {
+            packets.buffer.len()
+        } else if let Self::Publish(publish) = self {
+            // That has room for the particulars, too.
+            return publish.message.cost_bytes();
+        } else if let Self::Kept(frame) = self {
+            frame.message.payload().len()
+        } else {
+            0
+        };
+        content + PARTICULARS_BYTES
+    }
+
+    /// Whether somebody relies on the entry, so that it is kept for a node that is out of reach: a message of
+    /// QoS 1 or 2, and letters that speak of all that was sent before.
+    #[must_use]
+    pub fn is_relied_on(&self) -> bool {
+        if let Self::Letter(post) = self {
+            return matches!(
+                post.letter,
+                Letter::Fenced(_) | Letter::Search(_) | Letter::Witnesses(_)
+            );
+        }
+        self.qos() != Qos::AtMostOnce
+    }
+
+    /// The highest quality of service of the messages that it is pushed with.
+    pub(crate) fn qos(&self) -> Qos {
+        if let Self::Packets(packets) = self {
+            packets.qos_max
+        } else if let Self::Publish(publish) = self {
+            publish.message.qos()
+        } else {
+            Qos::AtMostOnce
+        }
+    }
+
+    /// When what it holds expires.
+    pub(crate) fn expiry(&self) -> Expiry {
+        if let Self::Kept(frame) = self {
+            frame.message.expiry()
+        } else if let Self::Publish(publish) = self {
+            publish.message.expiry()
+        } else {
+            Expiry::NEVER
+        }
+    }
+
+    /// Where it is on the disk, if it has waited there.
+    pub(crate) fn copy(&self) -> Option<SpoolRef> {
+        if let Self::Kept(frame) = self {
+            Some(frame.copy)
+        } else {
+            None
+        }
+    }
+}
+
+impl PublishBatch {
+    fn freight(&self, ticket: Option<Ticket>, clock: WallClock) -> PacketsFreight<'_> {
+        PacketsFreight {
+            publisher: self.publisher.0,
+            is_v5: self.version == Version::V5,
+            bytes: self.buffer.packets(),
+            received_at: Some(clock.at(self.received_at).0),
+            ticket,
+            is_patient: !self.is_awaited,
+        }
+    }
+
+    /// The frame that [`RingMessage::write_frame`] writes, made of the packets where they stand.
+    pub(crate) fn into_frame(mut self, ticket: Option<Ticket>, clock: WallClock) -> Vec<u8> {
+        let buffer = core::mem::take(&mut self.buffer);
+        buffer.into_frame(&self.freight(ticket, clock))
+    }
+}
+
+/// Whether one of the publishes is acknowledged.
+pub(super) fn has_relied_on(packets: &PacketsFreight<'_>) -> bool {
+    publishes(packets).any(|plain| plain.qos != Qos::AtMostOnce)
+}
+
+fn publishes<'a>(packets: &PacketsFreight<'a>) -> impl Iterator<Item = PlainPublish<'a>> + use<'a> {
+    let (version, mut rest) = (version(packets), packets.bytes);
+    core::iter::from_fn(move || {
+        let (plain, size) = PlainPublish::parse(rest, version)?;
+        rest = &rest[size as usize..];
+        Some(plain)
+    })
+}
+
+/// Makes the publishes of QoS 0 in a frame's `content` be for nobody, because they may have been delivered, \[v5 4.3.1\]; how many
+/// there were.
+///
+/// All stays in its place, which tickets depend on: a packet gets a topic that is none, and the receiver passes over that.
+pub(super) fn strike_out_unacknowledged(content: &mut [u8]) -> u64 {
+    match Freight::read(content) {
+        Ok(Some(Freight::Message(message))) if message.qos == 0 => {
+            let is_wanted = message.plain || message.groups.iter().any(|hash| *hash != 0);
+            change_message(content, |message| {
+                message.plain = false;
+                message.groups.fill(0);
+            });
+            u64::from(is_wanted)
+        }
+        Ok(Some(Freight::Packets(packets))) => {
+            let wanted = publishes(&packets)
+                .filter(|plain| plain.qos == Qos::AtMostOnce && !plain.topic.starts_with(&[0]));
+            let start = |topic: &[u8]| topic.as_ptr().addr() - content.as_ptr().addr();
+            let topics: Vec<_> = wanted.map(|it| (start(it.topic), it.topic.len())).collect();
+            for (start, length) in &topics {
+                content[*start..][..*length].fill(0);
+            }
+            topics.len() as u64
+        }
+        _ => 0,
+    }
+}
+
+/// Changes the message in a frame's `content`, if there is one and it stays as long as it is.
+pub(super) fn change_message(content: &mut [u8], change: impl FnOnce(&mut MessageFreight<'_>)) {
+    let Ok(Some(Freight::Message(mut message))) = Freight::read(content) else {
+        return;
+    };
+    change(&mut message);
+    let mut changed = Vec::with_capacity(content.len());
+    Freight::Message(message).write(&mut changed);
+    if changed.len() == content.len() {
+        content.copy_from_slice(&changed);
+    }
+}
+
+/// When a message came to the node that sends it. By this its copies know each other.
+fn came_at(at: Option<u64>, clock: WallClock, now: Instant) -> Instant {
+    at.map_or(now, |at| clock.instant(UnixMillis(at)))
+}
+
+const fn version(packets: &PacketsFreight<'_>) -> Version {
+    if packets.is_v5 {
+        Version::V5
+    } else {
+        Version::V311
+    }
+}
+
+/// What messages a frame brought.
+#[derive(Debug)]
+pub(crate) enum DecodedPayload {
+    /// Those that it has brought before.
+    Known,
+    /// No message, but what must not overtake any.
+    Letter(ShardId, Option<Box<Letter>>),
+    Message {
+        message: Arc<Message>,
+        /// Whether ordinary subscriptions get it.
+        plain: bool,
+        /// Shared subscriptions of which a member gets it.
+        groups: Vec<u64>,
+        /// Who has it from earlier attempts.
+        witnesses: Vec<Witness>,
+        /// Only these sessions get it.
+        leavers: Option<Box<Leavers>>,
+    },
+    /// None, or none that this version knows.
+    Nothing,
+    Packets {
+        packets: PublishBatch,
+        /// Bytes of those that are on their way.
+        done: usize,
+    },
+}
+
+impl DecodedPayload {
+    pub(crate) fn message(
+        freight: MessageFreight<'_>,
+        clock: WallClock,
+        now: Instant,
+    ) -> Result<Self, LinkError> {
+        let topic = TopicRef::from_bytes(freight.topic).map_err(|_| LinkError::Malformed)?;
+        let message = MessageRef {
+            topic,
+            payload: freight.payload,
+            properties: freight.properties,
+            qos: Qos::from_bits(freight.qos).ok_or(LinkError::Malformed)?,
+            retain: freight.retain,
+            expiry: Expiry::after(freight.expiry_s, now),
+            received_at: came_at(freight.received_at, clock, now),
+            publisher: PublisherId(freight.publisher),
+        };
+        Ok(Self::Message {
+            message: Arc::new(message.to_message().with_arrival(now)),
+            plain: freight.plain,
+            // Zero: somebody else has it.
+            groups: freight.groups.into_iter().filter(|it| *it != 0).collect(),
+            witnesses: freight.witnesses,
+            leavers: freight.leavers.map(Box::new),
+        })
+    }
+
+    pub(crate) fn packets(packets: &PublishBatchRef<'_>, done: usize) -> Self {
+        let BatchOrigin {
+            publisher,
+            version,
+            now,
+            is_far,
+        } = packets.sender;
+        let packets = PublishBatch {
+            publisher,
+            received_at: now,
+            is_far,
+            version,
+            // Nobody asks: they go to no other node.
+            qos_max: Qos::AtMostOnce,
+            is_awaited: false,
+            buffer: BatchBuffer::copied(packets.bytes),
+        };
+        Self::Packets { packets, done }
+    }
+}
+
+/// The packets of a frame, where they stand.
+pub(super) fn packets<'a>(
+    freight: &PacketsFreight<'a>,
+    clock: WallClock,
+    now: Instant,
+) -> PublishBatchRef<'a> {
+    let sender = BatchOrigin {
+        publisher: PublisherId(freight.publisher),
+        version: version(freight),
+        now: came_at(freight.received_at, clock, now),
+        is_far: true,
+    };
+    let bytes = freight.bytes;
+    PublishBatchRef { sender, bytes }
+}

@@ -1,0 +1,189 @@
+//! The receiving end of a link, as the engine sees it: how it begins, and which frames it is done with.
+
+mod ack;
+
+use std::collections::VecDeque;
+
+use cluster_link::Peer;
+use cluster_link::link::{Hello, Ticket};
+use shard_topics::Pending;
+use wire_message::{Instant, ShardId};
+
+use self::ack::Progress;
+use super::codec::DecodedPayload;
+use crate::engine::Engine;
+use crate::engine::cluster::qos2::DedupWindow;
+use crate::interface::{Outputs, PeerIncarnation, RingMessage};
+use crate::key::InboundLinkKey;
+use crate::persistence::{DurableWaiter, Watermarks};
+
+/// Frames of one link, in their order. Bounded by the link's window.
+#[derive(Debug)]
+pub(crate) struct InboundLink {
+    pub(super) partner: PeerIncarnation,
+    pub(super) arrivals: VecDeque<ReceivedFrame>,
+    /// Frames whose messages are on their way, and what must be durable before they are done with.
+    unsettled: VecDeque<(u64, Watermarks)>,
+    /// All frames up to this one are done with.
+    pub(crate) settled: u64,
+    pub(super) progress: Progress,
+    /// The route of the first message, if it was asked for.
+    pub(super) route: Option<Box<Pending>>,
+    /// Somebody will call [`Engine::run_inbound_link`].
+    pub(super) is_busy: bool,
+    /// Messages of QoS 2 that may come again, from any run of the node.
+    pub(crate) tickets: DedupWindow,
+    /// What all frames so far have waited for.
+    waits: Watermarks,
+}
+
+#[derive(Debug)]
+pub(super) struct ReceivedFrame {
+    /// Its frame; 0: one of an earlier run, of which nobody waits to hear.
+    pub(super) number: u64,
+    pub(super) decoded: DecodedPayload,
+    pub(super) ticket: Option<Ticket>,
+    pub(super) waits: Watermarks,
+}
+
+impl InboundLink {
+    /// Whether frames of an earlier run of the node have not been looked at yet.
+    pub(crate) fn has_earlier_arrivals(&self) -> bool {
+        self.arrivals.front().is_some_and(|first| first.number == 0)
+    }
+}
+
+impl Engine {
+    /// A link begins, or begins anew in another run of its node, with `hello`. Messages that have come
+    /// before go on their way.
+    pub fn open_inbound_link(
+        &mut self,
+        partner: PeerIncarnation,
+        hello: &Hello,
+        out: &mut Outputs,
+    ) -> InboundLinkKey {
+        let key = InboundLinkKey {
+            peer: partner.peer,
+            shard: ShardId(hello.shard),
+        };
+        let origin = self.origin_of_link(hello.node, key.shard);
+        let inbound_link = self
+            .cluster
+            .inbound_links
+            .entry(key)
+            .or_insert_with(|| InboundLink {
+                partner,
+                arrivals: VecDeque::new(),
+                unsettled: VecDeque::new(),
+                settled: 0,
+                progress: Progress::new(0),
+                route: None,
+                is_busy: false,
+                tickets: DedupWindow::new(origin),
+                waits: Watermarks::NONE,
+            });
+        inbound_link.partner = partner;
+        inbound_link
+            .tickets
+            .go_on_as(origin, &mut self.clients.journal);
+        inbound_link.settled = hello.first.saturating_sub(1);
+        inbound_link.progress = Progress::new(inbound_link.settled);
+        inbound_link.unsettled.clear();
+        for arrival in &mut inbound_link.arrivals {
+            arrival.number = 0;
+        }
+        self.meet(partner, out);
+        // The node may have been asked before it had a link to answer on.
+        self.reopen_inbound_link(key, out);
+        key
+    }
+
+    /// A link goes on, on another connection. What its node was asked meanwhile, by any shard of this one, it could not answer.
+    pub fn reopen_inbound_link(&mut self, key: InboundLinkKey, out: &mut Outputs) {
+        if let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) {
+            inbound_link.tickets.link_was_lost();
+        }
+        self.compare_replicas_anew(key.peer);
+        let shards = (0..=u8::MAX).map(ShardId).take(self.place.shards);
+        for shard in shards.filter(|shard| *shard != self.place.shard) {
+            self.rings.push(shard, RingMessage::NodeBack(key.peer), out);
+        }
+    }
+
+    /// What the node of a link is to be told: all frames up to this one are done with. Their messages are delivered, and durable where
+    /// that was promised. Frames that nobody waits for count some milliseconds later.
+    #[must_use]
+    pub fn settled_frames(&self, key: InboundLinkKey) -> u64 {
+        let inbound_link = self.cluster.inbound_links.get(&key);
+        inbound_link.map_or(0, |inbound_link| {
+            inbound_link.settled.min(inbound_link.progress.due)
+        })
+    }
+
+    /// Has nodes be told of the frames that nobody waits for.
+    pub(crate) fn release_progress(&mut self) {
+        let inbound_links = self.cluster.inbound_links.values_mut();
+        inbound_links.for_each(|inbound_link| inbound_link.progress.release());
+    }
+
+    /// Something that a link's frames waited for is durable.
+    pub(crate) fn settle_frames(&mut self, key: InboundLinkKey) {
+        let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) else {
+            return;
+        };
+        while let Some((number, waits)) = inbound_link.unsettled.front() {
+            if let Some(unmet) = self.clients.awaiting.unmet(waits) {
+                self.clients
+                    .awaiting
+                    .register(unmet, DurableWaiter::InboundLink(key));
+                return;
+            }
+            inbound_link.settled = *number;
+            inbound_link.unsettled.pop_front();
+        }
+        self.note_done(key.peer, self.clients.now);
+    }
+
+    /// Has the other shards know that this one is done with all that has come from a node, if it is.
+    pub(super) fn note_done(&self, peer: Peer, now: Instant) {
+        let [first, last] = [0, u8::MAX].map(|shard| InboundLinkKey {
+            peer,
+            shard: ShardId(shard),
+        });
+        let mut inbound_links = self.cluster.inbound_links.range(first..=last);
+        if inbound_links.all(|(_, inbound_link)| {
+            inbound_link.arrivals.is_empty() && inbound_link.unsettled.is_empty()
+        }) {
+            self.place.epochs.set_heard(self.place.shard, peer, now);
+        }
+    }
+
+    /// What a frame waits for whose messages have come before.
+    pub(crate) fn watermarks_of_inbound_link(&self, key: InboundLinkKey) -> Watermarks {
+        let inbound_link = self.cluster.inbound_links.get(&key);
+        inbound_link.map_or(Watermarks::NONE, |inbound_link| inbound_link.waits.clone())
+    }
+
+    /// A frame's messages are on their way.
+    pub(super) fn note_sent(&mut self, key: InboundLinkKey, number: u64, waits: Watermarks) {
+        if waits.shards().any(|shard| shard == self.place.shard) {
+            self.clients.journal.hurry();
+        }
+        let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) else {
+            return;
+        };
+        inbound_link.waits.join(&waits);
+        if number == 0 {
+            return;
+        }
+        let is_first = inbound_link.unsettled.is_empty();
+        if is_first && self.clients.awaiting.unmet(&waits).is_none() {
+            inbound_link.settled = number;
+            return;
+        }
+        inbound_link.unsettled.push_back((number, waits));
+        if is_first {
+            self.settle_frames(key);
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! When a node is told how far a link has come.
+//!
+//! Each word wakes it, and costs both about as much as a message. So frames that nobody waits for are spoken of together.
+
+use crate::limits::UNTOLD_BYTES_MAX;
+
+/// The frames of a link that its node may be told of.
+#[derive(Debug)]
+pub(crate) struct Progress {
+    /// The last of them.
+    pub(super) due: u64,
+    /// The last that has come.
+    last: u64,
+    /// Bytes between the two.
+    bytes: usize,
+}
+
+impl Progress {
+    /// That of a link whose frames up to `settled` are done with.
+    pub(crate) const fn new(settled: u64) -> Self {
+        Self {
+            due: settled,
+            last: settled,
+            bytes: 0,
+        }
+    }
+
+    /// A frame of so many bytes has come; whether the word on it is put off until [`Self::release`].
+    pub(crate) const fn puts_off(&mut self, number: u64, bytes: usize, is_patient: bool) -> bool {
+        (self.last, self.bytes) = (number, self.bytes + bytes);
+        let is_put_off = is_patient && self.bytes < UNTOLD_BYTES_MAX;
+        if !is_put_off {
+            self.release();
+        }
+        is_put_off
+    }
+
+    /// The node may be told of all that have come.
+    pub(crate) const fn release(&mut self) {
+        *self = Self::new(self.last);
+    }
+}

@@ -1,0 +1,105 @@
+//! What an outlet knows of the frames that it keeps, and what it changes in them.
+
+use cluster_link::link::Freight;
+use wire_message::{Expiry, Instant};
+
+use super::OutboundLink;
+use crate::engine::cluster::link::codec::{
+    change_message, has_relied_on, strike_out_unacknowledged,
+};
+use crate::interface::SpoolRef;
+
+/// A frame that the node has not said to be done with.
+#[derive(Debug)]
+pub(super) struct Frame {
+    /// The entry that it is of.
+    pub(super) entry: u64,
+    /// Where it is on the disk, too.
+    pub(super) copy: Option<SpoolRef>,
+    /// Whether it was read from there: an earlier run may have sent it.
+    pub(super) is_from_disk: bool,
+    /// When what it holds expires.
+    pub(super) expiry: Expiry,
+}
+
+/// A frame for a node that is away.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Offered<'a> {
+    /// Its place among all frames of the link.
+    pub(crate) frame: u64,
+    pub(crate) content: &'a [u8],
+    pub(crate) expiry: Expiry,
+    /// Whether the node may have it, and only has not said so.
+    pub(crate) may_have_come: bool,
+}
+
+impl OutboundLink {
+    /// What the frames hold that are kept, and when that expires.
+    pub(crate) fn contents(&self) -> impl Iterator<Item = (&[u8], Expiry)> {
+        let expiries = self.frames.iter().map(|frame| frame.expiry);
+        self.sender.contents().zip(expiries)
+    }
+
+    /// The next frame whose message others may take.
+    pub(crate) fn next_offer(&mut self) -> Option<Offered<'_>> {
+        self.offers.start = self.offers.start.max(self.released);
+        let frame = self.offers.next().filter(|_| self.is_away())?;
+        let place = usize::try_from(frame - self.released).ok()?;
+        let kept = self.frames.get(place)?;
+        Some(Offered {
+            frame,
+            content: self.sender.content(place)?,
+            expiry: kept.expiry,
+            may_have_come: kept.is_from_disk || frame < self.sender.written(),
+        })
+    }
+
+    /// Somebody else has taken what a frame holds for a member of a group.
+    pub(crate) fn strike_out(&mut self, frame: u64, group: u64) {
+        let place = frame.checked_sub(self.released);
+        let place = place.and_then(|place| usize::try_from(place).ok());
+        let content = place.and_then(|place| self.sender.content_mut(place));
+        let Some(content) = content else { return };
+        change_message(content, |message| {
+            let hashes = message.groups.iter_mut();
+            hashes
+                .filter(|hash| **hash == group)
+                .for_each(|hash| *hash = 0);
+        });
+    }
+
+    /// Has frames say how long what they hold lives from now on.
+    pub(crate) fn age(&mut self, now: Instant) {
+        let frames = self.frames.iter().zip(self.sender.contents_mut());
+        frames.for_each(|(frame, content)| frame.age(content, now));
+        self.is_stale = false;
+    }
+
+    /// There is a connection to this `run` of the node. What an earlier one was sent, it may have delivered.
+    pub(crate) fn reach(&mut self, run: Option<u64>) {
+        if core::mem::replace(&mut self.run_there, run) != run {
+            let sent = self.sender.settled()..self.sender.written();
+            for (content, _) in self.sender.contents_mut().zip(sent) {
+                strike_out_unacknowledged(content);
+            }
+        }
+    }
+}
+
+impl Frame {
+    /// Has `content` say how long it lives from now on.
+    fn age(&self, content: &mut [u8], now: Instant) {
+        if let Some(left_s) = self.expiry.remaining_s(now) {
+            change_message(content, |message| message.expiry_s = Some(left_s));
+        }
+    }
+}
+
+/// Whether somebody relies on what a frame holds: a message of QoS 1 or 2.
+pub(super) fn is_relied_on(content: &[u8]) -> bool {
+    match Freight::read(content) {
+        Ok(Some(Freight::Message(message))) => message.qos > 0,
+        Ok(Some(Freight::Packets(packets))) => has_relied_on(&packets),
+        Ok(Some(Freight::Interest(..) | Freight::Letter(..)) | None) | Err(_) => false,
+    }
+}

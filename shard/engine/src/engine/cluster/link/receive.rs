@@ -1,0 +1,331 @@
+//! What comes from other nodes, on its way to the sessions of this one.
+
+use cluster_link::link::{Freight, LinkError, Ticket, Witness};
+use shard_topics::Pending;
+use wire_message::{Instant, Qos};
+
+use super::codec::DecodedPayload;
+use super::inbound::ReceivedFrame;
+use crate::clients::Clients;
+use crate::engine::Engine;
+use crate::engine::cluster::qos2::{Seen, ticket_within};
+use crate::engine::publish::{LocalScope, Routed};
+use crate::interface::{InterestUpdate, Outputs, PublishBatchRef, RingMessage};
+use crate::key::InboundLinkKey;
+use crate::limits::FRAMES_PER_RUN_MAX;
+use crate::persistence::Watermarks;
+use crate::routing::{Envelope, RouteWaiter};
+
+/// A message on its way from its frame to sessions.
+struct InboundMessage<'a> {
+    key: InboundLinkKey,
+    /// The number of the frame.
+    frame: u64,
+    ticket: Option<Ticket>,
+    /// Who has it from earlier attempts, as far as the sending node has found.
+    witnesses: &'a [Witness],
+    /// The route that was asked for it.
+    route: &'a mut Option<Box<Pending>>,
+    /// What the frame waits for.
+    waits: &'a mut Watermarks,
+}
+
+impl Engine {
+    /// Takes a frame. Usual publishes go on at once if nothing is before them. What follows from others is done by the next
+    /// call of [`Self::handle_timeout`], which is due at once.
+    ///
+    /// # Errors
+    ///
+    /// [`LinkError`]: it makes no sense, and nothing was done. Close the connection.
+    pub fn frame_arrived(
+        &mut self,
+        key: InboundLinkKey,
+        number: u64,
+        content: &[u8],
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<(), LinkError> {
+        let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) else {
+            return Ok(());
+        };
+        let (partner, freight) = (inbound_link.partner, Freight::read(content)?);
+        let has_ticks = self.cluster.registry.is_some();
+        let is_patient = has_ticks && freight.as_ref().is_some_and(Freight::is_patient);
+        if inbound_link
+            .progress
+            .puts_off(number, content.len(), is_patient)
+        {
+            self.tick_soon(now);
+        }
+        let mut ticket = None;
+        let decoded = match freight {
+            Some(Freight::Interest(to, _) | Freight::Letter(to, _)) if self.is_node(to) => {
+                return Err(LinkError::Malformed);
+            }
+            Some(Freight::Interest(to, content)) => {
+                let update = InterestUpdate {
+                    partner,
+                    shard: key.shard,
+                    content,
+                };
+                if to == self.place.shard {
+                    self.hear(update, out);
+                } else {
+                    let entry = RingMessage::NodeInterest(Box::new(update));
+                    self.rings.push(to, entry, out);
+                }
+                DecodedPayload::Nothing
+            }
+            Some(Freight::Letter(to, letter)) => {
+                DecodedPayload::Letter(to, Some(Box::new(letter.into_owned())))
+            }
+            Some(Freight::Message(freight)) => {
+                ticket = freight.ticket;
+                DecodedPayload::message(freight, self.place.clock, now)?
+            }
+            Some(Freight::Packets(freight))
+                if freight
+                    .ticket
+                    .is_some_and(|it| self.has_come(key, it, number, now)) =>
+            {
+                DecodedPayload::Known
+            }
+            Some(Freight::Packets(freight)) => {
+                ticket = freight.ticket;
+                let packets = super::codec::packets(&freight, self.place.clock, now);
+                let Some(done) = self.deliver_at_once(key, number, &packets, now, out) else {
+                    return Ok(());
+                };
+                DecodedPayload::packets(&packets, done)
+            }
+            None => DecodedPayload::Nothing,
+        };
+        if let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) {
+            inbound_link.arrivals.push_back(ReceivedFrame {
+                number,
+                decoded,
+                ticket,
+                waits: Watermarks::NONE,
+            });
+            let (shard, end) = (self.place.shard, Instant::from_nanos(u64::MAX));
+            self.place.epochs.set_heard(shard, key.peer, end);
+            if !core::mem::replace(&mut inbound_link.is_busy, true) {
+                self.backlog.wake(key);
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the publishes of a frame to sessions of this node from where they stand. `None`: that is all, and the frame is
+    /// done with. Otherwise so many bytes of them are on their way, and the rest has to wait.
+    fn deliver_at_once(
+        &mut self,
+        key: InboundLinkKey,
+        number: u64,
+        packets: &PublishBatchRef<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<usize> {
+        let mut done = 0;
+        let inbound_link = self.cluster.inbound_links.get(&key);
+        if inbound_link.is_some_and(|inbound_link| !inbound_link.arrivals.is_empty())
+            || self.leavers_of(key.peer).is_some()
+        {
+            return Some(done);
+        }
+        self.clients.now = now;
+        self.packets_from_node(packets, &mut done, out);
+        self.rings.send_packets(out);
+        if packets.parse(done).is_some() {
+            return Some(done);
+        }
+        self.note_sent(key, number, Watermarks::NONE);
+        self.note_done(key.peer, now);
+        self.settle(now, out);
+        None
+    }
+
+    /// Takes the messages of a link on as far as they go, within a budget.
+    pub(crate) fn run_inbound_link(
+        &mut self,
+        key: InboundLinkKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        for _ in 0..FRAMES_PER_RUN_MAX {
+            let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) else {
+                return;
+            };
+            let Some(mut arrival) = inbound_link.arrivals.pop_front() else {
+                inbound_link.is_busy = false;
+                self.note_done(key.peer, now);
+                return;
+            };
+            let mut route = inbound_link.route.take();
+            if self.send_arrival(key, &mut arrival, &mut route, now, out) {
+                self.note_sent(key, arrival.number, arrival.waits);
+                continue;
+            }
+            if let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) {
+                inbound_link.arrivals.push_front(arrival);
+            }
+            return;
+        }
+        self.backlog.wake(key);
+    }
+
+    /// The owners have told the route of a link's first message.
+    pub(crate) fn inbound_routed(&mut self, key: InboundLinkKey, route: Box<Pending>) {
+        if let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) {
+            inbound_link.route = Some(route);
+            self.backlog.wake(key);
+        }
+    }
+
+    /// Sends what a frame brought to sessions of this node; false if it must wait, and goes on by itself.
+    fn send_arrival(
+        &mut self,
+        key: InboundLinkKey,
+        arrival: &mut ReceivedFrame,
+        route: &mut Option<Box<Pending>>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> bool {
+        let mut passage = InboundMessage {
+            key,
+            frame: arrival.number,
+            ticket: arrival.ticket,
+            witnesses: &[],
+            route,
+            waits: &mut arrival.waits,
+        };
+        match &mut arrival.decoded {
+            DecodedPayload::Known => {
+                passage.waits.join(&self.watermarks_of_inbound_link(key));
+                true
+            }
+            DecodedPayload::Letter(to, letter) => {
+                if let Some(letter) = letter.take() {
+                    self.pass_letter(key, *to, *letter, now, out);
+                }
+                true
+            }
+            DecodedPayload::Message {
+                message,
+                plain,
+                groups,
+                witnesses,
+                leavers,
+            } => {
+                passage.witnesses = witnesses;
+                let near = LocalScope {
+                    plain: *plain,
+                    groups,
+                    // What is passed on is not passed on again: two nodes can be in debt to each other.
+                    leavers: self
+                        .leavers_of(key.peer)
+                        .filter(|_| *plain && leavers.is_none()),
+                };
+                let mut envelope = Envelope::shared(message, now);
+                envelope.leavers = leavers.as_deref();
+                self.send_near(&mut passage, &mut envelope, near, now, out)
+            }
+            DecodedPayload::Nothing => true,
+            DecodedPayload::Packets { packets, done } => {
+                let is_over = self.send_packets(&mut passage, &packets.borrowed(), done, now, out);
+                self.rings.send_packets(out);
+                is_over
+            }
+        }
+    }
+
+    fn send_packets(
+        &mut self,
+        passage: &mut InboundMessage<'_>,
+        packets: &PublishBatchRef<'_>,
+        done: &mut usize,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> bool {
+        let near = LocalScope {
+            plain: true,
+            groups: &[],
+            leavers: self.leavers_of(passage.key.peer),
+        };
+        let of_frame = passage.ticket;
+        loop {
+            if passage.route.is_none() && near.leavers.is_none() {
+                self.packets_from_node(packets, done, out);
+            }
+            let Some((plain, packet)) = packets.parse(*done) else {
+                return true;
+            };
+            if let Some(message) = packets.checked(&plain) {
+                self.rings.send_packets(out);
+                let mut envelope =
+                    Envelope::borrowed(message, now).arrived(packets.arrived_at(now));
+                let ticket = of_frame.filter(|_| plain.qos == Qos::ExactlyOnce);
+                passage.ticket = ticket.map(|ticket| ticket_within(ticket, *done));
+                if !self.send_near(passage, &mut envelope, near, now, out) {
+                    return false;
+                }
+            }
+            *done += packet.len();
+        }
+    }
+
+    fn send_near(
+        &mut self,
+        passage: &mut InboundMessage<'_>,
+        envelope: &mut Envelope<'_>,
+        near: LocalScope<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> bool {
+        let key = passage.key;
+        envelope.is_urgent = envelope.message().qos != Qos::AtMostOnce;
+        let route = passage.route.take();
+        let seen = passage
+            .ticket
+            .map(|ticket| self.check_ticket(key, ticket, envelope, now));
+        if let Some(Seen::Again | Seen::Repeated) = seen {
+            passage.waits.join(&self.watermarks_of_inbound_link(key));
+        }
+        match seen {
+            None | Some(Seen::New | Seen::Repeated) => {}
+            Some(Seen::Again) => return true,
+            Some(Seen::Unknown) => return false,
+        }
+        if let Some(taking) = &mut envelope.taking {
+            taking.witnesses.extend(passage.witnesses);
+        }
+        match self.route_near(envelope, route.as_deref(), &near, now, out) {
+            Routed::Sent(any, more) => {
+                self.clients.count_from_node(any, 1);
+                if let Some(ticket) = passage.ticket {
+                    self.keep_ticket((key, passage.frame), ticket, (envelope, near), &more, now);
+                }
+                passage.waits.join(&more);
+                true
+            }
+            Routed::Behind | Routed::NoRoom(_) => {
+                self.backlog.block(key);
+                false
+            }
+            Routed::Unknown => {
+                let topic = envelope.message().topic.to_owned();
+                self.ask_route(&topic, RouteWaiter::InboundLink(key), false, out);
+                false
+            }
+        }
+    }
+}
+
+impl Clients {
+    /// Counts a message of another node, and whether anybody wanted it here.
+    pub(crate) fn count_from_node(&mut self, any: bool, count: u32) {
+        let count = u64::from(count);
+        self.counters.messages_nodes_received += count;
+        self.counters.messages_nodes_unwanted += if any { 0 } else { count };
+    }
+}

@@ -1,0 +1,66 @@
+//! The other node has all of a session, and it goes here.
+
+use cluster_link::link::{Letter, Older};
+use wire_message::Instant;
+use wire_mqtt::ReasonCode;
+
+use crate::engine::Engine;
+use crate::interface::{Address, Output, Outputs};
+use crate::key::SessionKey;
+
+impl Engine {
+    /// A node says that it has all of a session. If that was so long ago that the session has been a member of its groups here
+    /// again, it has not: it is told to fetch the rest.
+    pub(super) fn let_go(
+        &mut self,
+        to: Address,
+        key: SessionKey,
+        client: u64,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        if let Some(registry) = self.cluster.registry.as_deref()
+            && self.has_more_for_groups(key, client)
+        {
+            let node = registry.members.own.0;
+            self.send_letter(to, Letter::Older(Older { client, node }), now, out);
+            return;
+        }
+        self.clients.counters.session_moved_out += 1;
+        self.keep_filters(key, out);
+        self.forget_session(key, now, out);
+    }
+
+    /// Forgets a session that lives on another node, without a word to anybody: it has not ended.
+    pub(crate) fn forget_session(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        let Some(session) = self.clients.sessions.get(key) else {
+            return;
+        };
+        let client = self.clients.seed.hash(session.client.as_str().as_bytes());
+        let connection = session.connection;
+        self.clients.discard_will(key);
+        if let Some(connection) = connection {
+            let reason = ReasonCode::SessionTakenOver;
+            self.clients.send_disconnect(connection, reason, None, out);
+            out.actions.push(Output::Close {
+                connection,
+                goodbye: false,
+            });
+            let how = crate::engine::connect::Detach::TakenOver;
+            self.forget_connection(connection, how, "takenover", now, out);
+        }
+        self.change_members(key, false, out);
+        self.clients.epochs.remove(&key.index());
+        for (message, group) in self.take_unshared(key, client) {
+            self.redispatch_stored(message, group);
+        }
+        self.take_session_out(key, now, out);
+        if let Some(registry) = self.cluster.registry.as_deref_mut() {
+            registry.tentative.remove(&client);
+            registry.halted.remove(&client);
+            if let Some(departure) = &mut registry.departure {
+                departure.left(client);
+            }
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! The session that comes subscribes here, and all nodes hear of it.
+
+use cluster_link::link::Part;
+use store_model::StoredSession;
+use wire_message::{Instant, ShardId};
+
+use super::{Import, ImportNeeds};
+use crate::engine::Engine;
+use crate::engine::cluster::barrier::AfterBarrier;
+use crate::engine::cluster::migration::Stage;
+use crate::engine::storage::Restored;
+use crate::interface::{Outputs, RingMessage};
+use crate::limits::TAIL_NUMBERS;
+use crate::routing::Request;
+
+impl Engine {
+    /// The session gets messages of its own from here on. It goes on when all nodes know.
+    pub(super) fn enter_arrival(&mut self, client: u64, now: Instant, out: &mut Outputs) {
+        let reserved = self.clients.journal.reserve(TAIL_NUMBERS);
+        let Some(one) = self.move_of(client) else {
+            return;
+        };
+        let Stage::Arriving(arrival) = &mut one.stage else {
+            return;
+        };
+        arrival.is_entered = true;
+        arrival.reserved = Some((reserved, TAIL_NUMBERS));
+        let stored = StoredSession {
+            stays: Some(arrival.past.so_far()),
+            ..arrival.session.clone()
+        };
+        let (key, told) = self.take_in_session(&stored, now);
+        self.clients.dedup.begin_aside(key);
+        let shards = if stored.subscriptions.is_empty() {
+            0
+        } else {
+            self.place.shards
+        };
+        if let Some(one) = self.move_of(client)
+            && let Stage::Arriving(arrival) = &mut one.stage
+        {
+            arrival.wants = ImportNeeds::Known(1 + told.len() + shards);
+        }
+        let request = Request::Arrival(client, stored.epoch);
+        self.tell_owners(told, request, out);
+        // Owners answer this when all nodes know what they were just told.
+        for shard in (0..=u8::MAX).map(ShardId).take(shards) {
+            let id = self.requests.insert(request);
+            if shard == self.place.shard {
+                self.barrier(AfterBarrier::Known(shard, id), now, out);
+            } else {
+                self.rings.push(shard, RingMessage::Fence(id), out);
+            }
+        }
+        self.arrival_known(client, stored.epoch, now, out);
+    }
+
+    /// Tells the owners of filters on other shards what a session wants.
+    pub(crate) fn tell_owners(
+        &mut self,
+        told: Vec<(ShardId, Restored)>,
+        request: Request,
+        out: &mut Outputs,
+    ) {
+        for (owner, restored) in told {
+            let id = self.requests.insert(request);
+            let entry = match restored {
+                Restored::Claim(filter, session) => {
+                    RingMessage::ExclusiveClaim(id, Box::new(filter), session)
+                }
+                Restored::Interest(interested) => {
+                    RingMessage::InterestAdd(id, Box::new(interested))
+                }
+            };
+            self.rings.push(owner, entry, out);
+        }
+    }
+
+    /// One of the answers has come that the subscriptions are known of the session that came by the claim `epoch`.
+    pub(crate) fn arrival_known(
+        &mut self,
+        client: u64,
+        epoch: u64,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let wall = self.place.clock.at(now);
+        let Some(arrival) = self.arrival_in(client, epoch) else {
+            // Its client was not kept waiting for that.
+            self.rest_known(client, epoch, now, out);
+            return;
+        };
+        let ImportNeeds::Known(awaited) = &mut arrival.wants else {
+            return;
+        };
+        *awaited = awaited.saturating_sub(1);
+        if *awaited > 0 {
+            return;
+        }
+        let (from, after) = (arrival.next, None);
+        arrival.wants = ImportNeeds::Piece(Part::Tail { from, after });
+        arrival.past.know(wall);
+        let stays = arrival.past.so_far();
+        if let Some(key) = self.clients.find_hashed(client) {
+            self.clients.stays.put(key, stays);
+        }
+        self.ask(client, now, out);
+    }
+
+    /// The arrival by the claim `epoch`, if it waits for its subscriptions to be known.
+    fn arrival_in(&mut self, client: u64, epoch: u64) -> Option<&mut Import> {
+        let Stage::Arriving(arrival) = &mut self.move_of(client)?.stage else {
+            return None;
+        };
+        let is_meant =
+            arrival.session.epoch == epoch && matches!(arrival.wants, ImportNeeds::Known(_));
+        is_meant.then_some(arrival)
+    }
+}

@@ -1,0 +1,271 @@
+//! A session has left this node, and another node does not know: it goes on sending here what the session wants, or has that on
+//! its disk.
+//!
+//! This node is in *debt* to it then. It goes on wanting the session's filters, and passes on what comes from there to the
+//! *leavers*: the sessions that have left while the debt lasted. Each of them knows by its stays whether it is one (`leavers.rs`).
+//!
+//! Who answers a fence names the nodes that may not know what it wants. A debt is over when its node has answered a fence at which
+//! nobody has named it, so that it knows; and one more, so that all has come which it sent before.
+
+mod deliver;
+mod forward;
+mod records;
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use cluster_link::link::{Letter, Part, Unaware};
+use cluster_link::{NodeId, Peer, PeerSet};
+use shard_topics::SubscriptionId;
+use store_model::{Number, Stay, Stays};
+use wire_message::Instant;
+
+use super::metadata::MigrationMetadata;
+use crate::engine::Engine;
+use crate::engine::cluster::barrier::{AfterBarrier, is_speaking};
+use crate::engine::cluster::tick::Registry;
+use crate::interface::{Address, Interested, Outputs};
+use crate::key::SessionKey;
+use crate::limits::{FILTERS_LEFT_MAX, FILTERS_WITHDRAWN_MAX};
+
+pub(crate) use self::records::RecoveredObligation;
+
+/// How often a node that is back is asked.
+const AGAIN: Duration = Duration::from_millis(200);
+
+/// For how long it counts that nodes were named as unaware: the question for the rest of a session follows at once.
+const NAMED: Duration = Duration::from_secs(1);
+
+/// What a shard owes for sessions that have left it.
+#[derive(Debug, Default)]
+pub(crate) struct RelayObligations {
+    nodes: BTreeMap<Peer, RelayObligation>,
+    /// What these sessions wanted.
+    filters: Vec<Interested>,
+    /// Nodes that do not know what those want who fetch sessions, and when that was said last of each.
+    named: BTreeMap<Peer, Instant>,
+    asked_at: Instant,
+}
+
+#[derive(Debug)]
+struct RelayObligation {
+    /// When the first session left and the last one, in milliseconds since 1970.
+    left: (u64, u64),
+    /// Where that is written down.
+    record: Number,
+    doubt: RelayProgress,
+}
+
+/// Whether a node may still send something for the sessions that have left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RelayProgress {
+    /// It did not know during the fence that is up.
+    Fresh,
+    /// It did not know before.
+    Old,
+    /// It knows, but something may be on its way.
+    Over,
+}
+
+impl RelayObligations {
+    /// Whether there is something to do, while these nodes are `up` and those have `missed` the last fence.
+    pub(crate) fn is_busy(&self, up: PeerSet, missed: PeerSet) -> bool {
+        self.nodes.is_empty() && !self.filters.is_empty()
+            || self.doubted(missed).iter().any(|peer| up.contains(peer))
+    }
+
+    /// To how many nodes there are any.
+    pub(crate) fn count(&self) -> usize {
+        self.nodes.len()
+    }
+
+    /// Nodes that are asked when they are back.
+    fn doubted(&self, missed: PeerSet) -> PeerSet {
+        missed.union(self.nodes.keys().copied().collect())
+    }
+}
+
+impl Engine {
+    fn relays(&mut self) -> Option<&mut RelayObligations> {
+        Some(&mut self.cluster.registry.as_deref_mut()?.relays)
+    }
+
+    /// Before the rest of a session is asked for, says who may still send its messages to where it was.
+    pub(super) fn begin_part(&mut self, to: Address, part: Part, now: Instant, out: &mut Outputs) {
+        if matches!(part, Part::Tail { after: None, .. }) {
+            self.name_unaware(to, now, out);
+        }
+    }
+
+    /// Says which nodes may not know what the sessions of this shard want, if there are any.
+    pub(crate) fn name_unaware(&mut self, to: Address, now: Instant, out: &mut Outputs) {
+        let Some(registry) = self.cluster.registry.as_deref() else {
+            return;
+        };
+        let unaware = self.unaware_nodes();
+        let nodes = unaware
+            .iter()
+            .filter_map(|peer| registry.members.node(peer));
+        let nodes: Vec<[u8; 16]> = nodes.map(|node| node.0).collect();
+        if !nodes.is_empty() {
+            self.send_letter(to, Letter::Unaware(Unaware { nodes }), now, out);
+        }
+    }
+
+    /// The other end of [`Self::name_unaware`].
+    pub(crate) fn hear_of_unaware(&mut self, unaware: &Unaware, now: Instant) {
+        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+            return;
+        };
+        let nodes = unaware.nodes.iter().map(|node| NodeId(*node));
+        for peer in nodes.filter_map(|node| registry.members.peer(node)) {
+            registry.relays.named.insert(peer, now);
+            if let Some(relay) = registry.relays.nodes.get_mut(&peer) {
+                relay.doubt = RelayProgress::Fresh;
+            }
+        }
+    }
+
+    /// The rest of a session is asked for. Debts begin before the fence: what other shards take after they have answered it, they
+    /// pass on. Whether anybody is owed.
+    pub(super) fn owe_absent(&mut self, now: Instant) -> bool {
+        let named = self.relays().into_iter().flat_map(|relays| &relays.named);
+        let named = named.filter(|(_, at)| now.since(**at) < NAMED);
+        let named: PeerSet = named.map(|(peer, _)| *peer).collect();
+        self.owe(named.union(self.absent_nodes()), now)
+    }
+
+    /// A session has left `at` a time, and these nodes do not know. Whether there are any.
+    pub(super) fn owe(&mut self, unaware: PeerSet, at: Instant) -> bool {
+        let (wall, known) = (self.place.clock.at(at).0, self.known_nodes());
+        let mut is_owed = false;
+        for peer in unaware.iter().filter(|peer| known.contains(*peer)) {
+            self.add_relay(peer, (wall, wall));
+            is_owed = true;
+        }
+        is_owed
+    }
+
+    /// Sessions have left within some time, and a node does not know.
+    fn add_relay(&mut self, peer: Peer, (from, until): (u64, u64)) {
+        let registry = self.cluster.registry.as_deref_mut();
+        let Some((node, relays)) =
+            registry.and_then(|it| Some((it.members.node(peer)?, &mut it.relays)))
+        else {
+            return;
+        };
+        let before = relays.nodes.get(&peer).map(|relay| relay.left);
+        let relay = relays.nodes.entry(peer).or_insert_with(|| RelayObligation {
+            left: (from, until),
+            record: self.clients.journal.take_number(),
+            doubt: RelayProgress::Fresh,
+        });
+        relay.left = (relay.left.0.min(from), relay.left.1.max(until));
+        relay.doubt = RelayProgress::Fresh;
+        if before != Some(relay.left) {
+            let (shard, epochs) = (self.place.shard, &self.place.epochs);
+            epochs.set_left(shard, peer, Some(relay.left));
+            self.clients.write_relay(relay.record, node, relay.left);
+        }
+    }
+
+    /// What goes with the rest of a session that was asked for `at` a time, if messages may follow it: the stays for which they
+    /// may, and the one here last.
+    pub(super) fn relay_metadata(
+        &self,
+        key: SessionKey,
+        at: Instant,
+        is_owed: bool,
+    ) -> Option<MigrationMetadata> {
+        let here = Stay {
+            node: self.clients.stays.own,
+            until: self.place.clock.at(at),
+            is_whole: !is_owed,
+            ..Stay::default()
+        };
+        if here.is_whole && !self.clients.dedup.is_leaver(key) {
+            return None;
+        }
+        let former = self.clients.stays.former(key).iter();
+        let former = former.filter(|stay| !stay.is_whole).cloned();
+        Some(MigrationMetadata::Owed(Stays {
+            former: former.chain([here]).collect(),
+            ..Stays::default()
+        }))
+    }
+
+    /// A session lives on another node. As long as there are debts, this one goes on wanting what that did.
+    pub(super) fn keep_filters(&mut self, key: SessionKey, out: &mut Outputs) {
+        let relays = self.relays().filter(|relays| !relays.nodes.is_empty());
+        let room = relays.map_or(0, |it| FILTERS_LEFT_MAX.saturating_sub(it.filters.len()));
+        let Some(session) = self.clients.sessions.get(key) else {
+            return;
+        };
+        let (mark, ids) = (session.mark, session.subscriptions.as_slice().iter());
+        let ids = ids.map(|bits| SubscriptionId::from_bits(*bits));
+        let plain: Vec<_> = ids.filter(|id| id.group().is_none()).take(room).collect();
+        for id in plain {
+            let filter = self.take_subscription(key, id, mark, out);
+            self.forget_subscription(key, id);
+            if let Some(relays) = self.relays() {
+                relays.filters.extend(filter);
+            }
+        }
+    }
+
+    /// A fence is over, which these nodes have `answered`.
+    pub(crate) fn settle_relays(&mut self, answered: PeerSet) {
+        let mut settled = PeerSet::EMPTY;
+        for (peer, relay) in self
+            .relays()
+            .into_iter()
+            .flat_map(|relays| &mut relays.nodes)
+        {
+            match relay.doubt {
+                _ if !answered.contains(*peer) => relay.doubt = RelayProgress::Old,
+                RelayProgress::Fresh => relay.doubt = RelayProgress::Old,
+                RelayProgress::Old => relay.doubt = RelayProgress::Over,
+                RelayProgress::Over => settled.insert(*peer),
+            }
+        }
+        settled.iter().for_each(|peer| self.end_relay(peer));
+    }
+
+    /// Nothing is passed on any more that comes from a node.
+    pub(crate) fn end_relay(&mut self, peer: Peer) {
+        if let Some(relay) = self.relays().and_then(|relays| relays.nodes.remove(&peer)) {
+            self.place.epochs.set_left(self.place.shard, peer, None);
+            self.clients.remove_relay(relay.record);
+            self.tick_soon(self.clients.now);
+        }
+    }
+
+    /// Asks nodes that are back; when there are no debts, withdraws the next filters.
+    pub(crate) fn tick_relays(&mut self, now: Instant, out: &mut Outputs) {
+        let absent = self.absent_nodes();
+        let Some(Registry {
+            relays, barriers, ..
+        }) = self.cluster.registry.as_deref_mut()
+        else {
+            return;
+        };
+        let mut over = Vec::new();
+        if relays.nodes.is_empty() {
+            let kept = relays.filters.len().saturating_sub(FILTERS_WITHDRAWN_MAX);
+            over = relays.filters.split_off(kept);
+            if kept == 0 {
+                relays.filters = Vec::new();
+            }
+        }
+        // A fence that waits for a silent node keeps those of clients waiting.
+        let mut back = relays.doubted(barriers.missed).without(absent).iter();
+        let is_back = back.any(|peer| is_speaking(&self.place.epochs, peer, now));
+        if is_back && barriers.is_idle() && now.since(relays.asked_at) >= AGAIN {
+            relays.asked_at = now;
+            self.barrier(AfterBarrier::Measured, now, out);
+        }
+        for filter in over {
+            self.withdraw(&filter, out);
+        }
+    }
+}

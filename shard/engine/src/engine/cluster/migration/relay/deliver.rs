@@ -1,0 +1,73 @@
+//! Messages that have come to a node which sessions had left, and are passed on to them: see `cluster/debts.rs`.
+
+use std::sync::Arc;
+
+use cluster_link::link::Leavers;
+use shard_topics::FilterId;
+use wire_message::Instant;
+
+use crate::clients::{Clients, Delivered};
+use crate::engine::Engine;
+use crate::interface::Outputs;
+use crate::key::SessionKey;
+use crate::routing::{DeliveryOptions, Envelope};
+
+impl Engine {
+    /// Delivers to the plain subscriptions of those of this shard's sessions that are among `leavers`.
+    pub(crate) fn deliver_to_leavers(
+        &mut self,
+        envelope: &mut Envelope<'_>,
+        matches: &[FilterId],
+        leavers: Leavers,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        if self.is_expired(envelope.message(), now) {
+            return;
+        }
+        let may_be_meant = |clients: &Clients, session| {
+            let key = clients.session_key(session);
+            clients.stays.is_among(key, leavers) || clients.dedup.awaits_rest(key)
+        };
+        for copy in self.copies(envelope.message(), matches, may_be_meant).1 {
+            let (key, wish) = (copy.session, copy.wish());
+            let is_meant = self.clients.stays.is_among(key, leavers);
+            let passed_on = || (wish.delivery(envelope), leavers);
+            let dedup = &mut self.clients.dedup;
+            if !dedup.puts_behind_rest(key, is_meant, passed_on) && is_meant {
+                self.deliver_passed_on((key, leavers.node), &wish, envelope, now, out);
+            }
+        }
+    }
+
+    /// The rest of a session has come from another node, and with it the word when it has left; or it does not come now. What was
+    /// passed on meanwhile follows, if it is meant.
+    pub(crate) fn take_passed_on(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        for (delivery, leavers) in self.clients.dedup.end_rest(key) {
+            if self.clients.stays.is_among(key, leavers) {
+                let message = Arc::clone(delivery.message());
+                let ids: Vec<u32> = delivery.subscription_ids().collect();
+                let (wish, mut envelope) = (
+                    DeliveryOptions::of(&delivery, &ids),
+                    Envelope::shared(&message, now),
+                );
+                self.deliver_passed_on((key, leavers.node), &wish, &mut envelope, now, out);
+            }
+        }
+    }
+
+    fn deliver_passed_on(
+        &mut self,
+        (key, node): (SessionKey, u64),
+        wish: &DeliveryOptions<'_>,
+        envelope: &mut Envelope<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        if !self.clients.has_had_passed_on(key, envelope, node)
+            && self.clients.deliver(key, wish, envelope, now, out) == Delivered::Refused
+        {
+            self.refused.push(key);
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! Shared subscriptions in a cluster: a message for a group goes to one member of all.
+//!
+//! A session that is on two nodes for a moment must be a member on one only: it leaves its groups here before the last of what
+//! waits is read.
+
+mod failover;
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use cluster_link::Peer;
+use cluster_link::arbiter::OWN;
+use cluster_link::interest::Members;
+use shard_topics::{GroupRoute, GroupShard, Pick, Strategy, SubscriptionId};
+use store_model::StoredSubscription;
+use wire_message::{ClientId, Instant, Message, Qos, ShardId, ShardSet};
+
+use crate::engine::Engine;
+use crate::interface::Outputs;
+use crate::key::SessionKey;
+use crate::limits::ASIDE_MAX;
+use crate::routing::{Envelope, Request};
+
+pub(crate) use self::failover::{SharedFailover, Undelivered};
+
+/// When a session that should have left is a member again.
+const BACK: Duration = Duration::from_secs(10);
+
+/// Groups that a session has left, though it is still here.
+#[derive(Debug)]
+pub(crate) struct SuspendedGroups {
+    subscriptions: Vec<StoredSubscription>,
+    since: Instant,
+    /// What it has got as a member since it is one again for another node's sake, and for which groups. The node that has asked
+    /// first may have all that there was before, and have the session end here.
+    late: Vec<(Arc<Message>, u64)>,
+    /// Whether a node has been sent all that the session had when it left them.
+    is_given: bool,
+}
+
+impl Engine {
+    /// Picks the shard or the node that gets a message for a group, and whether it has it for a member that is connected.
+    ///
+    /// First a node, each as often as it has members, then a shard there. Where a message goes by a hash, every node
+    /// comes to the same member.
+    pub(crate) fn pick_shard(
+        &mut self,
+        group: &GroupRoute,
+        pick: &Pick,
+    ) -> Option<(ShardId, bool)> {
+        let has_online = |group: &GroupRoute| group.shards.iter().any(|members| members.online > 0);
+        // Nodes stand behind the shards.
+        let last = group.shards.last()?;
+        if !self.is_node(last.shard) {
+            let shard = self.cursors.pick_shard(group, pick)?;
+            return Some((shard, has_online(group)));
+        }
+        let near = self.near_members(group, pick.strategy);
+        let members = near.as_ref().unwrap_or(group);
+        let online = has_online(members);
+        let nodes = self.by_node(members);
+        let mix = |number: u64| self.place.seed.hash(&number.to_le_bytes());
+        let node = Pick {
+            client: mix(pick.client),
+            topic: mix(pick.topic),
+            random: mix(pick.random),
+            ..*pick
+        };
+        let picked = self.cursors.pick_shard(&nodes, &node)?;
+        if self.is_node(picked) {
+            return Some((picked, online));
+        }
+        let here = members.within(|shard| !self.is_node(shard));
+        let here = here.as_ref().unwrap_or(members);
+        let shard = self.cursors.pick_shard(here, pick)?;
+        Some((shard, online))
+    }
+
+    /// The members by node, in the order in which all nodes have them. This one stands there as this shard.
+    fn by_node(&self, group: &GroupRoute) -> GroupRoute {
+        let mut own = Members::default();
+        let mut nodes = Vec::with_capacity(group.shards.len());
+        let known = self.cluster.registry.as_deref().map(|it| &it.members);
+        for members in &group.shards {
+            let peer = members.shard.index().checked_sub(self.place.shards);
+            let Some(peer) = peer.and_then(|peer| u8::try_from(peer).ok()) else {
+                own.online += members.online;
+                own.offline += members.offline;
+                continue;
+            };
+            let node = known.and_then(|known| known.node(Peer(peer)));
+            nodes.push((node, *members));
+        }
+        let Members { online, offline } = own.told();
+        if online + offline > 0 {
+            let shard = self.place.shard;
+            let node = known.and_then(|known| known.node(OWN));
+            let own = GroupShard {
+                shard,
+                online,
+                offline,
+            };
+            nodes.push((node, own));
+        }
+        nodes.sort_unstable_by_key(|(node, _)| *node);
+        GroupRoute {
+            group: Box::default(),
+            filter: Box::default(),
+            // Turns of their own: others count the members of this node only.
+            hash: !group.hash,
+            shards: nodes.into_iter().map(|(_, members)| members).collect(),
+        }
+    }
+
+    /// Those members of a group among whom one is picked, if they are not all: nobody waits for a node that is down while there are
+    /// others, and [`Strategy::Local`] keeps messages on this node.
+    fn near_members(&self, group: &GroupRoute, strategy: Strategy) -> Option<GroupRoute> {
+        let is_here = |shard: ShardId| !self.is_node(shard);
+        if strategy == Strategy::Local
+            && let Some(here) = group.within(is_here)
+            && here.shards.iter().any(|members| members.online > 0)
+        {
+            return Some(here);
+        }
+        self.cluster.registry.as_ref()?;
+        let live = self.live_nodes();
+        group.within(|shard| is_here(shard) || live.contains(shard))
+    }
+
+    /// Nodes that are up and not away, as routes name them.
+    fn live_nodes(&self) -> ShardSet {
+        let reached = self.reached_nodes().iter();
+        reached.map(|peer| self.node_shard(peer)).collect()
+    }
+
+    /// Whether a session of the client is being fetched or merged from another node.
+    pub(crate) fn is_migrating_here(&self, client: &ClientId) -> bool {
+        self.cluster.registry.as_deref().is_some_and(|registry| {
+            let client = self.clients.hash_of(client.as_str());
+            registry.migrations.contains_key(&client) || registry.merges.contains_key(&client)
+        })
+    }
+
+    /// The shared subscriptions of a session.
+    pub(crate) fn groups_of(&self, key: SessionKey) -> Vec<SubscriptionId> {
+        let session = self.clients.sessions.get(key).into_iter();
+        let ids = session.flat_map(|session| session.subscriptions.as_slice());
+        let ids = ids.map(|bits| SubscriptionId::from_bits(*bits));
+        ids.filter(|id| id.group().is_some()).collect()
+    }
+
+    /// A session leaves its groups; on the disk it is a member until it is gone.
+    pub(super) fn leave_groups(
+        &mut self,
+        key: SessionKey,
+        client: u64,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let Some(session) = self.clients.sessions.get(key) else {
+            return;
+        };
+        let mark = session.mark;
+        let mut subscriptions = Vec::new();
+        for id in self.groups_of(key) {
+            subscriptions.extend(self.subscription_as_stored(key, id));
+            self.end_subscription(key, id, mark, out);
+            self.forget_subscription(key, id);
+        }
+        if let Some(registry) = self.cluster.registry.as_deref_mut()
+            && !subscriptions.is_empty()
+        {
+            let since = now;
+            let suspended = SuspendedGroups {
+                subscriptions,
+                since,
+                late: Vec::new(),
+                is_given: false,
+            };
+            registry.suspended.insert(client, suspended);
+        }
+    }
+
+    /// The last of what waits for the session of a client is on its way to another node.
+    pub(super) fn note_given(&mut self, client: u64) {
+        let registry = self.cluster.registry.as_deref_mut();
+        if let Some(suspended) = registry.and_then(|registry| registry.suspended.get_mut(&client)) {
+            suspended.is_given = true;
+        }
+    }
+
+    /// Whether the session of a client may have got something for its groups that no other node was sent.
+    pub(super) fn has_more_for_groups(&self, key: SessionKey, client: u64) -> bool {
+        let registry = self.cluster.registry.as_deref();
+        let suspended = registry.and_then(|registry| registry.suspended.get(&client));
+        suspended.map_or_else(|| !self.groups_of(key).is_empty(), |it| !it.is_given)
+    }
+
+    /// The session of a client stays, or its client is back: it is a member of its groups again.
+    pub(super) fn rejoin_groups(&mut self, client: u64, now: Instant, out: &mut Outputs) {
+        let registry = self.cluster.registry.as_deref_mut();
+        let Some(suspended) = registry.and_then(|registry| registry.suspended.remove(&client))
+        else {
+            return;
+        };
+        self.clients.now = now;
+        let Some(key) = self.clients.find_hashed(client) else {
+            return;
+        };
+        let mut told = Vec::new();
+        for subscription in &suspended.subscriptions {
+            self.restore_subscription(key, subscription, &mut told);
+        }
+        self.tell_owners(told, Request::Nobody, out);
+    }
+
+    /// One more node asks for a session: it is to have all subscriptions, and the groups a member until it has them.
+    pub(super) fn rejoin_for_now(&mut self, client: u64, now: Instant, out: &mut Outputs) {
+        let registry = self.cluster.registry.as_deref_mut();
+        let Some(suspended) = registry.and_then(|registry| registry.suspended.get_mut(&client))
+        else {
+            return;
+        };
+        let rejoined = SuspendedGroups {
+            subscriptions: Vec::new(),
+            since: now,
+            late: core::mem::take(&mut suspended.late),
+            is_given: suspended.is_given,
+        };
+        self.rejoin_groups(client, now, out);
+        if let Some(registry) = self.cluster.registry.as_deref_mut() {
+            registry.suspended.insert(client, rejoined);
+        }
+    }
+
+    /// Notes what a session gets as a member of a group, if it may go without that.
+    pub(crate) fn note_member(&mut self, key: SessionKey, envelope: &mut Envelope<'_>, group: u64) {
+        self.clients.dedup.note_shared(key, envelope, group);
+        let registry = self.cluster.registry.as_deref_mut();
+        if let Some(registry) = registry.filter(|registry| !registry.suspended.is_empty())
+            && let Some(session) = self.clients.sessions.get(key)
+            && let client = self.clients.hash_of(session.client.as_str())
+            && let Some(suspended) = registry.suspended.get_mut(&client)
+            && suspended.late.len() < ASIDE_MAX
+            && envelope.message().qos != Qos::AtMostOnce
+        {
+            suspended.late.push((Arc::clone(envelope.owned()), group));
+        }
+    }
+
+    /// A session lives on another node: what it has got for groups and has not taken along goes to members again.
+    pub(super) fn take_unshared(
+        &mut self,
+        key: SessionKey,
+        client: u64,
+    ) -> Vec<(Arc<Message>, u64)> {
+        let mut shared = self.clients.dedup.take_shared(key);
+        let registry = self.cluster.registry.as_deref_mut();
+        let suspended = registry.and_then(|registry| registry.suspended.remove(&client));
+        shared.extend(suspended.into_iter().flat_map(|suspended| suspended.late));
+        shared
+    }
+
+    pub(super) fn tick_suspended_groups(&mut self, now: Instant, out: &mut Outputs) {
+        let Some(registry) = self.cluster.registry.as_deref() else {
+            return;
+        };
+        let suspended = registry.suspended.iter();
+        let late = suspended.filter(|(_, suspended)| now.since(suspended.since) >= BACK);
+        let late: Vec<u64> = late.map(|(client, _)| *client).collect();
+        for client in late {
+            self.rejoin_groups(client, now, out);
+        }
+    }
+}

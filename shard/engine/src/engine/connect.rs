@@ -1,0 +1,369 @@
+//! CONNECT: judged, brought home, authenticated, and given a session.
+
+mod accept;
+mod authenticate;
+mod client_id;
+mod disconnect;
+mod enhanced_auth;
+mod listeners;
+mod normalize;
+mod resume;
+mod streams;
+mod will;
+
+use core::num::NonZeroU32;
+use std::sync::Arc;
+
+use shard_session::{Negotiated, negotiate};
+use wire_message::{ClientId, Instant, ShardId};
+use wire_mqtt::{
+    Connack, ConnackProperties, Connect, DecodeError, Packet, ReasonCode, UserProperties, Version,
+    Will,
+};
+
+use self::accept::{Accepted, terms_told};
+use self::normalize::normalized;
+use super::Engine;
+use super::receive::Step;
+use super::shutdown::Stopping;
+use crate::access::{Granted, TransportInfo};
+use crate::admission::RETRY_AFTER;
+use crate::clients::{Clients, Wait, keeps_limits, limit, reference};
+use crate::interface::{Cause, DenyReason, Handover, Output, Outputs};
+use crate::key::ConnectionKey;
+
+pub(crate) use self::disconnect::Detach;
+pub use self::streams::StreamInfo;
+pub(crate) use self::will::{PendingWills, RECORD_DUE};
+
+impl Engine {
+    pub(super) fn handle_connect(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let transport_info = self.note_version(key, connect);
+        if let Err(reason) = self.is_let_in(key, connect.version) {
+            return self.refuse_connect(key, reason, None, now, out);
+        }
+        let transport_info = transport_info.as_deref();
+        let connect = normalized(connect);
+        let connect =
+            &transport_info.map_or(connect, |transport_info| transport_info.apply(&connect));
+        let settings = self.clients.settings.clone();
+        let mqtt = settings.zone(self.clients.zone_at(key));
+        let terms = match negotiate(connect, &mqtt.connect) {
+            Ok(terms) => terms,
+            Err(reason) => {
+                let client = ClientId::new(connect.client_id);
+                return self.refuse_client(key, (connect, &client), reason, now, out);
+            }
+        };
+        let client = self.client_id(key, transport_info, &terms);
+        let home = ClientId::home(client.as_str(), self.place.shards, self.place.seed);
+        if home != self.place.shard {
+            return self.send_home(key, home, out);
+        }
+        if let Err((will, reason)) = self.check_will(connect) {
+            let nobody = (&client, &Granted::default());
+            let asker = |clients: &Clients| clients.new_asker(key, connect, nobody);
+            self.clients.deny_will(asker, will, reason, out);
+            return self.refuse_client(key, (connect, &client), reason, now, out);
+        }
+        let granted = match self.let_in(key, connect, &client, transport_info, out) {
+            None => return Step::Held,
+            Some(Err(reason)) => {
+                return self.refuse_client(key, (connect, &client), reason, now, out);
+            }
+            Some(Ok(granted)) => granted,
+        };
+        let renamed = granted.clone();
+        let connect = &renamed.apply(connect);
+        if let Some(reason) = self.deny_reason(key, connect, &terms, &client) {
+            return self.send_back(key, connect, (&client, &granted), reason, now, out);
+        }
+        if self.cluster.is_joined() && !self.holds_claim(key, &client, terms.clean_start, now, out)
+        {
+            return Step::Held;
+        }
+        let before = self.clients.journal.operations();
+        let user = connect.username.filter(|_| granted.is_user);
+        self.clients.note_successor(key, client.as_str(), user, now);
+        let old = match self.take_over(client.as_str(), terms.clean_start, now, out) {
+            None => None,
+            Some(old) => match self.inherit(key, connect, (&client, &granted), old, now, out) {
+                Ok(inheritance) => Some(inheritance),
+                Err(step) => return step,
+            },
+        };
+        // Whom it has replaced has left its place.
+        let granted = match self.clients.permit(key, granted) {
+            Ok(granted) => granted,
+            Err(reason) => {
+                return self.send_back(key, connect, (&client, &renamed), reason, now, out);
+            }
+        };
+        let accepted = Accepted {
+            client: &client,
+            granted,
+            old,
+            before,
+        };
+        self.accept_connect(key, connect, &terms, accepted, now, out);
+        Step::Done
+    }
+
+    /// Notes what a refusal must be encoded for, and returns who the client is by its transport.
+    fn note_version(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+    ) -> Option<Arc<TransportInfo>> {
+        let connection = self.clients.connections.get_mut(key)?;
+        connection.version = connect.version;
+        let packet_bytes_max = connect.properties.maximum_packet_size;
+        connection.packet_bytes_max = packet_bytes_max.map_or(u32::MAX, NonZeroU32::get);
+        connection.hold.as_ref()?.transport_info.clone()
+    }
+
+    /// Why a client that may connect is not taken in.
+    fn deny_reason(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        terms: &Negotiated<'_>,
+        client: &ClientId,
+    ) -> Option<ReasonCode> {
+        if self.clients.lacks_memory_for(client) {
+            return Some(ReasonCode::ServerBusy);
+        }
+        let late = self.is_too_late(terms);
+        late.or_else(|| {
+            let takes_all = terms.packet_bytes_max == u32::MAX;
+            let is_told = takes_all || self.takes_connack(key, connect, terms, client);
+            (!is_told).then_some(ReasonCode::PacketTooLarge)
+        })
+    }
+
+    /// Whether a client accepts packets as large as the CONNACK that it would get, \[v5 3.1.2-24\].
+    fn takes_connack(
+        &self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        terms: &Negotiated<'_>,
+        client: &ClientId,
+    ) -> bool {
+        let hold = self.clients.connections.get(key);
+        let hold = hold.and_then(|connection| connection.hold.as_ref());
+        let exchange = hold.and_then(|hold| hold.exchange.as_ref());
+        let answer = exchange.and_then(|exchange| exchange.answer.as_deref());
+        let limits = &self.clients.mqtt_at(key).connect;
+        let connack = Packet::Connack(Connack {
+            session_present: false,
+            reason: ReasonCode::Success,
+            properties: terms_told(connect, terms, client, answer, limits),
+        });
+        let limit = terms.packet_bytes_max;
+        let encoded = connack.encode_within(connect.version, limit, &mut Vec::new());
+        encoded.is_ok()
+    }
+
+    /// Why nobody is taken in any more, or not at this moment.
+    fn is_too_late(&self, terms: &Negotiated<'_>) -> Option<ReasonCode> {
+        if self.stopping == Stopping::Over {
+            // It was on its way here while everybody was told to go.
+            return Some(ReasonCode::ServerUnavailable);
+        }
+        let is_stored = terms.session_expiry.outlives_connection();
+        (is_stored && self.clients.journal.is_overfull()).then_some(ReasonCode::ServerBusy)
+    }
+
+    /// Whether the listener lets clients in at this moment, and those of this version; and this node any.
+    ///
+    /// # Specification
+    ///
+    /// \[v5 3.1.2-2\], \[v311 3.1.2-2\]; MQTT 5.0 section 4.11.
+    fn is_let_in(&self, key: ConnectionKey, version: Version) -> Result<(), ReasonCode> {
+        let Some(connection) = self.clients.connections.get(key) else {
+            return Ok(());
+        };
+        let listeners = &self.clients.listeners;
+        if !listeners
+            .of(connection.listener)
+            .versions
+            .contains(&version)
+        {
+            return Err(ReasonCode::UnsupportedProtocolVersion);
+        }
+        if listeners.is_dismissed(connection.listener) {
+            return Err(ReasonCode::ServerUnavailable);
+        }
+        let elsewhere = self.clients.elsewhere.as_ref();
+        elsewhere.map_or(Ok(()), |elsewhere| Err(elsewhere.reason))
+    }
+
+    /// Hands the connection over to the shard where its session lives.
+    fn send_home(&mut self, key: ConnectionKey, home: ShardId, out: &mut Outputs) -> Step {
+        if !self.rings.has_room_for_handover(home) {
+            self.rings.wait(home, key);
+            self.hold(key, Wait::Room);
+            return Step::Held;
+        }
+        let Some(connection) = self.clients.connections.remove(key) else {
+            return Step::Gone;
+        };
+        self.rings.take_slot(home);
+        let hold = connection.hold.map(|hold| *hold).unwrap_or_default();
+        let handover = Box::new(Handover {
+            listener: connection.listener,
+            peer: connection.peer.into(),
+            accepted_at: connection.accepted_at,
+            transport_info: hold.transport_info,
+            process: hold.process,
+            certificate: hold.certificate,
+            tls: connection.tls,
+            granted: hold.authenticated.and_then(Result::ok),
+        });
+        out.actions.push(Output::HandOver {
+            connection: key,
+            to: home,
+            handover,
+        });
+        Step::Gone
+    }
+
+    /// Whether anybody may have such a will.
+    fn check_will<'c>(&self, connect: &'c Connect<'c>) -> Result<(), (&'c Will<'c>, ReasonCode)> {
+        let Some(will) = &connect.will else {
+            return Ok(());
+        };
+        let mqtt = &self.clients.settings.mqtt;
+        let topic = will.topic.as_str();
+        if topic.starts_with("$SYS/") {
+            return Err((will, ReasonCode::NotAuthorized));
+        }
+        if !keeps_limits(topic, mqtt) {
+            return Err((will, ReasonCode::TopicNameInvalid));
+        }
+        Ok(())
+    }
+
+    /// Refuses a client that may connect, but not now, and tells operators of it.
+    fn send_back(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        newcomer: (&ClientId, &Granted),
+        reason: ReasonCode,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let limits = [
+            ReasonCode::ConnectionRateExceeded,
+            ReasonCode::QuotaExceeded,
+        ];
+        if limits.contains(&reason) {
+            self.turn_away(key, connect, newcomer, (DenyReason::Limit, reason), out);
+        } else if reason == ReasonCode::ServerBusy {
+            self.turn_away(key, connect, newcomer, (DenyReason::Load, reason), out);
+            let is_store = self.clients.journal.is_overfull();
+            let limit = if is_store {
+                limit::STORE_BACKLOG
+            } else {
+                limit::MEMORY
+            };
+            self.clients.set_limit(key, limit);
+        }
+        self.refuse_client(key, (connect, newcomer.0), reason, now, out)
+    }
+
+    /// The same as [`Self::refuse_connect`] for a client whose id is known.
+    fn refuse_client(
+        &mut self,
+        key: ConnectionKey,
+        (connect, client): (&Connect<'_>, &ClientId),
+        reason: ReasonCode,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        self.clients
+            .raise_connack(key, (connect, client.as_str()), reason);
+        let cause = (Cause::ConnectRefused, Some(reason));
+        let connection = self.clients.connections.get(key);
+        let limit = connection.and_then(|connection| connection.hold.as_ref()?.limit);
+        let limit = limit.or(limit::behind(reason));
+        let limit = limit.or(limit::of_authentication(reason));
+        let diagnostics = &mut self.clients.diagnostics;
+        diagnostics.note_with_limit(client.as_str(), cause, limit, None, now);
+        self.refuse_connect(key, reason, None, now, out)
+    }
+
+    /// Tells a client that it may not connect, and after how long it may try again if that would help, then closes.
+    ///
+    /// # Specification
+    ///
+    /// \[v5 3.1.4-2\], \[v5 3.2.2-7\], \[v311 3.2.2-5\].
+    pub(super) fn refuse_connect(
+        &mut self,
+        key: ConnectionKey,
+        reason: ReasonCode,
+        why: Option<&str>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let counters = &mut self.clients.counters;
+        counters.packets_connect_received += 1;
+        counters.client_connack += 1;
+        counters.packets_connack_sent += 1;
+        counters.packets_connack_error += 1;
+        if matches!(
+            reason,
+            ReasonCode::BadUserNameOrPassword | ReasonCode::NotAuthorized
+        ) {
+            counters.packets_connack_auth_error += 1;
+        }
+        let elsewhere = self.clients.elsewhere.clone();
+        let after = self.retry_after(reason);
+        let advice = after.as_deref().map(|after| [(RETRY_AFTER, after)]);
+        let advice = advice.as_ref().map(|advice| UserProperties::new(advice));
+        let properties = ConnackProperties {
+            reason_string: why,
+            user_properties: advice.unwrap_or_default(),
+            server_reference: reference(elsewhere.as_deref(), reason),
+            ..ConnackProperties::default()
+        };
+        let connack = Connack {
+            session_present: false,
+            reason,
+            properties,
+        };
+        self.clients.send(key, &Packet::Connack(connack), out);
+        self.close(key, now, out);
+        Step::Last
+    }
+
+    /// A CONNECT that can't be decoded: a client of a version that has words for it is told.
+    pub(super) fn refuse_malformed_connect(
+        &mut self,
+        key: ConnectionKey,
+        version: Option<Version>,
+        error: DecodeError,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let told = match version {
+            Some(Version::V5) => true,
+            Some(Version::V31 | Version::V311) | None => error.v3_return_code().is_some(),
+        };
+        if !told {
+            return self.close(key, now, out);
+        }
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.version = version.unwrap_or(Version::V311);
+        }
+        let why = error.to_string();
+        self.refuse_connect(key, error.reason_code(), Some(&why), now, out)
+    }
+}

@@ -1,0 +1,382 @@
+//! A CONNECT that is accepted: what was there ends or is resumed, CONNACK is sent.
+
+use shard_rules::Signal;
+use shard_session::{ConnectLimits, Inbound, KeepAlive, Negotiated, Queue, Subscriptions};
+use shard_topics::{Mark, SubscriptionId};
+use wire_message::{ClientId, Instant, PublisherId};
+use wire_mqtt::{Connack, ConnackProperties, Connect, Packet, ReasonCode};
+
+use super::disconnect::{Detach, TAKEN_OVER};
+use crate::access::Granted;
+use crate::clients::{Identity, Placeholders, Session, UNARMED};
+use crate::engine::Engine;
+use crate::engine::subscribe::Requested;
+use crate::interface::{Output, Outputs};
+use crate::key::{ConnectionKey, SessionKey};
+use crate::persistence::QueuedPacket as Waiting;
+use crate::routing::index;
+use crate::settings::{Durability, Zone};
+
+/// A client that may connect.
+pub(super) struct Accepted<'a> {
+    pub(super) client: &'a ClientId,
+    /// What its authentication brought.
+    pub(super) granted: Granted,
+    /// The session to resume, if there is one, and what of it the client may not have.
+    pub(super) old: Option<(SessionKey, Vec<SubscriptionId>)>,
+    /// How much was written before the client came.
+    pub(super) before: u64,
+}
+
+impl Engine {
+    pub(super) fn accept_connect(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        terms: &Negotiated<'_>,
+        accepted: Accepted<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let Accepted {
+            client,
+            granted,
+            old,
+            before,
+        } = accepted;
+        self.overload.note_client(now);
+        self.clients.counters.packets_connect_received += 1;
+        self.clients.counters.client_connack += 1;
+        self.count_let_in(key, connect, (client, &granted));
+        let session_present = old.is_some();
+        let identity = self.identity(key, connect, (client, &granted));
+        let (session, lost) = match old {
+            Some(old) => old,
+            None => (
+                self.new_session(key, client.clone(), terms, now),
+                Vec::new(),
+            ),
+        };
+        if self.cluster.is_joined() {
+            let may_be_older = !session_present && !terms.clean_start;
+            self.take_claim(key, (session, may_be_older), now, out);
+        }
+        self.set_terms(key, session, terms, now);
+        self.attach(key, session, terms, identity, now);
+        self.clients.arm_release(session);
+        self.clients.write_head(session);
+        self.set_will(session, connect, now, out);
+        self.send_connack(key, connect, terms, (client, before), session_present, out);
+        // After CONNACK, which must not wait for this write.
+        self.record_will(session, now);
+        self.hold_behind_will(key, session, now);
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.is_bridge = connect.is_bridge;
+            connection.clean_start = terms.clean_start;
+        }
+        if session_present {
+            self.clients.counters.session_resumed += 1;
+            self.disinherit(session, &lost, out);
+            self.change_members(session, true, out);
+            self.clients.signal(session, Signal::Resumed);
+        } else {
+            self.clients.signal(session, Signal::Created);
+        }
+        self.tell_connected((key, session), connect, terms);
+        self.clients
+            .raise_connack(key, (connect, client.as_str()), ReasonCode::Success);
+        self.subscribe_for(key, session, now, out);
+        if let Some(interval) = self.retry_interval(session) {
+            self.clients.arm_session(session, now + interval);
+        }
+        self.pump(session, now, out);
+    }
+
+    /// Ends what the client had before, as far as it ends; the session to resume, if there is one.
+    ///
+    /// # Specification
+    ///
+    /// \[v5 3.1.4-3\], \[v311 3.1.4-2\]: the older connection goes, told 0x8E; \[v5 3.1.2-4\]:
+    /// clean start throws the session away. A session that ends with its connection has ended.
+    pub(crate) fn take_over(
+        &mut self,
+        client: &str,
+        clean_start: bool,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<SessionKey> {
+        let session = self.clients.find(client)?;
+        let connection = self
+            .clients
+            .sessions
+            .get(session)
+            .and_then(|s| s.connection);
+        if clean_start {
+            self.clients.signal(session, Signal::Discarded);
+        } else if connection.is_some() {
+            self.clients.signal(session, Signal::TakenOver);
+        }
+        if let Some(connection) = connection {
+            self.clients.counters.session_takenover += 1;
+            self.clients
+                .send_disconnect(connection, ReasonCode::SessionTakenOver, None, out);
+            out.actions.push(Output::Close {
+                connection,
+                goodbye: false,
+            });
+            let how = if clean_start {
+                Detach::Lost
+            } else {
+                Detach::TakenOver
+            };
+            self.forget_connection(connection, how, TAKEN_OVER, now, out);
+        }
+        self.clients.sessions.get(session)?;
+        if clean_start {
+            self.clients.counters.session_discarded += 1;
+            self.replace_loading(session, now, out);
+            self.end_session(session, now, out);
+            return None;
+        }
+        Some(session)
+    }
+
+    pub(crate) fn identity(
+        &self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        (client, granted): (&ClientId, &Granted),
+    ) -> Identity {
+        let Some(connection) = self.clients.connections.get(key) else {
+            return Identity::default();
+        };
+        let mountpoint = &self.clients.listeners.of(connection.listener).mountpoint;
+        let username = connect.username;
+        let (peer, name) = (connection.peer.into(), username.unwrap_or(""));
+        let holder = Placeholders {
+            client: client.as_str(),
+            username: name,
+            peer,
+            grant: granted.more.as_deref(),
+        };
+        let mount = holder.fill(mountpoint).into();
+        Identity {
+            username: username.map(Into::into),
+            mount,
+            grant: granted.clone(),
+        }
+    }
+
+    fn new_session(
+        &mut self,
+        connection: ConnectionKey,
+        client: ClientId,
+        terms: &Negotiated<'_>,
+        now: Instant,
+    ) -> SessionKey {
+        self.clients.counters.session_created += 1;
+        let publisher = PublisherId(self.place.seed.hash(client.as_str().as_bytes()) | 1);
+        let persistent = terms.session_expiry.outlives_connection();
+        let is_stored = persistent && self.stores(connection);
+        let (number, outbound) = self.begin_outbound(connection, is_stored, terms.window);
+        self.clients.insert(Session {
+            client,
+            connection: None,
+            publisher,
+            subscriptions: Subscriptions::new(),
+            outbound,
+            queue: Queue::new(),
+            inbound: Inbound::new(),
+            extras: None,
+            disk: None,
+            number,
+            armed: UNARMED,
+            detached_at: now,
+            expiry: terms.session_expiry,
+            mark: if is_stored {
+                Mark::Persistent
+            } else {
+                Mark::Transient
+            },
+            zone: Zone::default(),
+            unread: false,
+        })
+    }
+
+    /// Whether sessions of a connection's listener are stored.
+    pub(crate) fn stores(&self, key: ConnectionKey) -> bool {
+        let connection = self.clients.connections.get(key);
+        self.clients.journal.is_on()
+            && connection.is_some_and(|connection| {
+                let listener = self.clients.listeners.of(connection.listener);
+                listener.durability != Durability::Memory
+            })
+    }
+
+    fn set_terms(
+        &mut self,
+        key: ConnectionKey,
+        session: SessionKey,
+        terms: &Negotiated<'_>,
+        now: Instant,
+    ) {
+        let percent = self.clients.mqtt_at(key).keep_alive_percent;
+        let Some(connection) = self.clients.connections.get_mut(key) else {
+            return;
+        };
+        connection.session = Some(session);
+        connection.keep_alive = KeepAlive::new(terms.keep_alive_s, percent, now);
+        connection.packet_bytes_max = terms.packet_bytes_max;
+        connection.topic_alias_max = terms.alias_out_max;
+        let listener = self.clients.listeners.of(connection.listener);
+        connection.unsent_max = listener.unsent_bytes_max;
+        connection.strict =
+            self.clients.journal.is_on() && listener.durability == Durability::Strict;
+        connection.limit(listener.limits_rates(), listener.limits_deliveries());
+        if let Some(due) = connection.keep_alive.due(now) {
+            self.clients.arm_connection(key, due);
+        }
+    }
+
+    fn attach(
+        &mut self,
+        key: ConnectionKey,
+        session: SessionKey,
+        terms: &Negotiated<'_>,
+        identity: Identity,
+        now: Instant,
+    ) {
+        self.clients.live += 1;
+        self.clients.counters.client_connected += 1;
+        if let Some(connection) = self.clients.connections.get(key) {
+            let took = now.since(connection.accepted_at);
+            self.clients.delays.connect.count(took, 1);
+        }
+        let zone = self.clients.zone_at(key);
+        let grant = identity.grant.more.as_ref();
+        if let Some(tenant) = grant.and_then(|grant| grant.tenant.as_ref())
+            && let Some(connection) = self.clients.connections.get_mut(key)
+        {
+            connection.limit_together(tenant);
+        }
+        if let Some(expires_at) = grant.and_then(|grant| grant.expires_at) {
+            let expires_at = self.place.clock.instant(expires_at);
+            self.clients.arm_connection(key, expires_at);
+        }
+        // What may be sent again on this connection must be there.
+        let repeats = self.clients.settings.mqtt.retry_interval.is_some();
+        let Some(session) = self.clients.sessions.get_mut(session) else {
+            return;
+        };
+        session.zone = zone;
+        session.connection = Some(key);
+        session.set_identity(identity);
+        session.tell_tenant();
+        session.expiry = terms.session_expiry;
+        session.outbound.resume(terms.window);
+        session
+            .outbound
+            .set_keeps(repeats || terms.session_expiry.outlives_connection());
+        session.inbound.resume(now);
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.mounted = !session.mount().is_empty();
+            connection.plain = !connection.mounted
+                && connection.packet_bytes_max == u32::MAX
+                && connection.topic_alias_max == 0
+                && !connection.is_paced();
+        }
+    }
+
+    fn send_connack(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        terms: &Negotiated<'_>,
+        (client, before): (&ClientId, u64),
+        session_present: bool,
+        out: &mut Outputs,
+    ) {
+        let settings = self.clients.settings.clone();
+        let limits = &settings.zone(self.clients.zone_at(key)).connect;
+        // [v5 4.12.0-5], [v5 4.12.0-6].
+        let method = connect.properties.authentication_method;
+        let answer = method.and_then(|_| self.end_exchange(key));
+        let connack = Connack {
+            session_present,
+            reason: ReasonCode::Success,
+            properties: terms_told(connect, terms, client, answer.as_deref(), limits),
+        };
+        self.clients.counters.packets_connack_sent += 1;
+        let start = out.bytes.len();
+        let limit = terms.packet_bytes_max;
+        let packet = Packet::Connack(connack);
+        if packet
+            .encode_within(connect.version, limit, &mut out.bytes)
+            .is_ok()
+        {
+            let length = index(out.bytes.len() - start);
+            let mut written = self.clients.waits_since(before);
+            written.join(&self.clients.waits_ended(client));
+            let waits = self.clients.if_strict(key, written);
+            let connack = Waiting::Connack(length);
+            self.clients.enqueue_packet(key, waits, connack, start, out);
+        }
+    }
+
+    fn subscribe_for(
+        &mut self,
+        key: ConnectionKey,
+        session: SessionKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let settings = self.clients.settings.clone();
+        if settings.auto_subscribe.is_empty() {
+            return;
+        }
+        let (Some(connection), Some(state)) = (
+            self.clients.connections.get(key),
+            self.clients.sessions.get(session),
+        ) else {
+            return;
+        };
+        let (client, username) = (state.client.as_str(), state.username().unwrap_or(""));
+        let holder = Placeholders {
+            client,
+            username,
+            peer: connection.peer.into(),
+            grant: state.grant(),
+        };
+        let filled: Vec<(String, shard_topics::Subscription)> = settings
+            .auto_subscribe
+            .iter()
+            .map(|auto| (holder.fill(&auto.filter), auto.subscription()))
+            .collect();
+        let asked: Vec<Requested<'_>> = filled
+            .iter()
+            .map(|(text, s)| Requested {
+                text,
+                subscription: *s,
+            })
+            .collect();
+        self.subscribe_automatically(key, session, &asked, now, out);
+    }
+}
+
+/// What CONNACK tells a client that is taken in; `answer`: the last word of its authentication.
+#[inline]
+pub(super) fn terms_told<'a>(
+    connect: &Connect<'a>,
+    terms: &Negotiated<'_>,
+    client: &'a ClientId,
+    answer: Option<&'a [u8]>,
+    limits: &'a ConnectLimits,
+) -> ConnackProperties<'a> {
+    let asked = connect.properties.session_expiry_interval_s;
+    ConnackProperties {
+        assigned_client_id: terms.client_id.is_none().then(|| client.as_str()),
+        authentication_method: connect.properties.authentication_method,
+        authentication_data: answer,
+        ..terms.connack_properties(asked, limits)
+    }
+}

@@ -1,0 +1,294 @@
+//! Whether a client may connect: the shard's snapshot says so, or the control side is asked.
+
+use std::sync::Arc;
+
+use wire_message::ClientId;
+use wire_mqtt::{Connect, ReasonCode, UserProperties};
+
+use crate::access::{AuthDecision, Certificate, CredentialKind, Granted, Principal, TransportInfo};
+use crate::clients::{Authorization, Clients, Wait, limit};
+use crate::engine::Engine;
+use crate::interface::{ControlOutput, Credentials, DeniedAction, DenyReason, Output, Outputs};
+use crate::key::ConnectionKey;
+use crate::limits::USER_PROPERTY_BYTES_MAX;
+
+impl Engine {
+    /// What comes with a client that may connect and have its will published, or why it may not; `None`
+    /// if that is being asked.
+    pub(super) fn let_in(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        client: &ClientId,
+        transport_info: Option<&TransportInfo>,
+        out: &mut Outputs,
+    ) -> Option<Result<Granted, ReasonCode>> {
+        let nobody = (client, &Granted::default());
+        if self.clients.rules.hooks.signals {
+            self.clients.signal_connect(key, connect, client.as_str());
+        }
+        if self.puts_off(key) {
+            let why = (DenyReason::Load, ReasonCode::ServerBusy);
+            return Some(Err(self.turn_away(key, connect, nobody, why, out)));
+        }
+        let is_called = !connect.client_id.is_empty()
+            || transport_info.is_some_and(|transport_info| transport_info.client_id.is_some());
+        let called = is_called.then_some(client.as_str());
+        if self.clients.comes_too_often(key, called) {
+            let why = (DenyReason::Pace, ReasonCode::ConnectionRateExceeded);
+            return Some(Err(self.turn_away(key, connect, nobody, why, out)));
+        }
+        // Whoever calls himself so can spare us the look at his password.
+        let name = connect.username;
+        if name.is_some() && self.clients.is_flapping(key, client.as_str(), name) {
+            return Some(Err(self.turn_away(
+                key,
+                connect,
+                nobody,
+                (DenyReason::Flapping, ReasonCode::Banned),
+                out,
+            )));
+        }
+        let granted = match self.authenticated(key, connect, client, transport_info, out)? {
+            Ok(granted) => granted,
+            Err(reason) => {
+                self.clients.counters.authentication_failure += 1;
+                self.clients
+                    .raise_authentication(key, (client.as_str(), name), Err(reason));
+                return Some(Err(reason));
+            }
+        };
+        let connect = &granted.apply(connect);
+        let user = connect.username.filter(|_| granted.is_user);
+        let newcomer = (client, &granted);
+        if self.clients.is_flapping(key, client.as_str(), user) {
+            return Some(Err(self.turn_away(
+                key,
+                connect,
+                newcomer,
+                (DenyReason::Flapping, ReasonCode::Banned),
+                out,
+            )));
+        }
+        if !self.clients.can_be_placed(key, connect, newcomer) {
+            let why = (DenyReason::Place, ReasonCode::NotAuthorized);
+            return Some(Err(self.turn_away(key, connect, newcomer, why, out)));
+        }
+        match self.right_to_will(key, connect, client, &granted, out) {
+            Authorization::Asked => None,
+            Authorization::Known(verdicts) if verdicts.iter().all(Result::is_ok) => {
+                Some(Ok(granted))
+            }
+            Authorization::Known(_) | Authorization::Forfeited => {
+                Some(Err(ReasonCode::NotAuthorized))
+            }
+        }
+    }
+
+    /// Refuses a client, and tells operators of it. What the client is told.
+    pub(super) fn turn_away(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        newcomer: (&ClientId, &Granted),
+        why: (DenyReason, ReasonCode),
+        out: &mut Outputs,
+    ) -> ReasonCode {
+        let asker = |clients: &Clients| clients.new_asker(key, connect, newcomer);
+        let clients = &mut self.clients;
+        clients.tell_denial(asker, DeniedAction::Connect, why, out);
+        if let Some(limit) = limit::of_deny_reason(why) {
+            clients.set_limit(key, limit);
+        }
+        why.1
+    }
+
+    /// What comes with the client's authentication, or why it may not connect; `None` if that is being
+    /// asked.
+    fn authenticated(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        client: &ClientId,
+        transport_info: Option<&TransportInfo>,
+        out: &mut Outputs,
+    ) -> Option<Result<Granted, ReasonCode>> {
+        let time = self.place.clock.at(self.clients.now);
+        let is_named = transport_info.is_some_and(|known| known.username.is_some());
+        let hold = self.clients.connections.get(key)?.hold.as_ref();
+        match hold.and_then(|hold| hold.authenticated.clone()) {
+            None => {}
+            Some(Err(reason)) => return Some(Err(reason)),
+            Some(Ok(mut granted)) => {
+                // Its transport may have proved another name only.
+                granted.is_user |= is_named;
+                // It may have been banned while it waited, or be somebody whom nobody had expected.
+                let connect = &granted.apply(connect);
+                let who = self.clients.newcomer(key, connect, client, &granted)?;
+                let access = &self.clients.access;
+                // The id that it was given does not hide the one that it came with.
+                let given = granted.client_id().map(|_| connect.client_id);
+                let banned =
+                    given.and_then(|client| access.expels(&Principal { client, ..who }, time));
+                let Some(reason) = banned.or_else(|| access.expels(&who, time)) else {
+                    return Some(Ok(granted));
+                };
+                let (newcomer, why) = ((client, &granted), (DenyReason::Access, reason));
+                return Some(Err(self.turn_away(key, connect, newcomer, why, out)));
+            }
+        }
+        let unproved = Granted {
+            is_user: is_named,
+            ..Granted::default()
+        };
+        let method = connect.properties.authentication_method;
+        let has_password = connect.password.is_some() || method.is_some();
+        let proof = CredentialKind::new(has_password, transport_info.is_some());
+        let who = self.clients.newcomer(key, connect, client, &unproved)?;
+        match self.clients.access.welcome(&who, proof, time) {
+            // [v5 4.12.0-1]: nobody is asked who could know the method.
+            AuthDecision::Accept if method.is_some() => {
+                let why = (DenyReason::Method, ReasonCode::BadAuthenticationMethod);
+                let newcomer = (client, &unproved);
+                return Some(Err(self.turn_away(key, connect, newcomer, why, out)));
+            }
+            AuthDecision::Accept => {
+                let certificate = self.clients.certificate_of(key);
+                return Some(Ok(Granted {
+                    is_user: is_named,
+                    ..Granted::of(certificate)
+                }));
+            }
+            AuthDecision::Refuse(reason) => {
+                let (newcomer, why) = ((client, &unproved), (DenyReason::Access, reason));
+                return Some(Err(self.turn_away(key, connect, newcomer, why, out)));
+            }
+            AuthDecision::Ask => {}
+        }
+        self.ask_who(key, connect, client, (proof, is_named), out);
+        None
+    }
+
+    /// Counts a client that is let in.
+    pub(super) fn count_let_in(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        (client, granted): (&ClientId, &Granted),
+    ) {
+        let connection = self.clients.connections.get(key);
+        let hold = connection.and_then(|connection| connection.hold.as_ref());
+        let is_introduced = hold.is_some_and(|hold| hold.transport_info.is_some());
+        // Listeners may take clients whatever password they have.
+        let is_judged = hold.is_some_and(|hold| hold.authenticated.is_some());
+        let has_proof =
+            connect.password.is_some() || connect.properties.authentication_method.is_some();
+        let is_known = granted.is_user || is_introduced || is_judged && has_proof;
+        let counters = &mut self.clients.counters;
+        counters.authentication_success += 1;
+        counters.authentication_success_anonymous += u64::from(!is_known);
+        let (names, verdict) = (
+            (client.as_str(), connect.username),
+            (granted.more.as_deref(), !is_known),
+        );
+        self.clients.raise_authentication(key, names, Ok(verdict));
+    }
+
+    /// Has the control side find out who a client is.
+    fn ask_who(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        client: &ClientId,
+        (proof, is_named): (CredentialKind, bool),
+        out: &mut Outputs,
+    ) {
+        self.clients.counters.client_authenticate += 1;
+        let properties = &connect.properties;
+        let data = properties.authentication_data;
+        let step = properties
+            .authentication_method
+            .map(|method| self.step_of(key, method, data));
+        let certificate = self.clients.certificate_of(key);
+        let user_properties = first_of(properties.user_properties);
+        let Some(connection) = self.clients.connections.get_mut(key) else {
+            return;
+        };
+        let (listener, zone, peer) = (connection.listener, connection.zone, connection.peer.into());
+        let hold = connection.hold_mut();
+        hold.waiting = Some(Wait::Authenticated);
+        let credentials = Credentials {
+            client: client.clone(),
+            username: connect.username.map(Into::into),
+            password: connect.password.map(Into::into),
+            version: connect.version,
+            listener: self.clients.listeners.of(listener).name.clone(),
+            zone: self.clients.listeners.zone_name(zone).into(),
+            peer,
+            process: hold.process,
+            certificate,
+            step,
+            proof,
+            is_named,
+            known: None,
+            user_properties,
+        };
+        let question = ControlOutput::Authenticate {
+            connection: key,
+            credentials,
+        };
+        out.actions.push(Output::Control(Box::new(question)));
+    }
+}
+
+/// As many of a client's properties as attributes can be made from.
+fn first_of(properties: UserProperties<'_>) -> Box<[(Box<str>, Box<str>)]> {
+    let mut left = USER_PROPERTY_BYTES_MAX;
+    let fits = |(name, text): &(&str, &str)| {
+        let rest = left.checked_sub(name.len() + text.len());
+        left = rest.unwrap_or(0);
+        rest.is_some()
+    };
+    let properties = properties.iter().take_while(fits);
+    let pair = |(name, text): (&str, &str)| (name.into(), text.into());
+    properties.map(pair).collect()
+}
+
+impl Clients {
+    /// What the authentication of a client brought that wants to connect, as soon as that is known.
+    pub(super) fn granted_at(&self, key: ConnectionKey) -> Option<&Granted> {
+        let hold = self.connections.get(key)?.hold.as_ref()?;
+        hold.authenticated.as_ref()?.as_ref().ok()
+    }
+
+    /// What the certificate of a connection's client says, until it is connected; longer if the client may prove itself
+    /// anew.
+    pub(crate) fn certificate_of(&self, key: ConnectionKey) -> Option<Arc<Certificate>> {
+        let connection = self.connections.get(key)?;
+        let hold = connection.hold.as_ref();
+        let shown = hold.and_then(|hold| hold.certificate.clone());
+        let session = connection.session.and_then(|key| self.sessions.get(key));
+        shown.or_else(|| session?.grant()?.certificate.clone())
+    }
+
+    /// A client that wants to connect as rules see it; `None` if its connection is gone.
+    pub(crate) fn newcomer<'a>(
+        &'a self,
+        key: ConnectionKey,
+        connect: &Connect<'a>,
+        client: &'a ClientId,
+        granted: &'a Granted,
+    ) -> Option<Principal<'a>> {
+        let connection = self.connections.get(key)?;
+        let listener = self.listeners.of(connection.listener);
+        Some(Principal {
+            client: client.as_str(),
+            username: connect.username,
+            is_user: granted.is_user,
+            address: connection.peer.ip(),
+            listener: &listener.name,
+            zone: self.listeners.zone_name(connection.zone),
+            grant: granted.more.as_deref(),
+        })
+    }
+}

@@ -1,0 +1,46 @@
+//! The client ID of a new connection.
+
+use shard_session::Negotiated;
+use wire_message::ClientId;
+
+use crate::access::TransportInfo;
+use crate::engine::Engine;
+use crate::key::ConnectionKey;
+
+impl Engine {
+    /// What a client is called: by who knows it, by its transport, by itself, or by us.
+    pub(super) fn client_id(
+        &mut self,
+        key: ConnectionKey,
+        transport_info: Option<&TransportInfo>,
+        terms: &Negotiated<'_>,
+    ) -> ClientId {
+        let introduced =
+            transport_info.and_then(|transport_info| transport_info.client_id.as_deref());
+        let granted = self.clients.granted_at(key);
+        let given = granted.and_then(|granted| granted.client_id());
+        match given.or(introduced).or(terms.client_id) {
+            Some(id) => ClientId::new(id),
+            None => self.assigned_client_id(key),
+        }
+    }
+
+    /// An id for a client that brought none, [v5 3.1.3-6]: one that hashes to this shard.
+    fn assigned_client_id(&mut self, key: ConnectionKey) -> ClientId {
+        let Some(connection) = self.clients.connections.get_mut(key) else {
+            return ClientId::new("");
+        };
+        let (place, random) = (&self.place, &mut self.random);
+        let assign = || loop {
+            let id = format!("auto-{:016x}{:016x}", random.next(), random.next());
+            if ClientId::home(&id, place.shards, place.seed) == place.shard {
+                return ClientId::new(&id);
+            }
+        };
+        connection
+            .hold_mut()
+            .client
+            .get_or_insert_with(assign)
+            .clone()
+    }
+}

@@ -1,0 +1,290 @@
+//! The end of connections, and of sessions.
+
+use shard_rules::Signal;
+use shard_topics::SubscriptionId;
+use wire_message::Instant;
+use wire_mqtt::{Disconnect, DisconnectProperties, ReasonCode};
+
+use crate::clients::{Identity, limit};
+use crate::engine::Engine;
+use crate::engine::receive::Step;
+use crate::engine::shutdown::Stopping;
+use crate::interface::{Cause, Output, Outputs};
+use crate::key::{ConnectionKey, SessionKey};
+
+/// Why a connection has ended whose client id somebody else came with.
+pub(crate) const TAKEN_OVER: &str = "takenover";
+
+/// How a session loses its connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Detach {
+    /// Nobody is there any more.
+    Lost,
+    /// The same client is there on a new connection at once.
+    TakenOver,
+}
+
+impl Engine {
+    /// DISCONNECT from a client.
+    ///
+    /// # Specification
+    ///
+    /// \[v5 3.14.4-3\], \[v311 3.14.4-3\]: the will goes, unless the client wants it published;
+    /// \[v5 3.14.2-2\]: an expiry of zero stays zero.
+    pub(crate) fn handle_disconnect(
+        &mut self,
+        key: ConnectionKey,
+        disconnect: &Disconnect<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        self.clients.counters.packets_disconnect_received += 1;
+        let cap_s = self.clients.mqtt_at(key).connect.session_expiry_max_s;
+        let Some((session_key, session)) = self.clients.session_of(key) else {
+            return Step::Gone;
+        };
+        let asked_s = disconnect.properties.session_expiry_interval_s;
+        if let Err(reason) = session.expiry.disconnect(asked_s, cap_s) {
+            self.disconnect(key, reason, now, out);
+            return Step::Last;
+        }
+        if disconnect.reason == ReasonCode::Success {
+            self.clients.discard_will(session_key);
+        }
+        out.actions.push(Output::Close {
+            connection: key,
+            goodbye: true,
+        });
+        self.end_connection(
+            key,
+            Detach::Lost,
+            ("normal", Some(&disconnect.properties)),
+            now,
+            out,
+        );
+        Step::Last
+    }
+
+    /// Tells the client to go, and why, then closes.
+    pub(crate) fn disconnect(
+        &mut self,
+        key: ConnectionKey,
+        reason: ReasonCode,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        if let Some(limit) = limit::behind(reason) {
+            self.clients.set_limit(key, limit);
+        }
+        self.disconnect_because(key, reason, None, now, out)
+    }
+
+    /// The same because of `limit`, which `skein why` names.
+    pub(crate) fn disconnect_over_limit(
+        &mut self,
+        key: ConnectionKey,
+        reason: ReasonCode,
+        limit: &'static str,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        self.clients.set_limit(key, limit);
+        self.disconnect_because(key, reason, None, now, out)
+    }
+
+    /// Names the transport's limit for which the driver is about to close a connection.
+    pub fn transport_over_limit(&mut self, key: ConnectionKey, limit: &'static str) {
+        self.clients.set_limit(key, limit);
+    }
+
+    /// Tells the client to go, and why, for people in words too, then closes.
+    pub(crate) fn disconnect_because(
+        &mut self,
+        key: ConnectionKey,
+        reason: ReasonCode,
+        why: Option<&str>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        self.clients.send_disconnect(key, reason, why, out);
+        out.actions.push(Output::Close {
+            connection: key,
+            goodbye: false,
+        });
+        self.forget_connection(key, Detach::Lost, event_reason(reason), now, out);
+        Step::Gone
+    }
+
+    /// An invariant of one client is broken: tests stop, a release lets that client go, so that one
+    /// bad session does not take its neighbours with it.
+    pub(crate) fn bug(&mut self, key: ConnectionKey, what: &str, now: Instant, out: &mut Outputs) {
+        debug_assert!(false, "{key:?}: {what}");
+        self.clients.counters.bugs += 1;
+        let reason = ReasonCode::ImplementationSpecificError;
+        self.disconnect_because(key, reason, Some(what), now, out);
+    }
+
+    /// Closes without a word.
+    pub(crate) fn close(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) -> Step {
+        out.actions.push(Output::Close {
+            connection: key,
+            goodbye: false,
+        });
+        self.forget_connection(key, Detach::Lost, "protocol_error", now, out);
+        Step::Gone
+    }
+
+    /// The transport is gone.
+    pub(crate) fn connection_lost(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
+        self.forget_connection(key, Detach::Lost, "tcp_closed", now, out);
+        if let Some(tracer) = &mut self.tracer {
+            tracer.forget(key);
+        }
+    }
+
+    /// Takes a connection out of the table and away from its session.
+    pub(crate) fn forget_connection(
+        &mut self,
+        key: ConnectionKey,
+        how: Detach,
+        reason: &'static str,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        self.end_connection(key, how, (reason, None), now, out);
+    }
+
+    /// The same with the properties of the client's DISCONNECT.
+    fn end_connection(
+        &mut self,
+        key: ConnectionKey,
+        how: Detach,
+        (reason, properties): (&'static str, Option<&DisconnectProperties<'_>>),
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let Some(connection) = self.clients.connections.remove(key) else {
+            return;
+        };
+        self.clients
+            .listeners
+            .of(connection.listener)
+            .limiter
+            .leave();
+        self.clients.congestion.end(key);
+        let Some(session_key) = connection.session else {
+            if let Some(session) = connection.hold.and_then(|hold| hold.returns_to) {
+                self.stayed_away(session, out);
+            }
+            return;
+        };
+        self.clients.live -= 1;
+        self.clients.counters.client_disconnected += 1;
+        self.tell_disconnected(session_key, &connection, reason, properties);
+        self.clients.note_end(session_key, &connection, reason);
+        if reason != TAKEN_OVER {
+            self.clients.note_departure(session_key, now);
+        }
+        let is_tentative = self.is_tentative(session_key);
+        let Some(session) = self.clients.sessions.get_mut(session_key) else {
+            return;
+        };
+        session.connection = None;
+        self.clients.backpressure.recheck(session_key);
+        session.detached_at = now;
+        if !session.expiry.outlives_connection() || is_tentative {
+            self.end_session(session_key, now, out);
+            return;
+        }
+        let session_end = session.expiry.ends_at(now);
+        let will_due = session.will().map(|will| will.due(now, session_end));
+        if will_due.is_some_and(|due| due <= now) {
+            self.publish_will(session_key, now);
+        }
+        if how == Detach::Lost {
+            self.stand_aside(session_key, out);
+        }
+        if self.stopping != Stopping::Over {
+            // Who is sent away by the end of the process has the whole time from the next start on to come back.
+            self.clients.write_head(session_key);
+        }
+        self.note_author(session_key, &connection, now);
+        if let Some(session) = self.clients.sessions.get_mut(session_key) {
+            session.set_identity(Identity::default());
+        }
+        self.clients.forget_waiting(session_key);
+        if let Some(due) = self.session_due(session_key, now) {
+            self.clients.arm_session(session_key, due);
+        }
+    }
+
+    /// Ends a session: its will is published, its subscriptions end, what waits for it is lost.
+    pub(crate) fn end_session(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        self.clients.signal(key, Signal::Terminated);
+        self.publish_will(key, now);
+        self.change_members(key, false, out);
+        self.redispatch_all(key);
+        let session = self.clients.sessions.get(key);
+        if session.is_some_and(|session| !session.is_drained() || !session.outbound.is_empty()) {
+            self.clients.note(key, Cause::SessionEnded, None);
+        }
+        let lost = self.take_session_out(key, now, out);
+        self.clients.counters.delivery_dropped += lost;
+        self.clients.counters.delivery_dropped_session_ended += lost;
+        self.clients.counters.session_terminated += 1;
+    }
+
+    /// Forgets a session, and its subscriptions. How many messages waited for it.
+    pub(crate) fn take_session_out(
+        &mut self,
+        key: SessionKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> u64 {
+        self.clients.write_end(key);
+        self.stop_loading(key, out);
+        let Some(session) = self.clients.sessions.get(key) else {
+            return 0;
+        };
+        let (mark, ids) = (session.mark, session.subscriptions.as_slice().to_vec());
+        for id in ids {
+            self.end_subscription(key, SubscriptionId::from_bits(id), mark, out);
+        }
+        let Some(session) = self.clients.remove(key) else {
+            return 0;
+        };
+        self.clients.closed.remove(&key);
+        self.clients.lanes.remove(&key);
+        self.clients.stays.end(key);
+        if let Some(epoch) = self.clients.epochs.remove(&key.index()) {
+            self.release_claim(&session.client, epoch, now, out);
+        }
+        let on_disk = session.disk.as_ref().map_or(0, |disk| disk.entries());
+        let flying = session.disk.as_ref().map_or(0, |disk| disk.flying());
+        let waiting = session.disk.as_ref().map_or(0, |disk| disk.waiting_bytes());
+        self.clients.quota.change(waiting, 0);
+        let queued = session.queue.len() as u64 + on_disk;
+        self.clients.queued = self.clients.queued.saturating_sub(queued);
+        queued + flying as u64 + session.outbound.untaken().count() as u64
+    }
+}
+
+/// The word for a reason in `$SYS` events.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "all other reasons are the peer's fault"
+)]
+const fn event_reason(reason: ReasonCode) -> &'static str {
+    match reason {
+        ReasonCode::KeepAliveTimeout => "keepalive_timeout",
+        ReasonCode::SessionTakenOver => "takenover",
+        ReasonCode::AdministrativeAction => "kicked",
+        ReasonCode::PacketTooLarge => "frame_too_large",
+        ReasonCode::NotAuthorized => "not_authorized",
+        ReasonCode::ServerShuttingDown => "server_shutting_down",
+        ReasonCode::QuotaExceeded => "quota_exceeded",
+        ReasonCode::UseAnotherServer | ReasonCode::ServerMoved => "evacuated",
+        ReasonCode::ImplementationSpecificError => "internal_error",
+        _ => "protocol_error",
+    }
+}

@@ -1,0 +1,326 @@
+//! Authentication in several steps, MQTT 5.0 section 4.12: a client and the control side talk through its shard.
+//!
+//! CONNECT is consumed with the first step and kept until the last, which stands for it from then on. A client that is
+//! connected may prove itself anew by the same method; meanwhile everything goes on as before.
+
+use wire_message::Instant;
+use wire_mqtt::{Auth, AuthProperties, Packet, PacketType, ReasonCode, Side, Version};
+
+use crate::access::{CredentialKind, Grant, Granted};
+use crate::clients::{Clients, EnhancedAuth, Wait};
+use crate::engine::Engine;
+use crate::engine::receive::Step;
+use crate::interface::{
+    AuthenticationStep, ControlOutput, Credentials, DeniedAction, DenyReason, Output, Outputs,
+};
+use crate::key::ConnectionKey;
+
+impl Engine {
+    /// Whether a client that is not connected may send such a packet now.
+    ///
+    /// # Specification
+    ///
+    /// \[v5 3.1.0-1\], \[v311 3.1.0-1\]; \[v5 3.1.2-30\]: AUTH and DISCONNECT only, once there is a method.
+    pub(crate) fn is_expected(&self, key: ConnectionKey, first: u8) -> bool {
+        let connection = self.clients.connections.get(key);
+        let exchange = connection.and_then(|c| c.hold.as_ref()?.exchange.as_ref());
+        let kind = first >> 4;
+        if exchange.is_some_and(|exchange| exchange.connect.is_some()) {
+            kind == PacketType::Auth as u8 || kind == PacketType::Disconnect as u8
+        } else {
+            kind == PacketType::Connect as u8
+        }
+    }
+
+    fn exchange_mut(&mut self, key: ConnectionKey) -> Option<&mut EnhancedAuth> {
+        let connection = self.clients.connections.get_mut(key)?;
+        connection.hold.as_mut()?.exchange.as_deref_mut()
+    }
+
+    /// Asks the client for more, if the control side wants that of its CONNECT. Then that is consumed.
+    pub(crate) fn asks_for_more(
+        &mut self,
+        key: ConnectionKey,
+        method: Option<&str>,
+        bytes: &[u8],
+        out: &mut Outputs,
+    ) -> bool {
+        let is_asked = self.challenge(key, method, out);
+        if is_asked && let Some(exchange) = self.exchange_mut(key) {
+            exchange.connect = Some(bytes.into());
+        }
+        is_asked
+    }
+
+    /// Passes on what the control side wants the client to answer, \[v5 4.12.0-2\]; false if there is nothing.
+    fn challenge(&mut self, key: ConnectionKey, method: Option<&str>, out: &mut Outputs) -> bool {
+        let hold = self.clients.connections.get_mut(key);
+        let Some(hold) = hold.and_then(|connection| connection.hold.as_mut()) else {
+            return false;
+        };
+        // What comes with the end of it goes into another packet.
+        if hold.authenticated.is_some() {
+            return false;
+        }
+        let exchange = hold.exchange.as_mut();
+        let Some(data) = exchange.and_then(|exchange| exchange.answer.take()) else {
+            return false;
+        };
+        self.send_auth(key, ReasonCode::ContinueAuthentication, method, &data, out);
+        true
+    }
+
+    /// [v5 4.12.0-5]: with the method of CONNECT.
+    fn send_auth(
+        &mut self,
+        key: ConnectionKey,
+        reason: ReasonCode,
+        method: Option<&str>,
+        data: &[u8],
+        out: &mut Outputs,
+    ) {
+        let properties = AuthProperties {
+            authentication_method: method,
+            authentication_data: Some(data),
+            ..AuthProperties::default()
+        };
+        self.clients.counters.packets_auth_sent += 1;
+        let auth = Auth { reason, properties };
+        self.clients.send(key, &Packet::Auth(auth), out);
+    }
+
+    /// A further step of a client that wants to connect.
+    ///
+    /// # Specification
+    ///
+    /// \[v5 4.12.0-4\], \[v5 4.12.0-5\].
+    pub(crate) fn handle_early_auth(
+        &mut self,
+        key: ConnectionKey,
+        auth: &Auth<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let bytes = self.exchange_mut(key).and_then(|it| it.connect.take());
+        let Some(bytes) = bytes else {
+            return self.close(key, now, out);
+        };
+        let Ok(Packet::Connect(connect)) = Packet::decode(&bytes, Version::V5, Side::Server) else {
+            unreachable!("it was decoded before");
+        };
+        let method = connect.properties.authentication_method;
+        if auth.properties.authentication_method != method
+            || auth.reason != ReasonCode::ContinueAuthentication
+        {
+            self.clients.counters.packets_auth_received += 1;
+            return self.refuse_connect(key, ReasonCode::ProtocolError, None, now, out);
+        }
+        let step = if self.challenge(key, method, out) {
+            Step::Done
+        } else {
+            if let Some(exchange) = self.exchange_mut(key) {
+                let said = auth.properties.authentication_data;
+                exchange.said = Some(said.unwrap_or_default().into());
+            }
+            self.handle_connect(key, &connect, now, out)
+        };
+        if matches!(step, Step::Done | Step::Last) {
+            self.clients.counters.packets_auth_received += 1;
+        }
+        // It is gone when the client is connected.
+        if let Some(exchange) = self.exchange_mut(key) {
+            exchange.connect = Some(bytes);
+        }
+        step
+    }
+
+    /// What the control side is to judge: what the client has said last, in CONNECT at first.
+    pub(super) fn step_of(
+        &mut self,
+        key: ConnectionKey,
+        method: &str,
+        first: Option<&[u8]>,
+    ) -> AuthenticationStep {
+        let exchange = self.exchange_mut(key);
+        let later = exchange.and_then(|it| Some((it.said.take()?, it.memory.take())));
+        let (data, memory) = later.unwrap_or_else(|| (first.unwrap_or_default().into(), None));
+        AuthenticationStep {
+            method: method.into(),
+            data,
+            memory,
+        }
+    }
+
+    /// What goes into CONNACK with the method; the exchange is over.
+    pub(super) fn end_exchange(&mut self, key: ConnectionKey) -> Option<Box<[u8]>> {
+        let connection = self.clients.connections.get_mut(key)?;
+        connection.hold.as_mut()?.exchange.take()?.answer
+    }
+
+    /// A client that is connected proves itself anew.
+    ///
+    /// # Specification
+    ///
+    /// MQTT 5.0 section 4.12.1; \[v5 4.12.0-7\], \[v5 4.12.1-1\], \[v5 4.12.1-2\].
+    pub(crate) fn handle_auth(
+        &mut self,
+        key: ConnectionKey,
+        auth: &Auth<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let method = auth.properties.authentication_method;
+        let Some(credentials) = self.credentials_of(key).filter(|known| {
+            let step = known.step.as_ref();
+            step.is_some_and(|step| Some(&*step.method) == method)
+        }) else {
+            self.clients.counters.packets_auth_received += 1;
+            self.disconnect(key, ReasonCode::ProtocolError, now, out);
+            return Step::Last;
+        };
+        let connection = self.clients.connections.get_mut(key);
+        let verdict = connection.and_then(|c| c.hold.as_mut()?.authenticated.take());
+        let is_over = verdict.is_some();
+        let step = match verdict {
+            Some(Ok(granted)) => self.renew(key, method, &credentials, granted, now, out),
+            Some(Err(reason)) => self.expel(key, reason, now, out),
+            None if self.challenge(key, method, out) => Step::Done,
+            None => self.judge_anew(key, auth, credentials, now, out),
+        };
+        if !is_over && step != Step::Done {
+            return step;
+        }
+        self.clients.counters.packets_auth_received += 1;
+        if step == Step::Gone { Step::Last } else { step }
+    }
+
+    /// Who a client that is connected has proved to be, with the method by which it has; `None`: by none.
+    fn credentials_of(&self, key: ConnectionKey) -> Option<Credentials> {
+        let connection = self.clients.connections.get(key)?;
+        let session = self.clients.sessions.get(connection.session?)?;
+        let method = session.grant()?.method.clone()?;
+        Some(Credentials {
+            client: session.client.clone(),
+            username: session.username().map(Into::into),
+            password: None,
+            version: connection.version,
+            listener: self.clients.listeners.of(connection.listener).name.clone(),
+            zone: self.clients.listeners.zone_name(connection.zone).into(),
+            peer: connection.peer.into(),
+            process: None,
+            certificate: session.grant()?.certificate.clone(),
+            step: Some(AuthenticationStep {
+                method,
+                data: Box::default(),
+                memory: None,
+            }),
+            proof: CredentialKind::Password,
+            is_named: false,
+            known: Some(session.grant()?.attributes.clone()),
+            user_properties: Box::default(),
+        })
+    }
+
+    fn judge_anew(
+        &mut self,
+        key: ConnectionKey,
+        auth: &Auth<'_>,
+        mut credentials: Credentials,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let Some(connection) = self.clients.connections.get_mut(key) else {
+            return Step::Gone;
+        };
+        let hold = connection.hold_mut();
+        let memory = hold.exchange.take().and_then(|exchange| exchange.memory);
+        // Whoever begins anew leaves what was under way.
+        let is_first = auth.reason == ReasonCode::ReAuthenticate;
+        if !is_first && memory.is_none() {
+            self.clients.counters.packets_auth_received += 1;
+            self.disconnect(key, ReasonCode::ProtocolError, now, out);
+            return Step::Last;
+        }
+        hold.waiting = Some(Wait::Authenticated);
+        if let Some(step) = &mut credentials.step {
+            let said = auth.properties.authentication_data;
+            step.data = said.unwrap_or_default().into();
+            step.memory = memory.filter(|_| !is_first);
+        }
+        self.clients.counters.client_authenticate += 1;
+        let question = ControlOutput::Authenticate {
+            connection: key,
+            credentials,
+        };
+        out.actions.push(Output::Control(Box::new(question)));
+        Step::Held
+    }
+
+    /// The client has proved itself anew: what comes with that holds from now on.
+    fn renew(
+        &mut self,
+        key: ConnectionKey,
+        method: Option<&str>,
+        before: &Credentials,
+        mut granted: Granted,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let connection = self.clients.connections.get(key);
+        let Some(key_of_session) = connection.and_then(|connection| connection.session) else {
+            return Step::Gone;
+        };
+        let Some(session) = self.clients.sessions.get_mut(key_of_session) else {
+            return Step::Gone;
+        };
+        let named = |grant: &Grant| grant.username.clone();
+        let grant = granted.more.as_deref();
+        // Its session, its will and its place in the topics are those of who it was. Whoever proved a name does not go on
+        // under it by proving something else.
+        let is_same = match grant.and_then(named) {
+            Some(name) => Some(name) == before.username,
+            None => session.grant().and_then(named).is_none(),
+        };
+        if !is_same {
+            let asker = |clients: &Clients| clients.asker(key_of_session);
+            let why = (DenyReason::Name, ReasonCode::NotAuthorized);
+            self.clients
+                .tell_denial(asker, DeniedAction::Stay, why, out);
+            return self.expel(key, ReasonCode::NotAuthorized, now, out);
+        }
+        let expires_at = grant.and_then(|grant| grant.expires_at);
+        // Its transport may have proved the name, and still does.
+        granted.is_user |= session.is_user();
+        if let Some(before) = session.grant() {
+            granted.keep(before);
+        }
+        session.set_grant(granted);
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.renewed = true;
+        }
+        if let Some(at) = expires_at {
+            let at = self.place.clock.instant(at);
+            self.clients.arm_connection(key, at);
+        }
+        let data = self.end_exchange(key).unwrap_or_default();
+        self.send_auth(key, ReasonCode::Success, method, &data, out);
+        self.review_anew(key_of_session, now, out);
+        Step::Done
+    }
+
+    /// \[v5 4.12.1-2\]: with a reason that DISCONNECT can have.
+    fn expel(
+        &mut self,
+        key: ConnectionKey,
+        reason: ReasonCode,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let reason = if reason.fits(PacketType::Disconnect, Side::Client) {
+            reason
+        } else {
+            ReasonCode::NotAuthorized
+        };
+        self.disconnect(key, reason, now, out)
+    }
+}

@@ -1,0 +1,201 @@
+//! What a client inherits that comes back to a session, which may have been another user's.
+//!
+//! Each subscription is judged again before the client is told that it is connected, by the control side where the shard
+//! can't. What it may not have ends, and so does what waits for it. If nobody can say, the client is told to come again:
+//! it would never learn that a subscription of a session that is present is gone.
+
+use shard_topics::{SessionIndex, SubscriptionId};
+use wire_message::{ClientId, Instant};
+use wire_mqtt::{Connect, ReasonCode};
+
+use crate::access::{AclAction, AclRequest, Granted, Permission};
+use crate::clients::{Placeholders, ResumeCheck, Wait};
+use crate::engine::Engine;
+use crate::engine::events::text_as_indexed;
+use crate::engine::receive::Step;
+use crate::interface::{AclTrigger, ControlOutput, Output, Outputs};
+use crate::key::{ConnectionKey, SessionKey};
+
+/// Subscriptions that a newcomer may not have, and those that the shard can't judge.
+#[derive(Debug, Default)]
+struct ResumeVerdict {
+    lost: Vec<SubscriptionId>,
+    open: Vec<(SubscriptionId, AclRequest)>,
+}
+
+impl Engine {
+    /// The session that a client comes back to, with what of it the client may not have, once both are known and what is
+    /// needed of it is in memory.
+    ///
+    /// # Errors
+    ///
+    /// What became of CONNECT otherwise.
+    pub(super) fn inherit(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        newcomer: (&ClientId, &Granted),
+        session: SessionKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<(SessionKey, Vec<SubscriptionId>), Step> {
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.hold_mut().returns_to = Some(session);
+        }
+        let lost = match self.lost_subscriptions(key, connect, newcomer, session, out) {
+            Some(Ok(lost)) => lost,
+            Some(Err(reason)) => return Err(self.refuse_connect(key, reason, None, now, out)),
+            None => return Err(Step::Held),
+        };
+        if self.must_load(session) {
+            self.hold_for_load(key, now);
+            self.load(session, key, now, out);
+            return Err(Step::Held);
+        }
+        if self.is_to_be_stored(key, connect, session) && self.begin_storing(key, session, now, out)
+        {
+            return Err(Step::Held);
+        }
+        Ok((session, lost))
+    }
+
+    /// The subscriptions that a newcomer may not have, or why that is not to be known; `None` while it is being asked.
+    fn lost_subscriptions(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        newcomer: (&ClientId, &Granted),
+        session: SessionKey,
+        out: &mut Outputs,
+    ) -> Option<Result<Vec<SubscriptionId>, ReasonCode>> {
+        let ResumeVerdict { mut lost, open } =
+            self.judge_subscriptions(key, connect, newcomer, session)?;
+        if open.is_empty() {
+            return Some(Ok(lost));
+        }
+        let hold = self.clients.connections.get(key)?.hold.as_ref();
+        let answer = hold.and_then(|hold| hold.inherited.as_ref());
+        // Meanwhile others may decide, or the session may have other subscriptions.
+        let who = self
+            .clients
+            .newcomer(key, connect, newcomer.0, newcomer.1)?;
+        let answer = answer.filter(|answer| {
+            let intents = open.iter().map(|(_, wish)| wish.intent());
+            answer.asked == open && self.clients.counts(answer.asked_by, &who, intents)
+        });
+        let Some(verdicts) = answer.and_then(|answer| answer.verdicts.as_ref()) else {
+            self.ask_for_inheritance(key, connect, newcomer, open, out)?;
+            return None;
+        };
+        let mut verdicts = verdicts.iter();
+        for (id, _) in open {
+            match verdicts.next() {
+                Some(Permission::Allow) => {}
+                Some(Permission::Deny | Permission::Disconnect) => lost.push(id),
+                Some(Permission::Undecided) | None => {
+                    return Some(Err(ReasonCode::ServerUnavailable));
+                }
+            }
+        }
+        Some(Ok(lost))
+    }
+
+    /// Looks at each subscription of a session with the newcomer's eyes; `None` if either is gone.
+    fn judge_subscriptions(
+        &self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        (client, granted): (&ClientId, &Granted),
+        session: SessionKey,
+    ) -> Option<ResumeVerdict> {
+        let mut judged = ResumeVerdict::default();
+        let mount = self.identity(key, connect, (client, granted)).mount;
+        if mount.is_empty() && !self.clients.restricted {
+            return Some(judged);
+        }
+        let who = self.clients.newcomer(key, connect, client, granted)?;
+        let holder = Placeholders {
+            client: client.as_str(),
+            username: connect.username.unwrap_or(""),
+            peer: self.clients.connections.get(key)?.peer.into(),
+            grant: granted.more.as_deref(),
+        };
+        let automatic = self.automatic_filters(&holder, &mount);
+        for bits in self.clients.sessions.get(session)?.subscriptions.as_slice() {
+            let id = SubscriptionId::from_bits(*bits);
+            let index = SessionIndex(session.index());
+            let Some(subscription) = self.index.subscription(id, index) else {
+                continue;
+            };
+            let target = self.index.target(id);
+            let (settings, filter) = (&self.clients.settings, target.filter().as_str());
+            let Some(filter) = settings.as_ruled(filter, &mount) else {
+                // Another user's place.
+                judged.lost.push(id);
+                continue;
+            };
+            let intent = AclAction::Subscribe {
+                filter,
+                qos: subscription.qos,
+            };
+            let permission = if self.clients.restricted {
+                self.clients.access.permit(&who, &intent)
+            } else {
+                Permission::Allow
+            };
+            let is_automatic = || automatic.contains(&text_as_indexed(target, &subscription));
+            match permission {
+                Permission::Allow => {}
+                _ if !automatic.is_empty() && is_automatic() => {}
+                Permission::Deny | Permission::Disconnect => judged.lost.push(id),
+                Permission::Undecided => judged.open.push((id, intent.to_request())),
+            }
+        }
+        Some(judged)
+    }
+
+    fn ask_for_inheritance(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        newcomer: (&ClientId, &Granted),
+        open: Vec<(SubscriptionId, AclRequest)>,
+        out: &mut Outputs,
+    ) -> Option<()> {
+        let asker = self.clients.new_asker(key, connect, newcomer)?;
+        let wishes = open.iter().map(|(_, wish)| wish.clone()).collect();
+        let asked_by = self.clients.asks();
+        self.hold(key, Wait::Inherited);
+        self.clients.connections.get_mut(key)?.hold_mut().inherited = Some(Box::new(ResumeCheck {
+            asked: open,
+            asked_by,
+            verdicts: None,
+        }));
+        self.clients.counters.client_authorize += 1;
+        let question = ControlOutput::Authorize {
+            connection: key,
+            asker,
+            wishes,
+            occasion: AclTrigger::Return,
+        };
+        out.actions.push(Output::Control(Box::new(question)));
+        Some(())
+    }
+
+    /// Ends what a client may not have of the session that it has come back to, and drops what waits for it.
+    pub(super) fn disinherit(
+        &mut self,
+        key: SessionKey,
+        lost: &[SubscriptionId],
+        out: &mut Outputs,
+    ) {
+        if lost.iter().any(|id| id.group().is_some()) {
+            self.redispatch_all(key);
+        }
+        self.revoke(key, lost, out);
+        if self.clients.is_guarded(key) {
+            self.sift(key);
+            self.withdraw_foreign(key);
+        }
+    }
+}

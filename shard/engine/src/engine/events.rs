@@ -1,0 +1,400 @@
+//! Client and session events. Each is one [`Event`], which goes to the rules and below `$SYS`.
+
+use core::fmt::Write as _;
+use core::net::SocketAddr;
+use std::sync::Arc;
+
+use shard_rules::{Client, Event, EventKind};
+use shard_session::Negotiated;
+use shard_topics::{SessionIndex, Subscription, SubscriptionId};
+use wire_message::{
+    Expiry, FilterRef, FilterTarget, Message, MessageRef, PublisherId, Qos, TopicRef,
+};
+use wire_mqtt::{Connect, DisconnectProperties, SubscribeProperties, UserProperties};
+
+use super::Engine;
+use crate::clients::{Connection, EventClient};
+use crate::key::{ConnectionKey, SessionKey};
+
+/// A message about a client below `$SYS`: the last level of its topic, and the fields that are particular to it.
+type Notice = (&'static str, String);
+
+impl Engine {
+    /// Whether rules want an event, and whether it goes below `$SYS`; `None` if neither is so.
+    #[inline]
+    fn audience(&self, kind: EventKind, is_enabled: bool) -> Option<(bool, bool)> {
+        let audience = (
+            self.clients.rules.wants(kind),
+            is_enabled && self.has_listeners(),
+        );
+        (audience.0 || audience.1).then_some(audience)
+    }
+
+    pub(super) fn tell_connected(
+        &mut self,
+        (connection, key): (ConnectionKey, SessionKey),
+        connect: &Connect<'_>,
+        terms: &Negotiated<'_>,
+    ) {
+        let Some((to_rules, to_system)) =
+            self.audience(EventKind::Connected, self.clients.settings.events.connected)
+        else {
+            return;
+        };
+        let (now_s, clients) = (self.unix_s(), &mut self.clients);
+        let (Some(connection), Some(session)) = (
+            clients.connections.get(connection),
+            clients.sessions.get(key),
+        ) else {
+            return;
+        };
+        let view = EventClient::new(session, Some(connection));
+        let (client, since) = (view.client(), self.place.clock.at(connection.accepted_at));
+        let connection = shard_rules::Connection {
+            keep_alive_s: terms.keep_alive_s,
+            session_expiry_s: terms.session_expiry.interval_s(),
+            receive_maximum: terms.window,
+            mountpoint: Some(session.mount()).filter(|mount| !mount.is_empty()),
+            properties: Some(&connect.properties),
+            ..clients
+                .rules
+                .connection(&client, connection, &clients.listeners, since.0)
+        };
+        let event = Event::Connected(&connection);
+        if to_rules {
+            clients
+                .rules
+                .raise(&event, client.id, &clients.journal, clients.now);
+        }
+        let notice = to_system.then(|| notice(&event, now_s)).flatten();
+        self.tell(key, notice);
+    }
+
+    pub(super) fn tell_disconnected(
+        &mut self,
+        key: SessionKey,
+        connection: &Connection,
+        reason: &str,
+        properties: Option<&DisconnectProperties<'_>>,
+    ) {
+        self.clients.rules.take_subscribe_properties(key);
+        let Some((to_rules, to_system)) = self.audience(
+            EventKind::Disconnected,
+            self.clients.settings.events.disconnected,
+        ) else {
+            return;
+        };
+        let (now_s, clients) = (self.unix_s(), &mut self.clients);
+        let Some(session) = clients.sessions.get(key) else {
+            return;
+        };
+        let view = EventClient::new(session, Some(connection));
+        let (client, since) = (view.client(), self.place.clock.at(connection.accepted_at));
+        let connection =
+            &clients
+                .rules
+                .connection(&client, connection, &clients.listeners, since.0);
+        let event = Event::Disconnected {
+            connection,
+            reason,
+            properties,
+        };
+        if to_rules {
+            clients
+                .rules
+                .raise(&event, client.id, &clients.journal, clients.now);
+        }
+        let notice = to_system.then(|| notice(&event, now_s)).flatten();
+        self.tell(key, notice);
+    }
+
+    /// Tells where a client is now, and where it was.
+    pub(super) fn tell_moved(
+        &mut self,
+        key: SessionKey,
+        connection: ConnectionKey,
+        before: SocketAddr,
+    ) {
+        if !self.clients.settings.events.moved || !self.has_listeners() {
+            return;
+        }
+        let clients = &self.clients;
+        let (Some(connection), Some(session)) = (
+            clients.connections.get(connection),
+            clients.sessions.get(key),
+        ) else {
+            return;
+        };
+        let view = EventClient::new(session, Some(connection));
+        let mut fields =
+            who(&clients
+                .rules
+                .connection(&view.client(), connection, &clients.listeners, 0));
+        let port = SocketAddr::from(connection.peer).port();
+        let _ = write!(fields, ",\"port\":{port},\"before\":\"{before}\"");
+        self.tell(key, Some(("moved", fields)));
+    }
+
+    pub(super) fn tell_subscribed(
+        &mut self,
+        key: SessionKey,
+        topic: &str,
+        subscription: Subscription,
+        properties: &[(&str, &str)],
+    ) {
+        if let Some(audience) = self.audience(
+            EventKind::Subscribed,
+            self.clients.settings.events.subscribed,
+        ) {
+            let properties = SubscribeProperties {
+                subscription_id: subscription.identifier.map(Into::into),
+                user_properties: UserProperties::new(properties),
+            };
+            let event = Event::Subscribed {
+                client: &Client::default(),
+                topic,
+                qos: subscription.qos,
+                properties: Some(&properties),
+            };
+            self.tell_of_session(key, event, audience);
+        }
+    }
+
+    pub(super) fn tell_unsubscribed(
+        &mut self,
+        key: SessionKey,
+        id: SubscriptionId,
+        (topic, properties): (FilterTarget<'_>, UserProperties<'_>),
+    ) {
+        if let Some(audience) = self.audience(
+            EventKind::Unsubscribed,
+            self.clients.settings.events.unsubscribed,
+        ) {
+            let qos = self
+                .index
+                .subscription(id, SessionIndex(key.index()))
+                .unwrap_or_default()
+                .qos;
+            let event = Event::Unsubscribed {
+                client: &Client::default(),
+                topic: &text_of(topic),
+                qos,
+                properties,
+            };
+            self.tell_of_session(key, event, audience);
+        }
+    }
+
+    /// Raises a subscription event, with the session's client in place of the event's.
+    fn tell_of_session(
+        &mut self,
+        key: SessionKey,
+        event: Event<'_>,
+        (to_rules, to_system): (bool, bool),
+    ) {
+        let (now_s, clients) = (self.unix_s(), &mut self.clients);
+        if to_rules && let Some(session) = clients.sessions.get(key) {
+            let view = EventClient::new(
+                session,
+                session
+                    .connection
+                    .and_then(|key| clients.connections.get(key)),
+            );
+            let (own, mut event) = (view.client(), event);
+            if let Event::Subscribed { client, .. } | Event::Unsubscribed { client, .. } =
+                &mut event
+            {
+                *client = &own;
+            }
+            clients
+                .rules
+                .raise(&event, own.id, &clients.journal, clients.now);
+        }
+        self.tell(key, to_system.then(|| notice(&event, now_s)).flatten());
+    }
+
+    /// Whether anybody wants to know. Most brokers have no such client, and most of these messages a
+    /// topic of their own, whose route is found for nothing.
+    fn has_listeners(&self) -> bool {
+        self.place.epochs.has_system()
+    }
+
+    /// Tells the other shards whether sessions of this one want to know.
+    pub(super) fn tell_system(&self) {
+        self.place
+            .epochs
+            .set_system(self.place.shard, self.subscriptions_system);
+    }
+
+    /// Publishes an event, if the client's id can stand in a topic.
+    fn tell(&mut self, key: SessionKey, notice: Option<Notice>) {
+        let (Some((event, fields)), Some(session)) = (notice, self.clients.sessions.get(key))
+        else {
+            return;
+        };
+        let node = &self.clients.settings.node;
+        let client = session.client.as_str();
+        let topic = format!("$SYS/brokers/{node}/clients/{client}/{event}");
+        let mut payload = String::from("{\"clientid\":");
+        push_json(&mut payload, client);
+        let _ = write!(payload, ",{fields},\"ts\":{}}}", self.unix_s() * 1000);
+        let Ok(topic) = TopicRef::new(&topic) else {
+            return;
+        };
+        let message = broker_message(topic, payload.as_bytes(), self.clients.now);
+        self.publish_own(Arc::new(message));
+    }
+
+    const fn unix_s(&self) -> u64 {
+        self.place.clock.at(self.clients.now).0 / 1000
+    }
+}
+
+/// What `$SYS` says about an event.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the others are for rules only"
+)]
+fn notice(event: &Event<'_>, now_s: u64) -> Option<Notice> {
+    let topic_field = |topic| {
+        let mut fields = String::from("\"topic\":");
+        push_json(&mut fields, topic);
+        fields
+    };
+    Some(match *event {
+        Event::Connected(connection) => {
+            let shard_rules::Connection {
+                keep_alive_s,
+                clean_start,
+                session_expiry_s,
+                ..
+            } = connection;
+            let mut fields = who(connection);
+            let _ = write!(
+                fields,
+                ",\"keepalive\":{keep_alive_s},\"clean_start\":{clean_start}"
+            );
+            let _ = write!(
+                fields,
+                ",\"expiry_interval\":{session_expiry_s},\"connected_at\":{now_s}"
+            );
+            if !connection.client.attributes.is_empty() {
+                push_attributes(&mut fields, connection.client.attributes);
+            }
+            ("connected", fields)
+        }
+        Event::Disconnected {
+            connection, reason, ..
+        } => {
+            let fields = who(connection);
+            (
+                "disconnected",
+                format!("{fields},\"reason\":\"{reason}\",\"disconnected_at\":{now_s}"),
+            )
+        }
+        Event::Subscribed { topic, qos, .. } => (
+            "subscribed",
+            format!("{},\"qos\":{}", topic_field(topic), qos.bits()),
+        ),
+        Event::Unsubscribed { topic, .. } => ("unsubscribed", topic_field(topic)),
+        _ => return None,
+    })
+}
+
+fn who(connection: &shard_rules::Connection<'_>) -> String {
+    let mut fields = String::from("\"username\":");
+    push_json(&mut fields, connection.client.username.unwrap_or(""));
+    if let Some(peer) = connection.client.peer {
+        let _ = write!(fields, ",\"ipaddress\":\"{}\"", peer.ip());
+    }
+    let _ = write!(fields, ",\"proto_ver\":{}", connection.protocol_version);
+    fields
+}
+
+/// Whether what the broker tells about itself can match the filter: wildcards in the first level pass
+/// it by, \[v5 4.7.2-1\].
+pub(crate) fn is_system(filter: FilterRef<'_>) -> bool {
+    filter.as_str().starts_with("$SYS/")
+}
+
+/// A message of the broker's own: quality of service 0, not retained.
+fn broker_message(topic: TopicRef<'_>, payload: &[u8], now: wire_message::Instant) -> Message {
+    let message = MessageRef {
+        topic,
+        payload,
+        properties: &[],
+        qos: Qos::AtMostOnce,
+        retain: false,
+        expiry: Expiry::NEVER,
+        received_at: now,
+        publisher: PublisherId::BROKER,
+    };
+    message.to_message()
+}
+
+/// The text that a client subscribes with.
+pub(crate) fn text_of(target: FilterTarget<'_>) -> String {
+    match target {
+        FilterTarget::Exclusive(filter) => format!("$exclusive/{filter}"),
+        FilterTarget::Plain(filter) => filter.as_str().into(),
+        FilterTarget::Shared(group, filter) if group.as_str() == "$queue" => {
+            format!("$queue/{filter}")
+        }
+        FilterTarget::Shared(group, filter) => format!("$share/{}/{filter}", group.as_str()),
+    }
+}
+
+/// The same for a subscription in the index, where only its options say that it is exclusive.
+pub(crate) fn text_as_indexed(target: FilterTarget<'_>, subscription: &Subscription) -> String {
+    if subscription.exclusive {
+        text_of(FilterTarget::Exclusive(target.filter()))
+    } else {
+        text_of(target)
+    }
+}
+
+/// Appends the field with a client's attributes.
+fn push_attributes(fields: &mut String, attributes: &[(&str, &str)]) {
+    fields.push_str(",\"client_attrs\":{");
+    for (place, (name, text)) in attributes.iter().enumerate() {
+        if place > 0 {
+            fields.push(',');
+        }
+        push_json(fields, name);
+        fields.push(':');
+        push_json(fields, text);
+    }
+    fields.push('}');
+}
+
+/// Appends a JSON string. Names from tokens and backends may hold control characters.
+fn push_json(json: &mut String, text: &str) {
+    json.push('"');
+    for character in text.chars() {
+        match character {
+            '"' | '\\' => json.extend(['\\', character]),
+            _ if character.is_control() => _ = write!(json, "\\u{:04x}", u32::from(character)),
+            _ => json.push(character),
+        }
+    }
+    json.push('"');
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn control_characters_are_escaped() {
+        let mut json = String::new();
+        push_json(&mut json, "a\n\x1b\0\u{9b}ü");
+        assert_eq!(json, r#""a\u000a\u001b\u0000\u009bü""#);
+    }
+
+    #[test]
+    fn text_is_escaped() {
+        let mut json = String::new();
+        push_json(&mut json, "a\"b\\c");
+        assert_eq!(json, "\"a\\\"b\\\\c\"");
+    }
+}

@@ -1,0 +1,309 @@
+//! Usual packets: publishes without flags and properties, on topics without shared subscriptions,
+//! and the acknowledgements that mean success, without anything to decide on their way.
+//!
+//! A short cut through `publish.rs`, `route.rs`, `deliver.rs` and `acknowledge.rs` that leaves out
+//! what such packets never meet. Whatever it does not know it leaves to them, before anything is
+//! done. What follows from the usual packets of one call goes together: the answers to their client,
+//! and the publishes for another shard.
+
+mod batch;
+mod delivery_ack;
+mod forward;
+mod persistent;
+mod publish;
+mod transit;
+
+use core::ops::Range;
+use std::sync::Arc;
+
+use shard_session::{Delivery, Sight};
+use shard_topics::{Entry, Subscriber, Subscription};
+use wire_message::{Instant, Message, MessageRef, Qos, TopicRef, append};
+use wire_mqtt::{PacketId, PlainPublish, Version};
+
+use super::Engine;
+use crate::clients::{Clients, Delivered};
+use crate::interface::{BatchOrigin, MemoryPressure, Outputs, usual_message};
+use crate::key::{ConnectionKey, SessionKey};
+use crate::routing::{DeliveryOptions, Envelope, index};
+use crate::settings::Settings;
+
+/// A usual publish, or [several that go together](run), and what was done for their receivers so far.
+struct FastPublish<'m, 'a> {
+    packet: &'a [u8],
+    /// The first of them.
+    plain: &'m PlainPublish<'a>,
+    sender: &'m BatchOrigin,
+    topic: TopicRef<'a>,
+    /// The topic's.
+    hash: u64,
+    /// When the message came to this node.
+    arrived_at: Instant,
+    /// Where the packet stands in the output's bytes, once somebody gets it as it came.
+    copy: Option<Range<u32>>,
+    /// The message, once somebody needs another form, has to wait for it or keeps it.
+    envelope: Option<Envelope<'a>>,
+    /// Whether at most one receiver keeps it.
+    is_for_one: bool,
+    /// Receivers of the copy.
+    sent: u64,
+}
+
+impl Settings {
+    /// Whether a publish without flags and properties can be a usual one.
+    pub(crate) fn allows_fast_path(&self) -> bool {
+        let mqtt = &self.mqtt;
+        self.rewrite.is_empty()
+            && mqtt.message_expiry_max_s.is_none()
+            && !mqtt.upgrade_qos
+            && !mqtt.ignore_loop_deliver
+    }
+}
+
+impl Engine {
+    /// Takes the packet at the start of `input` if it is a usual one, and gives its size; `None` if
+    /// it is not, and nothing was done.
+    #[inline]
+    pub(super) fn take_fast(
+        &mut self,
+        key: ConnectionKey,
+        input: &[u8],
+        out: &mut Outputs,
+    ) -> Option<usize> {
+        if self.rings.has_run() {
+            let size = self.extend_batch_fast(key, input);
+            if size.is_some() {
+                return size.map(|size| size as usize);
+            }
+        }
+        let size = match input.first()? {
+            0x30..=0x3f => {
+                let size = self.publish_fast(key, input, out);
+                size.or_else(|| self.publish_otherwise(key, input, out))
+            }
+            _ => self.acknowledge_fast(key, input, out),
+        };
+        size.map(|size| size as usize)
+    }
+
+    /// What most nodes rarely do stands apart, so that it costs them nothing.
+    #[cold]
+    fn publish_otherwise(
+        &mut self,
+        key: ConnectionKey,
+        input: &[u8],
+        out: &mut Outputs,
+    ) -> Option<u32> {
+        let is_in_cluster = self.place.epochs.is_in_cluster();
+        is_in_cluster.then(|| self.forward_fast(key, input, out))?
+    }
+
+    /// Sends what follows from the usual packets that were taken; before anything else is done.
+    #[inline]
+    pub(super) fn end_fast(&mut self, key: ConnectionKey, out: &mut Outputs) {
+        self.rings.send_packets(out);
+        if !self.clients.answers.is_empty() {
+            self.clients.send_answers(key, out);
+        }
+    }
+}
+
+impl Clients {
+    /// Turns the fast paths off while anything needs to see every publish.
+    pub(crate) fn update_fast_path(&mut self) {
+        self.fast = self.settings.allows_fast_path()
+            && self.memory.pressure() < MemoryPressure::Critical
+            && !self.traces_access
+            && !self.rules.needs_general_path();
+    }
+
+    /// Delivers to one subscriber; the session if its queue is full and it is to go for that. If there are `SEVERAL` publishes,
+    /// only who gets them as they came has them after this; the others are set [apart](Self::apart).
+    #[expect(
+        clippy::inline_always,
+        reason = "the call would take 25 of the thousand instructions of a usual publish"
+    )]
+    #[inline(always)]
+    fn deliver_fast<const SEVERAL: bool>(
+        &mut self,
+        fast: &mut FastPublish<'_, '_>,
+        subscriber: &Subscriber,
+        out: &mut Outputs,
+    ) -> Option<SessionKey> {
+        let (key, session) = self.sessions.at_mut(subscriber.session.0)?;
+        let subscription = &subscriber.subscription;
+        if !SEVERAL && subscription.no_local && session.publisher == fast.sender.publisher {
+            self.counters.delivery_dropped += 1;
+            self.counters.delivery_dropped_no_local += 1;
+            return None;
+        }
+        let qos = fast.plain.qos.min(subscription.qos);
+        if let Some(connection_key) = session.connection
+            && let Some(connection) = self.connections.get_mut(connection_key)
+            && connection.plain
+            && connection.line.is_none()
+            && !connection.congested
+            && session.is_drained()
+            && qos == fast.plain.qos
+            && !(SEVERAL && subscription.no_local)
+            && are_alike(connection.version, fast.sender.version)
+            && (subscription.identifier.is_none() || fast.sender.version != Version::V5)
+            && (qos == Qos::AtMostOnce || !session.is_stored() && session.outbound.has_room())
+            && !self.dedup.are_looked_for(qos)
+        {
+            let outbound = &mut session.outbound;
+            let id = if qos == Qos::AtMostOnce {
+                None
+            } else if outbound.keeps() {
+                let delivery = Delivery::new(fast.kept(self.now), qos, false);
+                outbound.push(delivery, self.now)
+            } else {
+                outbound.push_unkept(qos, fast.sight(), self.now)
+            };
+            let bytes = index(fast.packet.len());
+            fast.send(connection_key, id, out);
+            if connection.unsent + bytes <= connection.unsent_max {
+                connection.unsent += bytes;
+                self.counters.bytes_sent += u64::from(bytes);
+            } else {
+                self.add_unsent(connection_key, bytes);
+            }
+            return None;
+        }
+        if SEVERAL {
+            self.apart.push(*subscriber);
+            return None;
+        }
+        self.deliver_unusually(fast, key, *subscription, out)
+    }
+
+    /// Delivers to a subscriber who does not get the packet as it came, or not now.
+    #[inline(never)]
+    fn deliver_unusually(
+        &mut self,
+        fast: &mut FastPublish<'_, '_>,
+        key: SessionKey,
+        subscription: Subscription,
+        out: &mut Outputs,
+    ) -> Option<SessionKey> {
+        let id = subscription.identifier.map(Into::into);
+        let wish = DeliveryOptions {
+            qos: fast.plain.qos.min(subscription.qos),
+            retain: false,
+            ids: id.as_slice(),
+            group: None,
+            group_hash: 0,
+        };
+        let now = self.now;
+        let envelope = fast.envelope(now);
+        if self.puts_off(key, &wish, envelope) {
+            return None;
+        }
+        let delivered = self.deliver(key, &wish, envelope, now, out);
+        (delivered == Delivered::Refused).then_some(key)
+    }
+
+    /// Delivers to all subscribers to a filter; those whose sessions are to go are `refused`.
+    #[inline(never)]
+    fn deliver_to_filter(
+        &mut self,
+        fast: &mut FastPublish<'_, '_>,
+        filter: Entry<'_>,
+        refused: &mut Vec<SessionKey>,
+        out: &mut Outputs,
+    ) {
+        fast.is_for_one = fast.plain.qos != Qos::AtMostOnce && filter.subscribers_count() == 1;
+        filter.for_each_subscriber(|subscriber| {
+            refused.extend(self.deliver_fast::<false>(fast, &subscriber, out));
+        });
+    }
+
+    /// Counts the receivers of a usual publish's copy.
+    fn count_fast_deliveries(&mut self, fast: &FastPublish<'_, '_>) {
+        let counters = &mut self.counters;
+        counters.messages_delivered += fast.sent;
+        counters.packets_sent += fast.sent;
+        counters.packets_publish_sent += fast.sent;
+        counters.messages_sent += fast.sent;
+        *match fast.plain.qos {
+            Qos::AtMostOnce => &mut counters.messages_qos0_sent,
+            Qos::AtLeastOnce => &mut counters.messages_qos1_sent,
+            Qos::ExactlyOnce => &mut counters.messages_qos2_sent,
+        } += fast.sent;
+    }
+}
+
+/// Whether a usual publish of one version is one of the other.
+#[inline]
+const fn are_alike(one: Version, other: Version) -> bool {
+    one as u8 == other as u8 || !matches!(one, Version::V5) && !matches!(other, Version::V5)
+}
+
+impl<'m, 'a> FastPublish<'m, 'a> {
+    fn new(
+        packet: &'a [u8],
+        plain: &'m PlainPublish<'a>,
+        sender: &'m BatchOrigin,
+        (topic, hash): (TopicRef<'a>, u64),
+    ) -> Self {
+        Self {
+            packet,
+            plain,
+            sender,
+            topic,
+            hash,
+            arrived_at: sender.now,
+            copy: None,
+            envelope: None,
+            is_for_one: false,
+            sent: 0,
+        }
+    }
+
+    /// Has the packet sent as it came, but for its packet id.
+    #[inline]
+    fn send(&mut self, connection: ConnectionKey, id: Option<PacketId>, out: &mut Outputs) {
+        self.sent += 1;
+        let mut patch = self.plain.packet_id.and_then(|(at, _)| Some((at, id?)));
+        let range = self.copy.get_or_insert_with(|| {
+            let start = out.bytes.len();
+            append(&mut out.bytes, self.packet);
+            // The first receiver has its packet id in the copy itself.
+            if let Some((at, id)) = patch.take() {
+                let place = start + at as usize;
+                out.bytes[place..place + 2].copy_from_slice(&id.value().to_be_bytes());
+            }
+            index(start)..index(out.bytes.len())
+        });
+        let range = range.clone();
+        out.send(connection, range, patch);
+    }
+
+    /// What is remembered of the message for a client that it is never sent again to.
+    const fn sight(&self) -> Sight {
+        Sight {
+            topic_hash: self.hash,
+            received_at: self.arrived_at,
+        }
+    }
+
+    const fn message(&self) -> MessageRef<'a> {
+        let BatchOrigin { publisher, now, .. } = *self.sender;
+        usual_message(self.plain, self.topic, publisher, now)
+    }
+
+    /// The message for somebody who keeps it.
+    fn kept(&mut self, now: Instant) -> Arc<Message> {
+        if self.is_for_one {
+            return Arc::new(self.message().to_message().with_arrival(self.arrived_at));
+        }
+        self.envelope(now).owned().clone()
+    }
+
+    /// The message for those who don't get the packet as it came, or keep it.
+    fn envelope(&mut self, now: Instant) -> &mut Envelope<'a> {
+        let (message, arrived_at) = (self.message(), self.arrived_at);
+        self.envelope
+            .get_or_insert_with(|| Envelope::borrowed(message, now).arrived(arrived_at))
+    }
+}

@@ -1,0 +1,191 @@
+//! The usual publish to sessions of other nodes, which say when they have it.
+//!
+//! Publishes of one call go together in one frame. Their acknowledgements stand in line until the other nodes are done
+//! with it, so what comes behind such a publish is taken here, too, while its client has a line.
+
+use shard_topics::Current;
+use wire_message::{Qos, ShardId};
+use wire_mqtt::{AckKind, PlainPublish, ReasonCode};
+
+use super::FastPublish;
+use super::batch::gathered;
+use super::publish::{PublishCheck, is_special};
+use crate::clients::Connection;
+use crate::engine::Engine;
+use crate::interface::{BatchOrigin, Outputs};
+use crate::key::{ConnectionKey, SessionKey};
+use crate::persistence::Watermarks;
+use crate::routing::index;
+
+impl Engine {
+    /// Takes the PUBLISH at the start of `input` if it is such a one, and gives its size; `None` if it
+    /// is not, and nothing was done.
+    #[inline(never)]
+    pub(super) fn forward_fast(
+        &mut self,
+        key: ConnectionKey,
+        input: &[u8],
+        out: &mut Outputs,
+    ) -> Option<u32> {
+        let Self {
+            clients,
+            routes,
+            index,
+            interest,
+            place,
+            refused,
+            rings,
+            ..
+        } = self;
+        let connection = clients.connections.get_mut(key)?;
+        let session_key = connection.session?;
+        if !connection.is_free() || connection.mounted || !clients.fast {
+            return None;
+        }
+        let (version, now) = (connection.version, clients.now);
+        let (plain, size) = PlainPublish::parse(input, version)?;
+        let mqtt = clients.settings.zone(connection.zone);
+        if is_special(&plain, size, mqtt) {
+            return None;
+        }
+        let current = routes.current(plain.topic, &place.epochs, interest, index)?;
+        let (here, route, hash) = (place.shard, current.route, current.hash);
+        let is_held = plain.qos != Qos::AtMostOnce
+            && (clients.journal.is_congested()
+                || clients.backpressure.block_of(current.topic).is_some());
+        if is_held || !is_for_nodes(&current, place.shards) || !rings.have_room(&route.shards, here)
+        {
+            return None;
+        }
+        let packet = input.get(..size as usize)?;
+        let session = clients.sessions.get_mut(session_key)?;
+        // What must not be stored twice has a receipt.
+        if plain.qos == Qos::ExactlyOnce && session.is_stored() {
+            return None;
+        }
+        let right = clients.restricted.then(|| PublishCheck {
+            key,
+            hash,
+            rules: &*clients.access,
+            listeners: &clients.listeners,
+            decisions: &mut clients.decisions,
+        });
+        let basis = session.takes(&plain, current.topic, connection, right, mqtt, now)?;
+        clients.counters.count_right(basis, 1);
+        connection.keep_alive.packet_received(now);
+        let sender = BatchOrigin::new(session.publisher, version, now);
+        let mut fast = FastPublish::new(packet, &plain, &sender, (current.topic, hash));
+        let goes_on = input.len() > packet.len() && plain.qos != Qos::ExactlyOnce;
+        let run = goes_on.then_some((plain.topic, basis));
+        let to = (&route.shards, here);
+        clients.counters.messages_forward += rings.collect_all(to, sender, packet, run, out);
+        let mut waits = Watermarks::NONE;
+        let nodes = route.persistent.iter().filter(|_| connection.strict);
+        nodes.for_each(|node| waits.add(node, rings.await_collected(node)));
+        let filter = current.local.first();
+        if let Some(filter) = filter.filter(|_| route.shards.contains(here)) {
+            clients.deliver_to_filter(&mut fast, index.filter(*filter), refused, out);
+        }
+        clients.count_fast_publish(&fast);
+        clients.count_fast_deliveries(&fast);
+        self.answer_forwarded(key, session_key, &plain, waits, out);
+        Some(size)
+    }
+
+    /// Acknowledges a publish when those have it whom `waits` names.
+    fn answer_forwarded(
+        &mut self,
+        key: ConnectionKey,
+        session: SessionKey,
+        plain: &PlainPublish<'_>,
+        waits: Watermarks,
+        out: &mut Outputs,
+    ) {
+        let Some((_, id)) = plain.packet_id else {
+            return;
+        };
+        let clients = &mut self.clients;
+        let is_puback = plain.qos == Qos::AtLeastOnce;
+        if is_puback && clients.join_ack_queue(key, &waits, id) {
+            return;
+        }
+        let waits = clients.if_strict(key, waits);
+        let connection = clients.connections.get(key);
+        if let Some(connection) = connection.filter(|it| waits.is_empty() && it.line.is_none()) {
+            let version = connection.version;
+            return clients.answer_fast_publish(session, plain, version);
+        }
+        if !clients.answers.is_empty() {
+            // They are to what came before.
+            clients.send_answers(key, out);
+        }
+        let kind = if is_puback {
+            AckKind::Puback
+        } else {
+            clients.arm_release(session);
+            AckKind::Pubrec
+        };
+        clients.send_ack_after(key, (kind, id, ReasonCode::Success), waits, out);
+    }
+
+    /// Takes the PUBLISH at the start of `input` if it is like the one before it, which went to one other node or shard only,
+    /// with those that follow and are like it if nobody acknowledges them; their size, or `None` if it is not, and nothing was
+    /// done.
+    #[inline(never)]
+    pub(super) fn extend_batch_fast(&mut self, key: ConnectionKey, input: &[u8]) -> Option<u32> {
+        let (sender, to) = self.rings.run(input)?;
+        let (clients, rings) = (&mut self.clients, &mut self.rings);
+        let (plain, size) = PlainPublish::parse(input, sender.version)?;
+        let mut bytes = size as usize;
+        let connection = clients.connections.get(key)?;
+        let mqtt = clients.settings.zone(connection.zone);
+        let room = rings.room_in_run(to, plain.topic);
+        if is_special(&plain, size, mqtt) || room < bytes {
+            return None;
+        }
+        let mut count = 1;
+        if let Some((_, id)) = plain.packet_id {
+            let session_key = connection.session?;
+            let session = clients.sessions.get_mut(session_key)?;
+            let line = connection.line.as_ref();
+            let has_place = line.map_or(!connection.strict, |line| !line.is_full());
+            if !has_place || !session.admits(&plain, connection, mqtt, sender.now) {
+                return None;
+            }
+            if line.is_none() {
+                clients.answer_fast_publish(session_key, &plain, sender.version);
+            } else {
+                let waits = Watermarks::on(to, rings.await_collected(to));
+                if !clients.join_ack_queue(key, &waits, id) {
+                    return None;
+                }
+            }
+        } else {
+            let size_max = mqtt.connect.packet_bytes_max;
+            (bytes, count) = gathered(input, (&plain, bytes), sender.version, size_max, room);
+        }
+        rings.prolong(to, &input[..bytes]);
+        clients.counters.messages_forward += u64::from(count);
+        clients.counters.count_right(rings.basis(), count);
+        clients.count_fast_transit(bytes, plain.qos, count);
+        Some(index(bytes))
+    }
+}
+
+/// Whether a topic is wanted by other nodes, and stored by no session here.
+fn is_for_nodes(current: &Current<'_>, shards: usize) -> bool {
+    let Current { route, local, .. } = current;
+    let is_node = |shard: ShardId| shard.index() >= shards;
+    route.groups.is_empty()
+        && local.len() <= 1
+        && route.persistent.iter().all(is_node)
+        && route.shards.iter().any(is_node)
+}
+
+impl Connection {
+    /// Whether packets need nothing of the connection but a place in its line.
+    fn is_free(&self) -> bool {
+        let is_full = self.line.as_ref().is_some_and(|line| line.is_full());
+        self.hold.is_none() && self.throttle.is_none() && !is_full
+    }
+}

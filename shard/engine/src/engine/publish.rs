@@ -1,0 +1,390 @@
+//! PUBLISH from a client.
+
+mod ack;
+mod allowed;
+mod backpressure;
+mod delayed;
+mod delivery_ack;
+mod fan_out;
+mod group_backlog;
+mod internal;
+mod redispatch;
+mod retain_or_delay;
+mod route;
+mod rules;
+
+use core::num::NonZeroU16;
+
+use shard_session::Arrival;
+use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
+use wire_mqtt::{PayloadFormat, Publish, ReasonCode};
+
+use self::route::Scope;
+use super::Engine;
+use super::receive::Step;
+use crate::clients::{EffectiveTopic, Wait, keeps_limits, limit};
+use crate::interface::Outputs;
+use crate::key::{ConnectionKey, SessionKey};
+use crate::persistence::Watermarks;
+use crate::routing::{Envelope, PinnedRoute, RouteWaiter};
+use crate::settings::RewriteAction;
+
+pub(crate) use self::backpressure::Shedding;
+pub(crate) use self::delayed::{Delayed, Place};
+pub(crate) use self::group_backlog::{GroupBacklog, is_movable};
+pub(crate) use self::internal::InternalPublishes;
+pub(crate) use self::route::{LocalScope, Routed};
+
+/// Why a PUBLISH is not taken.
+enum Fault {
+    /// The connection ends with this reason.
+    Disconnect(ReasonCode),
+    /// The acknowledgement carries this reason; without one, or to a client that can't be told,
+    /// the message is dropped.
+    Refuse(ReasonCode),
+}
+
+impl Engine {
+    /// One PUBLISH: applied whole, or held.
+    pub(super) fn handle_publish(
+        &mut self,
+        key: ConnectionKey,
+        publish: &Publish<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let Some((session, _)) = self.clients.session_of(key) else {
+            return Step::Gone;
+        };
+        // Before all else: an alias holds from here on, whatever becomes of the message.
+        let topic = match self.resolve_alias(key, publish) {
+            Ok(topic) => topic,
+            Err(reason @ ReasonCode::QuotaExceeded) => {
+                return self.disconnect_over_limit(key, reason, limit::ALIAS_BYTES, now, out);
+            }
+            Err(reason) => return self.disconnect(key, reason, now, out),
+        };
+        let arrival = self.arrival(session, publish, now);
+        // A crash may have come between storing the message and storing the outputs of its rules.
+        let is_tapped_again = |id| self.clients.rules.is_active() && self.is_inherited(session, id);
+        let is_repeated =
+            arrival == Arrival::Duplicate && publish.packet_id.is_some_and(is_tapped_again);
+        let step = match arrival {
+            Arrival::Duplicate if is_repeated => {
+                self.new_publish((key, session), publish, (topic.as_ref(), true), now, out)
+            }
+            Arrival::New => {
+                self.new_publish((key, session), publish, (topic.as_ref(), false), now, out)
+            }
+            Arrival::Duplicate => {
+                self.clients.counters.packets_publish_inuse += 1;
+                let waits = publish.packet_id.map(|id| self.waits_of(session, id));
+                let waits = waits.unwrap_or_default();
+                self.acknowledge(key, publish, ReasonCode::Success, waits, out);
+                Step::Done
+            }
+            // Only a 5.0 client has this limit.
+            Arrival::TooManyAwaited => {
+                let topic = Some(topic.as_ref().as_str());
+                self.clients.note_limit(session, limit::AWAITING_REL, topic);
+                self.clients.counters.packets_publish_quota_exceeded += 1;
+                self.acknowledge(
+                    key,
+                    publish,
+                    ReasonCode::QuotaExceeded,
+                    Watermarks::NONE,
+                    out,
+                );
+                Step::Done
+            }
+            Arrival::Violation(reason) => {
+                self.clients.counters.packets_publish_quota_exceeded += 1;
+                self.disconnect(key, reason, now, out)
+            }
+        };
+        match step {
+            Step::Done => self
+                .clients
+                .counters
+                .count_publishes_received(publish.qos, 1),
+            // It comes again, perhaps on another connection; until then it has not come.
+            Step::Held | Step::Gone | Step::Last if arrival == Arrival::New => {
+                self.take_arrival_back(session, publish);
+            }
+            Step::Held | Step::Gone | Step::Last => {}
+        }
+        step
+    }
+
+    fn arrival(&mut self, key: SessionKey, publish: &Publish<'_>, now: Instant) -> Arrival {
+        if publish.qos == Qos::AtMostOnce {
+            return Arrival::New;
+        }
+        let limits = self.clients.inbound_limits(key);
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return Arrival::New;
+        };
+        match (publish.qos, publish.packet_id) {
+            (Qos::AtLeastOnce, _) => session.inbound.publish_qos1(&limits),
+            (Qos::ExactlyOnce, Some(id)) => session.inbound.publish_qos2(id, &limits, now),
+            (Qos::AtMostOnce, _) | (Qos::ExactlyOnce, None) => Arrival::New,
+        }
+    }
+
+    fn take_arrival_back(&mut self, key: SessionKey, publish: &Publish<'_>) {
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        match (publish.qos, publish.packet_id) {
+            (Qos::AtLeastOnce, _) => session.inbound.acknowledged(),
+            (Qos::ExactlyOnce, Some(id)) => session.inbound.refused(id),
+            (Qos::AtMostOnce, _) | (Qos::ExactlyOnce, None) => {}
+        }
+    }
+
+    /// The broker's name for the topic of a PUBLISH, or what became of a packet that is refused.
+    fn checked_topic<'t>(
+        &mut self,
+        (key, session): (ConnectionKey, SessionKey),
+        publish: &Publish<'_>,
+        topic: TopicRef<'t>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<EffectiveTopic<'t>, Step> {
+        let checked = self.check_publish(key, publish, topic);
+        let named = checked.and_then(|()| {
+            let named = self
+                .clients
+                .name_topic(session, topic, RewriteAction::Publish);
+            named.map_err(Fault::Refuse)
+        });
+        match named {
+            Ok(named) => Ok(named),
+            Err(Fault::Disconnect(reason)) => {
+                self.clients.counters.packets_publish_error += 1;
+                Err(self.disconnect(key, reason, now, out))
+            }
+            Err(Fault::Refuse(reason)) => {
+                self.clients.counters.packets_publish_error += 1;
+                if !keeps_limits(topic.as_str(), &self.clients.settings.mqtt) {
+                    self.clients
+                        .note_limit(session, limit::TOPIC, Some(topic.as_str()));
+                }
+                self.clients
+                    .deny_topic(session, publish, topic, reason, out);
+                Err(self.refuse_publish(key, publish, reason, out))
+            }
+        }
+    }
+
+    /// A PUBLISH that `is_repeated` has been delivered before, and goes only to the rules.
+    fn new_publish(
+        &mut self,
+        (key, session): (ConnectionKey, SessionKey),
+        publish: &Publish<'_>,
+        (topic, is_repeated): (TopicRef<'_>, bool),
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let named = match self.checked_topic((key, session), publish, topic, now, out) {
+            Ok(named) => named,
+            Err(step) => return step,
+        };
+        let check = ("publish", named.as_ref().as_str(), 0);
+        let (rights, decision_counts) =
+            self.rights_to_publish(key, session, publish, named.as_ref(), out);
+        if !rights.allows_all() {
+            self.clients
+                .raise_authorization(session, check, (&rights, decision_counts));
+        }
+        if let Some(step) = self.without_right(key, publish, &rights, now, out) {
+            self.clients.counters.count_rights(decision_counts);
+            return step;
+        }
+        let mut scratch = Vec::new();
+        let message = MessageRef {
+            topic: named.as_ref(),
+            payload: publish.payload,
+            properties: publish.properties.forward(&mut scratch),
+            qos: publish.qos,
+            retain: publish.retain,
+            expiry: self.expiry(publish, now),
+            received_at: self.clients.rules.stamp(now),
+            publisher: self.publisher(session),
+        };
+        let step = self.publish_allowed((key, session), publish, (message, is_repeated), now, out);
+        // One that is held comes again.
+        if step == Step::Done {
+            self.clients.counters.count_rights(decision_counts);
+            self.clients
+                .raise_authorization(session, check, (&rights, decision_counts));
+        }
+        step
+    }
+
+    fn publisher(&self, key: SessionKey) -> PublisherId {
+        self.clients
+            .sessions
+            .get(key)
+            .map_or(PublisherId::BROKER, |session| session.publisher)
+    }
+
+    /// A PUBLISH that is allowed goes to the delayed ones, or to its retained store and its
+    /// subscribers.
+    fn send_publish_on(
+        &mut self,
+        key: ConnectionKey,
+        session: SessionKey,
+        publish: &Publish<'_>,
+        message: MessageRef<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let is_kept = publish.retain || self.is_for_later(message.topic);
+        if let Some(step) = self.hold_back_publish((key, session), publish, &message, now, out) {
+            return step;
+        }
+        if is_kept && self.clients.journal.is_congested() {
+            return self.hold_for_store(key, now);
+        }
+        if let Some(step) = self.publish_later(key, session, publish, &message, now, out) {
+            return step;
+        }
+        let mut envelope = Envelope::borrowed(message, now);
+        let mut retained = Watermarks::NONE;
+        if publish.retain {
+            match self.retain(key, publish, &mut envelope, now, out) {
+                Err(step) => return step,
+                Ok(waits) => retained = waits,
+            }
+        }
+        let silent = self.clients.settings.retained.clear_is_silent;
+        if publish.retain && publish.payload.is_empty() && silent {
+            let outcome = (ReasonCode::Success, retained);
+            return self.finish_publish((key, session), publish, &message, outcome, now, out);
+        }
+        envelope.taking = self.taking(session, publish, now);
+        if let Some(taking) = &mut envelope.taking
+            && self.awaits_witnesses((key, session), taking, &message, now, out)
+        {
+            return Step::Held;
+        }
+        envelope.is_urgent = self.clients.is_strict(key);
+        let held = self.held_route(key);
+        match self.route(&mut envelope, held.as_deref(), Scope::All, now, out) {
+            Routed::Sent(any, mut waits) => {
+                self.count_published(any);
+                waits.join(&retained);
+                if let Some(taking) = &envelope.taking {
+                    self.note_exchange(session, taking, &waits);
+                }
+                // [v5 3.4.2.1]: told to those who publish, if they can be told.
+                let none = ReasonCode::NoMatchingSubscribers;
+                let reason = if any { ReasonCode::Success } else { none };
+                self.finish_publish((key, session), publish, &message, (reason, waits), now, out)
+            }
+            Routed::Behind => {
+                if let Some(connection) = self.clients.connections.get_mut(key) {
+                    connection.hold_mut().route = held;
+                }
+                self.hold_for_store(key, now)
+            }
+            Routed::NoRoom(shard) => {
+                if let Some(connection) = self.clients.connections.get_mut(key) {
+                    connection.hold_mut().route = held;
+                }
+                self.rings.wait(shard, key);
+                self.hold(key, Wait::Room);
+                Step::Held
+            }
+            Routed::Unknown => {
+                self.hold(key, Wait::Route);
+                let topic = envelope.message().topic.to_owned();
+                self.ask_route(&topic, RouteWaiter::Connection(key), false, out);
+                Step::Held
+            }
+        }
+    }
+
+    fn held_route(&mut self, key: ConnectionKey) -> Option<Box<PinnedRoute>> {
+        self.clients
+            .connections
+            .get_mut(key)?
+            .hold
+            .as_mut()?
+            .route
+            .take()
+    }
+
+    /// The topic, through its alias if the packet has one.
+    ///
+    /// # Specification
+    ///
+    /// MQTT 5.0 section 3.3.2.3.4.
+    fn resolve_alias<'p>(
+        &mut self,
+        key: ConnectionKey,
+        publish: &Publish<'p>,
+    ) -> Result<EffectiveTopic<'p>, ReasonCode> {
+        let alias = publish.properties.topic_alias.map(NonZeroU16::get);
+        let (Some(alias), maximum) = (alias, self.clients.mqtt_at(key).connect.topic_alias_max)
+        else {
+            // The decoder refuses a packet with neither.
+            return publish
+                .topic
+                .map(EffectiveTopic::Borrowed)
+                .ok_or(ReasonCode::ProtocolError);
+        };
+        let Some(connection) = self.clients.connections.get_mut(key) else {
+            return Err(ReasonCode::UnspecifiedError);
+        };
+        let aliases = &mut connection.aliases.get_or_insert_default().inbound;
+        match publish.topic {
+            Some(topic) => {
+                aliases.set(alias, topic, maximum)?;
+                Ok(EffectiveTopic::Borrowed(topic))
+            }
+            None => Ok(EffectiveTopic::Owned(
+                aliases.get(alias, maximum)?.to_owned(),
+            )),
+        }
+    }
+
+    fn check_publish(
+        &self,
+        key: ConnectionKey,
+        publish: &Publish<'_>,
+        topic: TopicRef<'_>,
+    ) -> Result<(), Fault> {
+        let mqtt = self.clients.mqtt_at(key);
+        // [v5 3.2.2-11], [v5 3.2.2-14]: what CONNACK said does not exist.
+        if publish.qos > mqtt.connect.qos_max {
+            return Err(Fault::Disconnect(ReasonCode::QosNotSupported));
+        }
+        if publish.retain && !mqtt.connect.retain_available {
+            return Err(Fault::Disconnect(ReasonCode::RetainNotSupported));
+        }
+        let text = topic.as_str();
+        // Only the broker tells about the broker.
+        if text.starts_with("$SYS/") {
+            return Err(Fault::Refuse(ReasonCode::NotAuthorized));
+        }
+        if !keeps_limits(text, &self.clients.settings.mqtt) {
+            return Err(Fault::Refuse(ReasonCode::TopicNameInvalid));
+        }
+        let text_payload = publish.properties.payload_format == Some(PayloadFormat::Text);
+        if mqtt.payload_format_validated
+            && text_payload
+            && core::str::from_utf8(publish.payload).is_err()
+        {
+            return Err(Fault::Refuse(ReasonCode::PayloadFormatInvalid));
+        }
+        Ok(())
+    }
+
+    fn expiry(&self, publish: &Publish<'_>, now: Instant) -> Expiry {
+        let own = publish.properties.expiry_interval_s;
+        let cap = self.clients.settings.mqtt.message_expiry_max_s;
+        Expiry::after(own.into_iter().chain(cap).min(), now)
+    }
+}

@@ -1,0 +1,249 @@
+//! What a publisher is told.
+
+use wire_message::{Instant, MessageRef, Qos, TopicRef};
+use wire_mqtt::{AckKind, PacketId, Publish, ReasonCode};
+
+use super::rules::Ack;
+use crate::clients::{Authorization, Wait, limit};
+use crate::engine::Engine;
+use crate::engine::receive::Step;
+use crate::interface::{Block, Cause, MemoryPressure, Outputs};
+use crate::key::{ConnectionKey, SessionKey};
+use crate::persistence::Watermarks;
+
+impl Engine {
+    /// Tells the publisher that a message is not taken. A client that can't be told loses it
+    /// silently, \[v311 3.3.5-2\].
+    pub(super) fn refuse_publish(
+        &mut self,
+        key: ConnectionKey,
+        publish: &Publish<'_>,
+        reason: ReasonCode,
+        out: &mut Outputs,
+    ) -> Step {
+        self.clients.counters.messages_dropped += 1;
+        self.acknowledge(key, publish, reason, Watermarks::NONE, out);
+        Step::Done
+    }
+
+    /// What follows if the publisher may not publish, or if that is being asked.
+    pub(super) fn without_right(
+        &mut self,
+        key: ConnectionKey,
+        publish: &Publish<'_>,
+        rights: &Authorization,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<Step> {
+        let reason = match rights {
+            Authorization::Asked => return Some(Step::Held),
+            Authorization::Forfeited => ReasonCode::NotAuthorized,
+            Authorization::Known(verdicts) => verdicts.first()?.err()?,
+        };
+        self.clients.counters.packets_publish_auth_error += 1;
+        self.note_publish(key, publish, Cause::PublishDenied);
+        if *rights == Authorization::Forfeited {
+            return Some(self.disconnect(key, reason, now, out));
+        }
+        Some(self.refuse_publish(key, publish, reason, out))
+    }
+
+    fn note_publish(&mut self, key: ConnectionKey, publish: &Publish<'_>, cause: Cause) {
+        if let Some((session, _)) = self.clients.session_of(key) {
+            let topic = publish.topic.map(TopicRef::as_str);
+            self.clients.note(session, cause, topic);
+        }
+    }
+
+    /// Tells the publisher that its message could not be stored in time. A client that can't be
+    /// told would take the acknowledgement for a promise, so it has to go.
+    pub(super) fn refuse_unstored(
+        &mut self,
+        key: ConnectionKey,
+        publish: &Publish<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        self.clients.counters.store_refused += 1;
+        self.note_publish(key, publish, Cause::PublishRefused);
+        let reason = ReasonCode::QuotaExceeded;
+        if publish.qos == Qos::AtMostOnce || self.is_v5(key) {
+            self.refuse_publish(key, publish, reason, out)
+        } else {
+            self.clients.counters.messages_dropped += 1;
+            self.disconnect(key, reason, now, out)
+        }
+    }
+
+    /// Pauses or refuses a publish if memory is short or a subscriber's queue is full.
+    pub(super) fn hold_back_publish(
+        &mut self,
+        (key, session): (ConnectionKey, SessionKey),
+        publish: &Publish<'_>,
+        message: &MessageRef<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<Step> {
+        let is_short = self.clients.memory.pressure() > MemoryPressure::Normal;
+        let is_acknowledged = publish.qos != Qos::AtMostOnce;
+        let block = is_acknowledged.then(|| self.clients.backpressure.block_of(message.topic));
+        let block = block.flatten();
+        if !is_short && block.is_none() {
+            return None;
+        }
+        // One that has been retained already is not taken back.
+        let hold = self.clients.connections.get(key)?.hold.as_ref();
+        if hold.is_some_and(|hold| hold.stored.is_some()) {
+            return None;
+        }
+        let lasts =
+            publish.retain && !publish.payload.is_empty() || self.is_for_later(message.topic);
+        let from = if lasts {
+            MemoryPressure::High
+        } else {
+            MemoryPressure::Critical
+        };
+        // Removing a retained message frees memory.
+        if (lasts || !publish.retain) && self.clients.lacks_memory(from) {
+            return Some(self.refuse_over_limit(key, publish, limit::MEMORY, now, out));
+        }
+        match block? {
+            Block::Refuse => {
+                self.clients.counters.messages_refused_queue_full += 1;
+                Some(self.refuse_over_limit(key, publish, limit::SUBSCRIBER_QUEUE, now, out))
+            }
+            // A client that is behind itself must be read, or its acknowledgements would never arrive.
+            Block::Pause if self.clients.backpressure.is_blocking(session) => None,
+            Block::Pause => {
+                self.clients.counters.messages_paused += 1;
+                self.clients.backpressure.pause(key);
+                self.hold(key, Wait::Subscriber);
+                Some(Step::Held)
+            }
+        }
+    }
+
+    /// Refuses a message that exceeds `limit`. A 3.x client would take an acknowledgement for
+    /// success, so it is disconnected instead.
+    pub(super) fn refuse_over_limit(
+        &mut self,
+        key: ConnectionKey,
+        publish: &Publish<'_>,
+        limit: &'static str,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        if let Some((session, _)) = self.clients.session_of(key) {
+            let topic = publish.topic.map(TopicRef::as_str);
+            self.clients.note_limit(session, limit, topic);
+        }
+        let reason = ReasonCode::QuotaExceeded;
+        if publish.qos == Qos::AtMostOnce || self.is_v5(key) {
+            return self.refuse_publish(key, publish, reason, out);
+        }
+        self.clients.counters.messages_dropped += 1;
+        self.disconnect_over_limit(key, reason, limit, now, out)
+    }
+
+    /// Runs the rules on a message that has been routed, and acknowledges it.
+    pub(super) fn finish_publish(
+        &mut self,
+        (key, session): (ConnectionKey, SessionKey),
+        publish: &Publish<'_>,
+        message: &MessageRef<'_>,
+        (reason, waits): (ReasonCode, Watermarks),
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let (qos, packet_id) = (publish.qos, publish.packet_id);
+        let ack = Ack {
+            qos,
+            packet_id,
+            reason,
+        };
+        if self.clients.rules.is_active() && !self.is_for_later(message.topic) {
+            self.tap_publish(
+                (key, session),
+                (message, publish.dup),
+                (ack, waits),
+                now,
+                out,
+            );
+        } else {
+            self.send_acknowledgement(key, ack, waits, out);
+        }
+        Step::Done
+    }
+
+    /// Sends PUBACK or PUBREC, as the quality of service demands, when `waits` allows.
+    ///
+    /// # Specification
+    ///
+    /// \[v5 4.3.2-4\], \[v5 4.3.3-8\], \[v311 4.3.2-2\], \[v311 4.3.3-2\].
+    pub(super) fn acknowledge(
+        &mut self,
+        key: ConnectionKey,
+        publish: &Publish<'_>,
+        reason: ReasonCode,
+        waits: Watermarks,
+        out: &mut Outputs,
+    ) {
+        let (qos, packet_id) = (publish.qos, publish.packet_id);
+        self.send_acknowledgement(
+            key,
+            Ack {
+                qos,
+                packet_id,
+                reason,
+            },
+            waits,
+            out,
+        );
+    }
+
+    /// The same when the packet is gone.
+    pub(super) fn send_acknowledgement(
+        &mut self,
+        key: ConnectionKey,
+        ack: Ack,
+        waits: Watermarks,
+        out: &mut Outputs,
+    ) {
+        let (Some(id), reason) = (ack.packet_id, ack.reason) else {
+            return;
+        };
+        let waits = self.clients.if_strict(key, waits);
+        match ack.qos {
+            Qos::AtMostOnce => {}
+            Qos::AtLeastOnce => {
+                if let Some((_, session)) = self.clients.session_of(key) {
+                    session.inbound.acknowledged();
+                }
+                let ack = (AckKind::Puback, id, reason);
+                self.clients.send_ack_after(key, ack, waits, out);
+            }
+            Qos::ExactlyOnce => self.acknowledge_qos2(key, id, reason, waits, out),
+        }
+    }
+
+    fn acknowledge_qos2(
+        &mut self,
+        key: ConnectionKey,
+        id: PacketId,
+        reason: ReasonCode,
+        waits: Watermarks,
+        out: &mut Outputs,
+    ) {
+        let told = self.is_v5(key);
+        let Some((session_key, session)) = self.clients.session_of(key) else {
+            return;
+        };
+        if reason.is_error() && told {
+            session.inbound.refused(id);
+        } else {
+            self.clients.arm_release(session_key);
+        }
+        let ack = (AckKind::Pubrec, id, reason);
+        self.clients.send_ack_after(key, ack, waits, out);
+    }
+}

@@ -1,0 +1,182 @@
+//! A PUBLISH that is authorized: through the hooks and the rules' admission, and on to its subscribers.
+
+use shard_rules::{HookMessage, Verdict};
+use wire_message::{Instant, MessageRef, Qos, TopicName, TopicRef};
+use wire_mqtt::{Publish, ReasonCode};
+
+use crate::clients::{Hooked, Wait, keeps_limits, split_prefix};
+use crate::engine::Engine;
+use crate::engine::receive::Step;
+use crate::interface::{ControlOutput, Output, Outputs};
+use crate::key::{ConnectionKey, SessionKey};
+use crate::persistence::Watermarks;
+
+impl Engine {
+    /// A PUBLISH that `is_repeated` has been delivered before, and goes only to the rules.
+    #[inline]
+    pub(super) fn publish_allowed(
+        &mut self,
+        ids @ (key, session): (ConnectionKey, SessionKey),
+        publish: &Publish<'_>,
+        (message, is_repeated): (MessageRef<'_>, bool),
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let hooked = if self.clients.rules.hooks.publish {
+            match self.run_hooks(ids, publish, &message, out) {
+                Ok(hooked) => Some(hooked),
+                Err(step) => return step,
+            }
+        } else if self.clients.rules.had_publish_hooks {
+            self.take_hooked(key)
+        } else {
+            None
+        };
+        let (topic, changed);
+        let (mut publish, mut message) = (publish, message);
+        if let Some(hooked) = &hooked {
+            message.received_at = hooked.received_at;
+            let change = match self.checked_change(&hooked.verdict, message.topic) {
+                Ok(change) => change,
+                Err(reason) => return self.refuse_publish(key, publish, reason, out),
+            };
+            if let Some((change, named)) = change {
+                let retain = change.retain && self.clients.mqtt_at(key).connect.retain_available;
+                (topic, changed) = (named, with_content(publish, change, retain));
+                publish = &changed;
+                message = MessageRef {
+                    topic: topic.as_ref(),
+                    payload: publish.payload,
+                    qos: changed_qos(message.qos, change.qos),
+                    retain,
+                    ..message
+                };
+            }
+        }
+        let step = if self.is_refused_by_store(key) {
+            self.refuse_unstored(key, publish, now, out)
+        } else if self.clients.rules.is_active()
+            && !self.is_for_later(message.topic)
+            && let Some(step) = self.admit_to_rules(ids, publish, &message, now, out)
+        {
+            step
+        } else if is_repeated {
+            let outcome = (ReasonCode::Success, Watermarks::NONE);
+            self.finish_publish(ids, publish, &message, outcome, now, out)
+        } else {
+            self.send_publish_on(key, session, publish, message, now, out)
+        };
+        if let Some(hooked) = hooked.filter(|_| step == Step::Held) {
+            self.keep_hooked(key, hooked);
+        }
+        step
+    }
+
+    /// What the hooks say, now or before the packet was parked.
+    #[inline(never)]
+    fn run_hooks(
+        &mut self,
+        ids @ (key, _): (ConnectionKey, SessionKey),
+        publish: &Publish<'_>,
+        message: &MessageRef<'_>,
+        out: &mut Outputs,
+    ) -> Result<Hooked, Step> {
+        if let Some(hooked) = self.take_hooked(key) {
+            return Ok(hooked);
+        }
+        let mut shown = *message;
+        if self.is_for_later(message.topic) {
+            let Ok(topic) = TopicRef::new(split_prefix(message.topic.as_str()).1) else {
+                return Err(self.refuse_publish(key, publish, ReasonCode::TopicNameInvalid, out));
+            };
+            shown.topic = topic;
+        }
+        let (verdict, pending) = self.clients.hook_publish(ids, &shown);
+        let hooked = Hooked {
+            verdict,
+            received_at: message.received_at,
+        };
+        let Some(verdict) = pending else {
+            return Ok(hooked);
+        };
+        self.keep_hooked(key, hooked);
+        self.hold(key, Wait::Hook);
+        let question = ControlOutput::Hook {
+            connection: key,
+            verdict,
+        };
+        out.actions.push(Output::Control(Box::new(question)));
+        Err(Step::Held)
+    }
+
+    /// The message that takes the place of one to `original`, if any, with its topic behind the same `$delayed` prefix.
+    fn checked_change<'v>(
+        &self,
+        verdict: &'v Verdict,
+        original: TopicRef<'_>,
+    ) -> Result<Option<(&'v HookMessage, TopicName)>, ReasonCode> {
+        let change = match verdict {
+            Verdict::Pass => return Ok(None),
+            Verdict::Change(change) => change,
+            Verdict::Drop => return Err(ReasonCode::NoMatchingSubscribers),
+            Verdict::Refuse => return Err(ReasonCode::ImplementationSpecificError),
+        };
+        let is_delayed = self.is_for_later(original);
+        let prefix = if is_delayed {
+            split_prefix(original.as_str()).0
+        } else {
+            ""
+        };
+        let text = format!("{prefix}{}", change.topic.as_str());
+        let is_allowed = keeps_limits(&text, &self.clients.settings.mqtt)
+            && (text == original.as_str() || !change.topic.as_ref().is_dollar());
+        match TopicName::try_from(text.as_str()) {
+            Ok(topic) if is_allowed => Ok(Some((change, topic))),
+            Ok(_) | Err(_) => Err(ReasonCode::TopicNameInvalid),
+        }
+    }
+
+    fn take_hooked(&mut self, key: ConnectionKey) -> Option<Hooked> {
+        let hold = self.clients.connections.get_mut(key)?.hold.as_mut()?;
+        hold.hooked.take().map(|hooked| *hooked)
+    }
+
+    fn keep_hooked(&mut self, key: ConnectionKey, hooked: Hooked) {
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.hold_mut().hooked = Some(Box::new(hooked));
+        }
+    }
+
+    /// The answer to [`ControlOutput::Hook`].
+    pub(crate) fn hear_hook(&mut self, key: ConnectionKey, verdict: Verdict, out: &mut Outputs) {
+        if let Some(mut hooked) = self.take_hooked(key) {
+            if verdict != Verdict::Pass {
+                hooked.verdict = verdict;
+            }
+            self.keep_hooked(key, hooked);
+        }
+        self.resume(key, Wait::Hook, out);
+    }
+}
+
+/// The packet as if it had come with this content. Its QoS stays, because that decides about its acknowledgement.
+const fn with_content<'a>(
+    publish: &Publish<'a>,
+    change: &'a HookMessage,
+    retain: bool,
+) -> Publish<'a> {
+    Publish {
+        payload: &change.payload,
+        retain,
+        ..*publish
+    }
+}
+
+/// QoS 2 is an exchange with the publisher, which a hook can neither begin nor end.
+fn changed_qos(original: Qos, wanted: Qos) -> Qos {
+    if original == Qos::ExactlyOnce {
+        original
+    } else {
+        wanted.min(Qos::AtLeastOnce)
+    }
+}

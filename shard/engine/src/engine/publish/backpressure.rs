@@ -1,0 +1,196 @@
+//! When a session begins and ceases to block publishers, and what becomes of one that does not catch up.
+
+use std::sync::Arc;
+
+use shard_session::Overflow;
+use shard_topics::{SessionIndex, SubscriptionId};
+use wire_message::{Instant, Qos, ShardId, TopicFilter};
+use wire_mqtt::ReasonCode;
+
+use crate::clients::{Clients, Episode, Wait};
+use crate::engine::Engine;
+use crate::engine::connect::Detach;
+use crate::interface::{Block, BlockNotice, Cause, Output, Outputs, RingMessage};
+use crate::key::SessionKey;
+use crate::limits::BLOCKING_FILTERS_MAX;
+
+/// Why the broker gives up on a client that holds too much.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shedding {
+    /// It did not catch up in time. A session that outlives its connection keeps its queue.
+    SlowConsumer,
+    /// Its queue in memory has reached the hard bound. The session ends.
+    QueueLimit,
+    /// Memory is short. A session that is not stored ends.
+    Memory,
+}
+
+impl Clients {
+    /// What a session's queue does to publishers now. One that blocks already goes on until a sixteenth is free.
+    fn block_by(&self, key: SessionKey, is_blocking: bool) -> Option<Block> {
+        let session = self.sessions.get(key)?;
+        let limits = &self.settings.zone(session.zone).queue;
+        let reaches =
+            |amount: u64, bound: u64| amount >= bound - if is_blocking { bound / 16 } else { 0 };
+        match limits.overflow {
+            Overflow::Backpressure => {
+                let (_, bytes) = session.queue.acknowledged();
+                // Pages of a stored queue are in memory whatever the pressure.
+                let mark = limits.memory_bytes_max;
+                let mark = if session.is_stored() {
+                    mark
+                } else {
+                    self.memory.bound(mark)
+                };
+                (reaches(bytes, mark) && session.connection.is_some()).then_some(Block::Pause)
+            }
+            Overflow::RefusePublisher => {
+                let (length, bytes) = session.queued();
+                let is_full = reaches(length, limits.messages_max.into())
+                    || reaches(bytes, limits.bytes_max_of(session.is_stored()))
+                    || self.quota.is_full() && session.is_under_quota(limits);
+                is_full.then_some(Block::Refuse)
+            }
+            Overflow::DropNewest | Overflow::DropOldest | Overflow::Refuse => None,
+        }
+    }
+
+    /// A session's queue has grown: it may block publishers from the end of this call on.
+    pub(crate) fn note_growth(&mut self, key: SessionKey) {
+        if self.block_by(key, false).is_some() && !self.backpressure.is_blocking(key) {
+            self.backpressure.check(key);
+        }
+    }
+}
+
+impl Engine {
+    /// Begins and ends the episodes of the sessions that have changed in this call.
+    pub(crate) fn settle_backpressure(&mut self, now: Instant, out: &mut Outputs) {
+        while let Some(key) = self.clients.backpressure.changed.pop() {
+            let episode = self.clients.backpressure.episodes.get(&key);
+            let episode = episode.map(|episode| (episode.notice.block, episode.deadline));
+            match (episode, self.clients.block_by(key, episode.is_some())) {
+                (Some((was, deadline)), Some(is)) if was == is && now < deadline => {
+                    self.clients.arm_session(key, deadline);
+                }
+                (Some((Block::Pause, _)), Some(Block::Pause)) => {
+                    self.shed(key, Shedding::SlowConsumer, now, out);
+                }
+                // One that goes on refusing announces its filters again: they may have changed.
+                (_, block) => self.replace_episode(key, block, now, out),
+            }
+        }
+    }
+
+    fn replace_episode(
+        &mut self,
+        key: SessionKey,
+        block: Option<Block>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let former = self.clients.backpressure.episodes.remove(&key);
+        if let Some(block) = block {
+            let notice = BlockNotice {
+                filters: self.blocking_filters(key),
+                block,
+                is_on: true,
+            };
+            let deadline = now + self.clients.mqtt_of(key).queue.slow_consumer_timeout;
+            self.clients.arm_session(key, deadline);
+            self.announce_block(&notice, out);
+            let episode = Episode { notice, deadline };
+            self.clients.backpressure.episodes.insert(key, episode);
+            // Its acknowledgements may stand behind a publish of its own that is paused.
+            if let Some(connection) = self.clients.sessions.get(key).and_then(|it| it.connection) {
+                self.resume(connection, Wait::Subscriber, out);
+            }
+        }
+        if let Some(Episode { mut notice, .. }) = former {
+            notice.is_on = false;
+            self.announce_block(&notice, out);
+        }
+    }
+
+    /// The filters through which a session gets QoS 1 and 2. Other members serve the groups of one that is offline.
+    fn blocking_filters(&self, key: SessionKey) -> Arc<[TopicFilter]> {
+        let Some(session) = self.clients.sessions.get(key) else {
+            return Arc::new([]);
+        };
+        let is_blocking = |id: &SubscriptionId| {
+            let subscription = self.index.subscription(*id, SessionIndex(key.index()));
+            subscription.is_some_and(|subscription| subscription.qos != Qos::AtMostOnce)
+                && (id.group().is_none() || session.connection.is_some())
+        };
+        let ids = session
+            .subscriptions
+            .as_slice()
+            .iter()
+            .take(BLOCKING_FILTERS_MAX);
+        let ids = ids
+            .map(|bits| SubscriptionId::from_bits(*bits))
+            .filter(is_blocking);
+        ids.map(|id| self.index.target(id).filter().to_owned())
+            .collect()
+    }
+
+    fn announce_block(&mut self, notice: &BlockNotice, out: &mut Outputs) {
+        let here = self.place.shard;
+        let shards = (0..=u8::MAX).map(ShardId).take(self.place.shards);
+        for to in shards.filter(|to| *to != here) {
+            let entry = RingMessage::Backpressure(Box::new(notice.clone()));
+            self.rings.push(to, entry, out);
+        }
+        self.apply_block(notice, out);
+    }
+
+    /// A session of this or another shard blocks publishers, or no longer does.
+    pub(crate) fn apply_block(&mut self, notice: &BlockNotice, out: &mut Outputs) {
+        for connection in self.clients.backpressure.apply(notice) {
+            self.resume(connection, Wait::Subscriber, out);
+        }
+    }
+
+    /// Takes the search for sessions that hold much memory a step further.
+    pub(crate) fn shed_large_sessions(&mut self, now: Instant, out: &mut Outputs) {
+        for key in self.clients.sweep_memory(now) {
+            self.shed(key, Shedding::Memory, now, out);
+        }
+    }
+
+    /// Disconnects a client that holds too much with 0x97. If it loses messages it can tell: its session is gone.
+    pub(crate) fn shed(&mut self, key: SessionKey, why: Shedding, now: Instant, out: &mut Outputs) {
+        let Some(session) = self.clients.sessions.get(key) else {
+            return;
+        };
+        let (connection, is_stored) = (session.connection, session.is_stored());
+        let acknowledged = session.queue.acknowledged().0 + session.outbound.len() as u64;
+        let counters = &mut self.clients.counters;
+        let ended_before = counters.delivery_dropped_session_ended;
+        let (cause, counter) = match why {
+            Shedding::Memory => (Cause::MemoryLimit, &mut counters.memory_refused),
+            Shedding::QueueLimit | Shedding::SlowConsumer => {
+                (Cause::SlowConsumer, &mut counters.client_slow_consumer)
+            }
+        };
+        *counter += 1;
+        if let Some(connection) = connection {
+            let reason = ReasonCode::QuotaExceeded;
+            self.clients
+                .send_disconnect(connection, reason, Some(cause.about()), out);
+            out.actions.push(Output::Close {
+                connection,
+                goodbye: false,
+            });
+            self.forget_connection(connection, Detach::Lost, cause.name(), now, out);
+        } else {
+            self.clients.note(key, cause, None);
+        }
+        if why != Shedding::SlowConsumer && !is_stored && self.clients.sessions.contains(key) {
+            self.end_session(key, now, out);
+        }
+        let counters = &mut self.clients.counters;
+        let lost = counters.delivery_dropped_session_ended - ended_before;
+        counters.delivery_dropped_acknowledged += lost.min(acknowledged);
+    }
+}

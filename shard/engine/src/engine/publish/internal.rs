@@ -1,0 +1,236 @@
+//! Publishes of the engine itself: wills, delayed messages, events, redispatched ones.
+//!
+//! They take the way of a client's publish; where that would hold the client's packet, these wait
+//! here, each for itself.
+
+mod retain;
+mod run;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use shard_table::Slab;
+use store_model::Operation;
+use wire_message::{Instant, Message};
+
+use super::route::Scope;
+use super::rules::Job;
+use crate::clients::Redispatch;
+use crate::engine::cluster::Undelivered;
+use crate::engine::connect::PendingWills;
+use crate::engine::storage::InternalDedup;
+use crate::interface::Retaining;
+use crate::key::{ConnectionKey, InboundLinkKey, InternalKey, OfInternal};
+use crate::limits::BACKLOG_MAX;
+use crate::persistence::Watermarks;
+use crate::routing::PinnedRoute;
+use crate::rules::Publisher;
+
+#[derive(Debug)]
+struct InternalPublish {
+    message: Arc<Message>,
+    scope: Scope,
+    /// Its retained message is stored, or it has none.
+    stored: bool,
+    /// What must be durable for that.
+    waits: Watermarks,
+    /// What is written down when everything it was for is durable.
+    after: Vec<Operation>,
+    route: Option<Box<PinnedRoute>>,
+    /// Present if no session may get it twice.
+    once: Option<InternalDedup>,
+    /// Present while it is still another client's.
+    offer: Option<Box<Redispatch>>,
+    /// Present while it is still to go to another node, which is away.
+    undelivered: Option<Undelivered>,
+    /// Since when its group has no member that is known.
+    alone_since: Option<Instant>,
+    /// Present if it is a will.
+    will: Option<Retaining>,
+    /// The client whose will it is, if rules may ask.
+    author: Option<Arc<Publisher>>,
+    /// Present if a rule republishes it.
+    job: Option<Box<Job>>,
+}
+
+/// Publishes of the engine itself.
+#[derive(Debug)]
+pub(crate) struct InternalPublishes {
+    items: Slab<InternalPublish, OfInternal>,
+    /// Those that may go on.
+    ready: VecDeque<Ready>,
+    /// Those that wait for room in a ring.
+    blocked: Vec<Ready>,
+    /// The wills among the items.
+    pub(crate) wills: PendingWills,
+}
+
+/// What goes on when it may.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Ready {
+    /// A connection that waited for its predecessor's will.
+    Connection(ConnectionKey),
+    /// The messages of another node.
+    InboundLink(InboundLinkKey),
+    /// A publish of the engine itself.
+    Item(InternalKey),
+}
+
+impl InternalPublishes {
+    pub(crate) fn new() -> Self {
+        Self {
+            items: Slab::new(),
+            ready: VecDeque::new(),
+            blocked: Vec::new(),
+            wills: PendingWills::default(),
+        }
+    }
+
+    /// Whether another publish may be added; those that can't be put off are added all the same.
+    pub(crate) fn has_room(&self) -> bool {
+        self.items.len() < BACKLOG_MAX
+    }
+
+    /// How many publishes wait.
+    pub(crate) const fn len(&self) -> usize {
+        self.items.len()
+    }
+
+    /// Whether no publish waits.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.items.is_empty()
+    }
+
+    /// Adds a publish to all that want it; `after` is written down when it is durable there.
+    pub(crate) fn push(&mut self, message: Arc<Message>, after: Vec<Operation>) -> InternalKey {
+        let key = self
+            .items
+            .insert(InternalPublish::new(message, Scope::All, after));
+        self.make_ready(key);
+        key
+    }
+
+    /// Marks a publish as a will, which its client's next connection waits for.
+    pub(crate) fn mark_will(&mut self, key: InternalKey, retaining: Retaining) {
+        if let Some(item) = self.items.get_mut(key) {
+            item.will = Some(retaining);
+            self.wills.add(item.message.publisher());
+        }
+    }
+
+    /// Names the client of a will for rules.
+    pub(crate) fn set_author(&mut self, key: InternalKey, author: Arc<Publisher>) {
+        if let Some(item) = self.items.get_mut(key) {
+            item.author = Some(author);
+        }
+    }
+
+    /// Adds the next message of a job, which goes on when that is routed.
+    pub(super) fn push_job(&mut self, message: Arc<Message>, job: Box<Job>) {
+        let key = self.items.insert(InternalPublish {
+            job: Some(job),
+            ..InternalPublish::new(message, Scope::All, Vec::new())
+        });
+        self.make_ready(key);
+    }
+
+    /// Takes out a publish that is done.
+    fn finish(&mut self, key: InternalKey) -> Option<InternalPublish> {
+        let item = self.items.remove(key)?;
+        if item.will.is_some() {
+            let held = self.wills.remove(item.message.publisher());
+            self.ready.extend(held.map(Ready::Connection));
+        }
+        Some(item)
+    }
+
+    /// The same, for a message that no session may get twice; [`Self::make_ready`] must follow.
+    pub(crate) fn push_once(
+        &mut self,
+        message: Arc<Message>,
+        once: InternalDedup,
+        after: Vec<Operation>,
+    ) -> InternalKey {
+        self.items.insert(InternalPublish {
+            once: Some(once),
+            ..InternalPublish::new(message, Scope::All, after)
+        })
+    }
+
+    /// Adds a publish to one shared subscription.
+    pub(super) fn push_group(&mut self, message: Arc<Message>, group: u64, after: Vec<Operation>) {
+        let key = self.items.insert(InternalPublish {
+            stored: true,
+            ..InternalPublish::new(message, Scope::Group(group), after)
+        });
+        self.make_ready(key);
+    }
+
+    /// The same for a delivery that stays where it is if nobody else is in the group.
+    pub(super) fn push_redispatch(&mut self, message: Arc<Message>, group: u64, offer: Redispatch) {
+        let key = self.items.insert(InternalPublish {
+            stored: true,
+            offer: Some(Box::new(offer)),
+            ..InternalPublish::new(message, Scope::Group(group), Vec::new())
+        });
+        self.make_ready(key);
+    }
+
+    /// The same for a message that stays on its way to a node if there is nobody else in the group.
+    pub(crate) fn push_undelivered(&mut self, message: Arc<Message>, undelivered: Undelivered) {
+        let key = self.items.insert(InternalPublish {
+            stored: true,
+            undelivered: Some(undelivered),
+            ..InternalPublish::new(message, Scope::Group(undelivered.group), Vec::new())
+        });
+        self.make_ready(key);
+    }
+
+    /// Nothing keeps a publish back any more.
+    pub(crate) fn make_ready(&mut self, key: InternalKey) {
+        self.ready.push_back(Ready::Item(key));
+    }
+
+    /// The messages of another node may go on.
+    pub(crate) fn wake(&mut self, key: InboundLinkKey) {
+        self.ready.push_back(Ready::InboundLink(key));
+    }
+
+    /// They go on when there is room, or the store has caught up.
+    pub(crate) fn block(&mut self, key: InboundLinkKey) {
+        self.blocked.push(Ready::InboundLink(key));
+    }
+
+    /// What is known of a publish that no session may get twice.
+    pub(crate) fn once(&mut self, key: InternalKey) -> Option<&mut InternalDedup> {
+        self.items.get_mut(key)?.once.as_mut()
+    }
+
+    /// Takes out a publish that everybody has; what is to be written down for it. `None`: it is still
+    /// to be retained.
+    pub(crate) fn give_up(&mut self, key: InternalKey) -> Option<(InternalDedup, Vec<Operation>)> {
+        self.items.get(key).filter(|item| item.stored)?;
+        let item = self.finish(key)?;
+        Some((item.once?, item.after))
+    }
+}
+
+impl InternalPublish {
+    fn new(message: Arc<Message>, scope: Scope, after: Vec<Operation>) -> Self {
+        Self {
+            stored: !message.retain(),
+            message,
+            scope,
+            waits: Watermarks::NONE,
+            after,
+            route: None,
+            once: None,
+            offer: None,
+            undelivered: None,
+            alone_since: None,
+            will: None,
+            author: None,
+            job: None,
+        }
+    }
+}

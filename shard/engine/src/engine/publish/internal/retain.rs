@@ -1,0 +1,96 @@
+//! Retaining the broker's own publishes, which happens before they are routed.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use shard_topics::TopicKey;
+use wire_message::Instant;
+
+use super::Ready;
+use crate::clients::TimerId;
+use crate::engine::Engine;
+use crate::interface::{NotRetained, Outputs, Retaining, RingMessage};
+use crate::key::InternalKey;
+use crate::persistence::Watermarks;
+use crate::routing::Request;
+
+/// How long a recovered will waits while its topic is fetched from other nodes.
+const FETCH_RETRY: Duration = Duration::from_millis(250);
+
+impl Engine {
+    /// Has the topic's owner retain an item's message; true if the item can be routed now.
+    pub(super) fn retain_item(
+        &mut self,
+        key: InternalKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> bool {
+        let Some(item) = self.backlog.items.get(key) else {
+            return false;
+        };
+        let message = Arc::clone(&item.message);
+        let retaining = item.will.unwrap_or(Retaining::Internal);
+        let owner = TopicKey::new(message.topic(), self.place.seed).owner(self.place.shards);
+        let is_written = !message.topic().as_str().starts_with("$SYS/");
+        if is_written && (self.clients.journal.is_congested() || self.rings.is_behind(owner)) {
+            self.backlog.blocked.push(Ready::Item(key));
+            return false;
+        }
+        if owner != self.place.shard {
+            let id = self.requests.insert(Request::StoreItem(key));
+            let entry = RingMessage::RetainedStore(id, message, retaining);
+            self.rings.push(owner, entry, out);
+            return false;
+        }
+        let before = self.clients.journal.operations();
+        let stored = self.store_retained(&message, retaining, now, out);
+        let stored = stored.map(|()| self.clients.waits_since(before));
+        self.note_stored(key, stored, now)
+    }
+
+    /// The owner on another shard has answered.
+    pub(crate) fn item_stored(
+        &mut self,
+        key: InternalKey,
+        stored: Result<Watermarks, NotRetained>,
+        now: Instant,
+    ) {
+        if self.note_stored(key, stored, now) {
+            self.backlog.make_ready(key);
+        }
+    }
+
+    /// Applies the owner's answer; true if the item can be routed now.
+    fn note_stored(
+        &mut self,
+        key: InternalKey,
+        stored: Result<Watermarks, NotRetained>,
+        now: Instant,
+    ) -> bool {
+        let waits = match stored {
+            Ok(waits) => waits,
+            // Nobody is there to be refused: current subscribers still get the message.
+            Err(NotRetained::Full | NotRetained::TooLarge) => Watermarks::NONE,
+            Err(NotRetained::Fetching) => {
+                let retry = TimerId::ItemRetry(key).to_bits();
+                self.clients.wheel.schedule(now + FETCH_RETRY, retry);
+                return false;
+            }
+            Err(NotRetained::Superseded) => {
+                if let Some(item) = self.backlog.finish(key) {
+                    let after = match item.once {
+                        Some(once) => once.with_receipts(item.after, &Watermarks::NONE, self),
+                        None => item.after,
+                    };
+                    self.write_after(Watermarks::NONE, after);
+                }
+                return false;
+            }
+        };
+        if let Some(item) = self.backlog.items.get_mut(key) {
+            item.stored = true;
+            item.waits.join(&waits);
+        }
+        true
+    }
+}

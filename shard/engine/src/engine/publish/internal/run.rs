@@ -1,0 +1,191 @@
+//! Routing the publishes of the backlog.
+
+use std::sync::Arc;
+
+use shard_topics::{Pending, TopicKey};
+use wire_message::{Instant, Message, TopicRef};
+
+use super::Ready;
+use crate::engine::Engine;
+use crate::engine::publish::route::{Routed, Scope};
+use crate::engine::publish::rules::Job;
+use crate::interface::Outputs;
+use crate::key::InternalKey;
+use crate::limits::PUMP_MESSAGES_MAX;
+use crate::routing::{Envelope, PinnedRoute, RouteWaiter};
+
+impl Engine {
+    /// Publishes in the engine's own name, unless the backlog is full: then the message is dropped
+    /// and counted.
+    pub(crate) fn publish_own(&mut self, message: Arc<Message>) {
+        if self.backlog.has_room() {
+            self.backlog.push(message, Vec::new());
+        } else {
+            self.clients.counters.messages_dropped += 1;
+            self.clients.counters.messages_dropped_backlog_full += 1;
+        }
+    }
+
+    /// Takes the engine's own publishes on as far as they go, within a budget.
+    pub(crate) fn run_backlog(&mut self, now: Instant, out: &mut Outputs) {
+        for _ in 0..PUMP_MESSAGES_MAX {
+            let Some(turn) = self.backlog.ready.pop_front() else {
+                return;
+            };
+            match turn {
+                Ready::Connection(key) => self.resume_behind_will(key, out),
+                Ready::InboundLink(key) => self.run_inbound_link(key, now, out),
+                Ready::Item(key) => self.run_item(key, now, out),
+            }
+        }
+    }
+
+    /// Lets those go on that waited for room.
+    pub(crate) fn unblock_backlog(&mut self) {
+        let blocked = core::mem::take(&mut self.backlog.blocked);
+        self.backlog.ready.extend(blocked);
+    }
+
+    /// Publishes that could go on now.
+    #[inline]
+    pub(crate) fn ready_backlog(&self) -> usize {
+        self.backlog.ready.len()
+    }
+
+    fn run_item(&mut self, key: InternalKey, now: Instant, out: &mut Outputs) {
+        if self.is_settling_in(now) {
+            self.backlog.blocked.push(Ready::Item(key));
+            return;
+        }
+        let Some(item) = self.backlog.items.get_mut(key) else {
+            return;
+        };
+        let message = Arc::clone(&item.message);
+        let (scope, route) = (item.scope, item.route.take());
+        let is_urgent = item.job.as_deref().is_some_and(Job::is_urgent);
+        if !item.stored && !self.retain_item(key, now, out) {
+            return;
+        }
+        if scope != Scope::All && route.is_none() && !self.place.epochs.is_alone() {
+            // Whatever was known led to members that have gone. One shard alone knows its own.
+            self.ask_route(
+                &message.topic().to_owned(),
+                RouteWaiter::Item(key),
+                true,
+                out,
+            );
+            return;
+        }
+        let pending = route.as_ref().map(|held| &held.pending);
+        if !self.is_free(key, pending) {
+            return;
+        }
+        if let (Scope::Group(group), Some(route)) = (scope, pending)
+            && self.waits_for_member(key, group, route, now)
+        {
+            return;
+        }
+        let mut envelope = Envelope::shared(&message, now);
+        envelope.is_urgent = is_urgent;
+        let once = self.backlog.once(key).cloned();
+        envelope.taking = once.as_ref().map(|once| Box::new(once.taking(self, now)));
+        // What is removed for it goes into the batch in which it is stored.
+        self.clients.journal.begin();
+        match self.route(&mut envelope, route.as_deref(), scope, now, out) {
+            Routed::Sent(any, mut waits) => {
+                if let Some(item) = self.backlog.finish(key) {
+                    let after = match once {
+                        Some(once) => once.with_receipts(item.after, &waits, self),
+                        None => item.after,
+                    };
+                    waits.join(&item.waits);
+                    let is_tapped = scope == Scope::All && self.clients.rules.is_active();
+                    if is_tapped || item.job.is_some() {
+                        let (message, sequel) =
+                            ((envelope.message(), item.author), (item.job, after));
+                        self.tap_internal(message, (any, waits), sequel, now, out);
+                    } else {
+                        self.write_after(waits, after);
+                    }
+                }
+                self.note_published(message.topic(), any);
+            }
+            Routed::NoRoom(_) | Routed::Behind => {
+                if let Some(item) = self.backlog.items.get_mut(key) {
+                    item.route = route;
+                    self.backlog.blocked.push(Ready::Item(key));
+                }
+            }
+            Routed::Unknown => {
+                let topic = message.topic().to_owned();
+                self.ask_route(&topic, RouteWaiter::Item(key), false, out);
+            }
+        }
+    }
+
+    /// A publish of the engine's own is on its way, to `any` or to nobody.
+    fn note_published(&mut self, topic: TopicRef<'_>, any: bool) {
+        let is_system = topic.as_str().starts_with("$SYS/");
+        // What the broker says about itself is no loss if nobody listens.
+        self.count_published(any || is_system);
+        if is_system {
+            // Most of these topics name a client, and are published on once in its life; a remembered
+            // route for each would cost more than the client itself.
+            self.routes.forget(TopicKey::new(topic, self.place.seed));
+        }
+    }
+
+    /// Whether a publish is no other client's delivery, or not any more. Otherwise it is forgotten.
+    fn is_free(&mut self, key: InternalKey, route: Option<&Pending>) -> bool {
+        let Some(item) = self.backlog.items.get_mut(key) else {
+            return false;
+        };
+        if let Some(undelivered) = item.undelivered.take() {
+            let is_free = self.inherits(undelivered, route);
+            if is_free {
+                self.clients.counters.delivery_redispatched += 1;
+            } else {
+                self.backlog.items.remove(key);
+            }
+            return is_free;
+        }
+        let (Scope::Group(group), Some(offer)) = (item.scope, item.offer.take()) else {
+            return true;
+        };
+        let message = Arc::clone(&item.message);
+        let is_wanted = self.has_other_member(group, route);
+        let after = is_wanted.then(|| self.clients.part_with(&offer, &message));
+        let item = self.backlog.items.get_mut(key);
+        if let (Some(after), Some(item)) = (after.flatten(), item) {
+            item.after = after;
+            self.clients.counters.delivery_redispatched += 1;
+            return true;
+        }
+        self.backlog.items.remove(key);
+        false
+    }
+
+    /// Since when nobody is known to whom a publish could go, which is so now.
+    pub(crate) fn alone_since(&mut self, key: InternalKey, now: Instant) -> Option<Instant> {
+        let item = self.backlog.items.get_mut(key)?;
+        Some(*item.alone_since.get_or_insert(now))
+    }
+
+    /// The owners have told an item's route.
+    pub(crate) fn item_routed(&mut self, key: InternalKey, route: Box<PinnedRoute>) {
+        if let Some(item) = self.backlog.items.get_mut(key) {
+            item.route = Some(route);
+            self.backlog.make_ready(key);
+        }
+    }
+
+    /// Counts a publish, and whether anybody wanted it.
+    pub(crate) fn count_published(&mut self, any: bool) {
+        let counters = &mut self.clients.counters;
+        counters.messages_publish += 1;
+        if !any {
+            counters.messages_dropped += 1;
+            counters.messages_dropped_no_subscribers += 1;
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Shared deliveries whose client has gone before it acknowledged them.
+//!
+//! They are offered to the other members of their groups. If there are none they stay in flight, and the client gets them
+//! again, under their packet ids, when it is back: MQTT 5.0 section 4.8.2 allows both.
+
+use std::sync::Arc;
+
+use shard_topics::{GroupId, GroupRoute, Pending};
+
+use crate::clients::Redispatch;
+use crate::engine::Engine;
+use crate::interface::Outputs;
+use crate::key::SessionKey;
+
+impl Engine {
+    /// Leaves the shared subscriptions of a client that is gone to their other members, with what it has not got.
+    pub(crate) fn stand_aside(&mut self, key: SessionKey, out: &mut Outputs) {
+        self.change_members(key, false, out);
+        self.redispatch_sent(key);
+        self.redispatch_queued(key);
+    }
+
+    /// The connection has ended of a client that was on its way back to its session.
+    pub(crate) fn stayed_away(&mut self, key: SessionKey, out: &mut Outputs) {
+        let session = self.clients.sessions.get(key);
+        if session.is_some_and(|session| session.connection.is_none()) {
+            // While it was expected it counted as connected, if it was until then.
+            self.stand_aside(key, out);
+            self.clients.forget_loaded(key);
+        }
+    }
+
+    fn redispatch_sent(&mut self, key: SessionKey) {
+        let Some(session) = self.clients.sessions.get(key) else {
+            return;
+        };
+        for (packet_id, delivery) in session.outbound.group_deliveries() {
+            let Some(bits) = delivery.group() else {
+                continue;
+            };
+            let group = self.index.group(GroupId::from_bits(bits)).hash();
+            let offer = Redispatch {
+                session: key,
+                since: session.detached_at,
+                packet_id,
+                record: delivery.record(),
+            };
+            self.backlog
+                .push_redispatch(Arc::clone(delivery.message()), group, offer);
+        }
+    }
+
+    /// Whether a shared subscription has more members than the one who has gone, as far as is known: somebody else gets
+    /// it then, also if nobody is connected, for a session may end before its client is back. Without a `route` there is
+    /// only this shard.
+    pub(super) fn has_other_member(&self, group: u64, route: Option<&Pending>) -> bool {
+        if let Some(route) = route {
+            let mut groups = route.route().groups.iter();
+            let found = groups.find(|found| found.hash == group);
+            let members = |found: &GroupRoute| {
+                let shards = found.shards.iter();
+                shards
+                    .map(|shard| shard.online + shard.offline)
+                    .sum::<u32>()
+            };
+            return found.is_some_and(|found| members(found) > 1);
+        }
+        let found = self.index.group_by_hash(group);
+        found.is_some_and(|id| self.index.group(id).members().len() > 1)
+    }
+}

@@ -1,0 +1,295 @@
+//! From a topic to shards, and from there to sessions.
+
+mod local;
+mod resolve;
+
+use std::sync::Arc;
+
+use shard_topics::{GroupRoute, Lookup, Pick, Route, TopicKey};
+use store_model::Operation;
+use wire_message::{Instant, Message, MessageRef, Qos, ShardId, ShardSet};
+
+use crate::clients::served;
+use crate::engine::Engine;
+use crate::interface::{GroupPick, Output, Outputs, Picks, Publish, RingMessage, RingReply};
+use crate::persistence::Watermarks;
+use crate::routing::{Envelope, PinnedRoute};
+
+pub(crate) use self::local::LocalScope;
+
+/// Which subscriptions a publish is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// All that match.
+    All,
+    /// One shared subscription, by its hash, whose last pick did not keep the message.
+    Group(u64),
+}
+
+/// What became of a publish.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Routed {
+    /// It is on its way to everybody; whether there was anybody, and what must be durable before
+    /// it is acknowledged.
+    Sent(bool, Watermarks),
+    /// Nothing was done: stored sessions are to get it, and the store is behind.
+    Behind,
+    /// Nothing was done: there is no room in the ring to this shard.
+    NoRoom(ShardId),
+    /// Nothing was done: the owners must be asked.
+    Unknown,
+}
+
+impl Engine {
+    /// Sends a message to all shards and sessions that want it, or does nothing.
+    ///
+    /// `held` is a route that was asked for this very message.
+    pub(super) fn route(
+        &mut self,
+        envelope: &mut Envelope<'_>,
+        held: Option<&PinnedRoute>,
+        scope: Scope,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Routed {
+        let key = TopicKey::new(envelope.message().topic, self.place.seed);
+        let mut matches = core::mem::take(&mut self.matches);
+        matches.clear();
+        // What comes to a member of a group that has left goes on to another one.
+        let is_good = |held: &&PinnedRoute| {
+            held.barriers == self.cluster.fences_passed || scope != Scope::All
+        };
+        let routed = match held.filter(is_good) {
+            Some(held) => {
+                matches.extend_from_slice(self.routes.local_matches(key, &self.index));
+                self.send_along(envelope, held.pending.route(), &matches, scope, now, out)
+            }
+            None => match self
+                .routes
+                .lookup(key, &self.place.epochs, &self.interest, &self.index)
+            {
+                Lookup::Ask(_) => Routed::Unknown,
+                Lookup::Known { route, local } => {
+                    matches.extend_from_slice(local);
+                    self.clients.counters.route_hits += 1;
+                    let here = self.place.shard;
+                    let wants_ticket = envelope.taking.as_ref().is_some_and(|it| it.wants_ticket);
+                    let is_plain = scope == Scope::All && route.groups.is_empty() && !wants_ticket;
+                    if is_plain && route.shards.is_only(here) && route.persistent.is_empty() {
+                        // The usual case on one core: nothing of the route is needed any more.
+                        let before = self.clients.journal.operations();
+                        let any = self.deliver_plain(envelope, &matches, false, now, out);
+                        Routed::Sent(any, self.clients.waits_since(before))
+                    } else {
+                        let route = route.clone();
+                        self.send_along(envelope, &route, &matches, scope, now, out)
+                    }
+                }
+            },
+        };
+        self.matches = matches;
+        routed
+    }
+
+    /// Sends a message along a known route.
+    fn send_along(
+        &mut self,
+        envelope: &mut Envelope<'_>,
+        route: &Route,
+        matches: &[shard_topics::FilterId],
+        scope: Scope,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Routed {
+        let here = self.place.shard;
+        let picks = self.pick_shards(envelope, &route.groups, scope);
+        let plain = scope == Scope::All;
+        let (mut targets, mut storing) = if plain {
+            (route.shards, route.persistent)
+        } else {
+            (ShardSet::EMPTY, ShardSet::EMPTY)
+        };
+        for (shard, _) in &picks {
+            targets.insert(*shard);
+            // Whether members of groups are stored is known to their shards only.
+            if self.clients.journal.is_on() {
+                storing.insert(*shard);
+            }
+        }
+        if envelope.message().qos == Qos::AtMostOnce {
+            storing = ShardSet::EMPTY;
+            self.leave_out_slow_nodes(&mut targets);
+        } else if !storing.is_empty()
+            && (self.clients.journal.is_congested()
+                || storing.iter().any(|shard| self.rings.is_behind(shard)))
+        {
+            return Routed::Behind;
+        }
+        if let Some(full) = targets
+            .iter()
+            .find(|to| *to != here && !self.rings.has_room(*to))
+        {
+            self.clients.counters.ring_full += 1;
+            return Routed::NoRoom(full);
+        }
+        let any = !targets.is_empty() || !envelope.witnesses().is_empty();
+        if envelope.taking.is_some() && self.count_parts(envelope, &mut storing) {
+            targets.insert(here);
+        }
+        let mut waits = Watermarks::NONE;
+        for shard in targets.iter() {
+            let stored = storing.contains(shard);
+            let picked = picks
+                .iter()
+                .filter(|(to, _)| *to == shard)
+                .map(|(_, pick)| *pick);
+            let picked: Vec<GroupPick> = picked.collect();
+            let plain = plain && route.shards.contains(shard);
+            if shard == here {
+                let before = self.clients.journal.operations();
+                self.deliver_here(envelope, matches, (plain, stored), &picked, now, out);
+                waits.join(&self.clients.waits_since(before));
+                continue;
+            }
+            let message = Arc::clone(envelope.owned());
+            self.clients.counters.messages_forward += 1;
+            let entry = RingMessage::Publish(Publish {
+                message,
+                picks: Picks::boxed(picked, envelope.leavers.copied()),
+                taking: envelope
+                    .taking
+                    .clone()
+                    .filter(|it| stored || !it.witnesses.is_empty()),
+                plain,
+                stored,
+                urgent: envelope.is_urgent,
+            });
+            let number = self.rings.push_now(shard, entry, out);
+            if stored {
+                waits.add(shard, number);
+            }
+        }
+        Routed::Sent(any, waits)
+    }
+
+    /// Delivers to sessions of this shard, some of which may be stored; leaves a receipt if the
+    /// message must not be stored twice.
+    fn deliver_here(
+        &mut self,
+        envelope: &mut Envelope<'_>,
+        matches: &[shard_topics::FilterId],
+        (plain, stored): (bool, bool),
+        picked: &[GroupPick],
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let taking = envelope.taking.take();
+        if let Some(taking) = &taking {
+            self.clients.begin_taking(&taking.witnesses);
+        }
+        if let Some(leavers) = envelope.leavers {
+            self.deliver_to_leavers(envelope, matches, *leavers, now, out);
+        } else if plain {
+            self.deliver_plain(envelope, matches, stored, now, out);
+        }
+        // Groups that have it were not picked.
+        self.clients.end_skipping();
+        let groups = self.deliver_to_groups(envelope, picked, now, out);
+        if let Some(taking) = taking.as_ref().filter(|_| stored) {
+            self.write_receipt(taking, groups);
+        }
+        envelope.taking = taking;
+    }
+
+    /// Picks a shard for each shared subscription that has not got the message before.
+    fn pick_shards(
+        &mut self,
+        envelope: &Envelope<'_>,
+        groups: &[GroupRoute],
+        scope: Scope,
+    ) -> Vec<(ShardId, GroupPick)> {
+        let mut picks = Vec::new();
+        let served = served(envelope.witnesses(), groups);
+        for group in groups.iter().filter(|group| !served.contains(&group.hash)) {
+            if let Scope::Group(only) = scope
+                && only != group.hash
+            {
+                continue;
+            }
+            let pick = self.pick(envelope.message(), &group.group);
+            if let Some((shard, online)) = self.pick_shard(group, &pick) {
+                let hash = group.hash;
+                picks.push((shard, GroupPick { hash, online }));
+            }
+        }
+        picks
+    }
+
+    /// What a pick for this message and group depends on.
+    pub(super) fn pick(&mut self, message: &MessageRef<'_>, group: &str) -> Pick {
+        Pick {
+            strategy: self.clients.settings.shared.strategy_of(group),
+            local: self.place.shard,
+            client: message.publisher.0,
+            topic: self.place.seed.hash(message.topic.as_str().as_bytes()),
+            random: self.random.next(),
+        }
+    }
+
+    /// A message that another shard sent to sessions of this one.
+    pub(crate) fn forwarded(
+        &mut self,
+        from: ShardId,
+        publish: Publish,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let Publish {
+            message,
+            picks,
+            taking,
+            plain,
+            stored,
+            urgent,
+        } = publish;
+        let mut envelope = Envelope::shared(&message, now);
+        envelope.taking = taking;
+        envelope.leavers = picks.as_ref().and_then(|picks| picks.leavers.as_ref());
+        let picks = picks.as_ref().map_or(&[][..], |picks| &picks.groups);
+        self.deliver_forwarded(&mut envelope, (plain, stored), picks, now, out);
+        if stored {
+            self.note_written(from, urgent);
+        }
+    }
+
+    /// Delivers a message that came from another shard to those of this shard's sessions for whom it
+    /// was sent: plain subscriptions, and one member of each picked group.
+    pub(crate) fn deliver_forwarded(
+        &mut self,
+        envelope: &mut Envelope<'_>,
+        how: (bool, bool),
+        picks: &[GroupPick],
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let key = TopicKey::new(envelope.message().topic, self.place.seed);
+        let mut matches = core::mem::take(&mut self.matches);
+        matches.clear();
+        matches.extend_from_slice(self.routes.local_matches(key, &self.index));
+        self.deliver_here(envelope, &matches, how, picks, now, out);
+        self.matches = matches;
+    }
+
+    /// Answers another shard.
+    pub(crate) fn answer(to: ShardId, answer: RingReply, out: &mut Outputs) {
+        out.actions.push(Output::Answer { to, answer });
+    }
+
+    /// Puts a message of the engine's own on its way to one shared subscription.
+    ///
+    /// `after` is written down when it is durable there.
+    pub(crate) fn redispatch(&mut self, message: Arc<Message>, group: u64, after: Vec<Operation>) {
+        self.clients.counters.delivery_redispatched += 1;
+        self.backlog.push_group(message, group, after);
+    }
+}

@@ -1,0 +1,130 @@
+//! The way of a message that another node has sent: to sessions of this node only.
+
+use cluster_link::link::Leavers;
+use shard_topics::{GroupRoute, Lookup, Pending, Route, TopicKey};
+use wire_message::{Instant, Qos, ShardSet};
+
+use super::{Routed, Scope};
+use crate::clients::served;
+use crate::engine::Engine;
+use crate::interface::Outputs;
+use crate::routing::Envelope;
+
+/// For whom of this node's sessions a message is.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LocalScope<'a> {
+    /// For ordinary subscriptions.
+    pub(crate) plain: bool,
+    /// For one member of each of these shared subscriptions, by their hashes.
+    pub(crate) groups: &'a [u64],
+    /// And for these, which have left without its sender knowing.
+    pub(crate) leavers: Option<Leavers>,
+}
+
+impl Engine {
+    /// Sends a message to all shards and sessions of this node that are to have it, or does nothing.
+    ///
+    /// `held` is a route that was asked for this very message.
+    pub(crate) fn route_near(
+        &mut self,
+        envelope: &mut Envelope<'_>,
+        held: Option<&Pending>,
+        near: &LocalScope<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Routed {
+        let leavers = near
+            .leavers
+            .filter(|_| envelope.message().qos != Qos::AtMostOnce);
+        if leavers.is_some() && self.clients.journal.is_congested() {
+            return Routed::Behind;
+        }
+        let key = TopicKey::new(envelope.message().topic, self.place.seed);
+        let mut matches = core::mem::take(&mut self.matches);
+        matches.clear();
+        let shards = self.place.shards;
+        let part = |route: &Route| {
+            let served = served(envelope.witnesses(), &route.groups);
+            let onward = leavers.map(|leavers| (leavers, route.shards));
+            (near.part(route, &served, shards), served, onward)
+        };
+        let route = if let Some(held) = held {
+            matches.extend_from_slice(self.routes.local_matches(key, &self.index));
+            Some(part(held.route()))
+        } else {
+            let (epochs, interest) = (&self.place.epochs, &self.interest);
+            match self.routes.lookup(key, epochs, interest, &self.index) {
+                Lookup::Ask(_) => None,
+                Lookup::Known { route, local } => {
+                    matches.extend_from_slice(local);
+                    Some(part(route))
+                }
+            }
+        };
+        let routed = route.map_or(Routed::Unknown, |(route, served, onward)| {
+            let mut routed = self.send_along(envelope, &route, &matches, Scope::All, now, out);
+            if let Routed::Sent(_, waits) = &mut routed {
+                let before = self.clients.journal.operations();
+                let wanted = near.groups.iter().filter(|group| !served.contains(group));
+                self.give_to_other_members(envelope, wanted.copied(), &route.groups);
+                if let Some(onward) = onward {
+                    self.pass_to_leavers(envelope, onward, now, out);
+                }
+                waits.join(&self.clients.waits_since(before));
+            }
+            routed
+        });
+        self.matches = matches;
+        routed
+    }
+
+    /// Has other nodes take the message for shared subscriptions that have no member here any more.
+    fn give_to_other_members(
+        &mut self,
+        envelope: &mut Envelope<'_>,
+        wanted: impl Iterator<Item = u64>,
+        found: &[GroupRoute],
+    ) {
+        for group in wanted {
+            if !found.iter().any(|found| found.hash == group) {
+                let message = envelope.owned().clone();
+                self.redispatch_stored(message, group);
+            }
+        }
+    }
+}
+
+impl LocalScope<'_> {
+    /// The part of a route that leads to shards of this process, of which there are so many, without groups that were `served` before.
+    fn part(&self, route: &Route, served: &[u64], shards: usize) -> Route {
+        let near = |set: &ShardSet| {
+            let set = set.iter().filter(|shard| shard.index() < shards);
+            set.collect::<ShardSet>()
+        };
+        let groups = route.groups.iter();
+        let groups = groups
+            .filter(|group| self.groups.contains(&group.hash) && !served.contains(&group.hash));
+        let groups = groups.filter_map(|group| {
+            let members = group.shards.iter().copied();
+            let members = members.filter(|members| members.shard.index() < shards);
+            let near = GroupRoute {
+                shards: members.collect(),
+                ..group.clone()
+            };
+            (!near.shards.is_empty()).then_some(near)
+        });
+        Route {
+            shards: near(if self.plain {
+                &route.shards
+            } else {
+                &ShardSet::EMPTY
+            }),
+            persistent: near(if self.plain {
+                &route.persistent
+            } else {
+                &ShardSet::EMPTY
+            }),
+            groups: groups.collect(),
+        }
+    }
+}

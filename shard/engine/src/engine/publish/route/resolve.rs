@@ -1,0 +1,137 @@
+//! Asking the owners of a topic's keys for its route.
+
+use shard_topics::{Lookup, Pending, Route, TopicKey};
+use wire_message::{ShardId, TopicName};
+
+use crate::clients::Wait;
+use crate::engine::Engine;
+use crate::interface::{Outputs, RequestId, RingMessage, RingReply};
+use crate::routing::{PinnedRoute, Request, Resolving, RouteWaiter};
+
+impl Engine {
+    /// Asks the owners of a topic's keys for its route; `waiter` is told when all have answered.
+    ///
+    /// `fresh` forbids to join a question that is already under way. If there is nobody to ask,
+    /// `waiter` is told at once.
+    pub(crate) fn ask_route(
+        &mut self,
+        topic: &TopicName,
+        waiter: RouteWaiter,
+        fresh: bool,
+        out: &mut Outputs,
+    ) {
+        self.clients.counters.route_misses += 1;
+        if !fresh && let Some(resolving) = self.requests.resolving_mut(topic.as_str()) {
+            resolving.later.push(waiter);
+            return;
+        }
+        let key = TopicKey::new(topic.as_ref(), self.place.seed);
+        let pending = Pending::new(key, self.place.seed, &self.place.epochs, &self.interest);
+        self.resolve(topic, pending, vec![waiter], !fresh, out);
+    }
+
+    fn resolve(
+        &mut self,
+        topic: &TopicName,
+        pending: Pending,
+        first: Vec<RouteWaiter>,
+        listed: bool,
+        out: &mut Outputs,
+    ) {
+        let owners = *pending.owners();
+        let barriers = self.cluster.fences_passed;
+        let resolving = Resolving {
+            topic: topic.clone(),
+            held: PinnedRoute { pending, barriers },
+            first,
+            later: Vec::new(),
+        };
+        if owners.is_empty() {
+            self.resolved(resolving, out);
+            return;
+        }
+        let key = self
+            .requests
+            .insert_resolving(topic.as_str(), resolving, listed);
+        for owner in owners.iter() {
+            let id = self.requests.insert(Request::Route(key));
+            self.rings.push(
+                owner,
+                RingMessage::RouteQuery(id, Box::new(topic.clone())),
+                out,
+            );
+        }
+    }
+
+    /// Another shard asks for this owner's part of a route.
+    pub(crate) fn answer_route(
+        &mut self,
+        from: ShardId,
+        id: RequestId,
+        topic: &TopicName,
+        out: &mut Outputs,
+    ) {
+        let key = TopicKey::new(topic.as_ref(), self.place.seed);
+        let route = Box::new(self.interest.answer(key));
+        Self::answer(from, RingReply::Route(id, route), out);
+    }
+
+    /// An owner's part of a route has come.
+    pub(crate) fn route_answered(
+        &mut self,
+        from: ShardId,
+        key: crate::routing::ResolvingKey,
+        route: Route,
+        out: &mut Outputs,
+    ) {
+        let Some(resolving) = self.requests.resolving_by_key(key) else {
+            unreachable!("a question lives until every owner has answered");
+        };
+        if resolving.held.pending.merge(from, route) {
+            let resolving = self.requests.remove_resolving(key);
+            self.resolved(resolving, out);
+        }
+    }
+
+    /// All owners have answered: keeps the route and tells who waited for it.
+    fn resolved(&mut self, resolving: Resolving, out: &mut Outputs) {
+        let Resolving {
+            topic,
+            held,
+            first,
+            later,
+        } = resolving;
+        let key = TopicKey::new(topic.as_ref(), self.place.seed);
+        self.routes.store(key, held.pending.clone(), &self.index);
+        let lookup = self
+            .routes
+            .lookup(key, &self.place.epochs, &self.interest, &self.index);
+        let current = matches!(lookup, Lookup::Known { .. });
+        for waiter in first {
+            self.tell_route(waiter, &held, out);
+        }
+        if current {
+            for waiter in later {
+                self.tell_route(waiter, &held, out);
+            }
+        } else if !later.is_empty() {
+            let pending = Pending::new(key, self.place.seed, &self.place.epochs, &self.interest);
+            self.resolve(&topic, pending, later, true, out);
+        }
+    }
+
+    fn tell_route(&mut self, waiter: RouteWaiter, held: &PinnedRoute, out: &mut Outputs) {
+        match waiter {
+            RouteWaiter::Connection(key) => {
+                if let Some(connection) = self.clients.connections.get_mut(key) {
+                    connection.hold_mut().route = Some(Box::new(held.clone()));
+                }
+                self.resume(key, Wait::Route, out);
+            }
+            RouteWaiter::InboundLink(key) => {
+                self.inbound_routed(key, Box::new(held.pending.clone()))
+            }
+            RouteWaiter::Item(key) => self.item_routed(key, Box::new(held.clone())),
+        }
+    }
+}

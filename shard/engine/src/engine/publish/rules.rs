@@ -1,0 +1,391 @@
+//! Applying what rules produce: the engine's side of the tap.
+//!
+//! The messages that follow from one publish form a job. They are routed one after the other, at once if possible and
+//! otherwise through the backlog. While a client's job waits, its connection is not read and its acknowledgement is held
+//! back, which keeps the order per publisher and bounds the number of jobs.
+
+use std::sync::Arc;
+
+use shard_rules::{Client, Event, EventKind};
+use store_model::Operation;
+use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos};
+use wire_mqtt::{PacketId, Publish, ReasonCode};
+
+use super::route::{Routed, Scope};
+use crate::clients::{Clients, EventClient, Wait, describe, keeps_limits, limit};
+use crate::engine::Engine;
+use crate::engine::receive::Step;
+use crate::interface::{ControlOutput, Output, Outputs, QuestionId};
+use crate::key::{ConnectionKey, SessionKey};
+use crate::limits::PUMP_MESSAGES_MAX;
+use crate::persistence::Watermarks;
+use crate::routing::Envelope;
+use crate::rules::{
+    FROM_MESSAGE_EVENT, Lineage, Publisher, Republication, RuleEffects, RuleReport, RuleSet,
+};
+
+/// The acknowledgement of a PUBLISH.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Ack {
+    pub(super) qos: Qos,
+    pub(super) packet_id: Option<PacketId>,
+    pub(super) reason: ReasonCode,
+}
+
+/// The messages that follow from one input.
+#[derive(Debug)]
+pub(crate) struct Job {
+    effects: RuleEffects,
+    /// What must be durable for all that has been done so far.
+    waits: Watermarks,
+    /// Of the message that is in the backlog.
+    current: Option<(Arc<str>, Lineage)>,
+    requester: Requester,
+}
+
+/// Who waits for a job.
+#[derive(Debug)]
+enum Requester {
+    Client(ConnectionKey, Ack),
+    Control(QuestionId),
+    Events,
+    /// A will or a delayed message, whose record these operations remove.
+    Internal(Vec<Operation>),
+}
+
+impl Job {
+    fn new(effects: RuleEffects, waits: Watermarks, requester: Requester) -> Self {
+        Self {
+            effects,
+            waits,
+            current: None,
+            requester,
+        }
+    }
+
+    /// Whether somebody waits for its writes.
+    pub(crate) fn is_urgent(&self) -> bool {
+        match self.requester {
+            Requester::Client(_, ack) => ack.qos != Qos::AtMostOnce,
+            Requester::Control(_) => true,
+            Requester::Events | Requester::Internal(_) => false,
+        }
+    }
+}
+
+impl Clients {
+    /// Hands buffer entries to the store and reports to the control side. Returns what must be durable.
+    fn flush(&mut self, effects: &mut RuleEffects, out: &mut Outputs) -> Watermarks {
+        let before = self.journal.operations();
+        for append in effects.appends.drain(..) {
+            if self.journal.is_on() {
+                self.journal.push(Operation::Append(Box::new(append)));
+            } else {
+                effects.reports.push(RuleReport::Append(append));
+            }
+        }
+        for report in effects.reports.drain(..) {
+            out.actions
+                .push(Output::Control(Box::new(ControlOutput::Rule(report))));
+        }
+        self.waits_since(before)
+    }
+}
+
+impl Engine {
+    /// These rules hold from now on.
+    pub(crate) fn change_rules(&mut self, set: Arc<RuleSet>, out: &mut Outputs) {
+        let former = RuleReport::Replaced(self.clients.rules.replace(set));
+        self.routes.set_tapped(self.clients.rules.filters());
+        self.clients.update_fast_path();
+        out.actions
+            .push(Output::Control(Box::new(ControlOutput::Rule(former))));
+    }
+
+    /// Selects the rules for a client's message before it is routed. Holds or refuses it if their outputs have no room.
+    pub(super) fn admit_to_rules(
+        &mut self,
+        (key, session): (ConnectionKey, SessionKey),
+        publish: &Publish<'_>,
+        message: &MessageRef<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<Step> {
+        let Clients {
+            rules,
+            sessions,
+            connections,
+            journal,
+            ..
+        } = &mut self.clients;
+        let (session, connection) = (sessions.get(session)?, connections.get(key));
+        if let Some(publishers) = &rules.state.set.publishers {
+            publishers.remember(
+                message.publisher,
+                &EventClient::new(session, connection).client(),
+            );
+        }
+        if !rules.select(message.topic) {
+            return None;
+        }
+        let is_buffered = publish.qos != Qos::AtMostOnce && rules.selects_buffer();
+        if is_buffered && journal.is_congested() || !self.backlog.has_room() {
+            return Some(self.hold_for_store(key, now));
+        }
+        let is_refused = is_buffered && {
+            let (view, message) = (
+                EventClient::new(session, connection),
+                &describe(message, journal.clock(), now),
+            );
+            rules.is_refused(
+                &Event::Publish {
+                    client: &view.client(),
+                    message,
+                },
+                journal,
+                now,
+            )
+        };
+        is_refused.then(|| self.refuse_over_limit(key, publish, limit::ACTION_BUFFER, now, out))
+    }
+
+    /// Runs the rules that [`Self::admit_to_rules`] selected, and acknowledges when their outputs are durable too.
+    pub(super) fn tap_publish(
+        &mut self,
+        (key, session): (ConnectionKey, SessionKey),
+        (message, dup): (&MessageRef<'_>, bool),
+        (ack, waits): (Ack, Watermarks),
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        // Earlier events of the client come first in an action's buffer.
+        if self.clients.rules.is_dirty {
+            self.flush_events(out);
+        }
+        let mut job = Job::new(RuleEffects::default(), waits, Requester::Client(key, ack));
+        let Clients {
+            rules,
+            sessions,
+            connections,
+            journal,
+            ..
+        } = &mut self.clients;
+        if let Some(session) = sessions.get(session) {
+            let view = EventClient::new(session, connections.get(key));
+            let message = shard_rules::Message {
+                dup,
+                ..describe(message, journal.clock(), now)
+            };
+            let how = (
+                Lineage::root(ack.qos != Qos::AtMostOnce),
+                ack.reason == ReasonCode::NoMatchingSubscribers,
+            );
+            rules.run_selected(
+                (&view.client(), &message),
+                how,
+                (journal, now),
+                &mut job.effects,
+            );
+        }
+        if !self.advance_job(job, now, out) {
+            self.hold(key, Wait::Rules);
+        }
+    }
+
+    /// One of the engine's own messages has been routed: to `any` subscriber, and durable when `waits` says so.
+    pub(super) fn tap_internal(
+        &mut self,
+        (message, author): (&MessageRef<'_>, Option<Arc<Publisher>>),
+        (any, waits): (bool, Watermarks),
+        (job, after): (Option<Box<Job>>, Vec<Operation>),
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let job = if let Some(mut job) = job {
+            job.waits.join(&waits);
+            let origin = job.current.take();
+            self.tap_republished(message, origin, any, &mut job.effects);
+            *job
+        } else {
+            let mut job = Job::new(RuleEffects::default(), waits, Requester::Internal(after));
+            let is_system = message.topic.as_str().starts_with("$SYS/");
+            let author = author.or_else(|| self.clients.publisher_of(message.publisher));
+            let id = if message.publisher == PublisherId::BROKER && !is_system {
+                "http_api"
+            } else {
+                ""
+            };
+            let client = author.as_deref().map_or(
+                Client {
+                    id,
+                    ..Client::default()
+                },
+                Publisher::client,
+            );
+            let how = (
+                Lineage::root(message.qos != Qos::AtMostOnce),
+                !any && !is_system,
+            );
+            self.tap_own((&client, message), how, &mut job.effects);
+            job
+        };
+        self.advance_job(job, now, out);
+    }
+
+    fn tap_republished(
+        &mut self,
+        message: &MessageRef<'_>,
+        origin: Option<(Arc<str>, Lineage)>,
+        any: bool,
+        effects: &mut RuleEffects,
+    ) {
+        if let Some((rule, lineage)) = origin {
+            let client = Client {
+                id: &rule,
+                ..Client::default()
+            };
+            self.tap_own((&client, message), (lineage, !any), effects);
+        }
+    }
+
+    fn tap_own(
+        &mut self,
+        (client, message): (&Client<'_>, &MessageRef<'_>),
+        (lineage, is_dropped): (Lineage, bool),
+        effects: &mut RuleEffects,
+    ) {
+        let Clients {
+            rules,
+            journal,
+            now,
+            ..
+        } = &mut self.clients;
+        let is_dropped = is_dropped
+            && message.publisher != FROM_MESSAGE_EVENT
+            && rules.wants(EventKind::Dropped);
+        if rules.select(message.topic) || is_dropped {
+            let message = describe(message, journal.clock(), *now);
+            rules.run_selected(
+                (client, &message),
+                (lineage, is_dropped),
+                (journal, *now),
+                effects,
+            );
+        }
+    }
+
+    /// Applies what rules have produced on another thread, and answers `question` when that is durable.
+    pub(crate) fn apply_effects(
+        &mut self,
+        question: QuestionId,
+        mut effects: RuleEffects,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        for Republication { message, .. } in &mut effects.republications {
+            // That thread has no clock in common with the shard.
+            let made = (**message).as_ref();
+            let expiry = Expiry::after(made.expiry.remaining_s(made.received_at), now);
+            let received_at = self.clients.rules.stamp(now);
+            *message = Arc::new(
+                MessageRef {
+                    expiry,
+                    received_at,
+                    ..made
+                }
+                .to_message(),
+            );
+        }
+        self.advance_job(
+            Job::new(effects, Watermarks::NONE, Requester::Control(question)),
+            now,
+            out,
+        );
+    }
+
+    fn flush_events(&mut self, out: &mut Outputs) {
+        let mut pending = core::mem::take(&mut self.clients.rules.state.pending);
+        self.clients.flush(&mut pending, out);
+        self.clients.rules.state.pending = pending;
+    }
+
+    /// Applies the effects of the events that this call has raised.
+    pub(crate) fn settle_events(&mut self, now: Instant, out: &mut Outputs) {
+        while core::mem::take(&mut self.clients.rules.is_dirty) {
+            self.flush_events(out);
+            let state = &mut self.clients.rules.state;
+            if !state.has_event_job && !state.pending.is_empty() {
+                state.has_event_job = true;
+                let effects = core::mem::take(&mut state.pending);
+                self.advance_job(
+                    Job::new(effects, Watermarks::NONE, Requester::Events),
+                    now,
+                    out,
+                );
+            }
+        }
+    }
+
+    /// Routes a job's messages as far as possible; false if the rest waits in the backlog.
+    fn advance_job(&mut self, mut job: Job, now: Instant, out: &mut Outputs) -> bool {
+        for routed in 0.. {
+            if !job.effects.appends.is_empty() || !job.effects.reports.is_empty() {
+                job.waits.join(&self.clients.flush(&mut job.effects, out));
+            }
+            let Some(Republication { message, origin }) = job.effects.republications.pop_front()
+            else {
+                break;
+            };
+            let mut envelope = Envelope::shared(&message, now);
+            if self.sets_aside(envelope.message(), &mut job.waits, now) {
+                continue;
+            }
+            envelope.is_urgent = job.is_urgent();
+            let is_simple =
+                !message.retain() && routed < PUMP_MESSAGES_MAX && !self.is_settling_in(now);
+            let routed = is_simple.then(|| self.route(&mut envelope, None, Scope::All, now, out));
+            let Some(Routed::Sent(any, waits)) = routed else {
+                job.current = origin;
+                self.backlog.push_job(Arc::clone(&message), Box::new(job));
+                return false;
+            };
+            self.count_published(any);
+            job.waits.join(&waits);
+            self.tap_republished(envelope.message(), origin, any, &mut job.effects);
+        }
+        self.finish_job(job, out);
+        true
+    }
+
+    /// Delays a republished message whose topic says so, or drops one whose topic is beyond the limits.
+    fn sets_aside(
+        &mut self,
+        message: &MessageRef<'_>,
+        waits: &mut Watermarks,
+        now: Instant,
+    ) -> bool {
+        let before = self.clients.journal.operations();
+        let is_valid = keeps_limits(message.topic.as_str(), &self.clients.settings.mqtt);
+        match is_valid.then(|| self.delay(message, now)) {
+            Some(Ok(false)) => return false,
+            Some(Ok(true)) => waits.join(&self.clients.waits_since(before)),
+            Some(Err(_)) | None => self.clients.counters.messages_dropped += 1,
+        }
+        true
+    }
+
+    fn finish_job(&mut self, job: Job, out: &mut Outputs) {
+        match job.requester {
+            Requester::Client(key, ack) => {
+                self.send_acknowledgement(key, ack, job.waits, out);
+                self.resume(key, Wait::Rules, out);
+            }
+            Requester::Control(question) => self.answer_when_durable(question, job.waits, out),
+            Requester::Events => {
+                self.clients.rules.state.has_event_job = false;
+                self.clients.rules.is_dirty = true;
+            }
+            Requester::Internal(after) => self.write_after(job.waits, after),
+        }
+    }
+}

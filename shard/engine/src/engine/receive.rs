@@ -1,0 +1,416 @@
+//! Bytes from a connection: packets are found, decoded and given to the code for their type.
+
+use wire_message::Instant;
+use wire_mqtt::{
+    DecodeError, Frame, Packet, PacketType, Publish, ReasonCode, Side, Version, connect_version,
+    frame,
+};
+
+use super::Engine;
+use super::shutdown::Stopping;
+use crate::admission::Cost;
+use crate::clients::{Wait, limit};
+use crate::interface::{MemoryPressure, Next, Output, Outputs, Received};
+use crate::key::ConnectionKey;
+use crate::limits::{PACKETS_PER_TURN_MAX, SHORT_PACKET_BYTES_MAX};
+
+/// What became of a packet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// It is applied.
+    Done,
+    /// The connection is closed or handed over.
+    Gone,
+    /// It is applied, and the connection is closed by that.
+    Last,
+    /// It is not applied, and stays where it is until the connection is resumed.
+    Held,
+}
+
+impl Engine {
+    /// Takes packets from the front of `bytes`: what the driver has of the connection, from the
+    /// first byte that was not consumed before.
+    pub fn received(
+        &mut self,
+        key: ConnectionKey,
+        bytes: &[u8],
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Received {
+        self.clients.now = now;
+        if self.stopping != Stopping::No && self.is_connected(key) {
+            // It would be cut off from its answer, and come again.
+            let next = Next::Paused;
+            return Received { consumed: 0, next };
+        }
+        if self.tracer.is_some() {
+            self.look_ahead(key);
+        }
+        let received = self.receive(key, bytes, now, out);
+        self.end_fast(key, out);
+        if self.tracer.is_some() {
+            self.see_received(key, bytes, received, now, out);
+        }
+        self.settle(now, out);
+        received
+    }
+
+    #[expect(
+        clippy::inline_always,
+        reason = "the call would take a twentieth of the instructions of a usual publish"
+    )]
+    #[inline(always)]
+    fn receive(
+        &mut self,
+        key: ConnectionKey,
+        bytes: &[u8],
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Received {
+        let mut consumed = 0;
+        // Several may be taken together, and all that are taken are counted.
+        let enough = self.clients.counters.packets_received + PACKETS_PER_TURN_MAX as u64;
+        while self.clients.counters.packets_received < enough {
+            let rest = &bytes[consumed..];
+            if let Some(size) = self.take_fast(key, rest, out) {
+                consumed += size;
+                if consumed == bytes.len() {
+                    // A fixed header has two bytes at the least.
+                    let next = Next::More { wanted: 2 };
+                    return Received { consumed, next };
+                }
+                continue;
+            }
+            self.end_fast(key, out);
+            let Some(connection) = self.clients.connections.get(key) else {
+                return Received {
+                    consumed,
+                    next: Next::Gone,
+                };
+            };
+            if connection.is_waiting() {
+                return Received {
+                    consumed,
+                    next: Next::Paused,
+                };
+            }
+            let connected = connection.session.is_some();
+            if rest.is_empty() {
+                let next = Next::More { wanted: 2 };
+                return Received { consumed, next };
+            }
+            match self.first_of(key, rest, connected, now, out) {
+                Ok(size) => consumed += size,
+                Err(next) => return Received { consumed, next },
+            }
+        }
+        Received {
+            consumed,
+            next: Next::Again,
+        }
+    }
+
+    /// Applies the packet at the start of `rest` and gives its size, or what the driver does next.
+    fn first_of(
+        &mut self,
+        key: ConnectionKey,
+        rest: &[u8],
+        connected: bool,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<usize, Next> {
+        // Whoever speaks something else is not waited for.
+        let is_expected = |first: &u8| self.is_expected(key, *first);
+        if !connected && !rest.first().is_none_or(is_expected) {
+            self.close(key, now, out);
+            return Err(Next::Gone);
+        }
+        if let Some(size) = self.store_fast(key, rest, out) {
+            return Ok(size);
+        }
+        let limit = self.clients.mqtt_at(key).connect.packet_bytes_max;
+        let size = match frame(rest, limit) {
+            Ok(Frame::Whole { size }) => size as usize,
+            Ok(Frame::More { wanted })
+                if wanted as usize > SHORT_PACKET_BYTES_MAX
+                    && self.clients.lacks_memory(MemoryPressure::High) =>
+            {
+                if connected {
+                    self.disconnect_over_limit(
+                        key,
+                        ReasonCode::QuotaExceeded,
+                        limit::MEMORY,
+                        now,
+                        out,
+                    );
+                } else {
+                    self.close(key, now, out);
+                }
+                return Err(Next::Gone);
+            }
+            Ok(Frame::More { wanted }) => {
+                if connected {
+                    self.part_received(key, now);
+                }
+                return Err(Next::More {
+                    wanted: wanted as usize,
+                });
+            }
+            Err(error) => {
+                self.malformed(key, rest, error, now, out);
+                return Err(Next::Gone);
+            }
+        };
+        let step = self.packet(key, &rest[..size], now, out);
+        if self.tracer.is_some() {
+            self.send_acl_traces(&rest[..size], step, now, out);
+        }
+        match step {
+            Step::Done => Ok(size),
+            Step::Gone | Step::Last => Err(Next::Gone),
+            Step::Held => Err(Next::Paused),
+        }
+    }
+
+    /// Part of a packet is activity for keep-alive, and the rest must keep coming.
+    fn part_received(&mut self, key: ConnectionKey, now: Instant) {
+        let stall_max = self.clients.mqtt_at(key).connect_timeout;
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.keep_alive.part_received(now);
+            self.clients.arm_connection(key, now + stall_max);
+        }
+    }
+
+    /// One whole packet.
+    fn packet(
+        &mut self,
+        key: ConnectionKey,
+        bytes: &[u8],
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let Some(connection) = self.clients.connections.get(key) else {
+            return Step::Gone;
+        };
+        let (version, connected) = (connection.version, connection.session.is_some());
+        if connected && (!self.may_answer(key) || !self.pay(key, bytes, now)) {
+            return Step::Held;
+        }
+        if connected && let Some(step) = self.waits_for_store(key, now, out) {
+            return step;
+        }
+        let is_publish = bytes[0] >> 4 == PacketType::Publish as u8;
+        let step = if is_publish && connected {
+            match Publish::decode(bytes, version, Side::Server) {
+                Ok(publish) => self.handle_publish(key, &publish, now, out),
+                Err(error) => self.malformed(key, bytes, error, now, out),
+            }
+        } else {
+            match Packet::decode(bytes, version, Side::Server) {
+                Ok(packet) if connected => self.connected_packet(key, &packet, now, out),
+                Ok(packet) => self.first_packet(key, &packet, bytes, now, out),
+                Err(error) => self.malformed(key, bytes, error, now, out),
+            }
+        };
+        if matches!(step, Step::Done | Step::Last) {
+            self.consumed(key, bytes.len(), now);
+        }
+        step
+    }
+
+    /// Counts an applied packet; what it had been granted is used up.
+    fn consumed(&mut self, key: ConnectionKey, bytes: usize, now: Instant) {
+        self.clients.counters.bytes_received += bytes as u64;
+        self.clients.counters.packets_received += 1;
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.keep_alive.packet_received(now);
+            if let Some(hold) = connection.hold.as_deref_mut() {
+                match hold.outlast() {
+                    Some(rest) => *hold = rest,
+                    None => connection.hold = None,
+                }
+            }
+        }
+    }
+
+    /// The first packet must be CONNECT, [v5 3.1.0-1], [v311 3.1.0-1]; steps of an authentication may follow.
+    fn first_packet(
+        &mut self,
+        key: ConnectionKey,
+        packet: &Packet<'_>,
+        bytes: &[u8],
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        if let Packet::Auth(auth) = packet {
+            return self.handle_early_auth(key, auth, now, out);
+        }
+        let Packet::Connect(connect) = packet else {
+            return self.close(key, now, out);
+        };
+        let method = connect.properties.authentication_method;
+        if method.is_some() && self.asks_for_more(key, method, bytes, out) {
+            return Step::Done;
+        }
+        self.handle_connect(key, connect, now, out)
+    }
+
+    fn connected_packet(
+        &mut self,
+        key: ConnectionKey,
+        packet: &Packet<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        match packet {
+            Packet::Publish(publish) => self.handle_publish(key, publish, now, out),
+            Packet::Puback(ack) => self.handle_puback(key, ack, now, out),
+            Packet::Pubrec(ack) => self.handle_pubrec(key, ack, now, out),
+            Packet::Pubrel(ack) => self.handle_pubrel(key, ack, now, out),
+            Packet::Pubcomp(ack) => self.handle_pubcomp(key, ack, now, out),
+            Packet::Subscribe(subscribe) => self.handle_subscribe(key, subscribe, now, out),
+            Packet::Unsubscribe(unsubscribe) => self.handle_unsubscribe(key, unsubscribe, now, out),
+            Packet::Pingreq => {
+                self.clients.counters.packets_pingreq_received += 1;
+                self.clients.counters.packets_pingresp_sent += 1;
+                self.clients.raise_ping(key);
+                // [v5 3.12.4-1], [v311 3.12.4-1].
+                self.clients.send(key, &Packet::Pingresp, out);
+                Step::Done
+            }
+            Packet::Disconnect(disconnect) => self.handle_disconnect(key, disconnect, now, out),
+            Packet::Auth(auth) => self.handle_auth(key, auth, now, out),
+            // [v5 3.1.0-2], [v311 3.1.0-2]; the others only a server sends.
+            Packet::Connect(_)
+            | Packet::Connack(_)
+            | Packet::Suback(_)
+            | Packet::Unsuback(_)
+            | Packet::Pingresp => self.disconnect(key, ReasonCode::ProtocolError, now, out),
+        }
+    }
+
+    /// A packet that can't be decoded ends the connection, with its reason where there is a way
+    /// to tell it.
+    ///
+    /// # Specification
+    ///
+    /// MQTT 5.0 section 4.13.1, \[v5 4.13.1-1\]; \[v311 4.8.0-1\], \[v311 3.1.4-1\].
+    fn malformed(
+        &mut self,
+        key: ConnectionKey,
+        bytes: &[u8],
+        error: DecodeError,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        self.clients.counters.packets_malformed += 1;
+        let Some(connection) = self.clients.connections.get(key) else {
+            return Step::Gone;
+        };
+        if connection.session.is_some() {
+            let (why, reason) = (error.to_string(), error.reason_code());
+            // What may be wrong with a CONNECT, which must not come again, can't all be told in DISCONNECT.
+            let reason = if reason.fits(PacketType::Disconnect, Side::Client) {
+                reason
+            } else {
+                ReasonCode::ProtocolError
+            };
+            return self.disconnect_because(key, reason, Some(&why), now, out);
+        }
+        self.refuse_malformed_connect(key, connect_version(bytes), error, now, out)
+    }
+
+    /// Pays for a packet by the client's rates; false if it must wait.
+    fn pay(&mut self, key: ConnectionKey, bytes: &[u8], now: Instant) -> bool {
+        let Some(connection) = self.clients.connections.get_mut(key) else {
+            return true;
+        };
+        let Some(throttle) = connection.throttle.as_mut() else {
+            return true;
+        };
+        if connection.hold.as_ref().is_some_and(|hold| hold.charged) {
+            return true;
+        }
+        let settings = self.clients.listeners.of(connection.listener);
+        let cost = Cost::of(bytes, connection.version);
+        // Who has to wait for his own rates takes nothing from others.
+        let own = throttle.charge(settings, cost, now);
+        // Nor does anybody who publishes nothing have to wait for the bytes of those who do.
+        let bytes = if cost.messages > 0 { cost.bytes } else { 0 };
+        let wait = own.or_else(|| throttle.reserve(settings, Cost { bytes, ..cost }, now));
+        let hold = connection.hold_mut();
+        hold.charged = own.is_none();
+        let Some(until) = wait else { return true };
+        hold.waiting = Some(Wait::Rate(until));
+        self.clients.counters.client_throttled += 1;
+        self.clients.note_wait(key, Wait::Rate(until));
+        self.clients.arm_connection(key, until);
+        false
+    }
+
+    /// Whether a packet more may be answered; if not, it is held.
+    ///
+    /// Deliveries wait in the session while the client is slow. Answers have no place to wait, so
+    /// whoever asks without taking answers is not read. The bound is above what deliveries alone
+    /// can reach: a client that writes before it reads must get its packets through.
+    fn may_answer(&mut self, key: ConnectionKey) -> bool {
+        let Some(connection) = self.clients.connections.get(key) else {
+            return true;
+        };
+        if connection.line.as_ref().is_some_and(|line| line.is_full()) {
+            // It is not the client that keeps them waiting.
+            self.clients.note_wait(key, Wait::Store);
+            if let Some(connection) = self.clients.connections.get_mut(key) {
+                connection.hold_mut().waiting = Some(Wait::Sent);
+            }
+            return false;
+        }
+        if !connection.congested {
+            return true;
+        }
+        let deliveries = self
+            .clients
+            .listeners
+            .of(connection.listener)
+            .unsent_bytes_max;
+        let packet = self.clients.mqtt_at(key).connect.packet_bytes_max;
+        let limit = deliveries.saturating_mul(2).saturating_add(packet);
+        if connection.unsent <= limit {
+            return true;
+        }
+        self.hold(key, Wait::Sent);
+        false
+    }
+
+    /// Whether the client speaks 5.0, and so can be told reasons.
+    pub(super) fn is_v5(&self, key: ConnectionKey) -> bool {
+        self.clients
+            .connections
+            .get(key)
+            .is_some_and(|c| c.version == Version::V5)
+    }
+
+    /// Leaves the front packet of a connection where it is until [`Self::resume`].
+    pub(super) fn hold(&mut self, key: ConnectionKey, wait: Wait) {
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.hold_mut().waiting = Some(wait);
+        }
+        self.clients.note_wait(key, wait);
+    }
+
+    /// Has the driver feed the front packet again, if it waits for `wait`.
+    pub(super) fn resume(&mut self, key: ConnectionKey, wait: Wait, out: &mut Outputs) {
+        let Some(connection) = self.clients.connections.get_mut(key) else {
+            return;
+        };
+        let Some(hold) = connection.hold.as_mut() else {
+            return;
+        };
+        if hold.waiting == Some(wait) {
+            hold.waiting = None;
+            // It was not read: only from here on is its silence its own.
+            connection.keep_alive.packet_received(self.clients.now);
+            out.actions.push(Output::Resume { connection: key });
+        }
+    }
+}

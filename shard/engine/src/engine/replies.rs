@@ -1,0 +1,86 @@
+//! Answers of other shards, brought to what waits for them.
+
+use wire_message::{Instant, ShardId};
+
+use super::Engine;
+use crate::clients::Wait;
+use crate::interface::{Outputs, RingReply};
+use crate::persistence::Watermarks;
+use crate::routing::Request;
+
+impl Engine {
+    pub(super) fn handle_answer(
+        &mut self,
+        from: ShardId,
+        answer: RingReply,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        if self.rings.answered(from, out) {
+            // The driver says nothing of a ring that never was full.
+            self.go_on_towards(from, out);
+        }
+        let id = match &answer {
+            RingReply::Claimed(id, _)
+            | RingReply::GroupBacklog(id, _)
+            | RingReply::Known(id)
+            | RingReply::NotStored(id, _)
+            | RingReply::Retained(id, _)
+            | RingReply::Route(id, _)
+            | RingReply::Stored(id, _) => *id,
+        };
+        match (self.requests.take(id), answer) {
+            (Request::Claim(key, place), RingReply::Claimed(_, claimed)) => {
+                self.claim_answered(key, place, claimed, out);
+                self.subscribe_answered(key, now, out);
+            }
+            (
+                request @ (Request::Arrival(..) | Request::Interest(_) | Request::Nobody),
+                RingReply::Claimed(..) | RingReply::Known(_),
+            ) => self.known(request, now, out),
+            (Request::Store(key), RingReply::Stored(_, entry)) => {
+                if let Some(connection) = self.clients.connections.get_mut(key) {
+                    connection.hold_mut().stored = Some(Watermarks::on(from, entry));
+                }
+                self.resume(key, Wait::Stored, out);
+            }
+            (Request::StoreItem(key), RingReply::Stored(_, entry)) => {
+                self.item_stored(key, Ok(Watermarks::on(from, entry)), now);
+            }
+            (Request::Store(key), RingReply::NotStored(_, why)) => {
+                if let Some(connection) = self.clients.connections.get_mut(key) {
+                    connection.hold_mut().not_retained = Some(why);
+                }
+                self.resume(key, Wait::Stored, out);
+            }
+            (Request::StoreItem(key), RingReply::NotStored(_, why)) => {
+                self.item_stored(key, Err(why), now);
+            }
+            (Request::GroupBacklog, RingReply::GroupBacklog(_, page)) => {
+                self.backlog_page_done(*page, now, out);
+            }
+            (Request::Retained(session), RingReply::Retained(_, chunk)) => {
+                self.retained_answered(session, from, chunk.map(|chunk| *chunk), now, out);
+            }
+            (Request::Route(key), RingReply::Route(_, route)) => {
+                self.route_answered(from, key, *route, out);
+            }
+            (request, answer) => unreachable!("{answer:?} is no answer to {request:?}"),
+        }
+    }
+
+    /// What a request wanted to be known is known.
+    pub(super) fn known(&mut self, request: Request, now: Instant, out: &mut Outputs) {
+        match request {
+            Request::Arrival(client, epoch) => self.arrival_known(client, epoch, now, out),
+            Request::Interest(key) => self.subscribe_answered(key, now, out),
+            Request::Nobody => {}
+            Request::Claim(..)
+            | Request::GroupBacklog
+            | Request::Retained(_)
+            | Request::Route(_)
+            | Request::Store(_)
+            | Request::StoreItem(_) => unreachable!("{request:?} wants more than that"),
+        }
+    }
+}

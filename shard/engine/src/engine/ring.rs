@@ -1,0 +1,74 @@
+//! Applying what another shard has sent.
+
+use wire_message::{Instant, ShardId};
+
+use super::Engine;
+use super::cluster::AfterBarrier;
+use crate::interface::{Outputs, RingMessage, RingReply};
+
+impl Engine {
+    // It is large, and would cost all inputs a frame as large as its own.
+    #[inline(never)]
+    pub(super) fn handle_entry(
+        &mut self,
+        from: ShardId,
+        entry: RingMessage,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        self.arrivals[from.index()].count += 1;
+        match entry {
+            RingMessage::Adopt(_) => unreachable!("the driver passes adoptions to `adopted`"),
+            RingMessage::Backpressure(notice) => self.apply_block(&notice, out),
+            RingMessage::ExclusiveClaim(id, filter, session) => {
+                let claimed = self.claim(&filter, from, session);
+                Self::answer(from, RingReply::Claimed(id, claimed), out);
+            }
+            RingMessage::ExclusiveRelease(filter, session) => self.release(&filter, from, session),
+            RingMessage::Fence(id) => self.barrier(AfterBarrier::Known(from, id), now, out),
+            RingMessage::GroupBacklog(id, query) => self.answer_backlog(from, id, *query, out),
+            RingMessage::InterestAdd(id, interested) => {
+                self.add_interest(&interested, from);
+                Self::answer(from, RingReply::Known(id), out);
+            }
+            RingMessage::InterestRemove(interested) => self.remove_interest(&interested, from),
+            RingMessage::Kept(_) => unreachable!("it goes to another node"),
+            RingMessage::Letter(post) => self.read_letter(post.address, post.letter, now, out),
+            RingMessage::NodeBack(peer) => self.compare_replicas_anew(peer),
+            RingMessage::NodeInterest(update) => self.hear(*update, out),
+            RingMessage::Presence(interested) => self.change_presence(&interested, from),
+            RingMessage::Packets(packets) => {
+                let sent = self.clients.counters.messages_sent;
+                self.packets_forwarded(&packets.borrowed(), now, out);
+                if !packets.is_far {
+                    self.crossed(packets.received_at, sent, now);
+                }
+            }
+            RingMessage::Publish(publish) => {
+                let sent = self.clients.counters.messages_sent;
+                let received_at = publish.message.arrived_at();
+                self.forwarded(from, publish, now, out);
+                self.crossed(received_at, sent, now);
+            }
+            RingMessage::RetainedQuery(id, query) => {
+                self.answer_retained(from, id, *query, now, out)
+            }
+            RingMessage::RetainedStore(id, message, retaining) => {
+                let answer = match self.store_retained(&message, retaining, now, out) {
+                    Ok(()) => RingReply::Stored(id, self.note_written(from, true)),
+                    Err(why) => RingReply::NotStored(id, why),
+                };
+                Self::answer(from, answer, out);
+            }
+            RingMessage::RouteQuery(id, topic) => self.answer_route(from, id, &topic, out),
+            RingMessage::StoreBehind(is_behind) => self.hear_of_store(from, is_behind, out),
+        }
+    }
+
+    /// Counts how long messages took from another shard to here; `sent` is how many had been sent to clients before.
+    fn crossed(&mut self, received_at: Instant, sent: u64, now: Instant) {
+        let receivers = self.clients.counters.messages_sent - sent;
+        let took = now.since(received_at);
+        self.clients.delays.crossed(took, receivers);
+    }
+}

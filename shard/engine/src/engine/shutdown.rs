@@ -1,0 +1,97 @@
+//! The end of the engine: wills first, then every client is told to go.
+//!
+//! In between nothing more is taken from those who are connected, and what was taken gets its acknowledgements. Who
+//! publishes sends the rest again after the start, or to another node.
+
+use core::time::Duration;
+
+use wire_message::Instant;
+use wire_mqtt::ReasonCode;
+
+use super::Engine;
+use crate::clients::TimerId;
+use crate::interface::{ControlOutput, Output, Outputs};
+use crate::key::{ConnectionKey, SessionKey};
+
+/// How far the end is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stopping {
+    /// Not begun.
+    No,
+    /// Wills are on their way; clients are told to go at this time.
+    Wills(Instant),
+    /// Everybody was told.
+    Over,
+}
+
+/// Time for wills to reach clients that are about to be told to go.
+const WILLS_MAX: Duration = Duration::from_millis(500);
+
+/// How often to look whether they have.
+const LOOK: Duration = Duration::from_millis(20);
+
+impl Engine {
+    /// Connections end with the process, so wills are due now, before their receivers are gone.
+    pub(super) fn handle_stop(&mut self, now: Instant, out: &mut Outputs) {
+        if self.stopping != Stopping::No {
+            return;
+        }
+        self.stopping = Stopping::Wills(now + WILLS_MAX);
+        let sessions: Vec<_> = self.clients.sessions.iter().map(|(key, _)| key).collect();
+        for session in sessions {
+            if !self.keeps_will(session) {
+                self.publish_will(session, now);
+            }
+        }
+        self.run_backlog(now, out);
+        self.clients
+            .wheel
+            .schedule(now + LOOK, TimerId::Stop.to_bits());
+    }
+
+    /// Whether a will outlasts the process, because its delay is not over.
+    fn keeps_will(&self, key: SessionKey) -> bool {
+        let session = self.clients.sessions.get(key);
+        let will = session.and_then(|session| session.will());
+        self.clients.stored(key).is_some() && will.is_some_and(|will| will.delay_s() > 0)
+    }
+
+    /// Whether a client was let in.
+    pub(super) fn is_connected(&self, key: ConnectionKey) -> bool {
+        let connection = self.clients.connections.get(key);
+        connection.is_some_and(|connection| connection.session.is_some())
+    }
+
+    pub(super) fn stop_timer(&mut self, now: Instant, out: &mut Outputs) {
+        let Stopping::Wills(latest) = self.stopping else {
+            return;
+        };
+        let busy = !self.backlog.is_empty()
+            || !self.requests.is_empty()
+            || !self.rings.is_idle(self.place.shards)
+            || !self.is_settled();
+        if busy && now < latest {
+            self.clients
+                .wheel
+                .schedule(now + LOOK, TimerId::Stop.to_bits());
+            return;
+        }
+        self.stopping = Stopping::Over;
+        let connections: Vec<_> = self
+            .clients
+            .connections
+            .iter()
+            .map(|(key, _)| key)
+            .collect();
+        for connection in connections {
+            // [v5 4.13.2-1].
+            if self.is_connected(connection) {
+                self.disconnect(connection, ReasonCode::ServerShuttingDown, now, out);
+            } else {
+                self.close(connection, now, out);
+            }
+        }
+        out.actions
+            .push(Output::Control(Box::new(ControlOutput::Stopped)));
+    }
+}

@@ -1,0 +1,17 @@
+//! Committing to the store, and loading and recovering sessions from it.
+
+mod backpressure;
+mod commit;
+mod completion;
+mod group_backlog;
+mod load;
+mod paging;
+mod promote;
+mod qos2_internal;
+mod qos2_receipts;
+mod recovery;
+
+pub(crate) use self::group_backlog::BacklogRead;
+pub(crate) use self::qos2_internal::InternalDedup;
+pub(crate) use self::qos2_receipts::by_exchange;
+pub use self::recovery::Restored;

@@ -1,0 +1,135 @@
+//! Publishes that wait for the store to catch up.
+
+use wire_message::Instant;
+use wire_mqtt::{Packet, ReasonCode};
+
+use crate::clients::{Clients, Connection, Wait};
+use crate::engine::Engine;
+use crate::engine::receive::Step;
+use crate::interface::Outputs;
+use crate::key::ConnectionKey;
+use crate::persistence::{QueuedPacket as Waiting, Watermarks};
+use crate::routing::index;
+
+impl Engine {
+    /// Leaves a publish where it is until the store has caught up, or for as long as it may wait.
+    pub(crate) fn hold_for_store(&mut self, key: ConnectionKey, now: Instant) -> Step {
+        self.clients.counters.store_waits += 1;
+        self.hold(key, Wait::Store);
+        self.held_by_store.push(key);
+        let wait_max = self.clients.settings.store_wait_max;
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            let until = *connection.hold_mut().until.get_or_insert(now + wait_max);
+            self.clients.arm_connection(key, until);
+        }
+        Step::Held
+    }
+
+    /// Holds a CONNECT until its session is read. Reads queue behind writes, so a full store bounds this wait too.
+    pub(crate) fn hold_for_load(&mut self, key: ConnectionKey, now: Instant) {
+        self.hold(key, Wait::Loaded);
+        let until = now + self.clients.settings.store_wait_max;
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.hold_mut().until = Some(until);
+            self.clients.arm_connection(key, until);
+        }
+    }
+
+    /// When a CONNECT that waits for its session is refused. A store that keeps up is waited for longer.
+    pub(crate) fn load_deadline(&self, connection: &Connection, now: Instant) -> Option<Instant> {
+        let hold = connection.hold.as_deref()?;
+        let until = hold.until.filter(|_| hold.waiting == Some(Wait::Loaded))?;
+        (now < until || self.clients.journal.is_congested()).then_some(until)
+    }
+
+    /// Refuses a CONNECT whose session could not be read in time.
+    pub(crate) fn refuse_unloaded(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
+        self.clients.counters.store_refused += 1;
+        self.refuse_connect(key, ReasonCode::QuotaExceeded, None, now, out);
+    }
+
+    /// Whether a publish has waited for the store for as long as it may.
+    pub(crate) fn is_refused_by_store(&self, key: ConnectionKey) -> bool {
+        let connection = self.clients.connections.get(key);
+        let hold = connection.and_then(|connection| connection.hold.as_ref());
+        hold.is_some_and(|hold| hold.refused)
+    }
+
+    /// Sends an answer that promises what was written down so far.
+    pub(crate) fn promise(&mut self, key: ConnectionKey, packet: &Packet<'_>, out: &mut Outputs) {
+        let Some(connection) = self.clients.connections.get(key) else {
+            return;
+        };
+        let is_stored = connection
+            .session
+            .is_some_and(|session| self.clients.stored(session).is_some());
+        if !is_stored {
+            self.clients.send(key, packet, out);
+            return;
+        }
+        let start = out.bytes.len();
+        let (version, limit) = (connection.version, connection.packet_bytes_max);
+        if packet.encode_within(version, limit, &mut out.bytes).is_ok() {
+            let written = self.clients.waits_written();
+            let waits = self.clients.if_strict(key, written);
+            let promise = Waiting::Promise(index(out.bytes.len() - start));
+            self.clients.enqueue_packet(key, waits, promise, start, out);
+        }
+    }
+
+    /// Whether a packet of a stored session's client must wait because the store can't take what
+    /// would follow; a client that waits too long has to go.
+    pub(crate) fn waits_for_store(
+        &mut self,
+        key: ConnectionKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<Step> {
+        if !self.clients.journal.is_overfull() {
+            return None;
+        }
+        let (session, _) = self.clients.session_of(key)?;
+        self.clients.stored(session)?;
+        if self.is_refused_by_store(key) {
+            self.clients.counters.store_refused += 1;
+            return Some(self.disconnect(key, ReasonCode::QuotaExceeded, now, out));
+        }
+        Some(self.hold_for_store(key, now))
+    }
+}
+
+impl Connection {
+    /// Whether its publish has waited for the store for as long as it may; it is then marked as refused.
+    pub(crate) fn check_store_wait(&mut self, now: Instant) -> bool {
+        let Some(hold) = self.hold.as_mut() else {
+            return false;
+        };
+        let over =
+            hold.waiting == Some(Wait::Store) && hold.until.is_some_and(|until| until <= now);
+        hold.refused |= over;
+        over
+    }
+}
+
+impl Clients {
+    /// What must be durable for what was written down here since there were `before` operations.
+    pub(crate) fn waits_since(&self, before: u64) -> Watermarks {
+        if self.journal.operations() == before {
+            Watermarks::NONE
+        } else {
+            self.waits_written()
+        }
+    }
+
+    /// What a client's acknowledgement waits for: nothing if its listener does not promise that
+    /// it does. Whatever it is, it is hurried.
+    pub(crate) fn if_strict(&mut self, key: ConnectionKey, waits: Watermarks) -> Watermarks {
+        if waits.is_empty() || !self.is_strict(key) {
+            return Watermarks::NONE;
+        }
+        if waits.shards().any(|shard| shard == self.here) {
+            self.journal.hurry();
+        }
+        waits
+    }
+}

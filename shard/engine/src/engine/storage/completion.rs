@@ -1,0 +1,221 @@
+//! Continuing when the store has answered a read or made a write durable.
+
+use store_model::{Answer, Operation, RequestId};
+use wire_message::Instant;
+
+use crate::clients::Wait;
+use crate::engine::Engine;
+use crate::interface::{AdminReply, ControlOutput, Output, Outputs, QuestionId};
+use crate::key::ConnectionKey;
+use crate::persistence::{
+    Continuation, DeferredKey, DurableWaiter, QueuedPacket, ReadKind, Reader, Watermarks,
+};
+
+impl Engine {
+    /// Brings an answer to what it is for; the session may have ended meanwhile.
+    pub(super) fn store_answered(
+        &mut self,
+        id: RequestId,
+        mut answer: Answer,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let (key, asked) = match self.clients.answered(id) {
+            Some(Reader::Session(key, asked)) => (key, asked),
+            Some(Reader::Export(key)) => return self.give_read(key, answer, now, out),
+            Some(Reader::Group(shard)) => return self.group_backlog_read(shard, answer, now, out),
+            Some(Reader::InboundLink(key)) => return self.tickets_read(key, answer, now, out),
+            Some(Reader::Item(key)) => return self.receipts_told(key, answer, now),
+            Some(Reader::Node(node)) => return self.spool_read(node, answer, now, out),
+            None => return,
+        };
+        if let Answer::Queue(chunk) = &mut answer {
+            self.clients.asks.bodies.share(&mut chunk.entries);
+        }
+        match (asked, answer) {
+            (ReadKind::Flights(turn), Answer::Flights(flights)) => {
+                self.loaded_flights(key, turn, flights, now, out);
+            }
+            (
+                ReadKind::Measure,
+                Answer::Measured {
+                    entries,
+                    bytes,
+                    flying,
+                    flying_bytes,
+                },
+            ) => {
+                let (waiting, flying) = ((entries, bytes), (flying, flying_bytes));
+                self.clients.measured(key, waiting, flying);
+            }
+            (ReadKind::Apart(turn), Answer::Queue(chunk)) => {
+                self.loaded_apart(key, turn, chunk, now, out);
+            }
+            (ReadKind::Oldest { only_qos0 }, Answer::Oldest(oldest)) => {
+                self.clients.oldest_answered(key, only_qos0, oldest);
+            }
+            (ReadKind::Page(turn), Answer::Queue(chunk)) => {
+                self.page_answered(key, turn, chunk, now, out);
+            }
+            (ReadKind::Receipts(turn), Answer::Receipts(receipts)) => {
+                self.loaded_receipts(key, turn, receipts, now, out);
+            }
+            (asked, Answer::Unreadable) => self.unreadable(key, asked, now, out),
+            (asked, answer) => unreachable!("{answer:?} is no answer to {asked:?}"),
+        }
+    }
+
+    /// Writes `operations` down once what `waits` says is durable.
+    pub(crate) fn write_after(&mut self, waits: Watermarks, operations: Vec<Operation>) {
+        if operations.is_empty() {
+            return;
+        }
+        // What this shard writes gets to the disk in the order in which it is written.
+        let waits = waits.without(self.place.shard);
+        match self.clients.awaiting.unmet(&waits) {
+            None => self.write_all(operations),
+            Some(unmet) => {
+                let key = self
+                    .deferred
+                    .0
+                    .insert((waits, Continuation::Write(operations)));
+                self.clients
+                    .awaiting
+                    .register(unmet, DurableWaiter::Deferred(key));
+            }
+        }
+    }
+
+    /// Answers the control side once what `waits` says is durable.
+    pub(crate) fn answer_when_durable(
+        &mut self,
+        question: QuestionId,
+        waits: Watermarks,
+        out: &mut Outputs,
+    ) {
+        if waits.shards().any(|shard| shard == self.place.shard) {
+            self.clients.journal.hurry();
+        }
+        let key = self
+            .deferred
+            .0
+            .insert((waits, Continuation::Answer(question)));
+        self.write_deferred(key, out);
+    }
+
+    /// Some of what the operations wait for is durable.
+    pub(super) fn write_deferred(&mut self, key: DeferredKey, out: &mut Outputs) {
+        let Some((waits, _)) = self.deferred.0.get(key) else {
+            return;
+        };
+        if let Some(unmet) = self.clients.awaiting.unmet(waits) {
+            self.clients
+                .awaiting
+                .register(unmet, DurableWaiter::Deferred(key));
+        } else if let Some((_, sequel)) = self.deferred.0.remove(key) {
+            match sequel {
+                Continuation::Answer(question) => {
+                    let finding = AdminReply::Done(true);
+                    let found = ControlOutput::Found { question, finding };
+                    out.actions.push(Output::Control(Box::new(found)));
+                }
+                Continuation::Write(operations) => self.write_all(operations),
+            }
+        }
+    }
+
+    fn write_all(&mut self, operations: Vec<Operation>) {
+        self.clients.journal.begin();
+        for operation in operations {
+            if let Operation::Remove(place) = &operation {
+                self.clients.moved_away(place);
+            }
+            self.clients.journal.push(operation);
+        }
+    }
+
+    /// Some of what a connection's line waits for is durable: whoever may go, goes.
+    pub(super) fn advance_ack_queue(
+        &mut self,
+        key: ConnectionKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let clients = &mut self.clients;
+        loop {
+            let Some(connection) = clients.connections.get_mut(key) else {
+                return;
+            };
+            let Some(line) = connection.line.as_mut() else {
+                return;
+            };
+            let Some((waits, _)) = line.places.front() else {
+                connection.line = None;
+                return;
+            };
+            if let Some(unmet) = clients.awaiting.unmet(waits) {
+                line.since = now;
+                clients
+                    .awaiting
+                    .register(unmet, DurableWaiter::Connection(key));
+                clients.arm_connection(key, now + clients.settings.store_wait_max);
+                return;
+            }
+            let start = out.bytes.len();
+            let Some(packet) = line.pop(&mut out.bytes) else {
+                return;
+            };
+            // Others are counted as sent when they come to stand here.
+            let received_at = match packet {
+                QueuedPacket::Publish(id) => clients.received_at(key, id),
+                QueuedPacket::Bytes(_)
+                | QueuedPacket::Connack(_)
+                | QueuedPacket::Once(_)
+                | QueuedPacket::Promise(_)
+                | QueuedPacket::Puback(..)
+                | QueuedPacket::Pubacks(_) => None,
+            };
+            let received_at = received_at.unwrap_or(now);
+            clients.send_waited(key, received_at, now, |clients| {
+                clients.let_out(key, packet, start, out);
+            });
+            match packet {
+                QueuedPacket::Connack(_) => {
+                    self.speak(key, now, out);
+                    return self.advance_ack_queue(key, now, out);
+                }
+                QueuedPacket::Promise(_) => {
+                    if let Some(session) = self.clients.connections.get(key).and_then(|c| c.session)
+                    {
+                        self.pump(session, now, out);
+                    }
+                    return self.advance_ack_queue(key, now, out);
+                }
+                QueuedPacket::Puback(..) => clients.count_acknowledged(key, 1),
+                QueuedPacket::Pubacks(count) => clients.count_acknowledged(key, count),
+                QueuedPacket::Bytes(_) | QueuedPacket::Once(_) | QueuedPacket::Publish(_) => {}
+            }
+        }
+    }
+
+    /// Reads a client on that was not read because its line was full.
+    pub(crate) fn read_on(&mut self, key: ConnectionKey, out: &mut Outputs) {
+        let connection = self.clients.connections.get(key);
+        let line = connection.and_then(|connection| connection.line.as_ref());
+        if !line.is_some_and(|line| line.is_full()) {
+            self.resume(key, Wait::Sent, out);
+        }
+    }
+
+    /// CONNACK is out: deliveries may follow.
+    fn speak(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
+        let Some(connection) = self.clients.connections.get_mut(key) else {
+            return;
+        };
+        connection.silent = false;
+        connection.congested = connection.unsent > connection.unsent_max;
+        if let Some(session) = connection.session {
+            self.pump(session, now, out);
+        }
+    }
+}

@@ -1,0 +1,346 @@
+//! A stored session comes back: what it has in flight and the first of its queue are read before
+//! its client is told that it is connected.
+
+use std::collections::BTreeSet;
+
+use store_model::{FlightStage, Number, QueueChunk, Read, StoredFlight, StoredReceipt};
+use wire_message::Instant;
+use wire_mqtt::{PacketId, ReasonCode};
+
+use super::paging::key_of;
+use crate::clients::{Clients, Wait};
+use crate::engine::Engine;
+use crate::engine::cluster::ahead_in;
+use crate::interface::Outputs;
+use crate::key::{ConnectionKey, SessionKey};
+use crate::persistence::{Inflight, InflightKind, Loading, ReadKind, split};
+
+/// How far at least packet ids go on after a start, in both directions: clients may still speak of some that are not
+/// stored.
+const IDS_AHEAD_MIN: u16 = 16_384;
+
+impl Engine {
+    /// Whether a session must be read before its client can be connected.
+    pub(crate) fn must_load(&self, key: SessionKey) -> bool {
+        let Some(session) = self.clients.sessions.get(key) else {
+            return false;
+        };
+        let on_disk = |disk: &crate::persistence::StoredState| disk.more && !disk.is_loaded;
+        session.is_stored() && (session.unread || session.disk.as_deref().is_some_and(on_disk))
+    }
+
+    /// Begins to read a session for a connection, whose CONNECT waits. If it is being read for
+    /// another one, that one is closed: the client is here by now.
+    pub(crate) fn load(
+        &mut self,
+        key: SessionKey,
+        connection: ConnectionKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        let unread = session.unread;
+        let disk = session.disk_mut();
+        if let Some(loading) = disk.loading_mut() {
+            let earlier = core::mem::replace(&mut loading.connection, connection);
+            if earlier != connection && self.clients.connections.contains(earlier) {
+                self.close(earlier, now, out);
+            }
+            return;
+        }
+        disk.turn = disk.turn.wrapping_add(1);
+        disk.stop_reading();
+        disk.asked = true;
+        let turn = disk.turn;
+        disk.reading_mut().loading = Some(Box::new(Loading {
+            connection,
+            flights: None,
+            receipts: (!unread).then(Vec::new),
+            entries: Vec::new(),
+            after: None,
+            awaits_page: true,
+            behind: None,
+            apart: Vec::new(),
+        }));
+        let clients = &mut self.clients;
+        clients.ask(key, ReadKind::Flights(turn), |session| Read::Flights {
+            session,
+        });
+        if unread {
+            clients.ask(key, ReadKind::Receipts(turn), |origin| Read::Receipts {
+                origin,
+            });
+        }
+        clients.ask(key, ReadKind::Page(turn), |session| Read::Queue {
+            session,
+            after: None,
+        });
+    }
+
+    pub(super) fn loaded_flights(
+        &mut self,
+        key: SessionKey,
+        turn: u16,
+        flights: Vec<StoredFlight>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        if let Some(loading) = self.clients.loading(key, turn) {
+            loading.flights = Some(flights);
+            self.load_on(key, now, out);
+        }
+    }
+
+    pub(super) fn loaded_receipts(
+        &mut self,
+        key: SessionKey,
+        turn: u16,
+        receipts: Vec<StoredReceipt>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        if let Some(loading) = self.clients.loading(key, turn) {
+            loading.receipts = Some(receipts);
+            self.load_on(key, now, out);
+        }
+    }
+
+    pub(super) fn loaded_apart(
+        &mut self,
+        key: SessionKey,
+        turn: u16,
+        chunk: QueueChunk,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        if let Some(loading) = self.clients.loading(key, turn) {
+            loading.take_apart(chunk);
+            self.load_on(key, now, out);
+        }
+    }
+
+    /// The disk can't be read now: a client that waits is told to come again, one that is
+    /// connected gets the rest of its queue later.
+    pub(super) fn unreadable(
+        &mut self,
+        key: SessionKey,
+        asked: ReadKind,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        let Some(disk) = session.disk.as_mut() else {
+            return;
+        };
+        let turn = match asked {
+            ReadKind::Flights(turn)
+            | ReadKind::Apart(turn)
+            | ReadKind::Page(turn)
+            | ReadKind::Receipts(turn) => turn,
+            ReadKind::Measure => {
+                disk.asks_measure = false;
+                return;
+            }
+            ReadKind::Oldest { .. } => {
+                disk.asks_oldest = false;
+                return;
+            }
+        };
+        if turn != disk.turn {
+            return;
+        }
+        disk.turn = disk.turn.wrapping_add(1);
+        let (after, loading) = (disk.after(), disk.take_loading());
+        if loading.is_some() || after.is_none() {
+            disk.stop_asking();
+        }
+        if let Some(loading) = loading {
+            let reason = ReasonCode::ServerUnavailable;
+            if self.clients.connections.contains(loading.connection) {
+                self.refuse_connect(loading.connection, reason, None, now, out);
+            }
+            return;
+        }
+        if after.is_some() {
+            // What came meanwhile and stands before that is not read again.
+            self.take_page(key, &[], &mut BTreeSet::new(), after, None);
+        }
+        let again = now + super::paging::READ_AGAIN;
+        self.clients.arm_session(key, again);
+    }
+
+    /// A session ends while it is read for a client: that one begins a new one.
+    pub(crate) fn stop_loading(&mut self, key: SessionKey, out: &mut Outputs) {
+        if let Some(connection) = self.take_loading(key) {
+            self.resume(connection, Wait::Loaded, out);
+        }
+    }
+
+    /// A session is thrown away while it is read for a client: that one has been replaced.
+    pub(crate) fn replace_loading(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        if let Some(connection) = self.take_loading(key)
+            && self.clients.connections.contains(connection)
+        {
+            self.close(connection, now, out);
+        }
+    }
+
+    fn take_loading(&mut self, key: SessionKey) -> Option<ConnectionKey> {
+        let disk = self.clients.disk_of(key)?;
+        Some(disk.take_loading()?.connection)
+    }
+
+    /// Goes on when another part of a session was read.
+    pub(super) fn load_on(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        let Some(disk) = self.clients.disk_of(key) else {
+            return;
+        };
+        let (turn, Some(loading)) = (disk.turn, disk.loading_mut()) else {
+            return;
+        };
+        let (Some(flights), Some(_)) = (&loading.flights, &loading.receipts) else {
+            return;
+        };
+        if loading.awaits_page {
+            return;
+        }
+        // What is in flight stands at the front if all messages have one priority.
+        if let Some(after) = loading.after
+            && loading.behind.is_none()
+            && loading.flies_on(flights)
+        {
+            loading.awaits_page = true;
+            self.clients
+                .ask(key, ReadKind::Page(turn), |session| Read::Queue {
+                    session,
+                    after: Some(after),
+                });
+            return;
+        }
+        if loading.behind.is_none() {
+            loading.behind = Some(loading.unseen(flights));
+        }
+        // The rest of the queue may be long: those are looked up one by one.
+        if let Some(behind) = loading.behind.as_ref().filter(|behind| !behind.is_empty()) {
+            let places = behind.clone();
+            loading.awaits_page = true;
+            self.clients
+                .ask(key, ReadKind::Apart(turn), |_| Read::Entries { places });
+            return;
+        }
+        self.finish_load(key, now, out);
+    }
+
+    fn finish_load(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        let random = self.random.next();
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        let unread = core::mem::take(&mut session.unread);
+        let mut outbound = session.outbound.emptied();
+        let disk = session.disk_mut();
+        let Some(loading) = disk.take_loading() else {
+            return;
+        };
+        let Loading {
+            connection,
+            flights,
+            receipts,
+            mut entries,
+            after,
+            apart,
+            ..
+        } = *loading;
+        if self.clients.connections.get(connection).is_none() {
+            // The client did not wait. It is read again for the next one.
+            disk.stop_asking();
+            session.unread = unread;
+            return;
+        }
+        disk.is_loaded = true;
+        // Reading goes on behind all of it, in flight or not.
+        let last_shown = entries.last().map(key_of);
+        disk.reading_mut().apart = apart.iter().map(|entry| entry.number.0).collect();
+        entries.extend(apart);
+        // What is being given to others is theirs.
+        let mut flights = flights.unwrap_or_default();
+        let is_moving = |number: Number| self.is_moving(key, number.0);
+        entries.retain(|entry| !is_moving(entry.number));
+        flights.retain(|one| match one.flight.stage {
+            FlightStage::Released => true,
+            FlightStage::Sent { number, .. } => !is_moving(number),
+        });
+        let (in_flight, waiting) = split(flights, entries);
+        let mut last = outbound.next_id();
+        let mut shown = BTreeSet::new();
+        let flying = in_flight.len();
+        for Inflight { id, entry, .. } in in_flight {
+            last = id;
+            let delivery = match entry {
+                InflightKind::Entry(entry) => {
+                    shown.insert(entry.number.0);
+                    Some(self.stored_delivery(key, &entry, true))
+                }
+                InflightKind::Released => None,
+            };
+            outbound.restore(id, delivery, now);
+        }
+        if unread && self.place.epochs.is_in_cluster() {
+            self.clients.journal.mark_run();
+            let lane = self.clients.lane_of(key);
+            let last = (flying > 0).then_some(last);
+            outbound.keep_to(lane, ahead_in(lane, last, random));
+        } else if unread {
+            let base = if flying == 0 { random_id(random) } else { last };
+            outbound.go_on_after(ahead(base, random));
+        }
+        if let Some(session) = self.clients.sessions.get_mut(key) {
+            session.outbound = outbound;
+        }
+        self.clients.take_flying(key, shown.len() as u64);
+        self.take_page(key, &waiting, &mut shown, after, last_shown);
+        self.restore_receipts(key, &receipts.unwrap_or_default());
+        self.resume(connection, Wait::Loaded, out);
+    }
+}
+
+fn random_id(random: u64) -> PacketId {
+    let id = u16::try_from(random % u64::from(u16::MAX)).unwrap_or(0) + 1;
+    PacketId::new(id).expect("one at the least")
+}
+
+/// The packet id from which a session goes on after a start, if `id` was the last that is known. It is another one each
+/// time: an earlier start from the same state, here or on another node, may have used those that follow any fixed one.
+fn ahead(id: PacketId, random: u64) -> PacketId {
+    let ids = u64::from(u16::MAX);
+    let least = u64::from(IDS_AHEAD_MIN);
+    let distance = least + random % (ids - 2 * least);
+    let id = (u64::from(id.value()) - 1 + distance) % ids + 1;
+    u16::try_from(id)
+        .ok()
+        .and_then(PacketId::new)
+        .expect("between 1 and 65,535")
+}
+
+impl Clients {
+    fn loading(&mut self, key: SessionKey, turn: u16) -> Option<&mut Loading> {
+        let disk = self.disk_of(key)?;
+        if disk.turn == turn {
+            disk.loading_mut()
+        } else {
+            None
+        }
+    }
+
+    /// What is in flight does not wait any more.
+    fn take_flying(&mut self, key: SessionKey, count: u64) {
+        let quota = &mut self.quota;
+        if let Some(disk) = self.sessions.get_mut(key).and_then(|s| s.disk.as_mut()) {
+            disk.took_flying(count, quota);
+        }
+    }
+}

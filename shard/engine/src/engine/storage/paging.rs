@@ -1,0 +1,259 @@
+//! A stored session's queue between disk and memory: given up when the client leaves, read page by
+//! page while it takes its messages.
+
+use core::time::Duration;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use shard_session::{Delivery, DropReason, Queue, Record};
+use shard_topics::SubscriptionId;
+use store_model::{EntryKey, QueueChunk, Read, StoredEntry};
+use wire_message::{Instant, Qos};
+
+use crate::clients::{Clients, order};
+use crate::engine::Engine;
+use crate::interface::Outputs;
+use crate::key::SessionKey;
+use crate::limits::{PAGE_LOW, PAGE_LOW_BYTES};
+use crate::persistence::{ENTRY_BYTES, ReadKind, StoredState, part_bytes};
+
+/// When a page is asked for again that could not be read.
+pub(super) const READ_AGAIN: Duration = Duration::from_secs(1);
+
+impl Clients {
+    /// The client of a stored session is gone: what waits for it is on the disk, and leaves the
+    /// memory.
+    pub(crate) fn forget_waiting(&mut self, key: SessionKey) {
+        let Some(session) = self.sessions.get_mut(key) else {
+            return;
+        };
+        if !session.is_stored() {
+            return;
+        }
+        let emptied = session.outbound.emptied();
+        let outbound = core::mem::replace(&mut session.outbound, emptied);
+        let mut queue = core::mem::replace(&mut session.queue, Queue::new());
+        let (length, limits) = (queue.len() as u64, &self.settings.zone(session.zone).queue);
+        let mut waiting_bytes = 0;
+        let lost = queue.take_all(limits, |delivery| {
+            if delivery.record().is_some() {
+                waiting_bytes += part_of(delivery);
+            }
+            delivery.record().is_none()
+        });
+        // What is in flight takes room on the disk as well, but none in the queue: it has a bound of its own.
+        waiting_bytes += outbound.deliveries().map(part_of).sum::<u64>();
+        let (kept, bytes) = (queue.len() as u64, queue.bytes());
+        for _ in &lost {
+            self.counters.count_drop(DropReason::Qos0, Qos::AtMostOnce);
+        }
+        self.queued = self.queued - length + kept;
+        if kept == 0 && outbound.is_empty() && session.disk.is_none() {
+            return;
+        }
+        let disk = session.disk_mut();
+        disk.add_entries(kept);
+        disk.set_flying(outbound.deliveries().count() as u64);
+        disk.bytes += bytes;
+        disk.set_waiting(disk.waiting_bytes() + waiting_bytes, &mut self.quota);
+        disk.more |= kept > 0 || !outbound.is_empty() || disk.asked;
+        disk.turn = disk.turn.wrapping_add(1);
+        disk.stop_reading();
+        disk.is_loaded = false;
+        self.tidy_disk(key);
+    }
+
+    /// The same for a client that did not come after its session was read for it.
+    pub(crate) fn forget_loaded(&mut self, key: SessionKey) {
+        if self.disk_of(key).is_some_and(|disk| disk.is_loaded) {
+            self.forget_waiting(key);
+        }
+    }
+
+    /// Has the next page of a queue read when what is in memory goes to its end.
+    pub(crate) fn read_on(&mut self, key: SessionKey) {
+        let Some(session) = self.sessions.get_mut(key) else {
+            return;
+        };
+        let Some(disk) = session.disk.as_mut() else {
+            return;
+        };
+        let queue = &session.queue;
+        if !disk.more || disk.asked || queue.len() > PAGE_LOW || queue.bytes() > PAGE_LOW_BYTES {
+            return;
+        }
+        disk.asked = true;
+        let (turn, after) = (disk.turn, disk.after());
+        self.ask(key, ReadKind::Page(turn), |session| Read::Queue {
+            session,
+            after,
+        });
+    }
+
+    /// Gives the other half of a session back if there is nothing in it.
+    pub(super) fn tidy_disk(&mut self, key: SessionKey) {
+        if let Some(session) = self.sessions.get_mut(key)
+            && session.disk.as_ref().is_some_and(|disk| disk.is_empty())
+        {
+            let disk = session.disk.take();
+            let entries = disk.as_ref().map_or(0, |disk| disk.entries());
+            self.queued -= entries.min(self.queued);
+            let waiting = disk.map_or(0, |disk| disk.waiting_bytes());
+            self.quota.change(waiting, 0);
+        }
+    }
+}
+
+impl Engine {
+    /// A page of a queue has come.
+    pub(super) fn page_answered(
+        &mut self,
+        key: SessionKey,
+        turn: u16,
+        chunk: QueueChunk,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let Some(disk) = self.clients.disk_of(key) else {
+            return;
+        };
+        if disk.turn != turn {
+            return;
+        }
+        let QueueChunk { entries, after, .. } = chunk;
+        if let Some(loading) = disk.loading_mut() {
+            loading.entries.extend(entries);
+            loading.after = after;
+            loading.awaits_page = false;
+            self.load_on(key, now, out);
+            return;
+        }
+        let last = entries.last().map(key_of);
+        self.take_page(key, &entries, &mut BTreeSet::new(), after, last);
+        self.pump(key, now, out);
+    }
+
+    /// Puts the entries of a page into the queue in memory, and what came after the question if
+    /// the page passes its place and does not show it.
+    pub(super) fn take_page(
+        &mut self,
+        key: SessionKey,
+        entries: &[StoredEntry],
+        shown: &mut BTreeSet<u64>,
+        after: Option<EntryKey>,
+        last: Option<EntryKey>,
+    ) {
+        let reading = self.clients.disk_of(key).map(StoredState::reading_mut);
+        let apart = reading.map(|reading| core::mem::take(&mut reading.apart));
+        let mut apart = apart.unwrap_or_default();
+        let mut deliveries = Vec::new();
+        for entry in entries {
+            shown.insert(entry.number.0);
+            let is_sent = apart.remove(&entry.number.0);
+            if !is_sent && !self.is_moving(key, entry.number.0) {
+                deliveries.push(self.stored_delivery(key, entry, false));
+            }
+        }
+        let limits = self.clients.mqtt_of(key).queue.clone();
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        let queue = &mut session.queue;
+        let Some(disk) = session.disk.as_mut() else {
+            return;
+        };
+        let before = queue.len() as u64 + disk.entries();
+        disk.asked = false;
+        disk.more = after.is_some();
+        let reading = disk.reading_mut();
+        reading.gone.clear();
+        reading.apart = apart;
+        reading.after = after.or(last).or(reading.after);
+        let cursor = after.map(order);
+        for (entry, delivery) in core::mem::take(&mut reading.late) {
+            let passed = cursor.is_none_or(|cursor| order(entry) <= cursor);
+            if passed && !shown.contains(&entry.number.0) {
+                let places = reading.after.into_iter().chain([entry]);
+                reading.after = places.max_by_key(|place| order(*place));
+                deliveries.push(delivery);
+            }
+        }
+        disk.took(deliveries.len() as u64, &mut self.clients.quota);
+        if !disk.more {
+            disk.took(u64::MAX, &mut self.clients.quota);
+            disk.bytes = 0;
+        }
+        for delivery in deliveries {
+            let bytes = delivery.message().cost_bytes() as u64;
+            disk.bytes = disk.bytes.saturating_sub(bytes);
+            let priority = delivery.record().map_or(0, |record| record.priority);
+            queue.put_back(delivery, priority, &limits);
+        }
+        let now = queue.len() as u64 + disk.entries();
+        self.clients.queued = (self.clients.queued + now).saturating_sub(before);
+        if session.connection.is_some() {
+            self.clients.tidy_disk(key);
+            if self.clients.is_guarded(key) {
+                self.sift(key);
+            }
+        }
+    }
+
+    pub(super) fn is_moving(&self, key: SessionKey, number: u64) -> bool {
+        let session = self.clients.sessions.get(key);
+        let moving = &self.clients.writing.moving;
+        session.is_some_and(|session| {
+            let disk = session.disk.as_ref();
+            moving.contains_key(&(session.number, number))
+                || disk.is_some_and(|disk| disk.is_gone(number))
+        })
+    }
+
+    /// The delivery of an entry that was read.
+    pub(super) fn stored_delivery(
+        &self,
+        key: SessionKey,
+        entry: &StoredEntry,
+        has_flight: bool,
+    ) -> Delivery {
+        let queued = &entry.queued;
+        let record = Record {
+            number: entry.number.0,
+            priority: queued.priority,
+            is_shared: entry.is_shared,
+            has_flight,
+        };
+        let delivery = Delivery::new(entry.message.clone(), queued.qos, queued.retain)
+            .with_subscription_ids(&queued.subscription_ids)
+            .with_record(record);
+        let group = queued.group.and_then(|hash| self.group_of(key, hash.get()));
+        match group {
+            Some(group) => delivery.with_group(group),
+            None => delivery,
+        }
+    }
+
+    /// The shared subscription of a session with this hash, if it is still subscribed.
+    fn group_of(&self, key: SessionKey, hash: u64) -> Option<u32> {
+        let session = self.clients.sessions.get(key)?;
+        let group = self.index.group_by_hash(hash)?;
+        let id = SubscriptionId::from(group).to_bits();
+        session.subscriptions.contains(id).then(|| group.to_bits())
+    }
+}
+
+/// What a delivery takes on the disk: if others have its message, a part.
+fn part_of(delivery: &Delivery) -> u64 {
+    let is_shared = delivery.record().is_some_and(|record| record.is_shared);
+    let holders = if is_shared {
+        Arc::strong_count(delivery.message())
+    } else {
+        1
+    };
+    ENTRY_BYTES + part_bytes(delivery.message(), holders)
+}
+
+/// Where an entry stands in its queue.
+pub(super) fn key_of(entry: &StoredEntry) -> EntryKey {
+    entry.place().key()
+}

@@ -1,0 +1,158 @@
+//! A session that begins to be stored: it was kept in memory only, and its client comes back through a listener that
+//! promises more.
+
+use std::sync::Arc;
+
+use shard_session::Delivery;
+use shard_topics::GroupId;
+use store_model::{Flight, FlightStage, Number, Operation, Origin, Receipt};
+use wire_message::{Instant, Qos};
+use wire_mqtt::{Connect, PacketId, Version};
+
+use crate::engine::Engine;
+use crate::interface::Outputs;
+use crate::key::{ConnectionKey, SessionKey};
+use crate::persistence::{InboundQos2, Watermarks};
+use crate::routing::DeliveryOptions;
+
+impl Engine {
+    /// Whether a session that was kept in memory only is worth more by the listener that its client comes back through.
+    pub(crate) fn is_to_be_stored(
+        &self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        session: SessionKey,
+    ) -> bool {
+        let expiry_s = connect.properties.session_expiry_interval_s;
+        let lasts = connect.version != Version::V5 || expiry_s.is_some_and(|expiry| expiry > 0);
+        lasts && self.clients.stored(session).is_none() && self.stores(key)
+    }
+
+    /// Writes a whole session down that was not stored, and has it stored from here on. True if the client's CONNECT
+    /// waits until those know who tell publishers what to wait for.
+    pub(crate) fn begin_storing(
+        &mut self,
+        connection: ConnectionKey,
+        key: SessionKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> bool {
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return false;
+        };
+        let lane = session.outbound.lane();
+        let number = self.clients.journal.take_number_in(lane);
+        session.number = number;
+        // All that waits is in memory too, as if it had been read for the client.
+        session.disk_mut().is_loaded = true;
+        // A start drops what it finds half written: the client is told that it has no session, and subscribes again.
+        self.clients.write_head_as(key, true);
+        self.clients.write_will(key, now);
+        self.write_sent(key, number, now);
+        self.write_waiting(key, number);
+        self.write_taken_over(key, number, now);
+        let waits = self.store_subscriptions(connection, key, now, out);
+        self.clients.write_head(key);
+        waits
+    }
+
+    /// What is in flight.
+    fn write_sent(&mut self, key: SessionKey, number: Number, now: Instant) {
+        let Some(session) = self.clients.sessions.get(key) else {
+            return;
+        };
+        let mut outbound = session.outbound.emptied();
+        let sent = session.outbound.in_flight();
+        let sent: Vec<_> = sent.map(|(id, sent)| (id, sent.cloned())).collect();
+        for (packet_id, delivery) in sent {
+            if delivery.is_none() {
+                let stage = FlightStage::Released;
+                let rank = self.clients.journal.take_number();
+                self.clients.journal.push(Operation::PutFlight {
+                    session: number,
+                    packet_id,
+                    flight: Flight { stage, rank },
+                });
+            }
+            let written = delivery.map(|it| self.write_delivery(number, it, Some(packet_id)));
+            outbound.restore(packet_id, written, now);
+        }
+        if let Some(session) = self.clients.sessions.get_mut(key) {
+            session.outbound = outbound;
+        }
+    }
+
+    /// What waits, but for what is not kept for a client that is away.
+    fn write_waiting(&mut self, key: SessionKey, number: Number) {
+        let limits = self.clients.mqtt_of(key).queue.clone();
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        for delivery in session.queue.take_all(&limits, |_| true) {
+            let is_kept = delivery.qos() > Qos::AtMostOnce || limits.store_qos0;
+            let delivery = if is_kept {
+                self.write_delivery(number, delivery, None)
+            } else {
+                delivery
+            };
+            let priority = limits.priorities.of(delivery.message().topic());
+            if let Some(session) = self.clients.sessions.get_mut(key) {
+                session.queue.put_back(delivery, priority, &limits);
+            }
+        }
+    }
+
+    /// Writes an entry down, under `id` if it is in flight; the delivery, which knows of it.
+    fn write_delivery(
+        &mut self,
+        session: Number,
+        delivery: Delivery,
+        id: Option<PacketId>,
+    ) -> Delivery {
+        let message = Arc::clone(delivery.message());
+        let mut record = self.clients.next_record(message.topic());
+        let are_uniform = self.clients.settings.mqtt.queue.priorities.are_uniform();
+        record.has_flight = id.is_some() && !are_uniform;
+        let group = delivery.group();
+        let named = group.map(|group| self.index.group(GroupId::from_bits(group)).hash());
+        let ids: Vec<u32> = delivery.subscription_ids().collect();
+        let wish = DeliveryOptions {
+            qos: delivery.qos(),
+            retain: delivery.retain(),
+            ids: &ids,
+            group,
+            group_hash: named.unwrap_or(0),
+        };
+        self.clients.journal.begin();
+        self.clients
+            .write_entry(session, record, &wish, id, &message);
+        delivery.with_record(record)
+    }
+
+    /// QoS 2 messages of the client that were taken over.
+    fn write_taken_over(&mut self, key: SessionKey, number: Number, now: Instant) {
+        let part = self.home_of(self.place.shard);
+        let taken_at = self.clients.journal.clock().at(now);
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        let ids: Vec<PacketId> = session.inbound.ids().collect();
+        for id in ids {
+            let exchange = InboundQos2 {
+                waits: Watermarks::NONE,
+                parts: vec![part],
+                ticket: None,
+                partial: Vec::new(),
+            };
+            session.disk_mut().exchanges.insert(id, exchange);
+            self.clients.journal.push(Operation::PutReceipt {
+                origin: Origin {
+                    number,
+                    packet_id: Some(id),
+                },
+                part,
+                receipt: Receipt::only(taken_at),
+            });
+        }
+    }
+}

@@ -1,0 +1,356 @@
+//! QoS 2 messages from stored sessions: every shard that stores one leaves a receipt, so that its
+//! repetition is known as such after a crash.
+//!
+//! Other nodes leave no receipt here. They get a ticket with the message, and a repetition says from which number on an earlier
+//! ticket was for the same one: above that of the client's last exchange that is over. Exchanges end in the order in which they begin.
+//! A session that has come from another node knows the same of its tickets there, until its client publishes something new.
+
+use std::collections::BTreeMap;
+
+use cluster_link::link::Sought;
+use store_model::{Home, Number, Operation, Origin, Receipt, StoredReceipt, Ticket, is_taken_over};
+use wire_message::{Instant, MessageRef, Qos, ShardId, ShardSet};
+use wire_mqtt::{PacketId, Publish};
+
+use crate::clients::hash_of_parts;
+use crate::engine::Engine;
+use crate::interface::{DedupTag, Outputs};
+use crate::key::{ConnectionKey, SessionKey};
+use crate::persistence::{InboundQos2, Watermarks};
+use crate::routing::Envelope;
+
+impl Engine {
+    /// What goes with a publish, if it must not be stored twice.
+    pub(crate) fn taking(
+        &self,
+        key: SessionKey,
+        publish: &Publish<'_>,
+        now: Instant,
+    ) -> Option<Box<DedupTag>> {
+        if publish.qos != Qos::ExactlyOnce {
+            return None;
+        }
+        let (number, id) = (self.clients.stored(key)?, publish.packet_id?);
+        let session = self.clients.sessions.get(key)?;
+        let exchange = session
+            .disk
+            .as_ref()
+            .and_then(|disk| disk.exchanges.get(&id));
+        let taken_at = self.clients.journal.clock().at(now);
+        let closed = self.clients.closed.get(&key).copied();
+        let stays = &self.clients.stays;
+        let partial = exchange.iter().flat_map(|exchange| &exchange.partial);
+        let has_moved = closed.is_none() && !stays.former(key).is_empty();
+        let since = || stays.doubt_of(key, number, id).or(closed).unwrap_or(number);
+        Some(Box::new(DedupTag {
+            origin: Origin {
+                number,
+                packet_id: Some(id),
+            },
+            receipt: Receipt::only(taken_at),
+            witnesses: partial.map(|one| stays.witness(one)).collect(),
+            since: publish.dup.then(since),
+            wants_ticket: has_moved || publish.dup && self.cluster.is_joined(),
+        }))
+    }
+
+    /// Whether a publish waits for the word of all shards on who has its message. If not, `taking` has what they have said.
+    pub(crate) fn awaits_witnesses(
+        &mut self,
+        (connection, session): (ConnectionKey, SessionKey),
+        taking: &mut DedupTag,
+        message: &MessageRef<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> bool {
+        if !self.cluster.is_joined() {
+            return false;
+        }
+        let Some(since) = taking.since else {
+            // Clients repeat first, [v5 4.4.0-1], [v311 4.4.0-1].
+            self.clients.stays.end_doubt(session);
+            return false;
+        };
+        let hold = self.clients.connections.get(connection);
+        if let Some(found) = hold.and_then(|it| it.hold.as_ref()?.witnesses.as_ref()) {
+            taking.witnesses.extend(found);
+            return false;
+        }
+        let origin = taking.origin;
+        // What this run has begun, it has finished.
+        if self.place.store.is_some_and(|first| since < first) {
+            self.clients
+                .stays
+                .begin_doubt(session, origin.number, since);
+        }
+        let former = self.clients.stays.former(session).iter();
+        let former = former.filter(|stay| {
+            origin
+                .packet_id
+                .is_some_and(|id| !stay.released.contains(&id))
+        });
+        let all = former.filter_map(|stay| {
+            let number = stay.session;
+            Some(Sought {
+                since: stay.closed?.0,
+                digest: self.digest(stay.node, Origin { number, ..origin }, message),
+            })
+        });
+        let all: Vec<Sought> = all.collect();
+        let is_in_doubt = !all.is_empty();
+        if is_in_doubt {
+            self.search(connection, all, now, out);
+        }
+        is_in_doubt
+    }
+
+    /// What all attempts have in common to publish a message on `node`.
+    fn digest(&self, node: u64, origin: Origin, message: &MessageRef<'_>) -> u64 {
+        let id = origin.packet_id.map_or(0, PacketId::value);
+        let parts = [
+            &node.to_le_bytes()[..],
+            &origin.number.0.to_le_bytes(),
+            &id.to_le_bytes(),
+            message.topic.as_str().as_bytes(),
+            message.payload,
+        ];
+        hash_of_parts(self.place.seed, &parts)
+    }
+
+    /// Has a message that must not be stored twice say how many store it. If other nodes are among them, or its client may
+    /// repeat it on one, it gets a ticket, and this shard is one more: its receipt keeps the ticket. Whether that is so.
+    pub(crate) fn count_parts(
+        &mut self,
+        envelope: &mut Envelope<'_>,
+        storing: &mut ShardSet,
+    ) -> bool {
+        let message = *envelope.message();
+        let Some(taking) = envelope.taking.as_mut() else {
+            return false;
+        };
+        let is_of_client = taking.origin.packet_id.is_some() && taking.receipt.ticket.is_none();
+        let may_be_partial = is_of_client && storing.iter().nth(1).is_some();
+        let gets_ticket = taking.wants_ticket
+            || may_be_partial && self.cluster.is_joined()
+            || storing.iter().any(|shard| self.is_node(shard));
+        if gets_ticket {
+            storing.insert(self.place.shard);
+            let digest = self.digest(self.clients.stays.own, taking.origin, &message);
+            let number = self.clients.journal.take_number();
+            taking.receipt.ticket = Some(Ticket::new(digest, number));
+        }
+        // Nodes count, so the message is not whole until a receipt says that they have it.
+        taking.receipt.parts = u16::try_from(storing.iter().count()).unwrap_or(u16::MAX);
+        gets_ticket
+    }
+
+    /// Leaves this shard's receipt: members of `groups` have got the message here.
+    pub(crate) fn write_receipt(&mut self, taking: &DedupTag, groups: u64) {
+        let here = self.home_of(self.place.shard);
+        self.clients.journal.push(Operation::PutReceipt {
+            origin: taking.origin,
+            part: here,
+            receipt: Receipt {
+                groups,
+                ..taking.receipt
+            },
+        });
+    }
+
+    pub(super) fn home_of(&self, shard: ShardId) -> Home {
+        Home::new(shard, self.place.shards).expect("the shard is one of the shards")
+    }
+
+    /// The shards of this process that write something. Other nodes leave no receipts here.
+    pub(crate) fn homes_of(&self, waits: &Watermarks) -> Vec<Home> {
+        let shards = waits.shards().filter(|shard| !self.is_node(*shard));
+        shards.map(|shard| self.home_of(shard)).collect()
+    }
+
+    /// A QoS 2 message of a stored session is on its way to those who store it, if `waits` names any.
+    pub(crate) fn note_exchange(&mut self, key: SessionKey, taking: &DedupTag, waits: &Watermarks) {
+        let Some(id) = taking.origin.packet_id.filter(|_| !waits.is_empty()) else {
+            return;
+        };
+        let mut parts = self.homes_of(waits);
+        let ticket = taking.receipt.ticket;
+        if waits.shards().any(|shard| self.is_node(shard)) {
+            // Other nodes forget tickets soon, and the client may repeat the message much later.
+            let whole = Operation::PutReceipt {
+                origin: taking.origin,
+                part: Home::ALL,
+                receipt: Receipt {
+                    parts: 1,
+                    ..taking.receipt
+                },
+            };
+            self.write_after(waits.clone(), vec![whole]);
+            parts.push(Home::ALL);
+        }
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        let exchange = session.disk_mut().exchanges.entry(id).or_default();
+        exchange.waits = waits.clone();
+        exchange.ticket = ticket.or(exchange.ticket);
+        // Receipts of an earlier run are removed with those of this one.
+        for part in parts {
+            if !exchange.parts.contains(&part) {
+                exchange.parts.push(part);
+            }
+        }
+        exchange.partial = Vec::new();
+    }
+
+    /// What the PUBREC of a repeated message waits for.
+    pub(crate) fn waits_of(&self, key: SessionKey, id: PacketId) -> Watermarks {
+        let session = self.clients.sessions.get(key);
+        let disk = session.and_then(|session| session.disk.as_ref());
+        let exchange = disk.and_then(|disk| disk.exchanges.get(&id));
+        exchange.map_or(Watermarks::NONE, |exchange| exchange.waits.clone())
+    }
+
+    /// Whether an exchange was taken over from an earlier run or another node, which may not have run the rules.
+    pub(crate) fn is_inherited(&self, key: SessionKey, id: PacketId) -> bool {
+        let session = self.clients.sessions.get(key);
+        let disk = session.and_then(|session| session.disk.as_ref());
+        let exchange = disk.and_then(|disk| disk.exchanges.get(&id));
+        exchange.is_some_and(|exchange| exchange.waits.is_empty())
+    }
+
+    /// Whether the client can't know yet that its message was taken over.
+    pub(crate) fn is_premature(&self, key: SessionKey, id: PacketId) -> bool {
+        let waits = self.waits_of(key, id);
+        self.clients.awaiting.unmet(&waits).is_some()
+    }
+
+    /// Whether some of a client's QoS 2 messages are not yet where they belong.
+    pub(crate) fn has_open_exchanges(&self, key: SessionKey) -> bool {
+        let session = self.clients.sessions.get(key);
+        let disk = session.and_then(|session| session.disk.as_ref());
+        disk.is_some_and(|disk| {
+            let mut exchanges = disk.exchanges.values();
+            exchanges.any(|exchange| self.clients.awaiting.unmet(&exchange.waits).is_some())
+        })
+    }
+
+    /// The exchange under a packet id is over: its receipts go. Whether anything is written down for that.
+    pub(crate) fn close_exchange(&mut self, key: SessionKey, id: PacketId) -> bool {
+        let Some(number) = self.clients.stored(key) else {
+            return false;
+        };
+        // A start that finds an exchange to be over takes nothing for a repetition from elsewhere.
+        let is_news =
+            self.clients.stays.release(key, id) && !self.clients.closed.contains_key(&key);
+        if is_news {
+            self.clients.write_head(key);
+        }
+        let disk = self
+            .clients
+            .sessions
+            .get_mut(key)
+            .and_then(|session| session.disk.as_mut());
+        let Some(exchange) = disk.and_then(|disk| disk.exchanges.remove(&id)) else {
+            return is_news;
+        };
+        let origin = Origin {
+            number,
+            packet_id: Some(id),
+        };
+        let parts = exchange.parts.into_iter();
+        let operations = parts.map(|part| Operation::DropReceipt { origin, part });
+        let last = exchange
+            .ticket
+            .and_then(|it| self.close_ticket(key, number, it));
+        self.write_after(exchange.waits, operations.chain(last).collect());
+        self.clients.tidy_disk(key);
+        true
+    }
+
+    /// The exchange with this ticket is over; what writes that down, if it is the latest. It stands under no packet id.
+    fn close_ticket(
+        &mut self,
+        key: SessionKey,
+        number: Number,
+        ticket: Ticket,
+    ) -> Option<Operation> {
+        let closed = self.clients.closed.entry(key).or_default();
+        if ticket.number <= *closed {
+            return None;
+        }
+        *closed = ticket.number;
+        let taken_at = self.clients.journal.clock().at(self.clients.now);
+        Some(Operation::PutReceipt {
+            origin: Origin {
+                number,
+                packet_id: None,
+            },
+            part: Home::ALL,
+            receipt: Receipt {
+                ticket: Some(ticket),
+                ..Receipt::only(taken_at)
+            },
+        })
+    }
+
+    /// Exchanges whose PUBREL is not awaited any more are over.
+    pub(crate) fn close_given_up(&mut self, key: SessionKey) {
+        let Some(session) = self.clients.sessions.get(key) else {
+            return;
+        };
+        let Some(disk) = session.disk.as_ref() else {
+            return;
+        };
+        let over = disk
+            .exchanges
+            .iter()
+            .filter(|(id, exchange)| exchange.partial.is_empty() && !session.inbound.awaits(**id));
+        let over: Vec<PacketId> = over.map(|(id, _)| *id).collect();
+        for id in over {
+            self.close_exchange(key, id);
+        }
+    }
+
+    /// What a client's receipts say about its messages: taken over, or to come again for some.
+    pub(super) fn restore_receipts(&mut self, key: SessionKey, receipts: &[StoredReceipt]) {
+        let (by_id, closed) = by_exchange(receipts);
+        if let Some(closed) = closed {
+            let known = self.clients.closed.entry(key).or_default();
+            *known = closed.max(*known);
+            // Which packet ids were released since has not been written down.
+            self.clients.stays.end_doubt(key);
+        }
+        let now = self.clients.now;
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        for (id, receipts) in by_id {
+            let is_whole = is_taken_over(&receipts);
+            if is_whole {
+                session.inbound.restore(id, now);
+            }
+            let tickets = receipts.iter().filter_map(|one| one.receipt.ticket);
+            let exchange = InboundQos2 {
+                ticket: tickets.max_by_key(|ticket| ticket.number),
+                waits: Watermarks::NONE,
+                parts: receipts.iter().map(|one| one.key.part).collect(),
+                partial: if is_whole { Vec::new() } else { receipts },
+            };
+            session.disk_mut().exchanges.insert(id, exchange);
+        }
+    }
+}
+
+/// The receipts of a session by their packet ids; and the highest ticket of its exchanges that are over.
+pub(crate) fn by_exchange(
+    receipts: &[StoredReceipt],
+) -> (BTreeMap<PacketId, Vec<StoredReceipt>>, Option<Number>) {
+    let (mut by_id, mut closed) = (BTreeMap::<_, Vec<_>>::new(), None);
+    for one in receipts {
+        match one.key.packet_id {
+            Some(id) => by_id.entry(id).or_default().push(*one),
+            None => closed = closed.max(one.receipt.ticket.map(|ticket| ticket.number)),
+        }
+    }
+    (by_id, closed)
+}

@@ -1,0 +1,228 @@
+//! The start: what the store has goes back into the engines, before they turn.
+
+use shard_session::{Inbound, Lane, Outbound, Queue, SessionExpiry, Subscriptions, Will};
+use shard_topics::{Mark, Presence, SessionIndex};
+use store_model::{
+    Number, Operation, PutSession, StoredDelayed, StoredRetained, StoredSession, StoredSubscription,
+};
+use wire_message::{FilterTarget, Instant, PublisherId, ShardId, TopicFilter};
+
+use crate::clients::{Session, UNARMED, from_record};
+use crate::engine::Engine;
+use crate::engine::connect::RECORD_DUE;
+use crate::interface::{Interested, Outputs, Retaining};
+use crate::key::SessionKey;
+
+/// What a restored session means for the owner of a filter; for [`Engine::restore_for`].
+#[derive(Clone, Debug)]
+pub enum Restored {
+    /// It has the exclusive right to the topic.
+    Claim(TopicFilter, SessionIndex),
+    /// It wants the filter.
+    Interest(Interested),
+}
+
+impl Engine {
+    /// Takes a session of an earlier run back, without a client. What must be told to the owners
+    /// of its filters on other shards, by [`Self::restore_for`].
+    ///
+    /// Sessions come in the order of their numbers; of two with one client the later counts.
+    pub fn restore_session(
+        &mut self,
+        stored: &StoredSession,
+        now: Instant,
+    ) -> Vec<(ShardId, Restored)> {
+        self.clients.now = now;
+        if self.restore_spool(stored, now) || self.restore_relay(stored, now) {
+            return Vec::new();
+        }
+        if stored.is_arriving {
+            self.inherit_arriving(stored.number);
+            return Vec::new();
+        }
+        if let Some(earlier) = self.clients.find(stored.client.as_str()) {
+            // What it would tell others waits in the outbox until there is room.
+            let mut out = Outputs::default();
+            self.end_session(earlier, now, &mut out);
+        }
+        let clock = self.clients.journal.clock();
+        let expiry = SessionExpiry::of(stored.expiry_s);
+        let detached_at = stored.detached_at.map_or(now, |at| clock.instant(at));
+        if expiry.ends_at(detached_at).is_some_and(|end| end <= now) {
+            self.end_restored(stored.number, will_of(stored).as_deref(), now);
+            return Vec::new();
+        }
+        if stored.detached_at.is_none() {
+            // The end of the last run is not known: its time without a client begins here.
+            let head = PutSession {
+                detached_at: Some(clock.at(now)),
+                ..stored.head()
+            };
+            let head = Operation::PutSession(Box::new(head));
+            self.clients.journal.push(head);
+        }
+        self.clients.uncounted = Some(0);
+        self.take_in_session(stored, now).1
+    }
+
+    /// Makes a session of what was stored, here or on another node, without a client; what others must be told of
+    /// its filters. Without a number it is kept in memory only.
+    pub(crate) fn take_in_session(
+        &mut self,
+        stored: &StoredSession,
+        now: Instant,
+    ) -> (SessionKey, Vec<(ShardId, Restored)>) {
+        let is_stored = stored.number != Number(0);
+        let clock = self.clients.journal.clock();
+        let publisher = PublisherId(self.place.seed.hash(stored.client.as_str().as_bytes()) | 1);
+        let mut session = Session {
+            client: stored.client.clone(),
+            connection: None,
+            publisher,
+            subscriptions: Subscriptions::new(),
+            outbound: Outbound::new(1),
+            queue: Queue::new(),
+            inbound: Inbound::new(),
+            extras: None,
+            disk: None,
+            number: stored.number,
+            armed: UNARMED,
+            detached_at: stored.detached_at.map_or(now, |at| clock.instant(at)),
+            expiry: SessionExpiry::of(stored.expiry_s),
+            mark: if is_stored {
+                Mark::Persistent
+            } else {
+                Mark::Transient
+            },
+            zone: self.clients.listeners.zone_named(&stored.zone),
+            unread: is_stored,
+        };
+        if let Some(will) = will_of(stored) {
+            session.set_will(will);
+        }
+        let key = self.clients.insert(session);
+        if stored.epoch != 0 {
+            self.clients.epochs.insert(key.index(), stored.epoch);
+        }
+        if let Some(lane) = stored.lane {
+            self.clients.lanes.insert(key, Lane::new(lane.into()));
+        }
+        if let Some(stays) = &stored.stays {
+            self.clients.stays.put(key, stays.clone());
+        }
+        let mut others = Vec::new();
+        for subscription in &stored.subscriptions {
+            self.restore_subscription(key, subscription, &mut others);
+        }
+        if let Some(due) = self.session_due(key, now) {
+            self.clients.arm_session(key, due);
+        }
+        (key, others)
+    }
+
+    /// A session's time was over before the start.
+    fn end_restored(&mut self, session: Number, will: Option<&Will>, now: Instant) {
+        self.clients.counters.session_terminated += 1;
+        if let Some(will) = will {
+            self.publish_will_of(Some(session), will, Retaining::RecoveredWill, now);
+        }
+        self.clients
+            .journal
+            .push(Operation::DropSession { session });
+    }
+
+    /// Enters a subscription that was stored; what other shards must be told of it is added to `others`.
+    pub(crate) fn restore_subscription(
+        &mut self,
+        key: SessionKey,
+        stored: &StoredSubscription,
+        others: &mut Vec<(ShardId, Restored)>,
+    ) {
+        let Ok(target) = FilterTarget::parse(&stored.filter) else {
+            return;
+        };
+        let index = SessionIndex(key.index());
+        let qos_max = self.clients.settings.mqtt.connect.qos_max;
+        let mark = self
+            .clients
+            .sessions
+            .get(key)
+            .map_or(Mark::Persistent, |session| session.mark);
+        let mut subscription = from_record(&stored.subscription, qos_max);
+        subscription.persistent = mark == Mark::Persistent;
+        let subscribed = self.index.subscribe(target, index, subscription);
+        if let Some(session) = self.clients.sessions.get_mut(key) {
+            session.subscriptions.add(subscribed.id.to_bits());
+        }
+        if subscribed.replaced.is_some() {
+            return;
+        }
+        if stored.subscription.owes_retained {
+            // How far it came is not known: from the beginning.
+            self.start_replay(key, subscribed.id, target.filter().to_owned(), subscription);
+        }
+        if let Some(group) = subscribed.id.group() {
+            self.index.group_mut(group).set_online(index, false);
+        }
+        self.count_restored(target);
+        let interested = Interested::new(target, mark, Presence::Offline);
+        for owner in self.owners_of(&interested) {
+            if owner == self.place.shard {
+                self.add_interest(&interested, owner);
+            } else {
+                others.push((owner, Restored::Interest(interested.clone())));
+            }
+        }
+        if subscription.exclusive {
+            let filter = target.filter().to_owned();
+            let owner = self.exclusive_owner(&filter);
+            if owner == self.place.shard {
+                self.claim(&filter, owner, index);
+            } else {
+                others.push((owner, Restored::Claim(filter, index)));
+            }
+        }
+    }
+
+    /// A session of `from` was restored that has to do with a filter of this shard.
+    pub fn restore_for(&mut self, from: ShardId, restored: &Restored) {
+        match restored {
+            Restored::Claim(filter, session) => {
+                self.claim(filter, from, *session);
+            }
+            Restored::Interest(interested) => self.add_interest(interested, from),
+        }
+    }
+
+    /// Takes a retained message of an earlier run back, on the owner of its topic.
+    pub fn restore_retained(&mut self, stored: StoredRetained, now: Instant) {
+        if self.place.epochs.is_in_cluster() {
+            self.restore_replica(stored, now);
+            return;
+        }
+        let message = stored.message;
+        let topic = message.topic().to_owned();
+        // What a node of a cluster has written may say that there is none.
+        let is_removal = message.payload().is_empty();
+        if is_removal || message.expiry().is_past(now) || self.retained.set(message).is_err() {
+            self.clients.counters.messages_retained_dropped += u64::from(!is_removal);
+            self.clients.journal.push(Operation::DropRetained(topic));
+        }
+    }
+
+    /// Takes a delayed message of an earlier run back, on any one shard.
+    pub fn restore_delayed(&mut self, stored: StoredDelayed, now: Instant) {
+        if stored.key.due == RECORD_DUE {
+            self.recover_will(&stored, now);
+            return;
+        }
+        let due = self.clients.journal.clock().instant(stored.key.due);
+        self.keep_delayed(due.max(now), stored.message, Some(stored.key));
+    }
+}
+
+fn will_of(stored: &StoredSession) -> Option<Box<Will>> {
+    let will = stored.will.as_ref()?;
+    let message = will.message.as_ref();
+    Some(Box::new(Will::new(&message, will.expiry_s, will.delay_s)))
+}

@@ -1,0 +1,374 @@
+//! SUBSCRIBE: each filter is checked, entered into the local index, and made known to its owners;
+//! SUBACK leaves when all of them know, and if wanted all nodes of a cluster.
+
+mod cluster_wait;
+mod interest;
+mod persistent;
+mod register;
+mod retained;
+mod retained_replay;
+mod unsubscribe;
+
+use core::num::NonZeroU32;
+use core::time::Duration;
+
+use shard_table::Slab;
+use shard_topics::{RetainHandling, SessionIndex, Subscription, SubscriptionId};
+use wire_message::{FilterTarget, Instant, Qos};
+use wire_mqtt::{FilterRequest, PacketId, ReasonCode, Subscribe, Version};
+
+use super::Engine;
+use super::receive::Step;
+use crate::clients::{Authorization, TimerId, Wait, keeps_limits, limit};
+use crate::interface::{Cause, Outputs, RingMessage};
+use crate::key::{ConnectionKey, OfSubscribe, SessionKey, SubscribeKey};
+use crate::limits::FILTERS_PER_TURN_MAX;
+use crate::routing::Request;
+use crate::settings::RewriteAction;
+
+pub(crate) use self::retained::{Excess, SearchBudget, SystemRetained};
+
+/// SUBSCRIBEs that await answers. One for each connection at the most.
+pub(crate) type Subscribing = Slab<Progress, OfSubscribe>;
+
+/// A SUBSCRIBE that awaits answers; or subscriptions that the broker makes for a client, which
+/// nobody is told of.
+#[derive(Debug)]
+pub(crate) struct Progress {
+    connection: ConnectionKey,
+    session: SessionKey,
+    packet_id: Option<PacketId>,
+    items: Vec<Item>,
+    /// How many of the items have been started.
+    started: usize,
+    /// Answers to come.
+    awaited: usize,
+    /// Other nodes are being told, or nobody waits for that.
+    is_told: bool,
+}
+
+/// One filter of a SUBSCRIBE.
+#[derive(Debug)]
+struct Item {
+    /// The broker's text, `$share/<group>/` included.
+    text: Box<str>,
+    subscription: Subscription,
+    /// What SUBACK says.
+    code: ReasonCode,
+    /// Where retained messages go when all is known.
+    replay: Option<SubscriptionId>,
+}
+
+/// A subscription somebody asks for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Requested<'a> {
+    pub(super) text: &'a str,
+    pub(super) subscription: Subscription,
+}
+
+impl Engine {
+    pub(super) fn handle_subscribe(
+        &mut self,
+        key: ConnectionKey,
+        subscribe: &Subscribe<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let Some((session, _)) = self.clients.session_of(key) else {
+            return Step::Gone;
+        };
+        let connection = self.clients.connections.get(key);
+        let is_bridge = connection.is_some_and(|connection| connection.is_bridge);
+        let is_v5 = connection.is_some_and(|connection| connection.version == Version::V5);
+        let shared = |request: &FilterRequest<'_>| request.filter.starts_with("$share/");
+        // [v5 3.8.3-4]; [v311 4.7.3-1] with [v311 4.8.0-1].
+        let violates = |request: FilterRequest<'_>| {
+            request.no_local && shared(&request) || request.filter.is_empty() && !is_v5
+        };
+        if subscribe.requests.iter().any(violates) {
+            return self.disconnect(key, ReasonCode::ProtocolError, now, out);
+        }
+        let (rights, decision_counts) = self.rights_to_subscribe(key, session, subscribe, out);
+        self.clients.counters.count_rights(decision_counts);
+        self.clients
+            .raise_subscribe(session, subscribe, (&rights, decision_counts));
+        let verdicts = match rights {
+            Authorization::Asked => return Step::Held,
+            Authorization::Forfeited => {
+                self.clients.counters.packets_subscribe_auth_error += 1;
+                return self.disconnect(key, ReasonCode::NotAuthorized, now, out);
+            }
+            Authorization::Known(verdicts) => verdicts,
+        };
+        self.clients.counters.packets_subscribe_received += 1;
+        self.clients.signal_subscribe(session, subscribe);
+        let identifier = subscribe
+            .properties
+            .subscription_id
+            .and_then(NonZeroU32::new);
+        let mut items = Vec::with_capacity(verdicts.len().max(1));
+        for (place, mut request) in subscribe.requests.iter().enumerate() {
+            if is_bridge {
+                // A bridge relies on getting no echo, and passes RETAIN on.
+                request.no_local = !shared(&request);
+                request.retain_as_published = true;
+            }
+            let asked = Requested {
+                text: request.filter,
+                subscription: wanted(&request, identifier),
+            };
+            let verdict = verdicts.get(place).copied().unwrap_or(Ok(()));
+            let hooks = |()| {
+                self.clients
+                    .hook_subscribe(session, request.filter, request.qos)
+            };
+            let verdict = verdict.and_then(hooks);
+            if verdict.is_err() {
+                let filter = Some(request.filter);
+                self.clients.note(session, Cause::SubscribeDenied, filter);
+            }
+            let item = self.check_subscription(session, &asked, verdict);
+            if item.code.is_error() {
+                self.note_refused_filter(session, &item);
+            }
+            items.push(item);
+        }
+        self.count_subscribe(&items);
+        let waits = self.waits_for_nodes(session, subscribe);
+        let packet = Some((subscribe.packet_id, waits));
+        self.start_subscribing(key, session, packet, items, now, out);
+        Step::Done
+    }
+
+    /// Makes the subscriptions that every client gets.
+    pub(super) fn subscribe_automatically(
+        &mut self,
+        key: ConnectionKey,
+        session: SessionKey,
+        asked: &[Requested<'_>],
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let items = asked
+            .iter()
+            .map(|asked| self.check_subscription(session, asked, Ok(())));
+        let items = items.collect();
+        self.start_subscribing(key, session, None, items, now, out);
+    }
+
+    /// Makes a subscription that an operator wants a client to have, and gives what SUBACK would say.
+    pub(super) fn subscribe_for_operator(
+        &mut self,
+        key: ConnectionKey,
+        session: SessionKey,
+        asked: &Requested<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> ReasonCode {
+        let item = self.check_subscription(session, asked, Ok(()));
+        let (text, code) = (item.text.clone(), item.code);
+        self.start_subscribing(key, session, None, vec![item], now, out);
+        let index = SessionIndex(session.index());
+        let is_there = |target| {
+            let id = self.index.find(target);
+            id.is_some_and(|id| self.index.subscription(id, index).is_some())
+        };
+        match FilterTarget::parse(&text) {
+            // Another shard may have to say whether it can be had.
+            Ok(FilterTarget::Exclusive(_)) | Err(_) => code,
+            Ok(_) if code.is_error() => code,
+            Ok(target) if is_there(target) => code,
+            Ok(_) => ReasonCode::QuotaExceeded,
+        }
+    }
+
+    /// Names the limit, if one refused the filter.
+    #[cold]
+    fn note_refused_filter(&mut self, session: SessionKey, item: &Item) {
+        let mqtt = &self.clients.settings.mqtt;
+        let is_too_long = item.code == ReasonCode::TopicFilterInvalid
+            && FilterTarget::parse(&item.text)
+                .is_ok_and(|it| !keeps_limits(it.filter().as_str(), mqtt));
+        let limit = is_too_long.then_some(limit::TOPIC);
+        if let Some(limit) = limit.or(limit::behind(item.code)) {
+            self.clients.note_limit(session, limit, Some(&item.text));
+        }
+    }
+
+    fn count_subscribe(&mut self, items: &[Item]) {
+        if items
+            .iter()
+            .any(|item| item.code == ReasonCode::NotAuthorized)
+        {
+            self.clients.counters.packets_subscribe_auth_error += 1;
+        } else if items.iter().any(|item| item.code.is_error()) {
+            self.clients.counters.packets_subscribe_error += 1;
+        }
+    }
+
+    /// What SUBACK will say, unless an exclusive right is not to be had.
+    fn check_subscription(
+        &self,
+        session: SessionKey,
+        asked: &Requested<'_>,
+        verdict: Result<(), ReasonCode>,
+    ) -> Item {
+        let text = self
+            .clients
+            .name(session, asked.text, RewriteAction::Subscribe);
+        let mut subscription = asked.subscription;
+        subscription.qos = subscription
+            .qos
+            .min(self.clients.mqtt_of(session).connect.qos_max);
+        let checked = verdict.and_then(|()| self.check_target(session, &text));
+        subscription.exclusive = matches!(checked, Ok(FilterTarget::Exclusive(_)));
+        let code = match checked {
+            Err(reason) => reason,
+            Ok(_) => match subscription.qos {
+                Qos::AtMostOnce => ReasonCode::Success,
+                Qos::AtLeastOnce => ReasonCode::GrantedQos1,
+                Qos::ExactlyOnce => ReasonCode::GrantedQos2,
+            },
+        };
+        Item {
+            text: text.into(),
+            subscription,
+            code,
+            replay: None,
+        }
+    }
+
+    fn check_target<'t>(
+        &self,
+        session: SessionKey,
+        text: &'t str,
+    ) -> Result<FilterTarget<'t>, ReasonCode> {
+        let mqtt = self.clients.mqtt_of(session);
+        // [v5 3.8.3-1], [v5 4.7.1-1], [v5 4.8.2-1]: well formed or not at all.
+        let target = FilterTarget::parse(text).map_err(|_| ReasonCode::TopicFilterInvalid)?;
+        let filter = target.filter();
+        if !keeps_limits(filter.as_str(), &self.clients.settings.mqtt) {
+            return Err(ReasonCode::TopicFilterInvalid);
+        }
+        if filter.is_wildcard() && !mqtt.connect.wildcard_available {
+            return Err(ReasonCode::WildcardSubscriptionsNotSupported);
+        }
+        match target {
+            FilterTarget::Exclusive(_) if !mqtt.exclusive_available => {
+                Err(ReasonCode::TopicFilterInvalid)
+            }
+            FilterTarget::Shared(..) if !mqtt.connect.shared_available => {
+                Err(ReasonCode::SharedSubscriptionsNotSupported)
+            }
+            FilterTarget::Exclusive(_) | FilterTarget::Plain(_) | FilterTarget::Shared(..) => {
+                Ok(target)
+            }
+        }
+    }
+
+    /// `packet`: the SUBSCRIBE to be answered, and whether all nodes are to know before.
+    fn start_subscribing(
+        &mut self,
+        connection: ConnectionKey,
+        session: SessionKey,
+        packet: Option<(PacketId, bool)>,
+        items: Vec<Item>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let packet_id = packet.map(|(packet_id, _)| packet_id);
+        let progress = Progress {
+            connection,
+            session,
+            packet_id,
+            items,
+            started: 0,
+            awaited: 1,
+            is_told: !packet.is_some_and(|(_, waits)| waits),
+        };
+        let key = self.subscribing.insert(progress);
+        self.subscribe_slice(key, now, out);
+        if self.subscribing.contains(key) && packet_id.is_some() {
+            self.hold(connection, Wait::Subscribed);
+        }
+    }
+
+    /// Registers the next filters of a SUBSCRIBE; the rest follows in later turns.
+    pub(super) fn subscribe_slice(&mut self, key: SubscribeKey, now: Instant, out: &mut Outputs) {
+        let Some(progress) = self.subscribing.get_mut(key) else {
+            return;
+        };
+        if progress.started > 0 && !self.clients.connections.contains(progress.connection) {
+            // The session may have another client by now.
+            progress.items.truncate(progress.started);
+        }
+        let (start, count) = (progress.started, progress.items.len());
+        let end = count.min(start + FILTERS_PER_TURN_MAX);
+        progress.started = end;
+        for place in start..end {
+            self.start_item(key, place, out);
+        }
+        if end < count {
+            let next = now + Duration::from_nanos(1);
+            self.clients
+                .wheel
+                .schedule(next, TimerId::Subscribe(key).to_bits());
+        } else {
+            // Only now can the last answer be the last.
+            self.subscribe_answered(key, now, out);
+        }
+    }
+
+    fn start_item(&mut self, key: SubscribeKey, place: usize, out: &mut Outputs) {
+        let Some(progress) = self.subscribing.get(key) else {
+            return;
+        };
+        let (session, item) = (progress.session, &progress.items[place]);
+        if item.code.is_error() {
+            return;
+        }
+        if !item.subscription.exclusive {
+            self.enter(key, place, out);
+            return;
+        }
+        let FilterTarget::Exclusive(filter) = target(&item.text) else {
+            return;
+        };
+        let filter = filter.to_owned();
+        let (owner, index) = (self.exclusive_owner(&filter), SessionIndex(session.index()));
+        if owner == self.place.shard {
+            let claimed = self.claim(&filter, owner, index);
+            self.claim_answered(key, place, claimed, out);
+        } else {
+            self.await_answer(key);
+            let id = self.requests.insert(Request::Claim(key, place));
+            self.rings.push(
+                owner,
+                RingMessage::ExclusiveClaim(id, Box::new(filter), index),
+                out,
+            );
+        }
+    }
+}
+
+/// What a filter of a packet asks for.
+fn wanted(request: &FilterRequest<'_>, identifier: Option<NonZeroU32>) -> Subscription {
+    Subscription {
+        qos: request.qos,
+        no_local: request.no_local,
+        retain_as_published: request.retain_as_published,
+        retain_handling: match request.retain_handling {
+            wire_mqtt::RetainHandling::Always => RetainHandling::Always,
+            wire_mqtt::RetainHandling::IfNew => RetainHandling::IfNew,
+            wire_mqtt::RetainHandling::Never => RetainHandling::Never,
+        },
+        exclusive: false,
+        persistent: false,
+        identifier,
+    }
+}
+
+/// A text that was checked.
+fn target(text: &str) -> FilterTarget<'_> {
+    FilterTarget::parse(text).expect("the text was checked before")
+}

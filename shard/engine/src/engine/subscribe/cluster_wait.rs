@@ -1,0 +1,88 @@
+//! SUBACK when all nodes of a cluster know the subscription, where an operator wants that.
+
+use std::collections::BTreeSet;
+
+use wire_message::{Instant, ShardId, TopicFilter};
+use wire_mqtt::Subscribe;
+
+use super::interest::Owners;
+use super::target;
+use crate::engine::Engine;
+use crate::engine::cluster::AfterBarrier;
+use crate::interface::{Outputs, RingMessage};
+use crate::key::{SessionKey, SubscribeKey};
+use crate::routing::Request;
+
+/// The user property by which a client says whether its SUBSCRIBE waits for all nodes.
+const WAIT: &str = "subscribe-wait";
+
+impl Engine {
+    /// Whether all nodes are to know the filters of a SUBSCRIBE before it is answered: as its client says, or else as is usual for
+    /// the session.
+    pub(super) fn waits_for_nodes(&self, session: SessionKey, subscribe: &Subscribe<'_>) -> bool {
+        let mut said = subscribe.properties.user_properties.iter();
+        let said = said.find_map(|(name, value)| match (name, value) {
+            (WAIT, "cluster") => Some(true),
+            (WAIT, "node") => Some(false),
+            _ => None,
+        });
+        said.unwrap_or_else(|| self.clients.mqtt_of(session).subscribe_everywhere)
+    }
+
+    /// Has a SUBSCRIBE whose filters are known to their owners here wait until these have told all other nodes, which
+    /// takes no longer than two fences do; false if nobody waits for that.
+    ///
+    /// What was retained on other nodes before they knew is here then, too.
+    pub(super) fn await_nodes(
+        &mut self,
+        key: SubscribeKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> bool {
+        let is_node = self.cluster.is_joined();
+        let progress = self.subscribing.get_mut(key);
+        let Some(progress) = progress.filter(|one| is_node && one.packet_id.is_some()) else {
+            return false;
+        };
+        if core::mem::replace(&mut progress.is_told, true) {
+            return false;
+        }
+        let entered = progress.items.iter().filter(|item| !item.code.is_error());
+        let filters: Vec<TopicFilter> = entered
+            .map(|item| target(&item.text).filter().to_owned())
+            .collect();
+        let owners = self.owners_of_all(&filters);
+        if let Some(progress) = self.subscribing.get_mut(key) {
+            progress.awaited = 1 + owners.len();
+        }
+        for owner in owners {
+            let id = self.requests.insert(Request::Interest(key));
+            if owner == self.place.shard {
+                self.barrier(AfterBarrier::Known(owner, id), now, out);
+            } else {
+                self.rings.push(owner, RingMessage::Fence(id), out);
+            }
+        }
+        // Only now can the last answer be the last.
+        self.subscribe_answered(key, now, out);
+        true
+    }
+
+    fn owners_of_all(&self, filters: &[TopicFilter]) -> BTreeSet<ShardId> {
+        let mut owners = BTreeSet::new();
+        for filter in filters {
+            match self.owners(filter) {
+                Owners::Here => {
+                    owners.insert(self.place.shard);
+                }
+                Owners::One(owner) => {
+                    owners.insert(owner);
+                }
+                Owners::Everywhere => {
+                    owners.extend((0..=u8::MAX).map(ShardId).take(self.place.shards));
+                }
+            }
+        }
+        owners
+    }
+}

@@ -1,0 +1,96 @@
+//! Subscriptions of a session that begins to be stored.
+
+use shard_topics::{Mark, Presence, SessionIndex, Subscription, SubscriptionId};
+use store_model::{Number, Operation, PutSubscription};
+use wire_message::Instant;
+
+use super::{Progress, target};
+use crate::clients::Wait;
+use crate::engine::Engine;
+use crate::interface::{Interested, Outputs};
+use crate::key::{ConnectionKey, SessionKey};
+use crate::routing::Request;
+
+impl Engine {
+    /// Writes a session's subscriptions down and tells the owners of their filters that publishers are to wait for the
+    /// disk. True if the connection's front packet waits until all of them know.
+    pub(crate) fn store_subscriptions(
+        &mut self,
+        connection: ConnectionKey,
+        session: SessionKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> bool {
+        let (Some(number), Some(state)) = (
+            self.clients.stored(session),
+            self.clients.sessions.get_mut(session),
+        ) else {
+            return false;
+        };
+        let before = core::mem::replace(&mut state.mark, Mark::Persistent);
+        let ids = state.subscriptions.as_slice().to_vec();
+        let key = self.subscribing.insert(Progress {
+            connection,
+            session,
+            packet_id: None,
+            items: Vec::new(),
+            started: 0,
+            awaited: 1,
+            is_told: false,
+        });
+        for id in ids.into_iter().map(SubscriptionId::from_bits) {
+            self.store_subscription(session, number, id);
+            if id.group().is_some() || before == Mark::Persistent {
+                // Of members their owners know nothing but whether they are there.
+                continue;
+            }
+            let target = self.index.target(id);
+            let [old, new] = [before, Mark::Persistent]
+                .map(|mark| Interested::new(target, mark, Presence::Offline));
+            let note = |engine: &mut Self| engine.requests.insert(Request::Interest(key));
+            let awaited = self.announce(&new, note, out);
+            self.withdraw(&old, out);
+            if let Some(progress) = self.subscribing.get_mut(key) {
+                progress.awaited += awaited;
+            }
+        }
+        // Only now can the last answer be the last.
+        self.subscribe_answered(key, now, out);
+        let waits = self.subscribing.contains(key);
+        if waits {
+            self.hold(connection, Wait::Subscribed);
+        }
+        waits
+    }
+
+    fn store_subscription(&mut self, key: SessionKey, session: Number, id: SubscriptionId) {
+        let index = SessionIndex(key.index());
+        let (Some(stored), Some(subscription)) = (
+            self.subscription_as_stored(key, id),
+            self.index.subscription(id, index),
+        ) else {
+            return;
+        };
+        let subscription = Subscription {
+            persistent: true,
+            ..subscription
+        };
+        let group = id.group();
+        let is_online = group.is_some_and(|group| {
+            let mut members = self.index.group(group).members().iter();
+            members.any(|member| member.session == index && member.online)
+        });
+        self.index
+            .subscribe(target(&stored.filter), index, subscription);
+        if let Some(group) = group {
+            self.index.group_mut(group).set_online(index, is_online);
+        }
+        let put = PutSubscription {
+            session,
+            filter: stored.filter,
+            subscription: stored.subscription,
+        };
+        let put = Operation::PutSubscription(Box::new(put));
+        self.clients.journal.push(put);
+    }
+}

@@ -1,0 +1,247 @@
+//! Entering checked subscriptions, and SUBACK when their owners know them.
+
+use shard_topics::{Presence, RetainHandling, SessionIndex, Subscription, SubscriptionId};
+use wire_message::{FilterTarget, Instant, Qos, TopicFilter};
+use wire_mqtt::{Packet, ReasonCode, ReasonCodes, ReasonProperties, Suback};
+
+use super::{Item, Progress, target};
+use crate::access::AclRequest;
+use crate::admission::TenantPermit;
+use crate::clients::{Wait, is_owed, limit};
+use crate::engine::Engine;
+use crate::engine::events::{is_system, text_as_indexed};
+use crate::interface::{DeniedAction, DenyReason, Interested, MemoryPressure, Outputs};
+use crate::key::{SessionKey, SubscribeKey};
+use crate::routing::Request;
+
+impl Engine {
+    /// Whether an exclusive right was given.
+    pub(crate) fn claim_answered(
+        &mut self,
+        key: SubscribeKey,
+        place: usize,
+        claimed: bool,
+        out: &mut Outputs,
+    ) {
+        if claimed {
+            self.enter(key, place, out);
+        } else if let Some(progress) = self.subscribing.get_mut(key) {
+            progress.items[place].code = ReasonCode::QuotaExceeded;
+        }
+    }
+
+    /// Tells operators of a client that has as many subscriptions as it may, or as there is memory for.
+    fn tell_full(&mut self, session: SessionKey, text: &str, qos: Qos, out: &mut Outputs) {
+        let clients = &mut self.clients;
+        let own_max = clients.mqtt_of(session).subscriptions_max as usize;
+        let has = clients
+            .sessions
+            .get(session)
+            .map(|it| it.subscriptions.len());
+        let limit = if clients.lacks_memory(MemoryPressure::High) {
+            limit::MEMORY
+        } else if has >= Some(own_max) {
+            limit::SUBSCRIPTIONS
+        } else {
+            limit::SUBSCRIPTIONS_TOGETHER
+        };
+        clients.note_limit(session, limit, Some(text));
+        let filter = clients.visible(session, text).into();
+        let act = DeniedAction::Wish(AclRequest::Subscribe { filter, qos });
+        let why = (DenyReason::Limit, ReasonCode::QuotaExceeded);
+        clients.tell_denial(|clients| clients.asker(session), act, why, out);
+    }
+
+    /// Enters a subscription into the local index and tells its owners. From here on messages that
+    /// come are delivered; SUBACK waits until none can be missed.
+    pub(super) fn enter(&mut self, key: SubscribeKey, place: usize, out: &mut Outputs) {
+        let Some(progress) = self.subscribing.get(key) else {
+            return;
+        };
+        let (session_key, item) = (progress.session, &progress.items[place]);
+        let (text, mut subscription) = (item.text.clone(), item.subscription);
+        subscription.persistent = self.clients.stored(session_key).is_some();
+        let target = target(&text);
+        let index = SessionIndex(session_key.index());
+        let limit = self.clients.mqtt_of(session_key).subscriptions_max as usize;
+        let Some(session) = self.clients.sessions.get_mut(session_key) else {
+            // The session ended while its claim was under way.
+            if subscription.exclusive {
+                self.give_back(target.filter().to_owned(), index, out);
+            }
+            return;
+        };
+        let known = self
+            .index
+            .find(target)
+            .is_some_and(|id| self.index.subscription(id, index).is_some());
+        let has_room = known
+            || self.clients.memory.pressure() == MemoryPressure::Normal
+                && session.subscriptions.len() < limit
+                && session.permit().is_none_or(TenantPermit::add_subscription);
+        if !has_room {
+            self.tell_full(session_key, &text, subscription.qos, out);
+            self.set_code(key, place, ReasonCode::QuotaExceeded);
+            if subscription.exclusive {
+                self.give_back(target.filter().to_owned(), index, out);
+            }
+            return;
+        }
+        let (mark, online) = (session.mark, session.connection.is_some());
+        // [v5 3.3.1-9], [v5 3.3.1-10], [v5 3.3.1-11]; never for shared ones, section 4.8.2.
+        let wants_retained = !matches!(target, FilterTarget::Shared(..))
+            && match subscription.retain_handling {
+                RetainHandling::Always => true,
+                RetainHandling::IfNew => !known,
+                RetainHandling::Never => false,
+            };
+        let owes = wants_retained && is_owed(&subscription);
+        self.clients
+            .write_subscription(session_key, (*text).into(), &subscription, owes);
+        let Some(session) = self.clients.sessions.get_mut(session_key) else {
+            return;
+        };
+        let subscribed = self.index.subscribe(target, index, subscription);
+        session.subscriptions.add(subscribed.id.to_bits());
+        if let Some(feeds) = session.replays_mut() {
+            feeds.replace(subscribed.id);
+        }
+        if let Some(former) = subscribed.replaced {
+            self.change_kind(session_key, target, (&former, &subscription), out);
+        } else {
+            let presence = if online {
+                Presence::Online
+            } else {
+                Presence::Offline
+            };
+            let interested = Interested::new(target, mark, presence);
+            let note = |engine: &mut Self| engine.requests.insert(Request::Interest(key));
+            let awaited = self.announce(&interested, note, out);
+            if let Some(progress) = self.subscribing.get_mut(key) {
+                progress.awaited += awaited;
+            }
+            self.count_subscription(target, subscribed.id);
+        }
+        if wants_retained && let Some(progress) = self.subscribing.get_mut(key) {
+            progress.items[place].replay = Some(subscribed.id);
+        }
+    }
+
+    /// A subscription took the place of one to the same topic that was exclusive, or became so: that one was stored
+    /// under another name, and its right is given back.
+    fn change_kind(
+        &mut self,
+        key: SessionKey,
+        target: FilterTarget<'_>,
+        (former, new): (&Subscription, &Subscription),
+        out: &mut Outputs,
+    ) {
+        if former.exclusive == new.exclusive {
+            return;
+        }
+        let filter = target.filter();
+        let text = text_as_indexed(FilterTarget::Plain(filter), former);
+        self.clients.write_unsubscription(key, text.into());
+        if former.exclusive {
+            self.give_back(filter.to_owned(), SessionIndex(key.index()), out);
+        }
+    }
+
+    /// Counts a new subscription. A new member of a group also gets what waits for absent ones.
+    fn count_subscription(&mut self, target: FilterTarget<'_>, id: SubscriptionId) {
+        if let Some(group) = id.group() {
+            self.pull_group_backlog(group);
+        }
+        self.clients.counters.client_subscribe += 1;
+        self.count_restored(target);
+    }
+
+    /// Counts a subscription that is there.
+    pub(crate) fn count_restored(&mut self, target: FilterTarget<'_>) {
+        self.subscriptions += 1;
+        self.subscriptions_shared += u64::from(matches!(target, FilterTarget::Shared(..)));
+        if is_system(target.filter()) {
+            self.subscriptions_system += 1;
+            self.tell_system();
+        }
+    }
+
+    fn set_code(&mut self, key: SubscribeKey, place: usize, code: ReasonCode) {
+        if let Some(progress) = self.subscribing.get_mut(key) {
+            progress.items[place].code = code;
+        }
+    }
+
+    pub(super) fn await_answer(&mut self, key: SubscribeKey) {
+        if let Some(progress) = self.subscribing.get_mut(key) {
+            progress.awaited += 1;
+        }
+    }
+
+    /// One answer has come; the last sends SUBACK and starts the retained messages.
+    pub(crate) fn subscribe_answered(
+        &mut self,
+        key: SubscribeKey,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let Some(progress) = self.subscribing.get_mut(key) else {
+            return;
+        };
+        assert!(progress.awaited > 0, "an answer was awaited");
+        progress.awaited -= 1;
+        if progress.awaited > 0 || self.await_nodes(key, now, out) {
+            return;
+        }
+        let Some(progress) = self.subscribing.remove(key) else {
+            return;
+        };
+        self.acknowledge_subscribe(&progress, out);
+        let properties = self
+            .clients
+            .rules
+            .take_subscribe_properties(progress.session);
+        let properties: Vec<_> = properties
+            .iter()
+            .map(|(name, text)| (&**name, &**text))
+            .collect();
+        for item in &progress.items {
+            self.after_subscribing(progress.session, item, &properties);
+        }
+        self.resume(progress.connection, Wait::Subscribed, out);
+        self.pump(progress.session, now, out);
+    }
+
+    /// Sends SUBACK, \[v5 3.8.4-1\], \[v5 3.8.4-2\], \[v5 3.8.4-5\], \[v5 3.8.4-6\].
+    fn acknowledge_subscribe(&mut self, progress: &Progress, out: &mut Outputs) {
+        let Some(packet_id) = progress.packet_id else {
+            return;
+        };
+        let connection = self.clients.connections.get(progress.connection);
+        if connection.is_none_or(|connection| connection.session != Some(progress.session)) {
+            return;
+        }
+        let codes: Vec<ReasonCode> = progress.items.iter().map(|item| item.code).collect();
+        let codes = ReasonCodes::new(&codes);
+        let suback = Suback {
+            packet_id,
+            properties: ReasonProperties::default(),
+            codes,
+        };
+        self.clients.counters.packets_suback_sent += 1;
+        self.promise(progress.connection, &Packet::Suback(suback), out);
+    }
+
+    fn after_subscribing(&mut self, session: SessionKey, item: &Item, properties: &[(&str, &str)]) {
+        if item.code.is_error() {
+            return;
+        }
+        self.tell_subscribed(session, &item.text, item.subscription, properties);
+        let Some(id) = item.replay else { return };
+        let listed = |s: &crate::clients::Session| s.subscriptions.contains(id.to_bits());
+        if self.clients.sessions.get(session).is_some_and(listed) {
+            let filter: TopicFilter = target(&item.text).filter().to_owned();
+            self.start_replay(session, id, filter, item.subscription);
+        }
+    }
+}

@@ -1,0 +1,292 @@
+//! Retained messages: the owner's side.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use store_model::Operation;
+use wire_message::{
+    Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicFilter, TopicName,
+};
+
+use crate::clients::TimerId;
+use crate::engine::Engine;
+use crate::interface::{
+    NotRetained, Outputs, RequestId, RetainedChunk, RetainedQuery, Retaining, RingReply,
+};
+use crate::limits::{RETAINED_CHUNK_MAX, RETAINED_SKIPS_PER_TURN_MAX, TIMERS_PER_TURN_MAX};
+
+/// Why a message is not retained.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Excess {
+    /// There are as many as there may be, or as many bytes.
+    Full,
+    /// Its payload is larger than one may be.
+    TooLarge,
+}
+
+/// The few retained messages below `$SYS/`. They describe this process, so they are not stored,
+/// replicated, or counted against the operator's limits.
+#[derive(Debug, Default)]
+pub(crate) struct SystemRetained(Vec<Arc<Message>>);
+
+impl SystemRetained {
+    fn set(&mut self, message: &Arc<Message>) {
+        self.0.retain(|old| old.topic() != message.topic());
+        self.0.push(Arc::clone(message));
+    }
+
+    fn matching(&self, filter: &TopicFilter) -> impl Iterator<Item = Arc<Message>> {
+        let matches = |message: &&Arc<Message>| filter.as_ref().matches(message.topic());
+        self.0.iter().filter(matches).cloned()
+    }
+}
+
+/// Topics that wildcard searches have skipped in the current turn, for all subscriptions together.
+#[derive(Debug, Default)]
+pub(crate) struct SearchBudget {
+    turn: Instant,
+    skipped: usize,
+}
+
+impl SearchBudget {
+    fn has_room(&mut self, now: Instant) -> bool {
+        if self.turn != now {
+            (self.turn, self.skipped) = (now, 0);
+        }
+        self.skipped < RETAINED_SKIPS_PER_TURN_MAX
+    }
+}
+
+impl Engine {
+    /// Retains a message of a topic that this shard owns, or forgets the topic's if the payload is
+    /// empty. What exceeds a limit is not retained, and counted.
+    ///
+    /// # Specification
+    ///
+    /// \[v5 3.3.1-5\] to \[v5 3.3.1-8\], \[v311 3.3.1-5\], \[v311 3.3.1-10\], \[v311 3.3.1-11\].
+    pub(crate) fn store_retained(
+        &mut self,
+        message: &Arc<Message>,
+        retaining: Retaining,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<(), NotRetained> {
+        if retaining == Retaining::RecoveredWill {
+            self.check_recovered_will(message, now, out)?;
+        }
+        if message.topic().as_str().starts_with("$SYS/") {
+            self.retained_system.set(message);
+            return Ok(());
+        }
+        if message.payload().is_empty() {
+            self.retained.clear(message.topic());
+            self.write_retained(message, now);
+            return Ok(());
+        }
+        let message = self.with_life(message, now);
+        match self.hold_retained(&message) {
+            Ok(()) => {
+                self.clients.counters.messages_retained += 1;
+                self.write_retained(&message, now);
+                Ok(())
+            }
+            Err(excess) => {
+                self.count_excess(excess);
+                if retaining != Retaining::Client {
+                    // What was there is not the topic's last message any more.
+                    self.forget_retained(&message.topic().to_owned(), now);
+                }
+                Err(match excess {
+                    Excess::Full => NotRetained::Full,
+                    Excess::TooLarge => NotRetained::TooLarge,
+                })
+            }
+        }
+    }
+
+    /// A client may have reconnected to another node while this one was down. Its old will must not
+    /// replace what it has retained since.
+    fn check_recovered_will(
+        &mut self,
+        will: &Message,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<(), NotRetained> {
+        let Some(restored_until) = self.replicas_restored_until() else {
+            return Ok(());
+        };
+        if let Ok(filter) = TopicFilter::try_from(will.topic().as_str())
+            && !self.has_retained_for(&filter, now, out)
+        {
+            return Err(NotRetained::Fetching);
+        }
+        match self.retained.get(will.topic(), now) {
+            Some(last)
+                if last.publisher() == will.publisher() && last.received_at() > restored_until =>
+            {
+                Err(NotRetained::Superseded)
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// The message with the life that retained ones have unless they say something else.
+    fn with_life(&self, message: &Arc<Message>, now: Instant) -> Arc<Message> {
+        match self.clients.settings.retained.expiry_default_s {
+            Some(life_s) if message.expiry() == Expiry::NEVER => {
+                let expiry = Expiry::after(Some(life_s), now);
+                let limited = MessageRef {
+                    expiry,
+                    ..(**message).as_ref()
+                };
+                Arc::new(limited.to_message())
+            }
+            _ => Arc::clone(message),
+        }
+    }
+
+    /// Retains a message, as far as subscribers are concerned.
+    pub(crate) fn hold_retained(&mut self, message: &Arc<Message>) -> Result<(), Excess> {
+        let settings = &self.clients.settings.retained;
+        if message.payload().len() > settings.payload_bytes_max as usize {
+            return Err(Excess::TooLarge);
+        }
+        let held = self.retained.set(Arc::clone(message));
+        held.map(drop).map_err(|_| Excess::Full)
+    }
+
+    pub(crate) fn count_excess(&mut self, excess: Excess) {
+        let counters = &mut self.clients.counters;
+        counters.messages_retained_dropped += 1;
+        match excess {
+            Excess::Full => counters.messages_retained_dropped_full += 1,
+            Excess::TooLarge => counters.messages_retained_dropped_too_large += 1,
+        }
+    }
+
+    /// Writes down what a topic has from now on; without a payload nothing.
+    fn write_retained(&mut self, message: &Arc<Message>, now: Instant) {
+        if self.place.epochs.is_in_cluster() {
+            self.write_replica(message, now);
+        } else if self.clients.journal.is_on() {
+            let operation = if message.payload().is_empty() {
+                Operation::DropRetained(message.topic().to_owned())
+            } else {
+                Operation::PutRetained(Arc::clone(message))
+            };
+            self.clients.journal.push(operation);
+        }
+    }
+
+    /// Forgets a topic's retained message, on all nodes if it is one of several; whether it was here. No subscriber is
+    /// told.
+    pub(crate) fn forget_retained(&mut self, topic: &TopicName, now: Instant) -> bool {
+        let was_here = self.retained.clear(topic.as_ref()).is_some();
+        if was_here || self.knows_of(topic) {
+            let nothing = MessageRef {
+                topic: topic.as_ref(),
+                payload: &[],
+                properties: &[],
+                qos: Qos::AtMostOnce,
+                retain: true,
+                expiry: Expiry::NEVER,
+                received_at: now,
+                publisher: PublisherId::BROKER,
+            };
+            self.write_retained(&Arc::new(nothing.to_message()), now);
+        }
+        was_here
+    }
+
+    /// Another shard wants a chunk of retained messages.
+    pub(crate) fn answer_retained(
+        &mut self,
+        from: ShardId,
+        id: RequestId,
+        query: RetainedQuery,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let chunk = self.chunk_for_replay(query, now, out).map(Box::new);
+        Self::answer(from, RingReply::Retained(id, chunk), out);
+    }
+
+    /// A chunk for a new subscription; `None`: ask again, because its messages are being fetched from
+    /// another node or this turn has searched enough.
+    pub(super) fn chunk_for_replay(
+        &mut self,
+        query: RetainedQuery,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<RetainedChunk> {
+        let is_search = query.filter.as_ref().is_wildcard();
+        if is_search && !self.search_budget.has_room(now) {
+            return None;
+        }
+        let mut messages = Vec::new();
+        if query.after.is_none() {
+            if !self.has_retained_for(&query.filter, now, out) {
+                return None;
+            }
+            messages.extend(self.retained_system.matching(&query.filter));
+        }
+        let (chunk, skipped) = self.scan_retained(query, messages, now);
+        if is_search {
+            self.search_budget.skipped += skipped;
+        }
+        Some(chunk)
+    }
+
+    /// The next retained messages of this shard that match, and where to go on.
+    pub(crate) fn retained_chunk(&self, query: RetainedQuery, now: Instant) -> RetainedChunk {
+        self.scan_retained(query, Vec::new(), now).0
+    }
+
+    /// Appends the next matches to `messages`; also returns how many topics were skipped.
+    fn scan_retained(
+        &self,
+        query: RetainedQuery,
+        mut messages: Vec<Arc<Message>>,
+        now: Instant,
+    ) -> (RetainedChunk, usize) {
+        let mut cursor = query.after.unwrap_or_default();
+        let (filter, limit) = (query.filter.as_ref(), RETAINED_CHUNK_MAX);
+        let (last, skipped) =
+            self.retained
+                .scan_counting(filter, &mut cursor, limit, now, &mut messages);
+        let after = (!last).then_some(cursor);
+        (RetainedChunk { messages, after }, skipped)
+    }
+
+    /// Has the next sweep for expired retained messages come.
+    pub(crate) fn arm_retained_sweep(&mut self, now: Instant) {
+        let at = now + self.clients.settings.retained.sweep_interval;
+        self.clients.wheel.schedule(at, TimerId::Retained.to_bits());
+    }
+
+    /// Removes expired retained messages, within a budget.
+    pub(crate) fn sweep_retained(&mut self, now: Instant) {
+        let mut gone = Vec::new();
+        let removed = self.retained.expire(now, TIMERS_PER_TURN_MAX, |message| {
+            gone.push(Arc::clone(message));
+        });
+        for message in gone {
+            if self.place.epochs.is_in_cluster() {
+                self.expire_replica(&message, now);
+            } else if self.clients.journal.is_on() {
+                let topic = message.topic().to_owned();
+                self.clients.journal.push(Operation::DropRetained(topic));
+            }
+        }
+        let removed = removed.max(self.sweep_removals(now));
+        if removed < TIMERS_PER_TURN_MAX {
+            self.arm_retained_sweep(now);
+        } else {
+            // There may be more, and more come: not in this turn.
+            let next = now + Duration::from_nanos(1);
+            self.clients
+                .wheel
+                .schedule(next, TimerId::Retained.to_bits());
+        }
+    }
+}

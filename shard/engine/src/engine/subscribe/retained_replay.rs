@@ -1,0 +1,250 @@
+//! Retained messages on their way to a new subscription, at the pace of its client.
+//!
+//! A feed asks for a chunk, sends it as far as the client's window and speed allow, and asks for
+//! the next when it is out. What is published meanwhile overtakes it: a message that a feed still
+//! holds is dropped when a newer one on its topic is delivered, so that a client never ends with an
+//! older value than the last one published.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use shard_session::Delivery;
+use shard_topics::{Subscription, SubscriptionId, TopicKey};
+use wire_message::{Instant, Message, Qos, ShardId, ShardSet, TopicFilter, TopicRef};
+
+use crate::clients::{PAUSE_MAX, PAUSE_MIN, RetainedReplay, is_owed};
+use crate::engine::Engine;
+use crate::engine::events::text_as_indexed;
+use crate::interface::{Outputs, RetainedChunk, RetainedQuery, RingMessage};
+use crate::key::SessionKey;
+use crate::limits::PUMP_MESSAGES_MAX;
+use crate::routing::Request;
+
+impl Engine {
+    /// Begins to send a session the retained messages for one of its subscriptions.
+    pub(crate) fn start_replay(
+        &mut self,
+        key: SessionKey,
+        id: SubscriptionId,
+        filter: TopicFilter,
+        subscription: Subscription,
+    ) {
+        let owners = if filter.as_ref().is_wildcard() {
+            (0..self.place.shards)
+                .filter_map(|shard| u8::try_from(shard).ok().map(ShardId))
+                .collect()
+        } else {
+            let topic =
+                TopicRef::new(filter.as_str()).expect("a filter without wildcards is a topic");
+            ShardSet::one(TopicKey::new(topic, self.place.seed).owner(self.place.shards))
+        };
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        let is_stored = session.is_stored();
+        let is_ahead = self.place.epochs.is_in_cluster();
+        let feeds = session.replays_or_default();
+        feeds.remove(id);
+        feeds.push(RetainedReplay {
+            id,
+            filter,
+            subscription,
+            owners,
+            cursor: None,
+            chunk: VecDeque::new(),
+            asked: false,
+            pause: None,
+            superseded: BTreeSet::new(),
+            is_ahead,
+            is_noted: is_stored && is_owed(&subscription),
+        });
+    }
+
+    /// The front feed is over: nothing more is owed for its subscription.
+    fn end_replay(&mut self, key: SessionKey) {
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        let Some(feeds) = session.replays_mut() else {
+            return;
+        };
+        let replay = feeds.queue.pop_front();
+        if feeds.queue.is_empty() {
+            session.end_replays();
+        }
+        if let Some(replay) = replay.filter(|replay| replay.is_noted) {
+            let text = text_as_indexed(self.index.target(replay.id), &replay.subscription);
+            self.clients
+                .write_subscription(key, text.into(), &replay.subscription, false);
+        }
+    }
+
+    /// Sends a session's retained messages as far as its client takes them now.
+    pub(crate) fn replay(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        for _ in 0..PUMP_MESSAGES_MAX {
+            let Some(session) = self.clients.sessions.get_mut(key) else {
+                return;
+            };
+            let Some(feeds) = session.replays_mut() else {
+                return;
+            };
+            let Some(replay) = feeds.queue.front_mut() else {
+                session.end_replays();
+                return;
+            };
+            if replay.is_over() {
+                self.end_replay(key);
+            } else if replay.asked {
+                return;
+            } else if let Some((until, _)) = replay.pause.filter(|(until, _)| now < *until) {
+                self.clients.arm_session(key, until);
+                return;
+            } else if replay.chunk.is_empty() {
+                self.ask_chunk(key, now, out);
+            } else if !self.replay_one(key, now, out) {
+                return;
+            }
+        }
+        // More is possible, but this client has had its share of the turn.
+        self.clients.arm_session(key, now);
+    }
+
+    /// Asks the next owner for the next chunk.
+    fn ask_chunk(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        let here = self.place.shard;
+        let Some(replay) = self.front_replay(key) else {
+            return;
+        };
+        let Some(owner) = replay.owners.iter().next() else {
+            return;
+        };
+        let query = RetainedQuery {
+            filter: replay.filter.clone(),
+            after: replay.cursor.clone(),
+        };
+        if owner == here {
+            let chunk = self.chunk_for_replay(query, now, out);
+            self.chunk_came(key, owner, chunk, now);
+            return;
+        }
+        replay.asked = true;
+        let id = self.requests.insert(Request::Retained(key));
+        self.rings
+            .push(owner, RingMessage::RetainedQuery(id, Box::new(query)), out);
+    }
+
+    /// Another shard has answered a feed's question.
+    pub(crate) fn retained_answered(
+        &mut self,
+        key: SessionKey,
+        from: ShardId,
+        chunk: Option<RetainedChunk>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        self.chunk_came(key, from, chunk, now);
+        // If there is nothing, it is over though the client may have gone.
+        if self
+            .front_replay(key)
+            .is_some_and(|replay| replay.is_over())
+        {
+            self.end_replay(key);
+        }
+        self.pump(key, now, out);
+    }
+
+    fn chunk_came(
+        &mut self,
+        key: SessionKey,
+        from: ShardId,
+        chunk: Option<RetainedChunk>,
+        now: Instant,
+    ) {
+        let Some(replay) = self.front_replay(key) else {
+            return;
+        };
+        replay.asked = false;
+        let before = replay.pause.take();
+        let Some(RetainedChunk { messages, after }) = chunk else {
+            let pause = before.map_or(PAUSE_MIN, |(_, pause)| PAUSE_MAX.min(2 * pause));
+            replay.pause = Some((now + pause, pause));
+            return;
+        };
+        let superseded = core::mem::take(&mut replay.superseded);
+        if !replay.owners.contains(from) {
+            // The subscription ended while the answer was under way.
+            return;
+        }
+        if after.is_none() {
+            replay.owners.remove(from);
+        }
+        replay.cursor = after;
+        let fresh = |message: &Arc<Message>| !superseded.contains(&message.topic().to_owned());
+        replay.chunk.extend(messages.into_iter().filter(fresh));
+        if replay.is_ahead {
+            replay.superseded = superseded;
+        }
+    }
+
+    /// Sends one retained message; false if the client takes no more now.
+    fn replay_one(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) -> bool {
+        let upgrade = self.clients.settings.mqtt.upgrade_qos;
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return false;
+        };
+        let (publisher, room) = (session.publisher, session.outbound.has_room());
+        let Some(connection) = session.connection else {
+            return false;
+        };
+        if self
+            .clients
+            .connections
+            .get(connection)
+            .is_none_or(|c| c.congested || c.line.as_ref().is_some_and(|line| line.promises()))
+        {
+            return false;
+        }
+        let Some(replay) = self.front_replay(key) else {
+            return false;
+        };
+        let granted = replay.subscription.qos;
+        let Some(message) = replay.chunk.front() else {
+            return true;
+        };
+        let qos = if upgrade {
+            granted
+        } else {
+            granted.min(message.qos())
+        };
+        if qos != Qos::AtMostOnce && !room {
+            return false;
+        }
+        let (subscription, message) = (replay.subscription, Arc::clone(message));
+        let own = subscription.no_local && message.publisher() == publisher;
+        let is_wanted = !own && !message.expiry().is_past(now);
+        if is_wanted && self.clients.is_early(connection, &(*message).as_ref(), now) {
+            return false;
+        }
+        if let Some(replay) = self.front_replay(key) {
+            replay.chunk.pop_front();
+        }
+        if !is_wanted {
+            return true;
+        }
+        let id: Option<u32> = subscription.identifier.map(Into::into);
+        // [v5 3.3.1-8], [v311 3.3.1-8]: sent because of a subscription, so RETAIN is set.
+        let delivery = Delivery::new(message, qos, true).with_subscription_ids(id.as_slice());
+        self.clients
+            .send_delivery(key, connection, delivery, now, out);
+        true
+    }
+
+    fn front_replay(&mut self, key: SessionKey) -> Option<&mut RetainedReplay> {
+        self.clients
+            .sessions
+            .get_mut(key)?
+            .replays_mut()?
+            .queue
+            .front_mut()
+    }
+}

@@ -1,0 +1,243 @@
+//! UNSUBSCRIBE, and the end of all subscriptions with their session.
+
+use std::sync::Arc;
+
+use shard_rules::Signal;
+use shard_session::Delivery;
+use shard_topics::{Mark, Presence, SessionIndex, SubscriptionId};
+use wire_message::{FilterTarget, Instant, Message};
+use wire_mqtt::{
+    Packet, PacketId, ReasonCode, ReasonCodes, ReasonProperties, Unsuback, Unsubscribe,
+    UserProperties,
+};
+
+use crate::engine::Engine;
+use crate::engine::events::{is_system, text_of};
+use crate::engine::receive::Step;
+use crate::interface::{Interested, Outputs};
+use crate::key::{ConnectionKey, SessionKey};
+use crate::settings::RewriteAction;
+
+impl Engine {
+    pub(crate) fn handle_unsubscribe(
+        &mut self,
+        key: ConnectionKey,
+        unsubscribe: &Unsubscribe<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let Some((session, _)) = self.clients.session_of(key) else {
+            return Step::Gone;
+        };
+        // [v311 4.7.3-1], [v311 4.8.0-1]; 5.0 has a reason code for it.
+        if unsubscribe.filters.iter().any(str::is_empty) && !self.is_v5(key) {
+            return self.disconnect(key, ReasonCode::ProtocolError, now, out);
+        }
+        self.clients.counters.packets_unsubscribe_received += 1;
+        if self.clients.rules.hooks.signals {
+            let filters: Vec<_> = unsubscribe.filters.iter().collect();
+            self.clients.signal(session, Signal::Unsubscribe(&filters));
+        }
+        let mut codes = Vec::new();
+        for text in unsubscribe.filters {
+            let named = self.clients.name(session, text, RewriteAction::Subscribe);
+            let code = match FilterTarget::parse(&named) {
+                Err(_) => ReasonCode::TopicFilterInvalid,
+                Ok(target) => self.unsubscribe(session, target, unsubscribe.user_properties, out),
+            };
+            codes.push(code);
+        }
+        let ended = codes.iter().filter(|code| **code == ReasonCode::Success);
+        self.clients.counters.client_unsubscribe += ended.count() as u64;
+        if codes.iter().any(|code| code.is_error()) {
+            self.clients.counters.packets_unsubscribe_error += 1;
+        }
+        // [v5 3.10.4-4], [v5 3.10.4-5], [v5 3.11.3-1], [v311 3.10.4-4], [v311 3.10.4-5].
+        let properties = ReasonProperties::default();
+        let (packet_id, codes) = (unsubscribe.packet_id, ReasonCodes::new(&codes));
+        self.clients.counters.packets_unsuback_sent += 1;
+        let unsuback = Unsuback {
+            packet_id,
+            properties,
+            codes,
+        };
+        self.promise(key, &Packet::Unsuback(unsuback), out);
+        Step::Done
+    }
+
+    /// Ends one subscription of a session.
+    pub(crate) fn unsubscribe(
+        &mut self,
+        key: SessionKey,
+        target: FilterTarget<'_>,
+        properties: UserProperties<'_>,
+        out: &mut Outputs,
+    ) -> ReasonCode {
+        let none = ReasonCode::NoSubscriptionExisted;
+        let Some(id) = self.index.find(target) else {
+            return none;
+        };
+        let Some(session) = self.clients.sessions.get(key) else {
+            return none;
+        };
+        if !session.subscriptions.contains(id.to_bits()) {
+            return none;
+        }
+        let mark = session.mark;
+        self.tell_unsubscribed(key, id, (target, properties));
+        self.clients
+            .write_unsubscription(key, text_of(target).into());
+        self.end_subscription(key, id, mark, out);
+        self.forget_subscription(key, id);
+        ReasonCode::Success
+    }
+
+    /// Takes a subscription that has ended out of its session.
+    pub(crate) fn forget_subscription(&mut self, key: SessionKey, id: SubscriptionId) {
+        if let Some(session) = self.clients.sessions.get_mut(key) {
+            session.subscriptions.remove(id.to_bits());
+            session.tell_tenant();
+            if let Some(feeds) = session.replays_mut() {
+                feeds.remove(id);
+            }
+            if let Some(group) = id.group() {
+                session.outbound.forget_group(group.to_bits());
+                session.queue.forget_group(
+                    group.to_bits(),
+                    &self.clients.settings.zone(session.zone).queue,
+                );
+            }
+        }
+    }
+
+    /// Takes one subscription out of the index and out of its owners' slices.
+    pub(crate) fn end_subscription(
+        &mut self,
+        key: SessionKey,
+        id: SubscriptionId,
+        mark: Mark,
+        out: &mut Outputs,
+    ) {
+        if let Some(interested) = self.take_subscription(key, id, mark, out) {
+            self.withdraw(&interested, out);
+        }
+    }
+
+    /// Takes one subscription out of the index; what its owners are still to be told of.
+    pub(crate) fn take_subscription(
+        &mut self,
+        key: SessionKey,
+        id: SubscriptionId,
+        mark: Mark,
+        out: &mut Outputs,
+    ) -> Option<Interested> {
+        let index = SessionIndex(key.index());
+        let member = id.group().and_then(|group| {
+            self.index
+                .group(group)
+                .members()
+                .iter()
+                .find(|member| member.session == index)
+        });
+        let online = member.is_some_and(|member| member.online);
+        let presence = if online {
+            Presence::Online
+        } else {
+            Presence::Offline
+        };
+        let interested = Interested::new(self.index.target(id), mark, presence);
+        let gone = self.index.unsubscribe(id, index)?;
+        if gone.subscription.exclusive {
+            self.give_back(interested.filter.clone(), index, out);
+        }
+        self.subscriptions -= 1;
+        self.subscriptions_shared -= u64::from(id.group().is_some());
+        if is_system(interested.filter.as_ref()) {
+            self.subscriptions_system -= 1;
+            self.tell_system();
+        }
+        Some(interested)
+    }
+
+    /// Tells the owners of a session's shared subscriptions that its client came or went.
+    pub(crate) fn change_members(&mut self, key: SessionKey, online: bool, out: &mut Outputs) {
+        let Some(session) = self.clients.sessions.get(key) else {
+            return;
+        };
+        let (mark, index) = (session.mark, SessionIndex(key.index()));
+        let presence = if online {
+            Presence::Online
+        } else {
+            Presence::Offline
+        };
+        for id in self.groups_of(key) {
+            let group = id.group().expect("only shared subscriptions were taken");
+            if self.index.group_mut(group).set_online(index, online) {
+                let interested = Interested::new(self.index.target(id), mark, presence);
+                self.tell_presence(&interested, out);
+            }
+            if online {
+                self.pull_group_backlog(group);
+            }
+        }
+    }
+
+    /// Gives the shared deliveries that a client has not got to other members.
+    ///
+    /// # Specification
+    ///
+    /// MQTT 5.0 section 4.8.2: quality of service 1 may go to another member, what was never sent
+    /// at quality of service 2 too; what was sent at 2 may not, \[v5 4.8.2-4\], \[v5 4.8.2-5\].
+    pub(crate) fn redispatch_all(&mut self, key: SessionKey) {
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        let sent = session.outbound.take_group_deliveries().into_iter();
+        self.redispatch_each(key, sent.map(|(id, delivery)| (Some(id), delivery)));
+        self.redispatch_queued(key);
+    }
+
+    /// The same for those only that were never sent.
+    pub(crate) fn redispatch_queued(&mut self, key: SessionKey) {
+        self.redispatch_queued_if(key, |delivery| delivery.group().is_some());
+    }
+
+    /// The same for the shared deliveries that `is_taken` selects.
+    pub(crate) fn redispatch_queued_if(
+        &mut self,
+        key: SessionKey,
+        is_taken: impl FnMut(&Delivery) -> bool,
+    ) {
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        let limits = &self.clients.settings.zone(session.zone).queue;
+        let queued = session.queue.take_all(limits, is_taken);
+        self.clients.queued -= queued.len() as u64;
+        let queued = queued.into_iter();
+        self.redispatch_each(key, queued.map(|delivery| (None, delivery)));
+    }
+
+    fn redispatch_each(
+        &mut self,
+        key: SessionKey,
+        taken: impl Iterator<Item = (Option<PacketId>, Delivery)>,
+    ) {
+        let Some(session) = self.clients.sessions.get(key) else {
+            return;
+        };
+        let number = session.number;
+        for (id, delivery) in taken {
+            let Some(bits) = delivery.group() else {
+                continue;
+            };
+            let hash = self
+                .index
+                .group(shard_topics::GroupId::from_bits(bits))
+                .hash();
+            let gone = self.clients.move_away(key, number, delivery.record(), id);
+            let message: Arc<Message> = delivery.into_message();
+            self.redispatch(message, hash, gone);
+        }
+    }
+}

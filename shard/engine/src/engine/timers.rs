@@ -1,0 +1,391 @@
+//! What is due: looked at when a timer fires, not when it was armed.
+
+use core::time::Duration;
+
+use shard_session::{Inbound, Resend};
+use wire_message::Instant;
+use wire_mqtt::{AckKind, PacketId, ReasonCode, Version};
+
+use super::Engine;
+use super::connect::Detach;
+use crate::clients::{Clients, Connection, TimerId, UNARMED, Wait, limit};
+use crate::interface::{DeniedAction, DenyReason, Output, Outputs};
+use crate::key::{ConnectionKey, SessionKey};
+use crate::limits::{PAUSE_GRACE_MAX, TIMERS_PER_TURN_MAX};
+
+impl Engine {
+    /// Does what is due at `now`. Early or repeated calls are harmless.
+    pub fn handle_timeout(&mut self, now: Instant, out: &mut Outputs) {
+        self.clients.now = now;
+        if self.scan_due().is_some_and(|due| due <= now) {
+            self.scan(out);
+        }
+        let mut budget = TIMERS_PER_TURN_MAX;
+        while let Some(bits) = self.clients.wheel.poll(now, &mut budget) {
+            match TimerId::from_bits(bits) {
+                TimerId::Cluster => self.tick_cluster(now, out),
+                TimerId::Connection(key) => self.connection_timer(key, now, out),
+                TimerId::Denials => self.clients.tell_untold(out),
+                TimerId::Delayed => self.publish_delayed(now),
+                TimerId::Dismiss => self.dismiss_more(now, out),
+                TimerId::GroupBacklog => self.group_backlog_timer(now, out),
+                TimerId::Item(key) => self.ask_receipts(key),
+                TimerId::ItemRetry(key) => self.backlog.make_ready(key),
+                TimerId::Memory => self.shed_large_sessions(now, out),
+                TimerId::Retained => self.sweep_retained(now),
+                TimerId::Review => self.go_on_reviewing(now, out),
+                TimerId::Session(key) => self.session_timer(key, now, out),
+                TimerId::Stop => self.stop_timer(now, out),
+                TimerId::Subscribe(key) => self.subscribe_slice(key, now, out),
+                TimerId::ExternalRecheck => self.ask_again(now, out),
+            }
+        }
+        self.settle(now, out);
+    }
+
+    /// When to call [`Self::handle_timeout`]; ask again after every other call.
+    #[must_use]
+    pub fn next_timeout(&self) -> Option<Instant> {
+        let has_changes = self.clients.backpressure.changes() > 0;
+        if self.ready_backlog() > 0 || has_changes || self.has_turn_to_end() {
+            return Some(Instant::ZERO);
+        }
+        let wheel = self.clients.wheel.next_due();
+        wheel.into_iter().chain(self.scan_due()).min()
+    }
+
+    /// The driver did not run for `length`, until `now`. Clients could not be heard meanwhile, so no
+    /// connection times out for as long again, at most [`PAUSE_GRACE_MAX`].
+    pub fn paused(&mut self, length: Duration, now: Instant) {
+        self.grace_until = self.grace_until.max(now + length.min(PAUSE_GRACE_MAX));
+    }
+
+    /// A transport received bytes that it cannot pass on yet, such as part of a TLS record. They
+    /// count as activity for keep-alive.
+    pub fn bytes_arrived(&mut self, key: ConnectionKey, now: Instant) {
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.keep_alive.bytes_received(now);
+        }
+    }
+
+    fn connection_timer(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
+        let Some(connection) = self.clients.connections.get_mut(key) else {
+            return;
+        };
+        if now < connection.armed {
+            // An entry that an earlier one has replaced.
+            return;
+        }
+        connection.armed = UNARMED;
+        let in_grace = now < self.grace_until;
+        let is_refused = !in_grace && connection.check_store_wait(now);
+        let paced = connection.session.filter(|_| connection.is_paced());
+        let waiting = connection.hold.as_ref().and_then(|hold| hold.waiting);
+        if let Some(wait @ (Wait::Rate(until) | Wait::Will(until))) = waiting
+            && until <= now
+        {
+            self.resume(key, wait, out);
+        }
+        if is_refused {
+            self.resume(key, Wait::Store, out);
+        }
+        if let Some(session) = paced {
+            self.pump(session, now, out);
+        }
+        match self.connection_due(key, now) {
+            Some((due, _)) if due > now => self.clients.arm_connection(key, due),
+            Some((_, overdue)) if in_grace && overdue != Overdue::Grant => {
+                let again = self.grace_until.min(now + GRACE_CHECK);
+                self.clients.arm_connection(key, again);
+            }
+            Some((_, Overdue::Packet)) => {
+                self.clients.counters.client_keep_alive_timeout += 1;
+                let reason = ReasonCode::KeepAliveTimeout;
+                self.disconnect_over_limit(key, reason, limit::PACKET_STALL, now, out);
+            }
+            Some((_, Overdue::Connect)) => {
+                self.clients.counters.client_connect_timeout += 1;
+                self.close(key, now, out);
+            }
+            Some((_, Overdue::Load)) => self.refuse_unloaded(key, now, out),
+            Some((_, Overdue::KeepAlive)) => {
+                self.clients.counters.client_keep_alive_timeout += 1;
+                self.disconnect(key, ReasonCode::KeepAliveTimeout, now, out);
+            }
+            Some((_, Overdue::Grant)) => {
+                self.clients.counters.client_grant_expired += 1;
+                let session = self.clients.session_of(key).map(|(session, _)| session);
+                let asker = |clients: &Clients| clients.asker(session?);
+                let why = (DenyReason::Expiry, ReasonCode::MaximumConnectTime);
+                self.clients
+                    .tell_denial(asker, DeniedAction::Stay, why, out);
+                self.disconnect(key, ReasonCode::MaximumConnectTime, now, out);
+            }
+            Some((_, Overdue::Rate)) => self.clients.arm_connection(key, now),
+            Some((_, Overdue::Disk)) if self.clients.refuse_ack_queue(key, out) => {
+                self.read_on(key, out);
+                self.clients.arm_connection(key, now);
+            }
+            Some((_, Overdue::Disk)) => {
+                self.clients.counters.store_refused += 1;
+                self.disconnect(key, ReasonCode::QuotaExceeded, now, out);
+            }
+            Some((_, Overdue::Send)) => {
+                self.clients.counters.client_send_timeout += 1;
+                out.actions.push(Output::Close {
+                    connection: key,
+                    goodbye: false,
+                });
+                self.forget_connection(key, Detach::Lost, "send_timeout", now, out);
+            }
+            None => {}
+        }
+    }
+
+    /// What is due next for a connection, and when.
+    fn connection_due(&self, key: ConnectionKey, now: Instant) -> Option<(Instant, Overdue)> {
+        let connection = self.clients.connections.get(key)?;
+        let settings = &self.clients.settings;
+        if connection.session.is_none() {
+            if let Some(until) = self.load_deadline(connection, now) {
+                return Some((until, Overdue::Load));
+            }
+            let due = connection.accepted_at + settings.zone(connection.zone).connect_timeout;
+            // Who has sent a CONNECT and waits for what the broker says to it is not late.
+            return Some(if connection.is_waiting() {
+                (due.max(now + HELD_CHECK), Overdue::Rate)
+            } else {
+                (due, Overdue::Connect)
+            });
+        }
+        // Silence is not the client's while it is not read.
+        let silent = connection
+            .keep_alive
+            .due(now)
+            .filter(|_| !connection.is_waiting());
+        let waiting = connection
+            .keep_alive
+            .due(now)
+            .filter(|_| connection.is_waiting());
+        let stall_max = settings.zone(connection.zone).connect_timeout;
+        let packet = connection.keep_alive.stalled_at(stall_max, now);
+        let packet = packet.filter(|_| !connection.is_waiting());
+        let again = waiting.map(|due| due.max(now + HELD_CHECK));
+        let rate = match connection.hold.as_ref().and_then(|hold| hold.waiting) {
+            Some(Wait::Rate(until) | Wait::Will(until)) => Some(until),
+            _ => None,
+        };
+        let held = match connection.hold.as_deref() {
+            Some(hold) if hold.waiting == Some(Wait::Store) => hold.until,
+            Some(_) | None => None,
+        };
+        let paced = connection.paced_until(now);
+        let line = connection.line.as_ref();
+        let line = line.map(|line| line.since + settings.store_wait_max);
+        let session = connection
+            .session
+            .and_then(|key| self.clients.sessions.get(key));
+        let granted = session.and_then(|session| session.grant()?.expires_at);
+        let granted = granted.map(|at| self.place.clock.instant(at));
+        let timeout = self.clients.listeners.of(connection.listener).send_timeout;
+        let send = (connection.stalled != UNARMED).then(|| connection.stalled + timeout);
+        [
+            silent.map(|due| (due, Overdue::KeepAlive)),
+            packet.map(|due| (due, Overdue::Packet)),
+            again.map(|due| (due, Overdue::Rate)),
+            rate.map(|due| (due, Overdue::Rate)),
+            held.map(|due| (due, Overdue::Rate)),
+            paced.map(|due| (due, Overdue::Rate)),
+            line.map(|due| (due, Overdue::Disk)),
+            send.map(|due| (due, Overdue::Send)),
+            granted.map(|due| (due, Overdue::Grant)),
+        ]
+        .into_iter()
+        .flatten()
+        .min_by_key(|(due, _)| *due)
+    }
+
+    fn session_timer(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        if now < session.armed {
+            return;
+        }
+        session.armed = UNARMED;
+        self.clients.backpressure.recheck(key);
+        if session.connection.is_none() {
+            let session_end = session.expiry.ends_at(session.detached_at);
+            let will_due = session
+                .will()
+                .map(|will| will.due(session.detached_at, session_end));
+            if session_end.is_some_and(|end| end <= now) {
+                self.end_session(key, now, out);
+                return;
+            }
+            if will_due.is_some_and(|due| due <= now) {
+                self.publish_will(key, now);
+            }
+        } else {
+            self.give_up_awaited(key, now);
+            self.retry(key, now, out);
+            self.pump(key, now, out);
+        }
+        if let Some(due) = self.session_due(key, now) {
+            self.clients.arm_session(key, due);
+        }
+    }
+
+    /// Forgets messages of a connected client whose PUBREL has not come in time.
+    fn give_up_awaited(&mut self, key: SessionKey, now: Instant) {
+        let limits = self.clients.inbound_limits(key);
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        let given_up = session.inbound.expire(&limits, now) as u64;
+        self.clients.counters.messages_dropped_await_pubrel_timeout += given_up;
+        if given_up > 0 {
+            self.close_given_up(key);
+        }
+    }
+
+    /// When something is due next for a session.
+    pub(super) fn session_due(&self, key: SessionKey, now: Instant) -> Option<Instant> {
+        let session = self.clients.sessions.get(key)?;
+        if session.connection.is_some() {
+            let released = self.clients.next_release_timeout(key, now);
+            let retry = self.retry_interval(key);
+            // Also if nothing is under way now: nobody arms a timer for each delivery.
+            let retry = retry.map(|interval| {
+                let next = session.outbound.next_retry(interval, now);
+                next.filter(|due| *due > now).unwrap_or(now + interval)
+            });
+            return released.into_iter().chain(retry).min();
+        }
+        let session_end = session.expiry.ends_at(session.detached_at);
+        let will_due = session
+            .will()
+            .map(|will| will.due(session.detached_at, session_end));
+        session_end.into_iter().chain(will_due).min()
+    }
+
+    /// The interval at which a 3.x client gets unacknowledged packets again; a 5.0 client never
+    /// does on one connection, \[v5 4.4.0-1\].
+    pub(super) fn retry_interval(&self, key: SessionKey) -> Option<Duration> {
+        let interval = self.clients.settings.mqtt.retry_interval?;
+        let connection = self.clients.sessions.get(key)?.connection?;
+        let version = self.clients.connections.get(connection)?.version;
+        (version != Version::V5).then_some(interval)
+    }
+
+    fn retry(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        let Some(interval) = self.retry_interval(key) else {
+            return;
+        };
+        let Some(session) = self.clients.sessions.get_mut(key) else {
+            return;
+        };
+        let Some(connection) = session.connection else {
+            return;
+        };
+        // What is still on its way to the client, or waits for the disk, can't have been acknowledged.
+        let is_behind = |connection: &Connection| {
+            connection.congested || connection.line.as_ref().is_some_and(|line| line.delivers())
+        };
+        if self
+            .clients
+            .connections
+            .get(connection)
+            .is_none_or(is_behind)
+        {
+            return;
+        }
+        let mut again: Vec<(PacketId, Option<shard_session::Delivery>)> = Vec::new();
+        session
+            .outbound
+            .retry(interval, now, |resend| match resend {
+                Resend::Publish(id, delivery) => again.push((id, Some(delivery.clone()))),
+                Resend::Pubrel(id) => again.push((id, None)),
+            });
+        for (id, delivery) in again {
+            if let Some(delivery) = delivery {
+                self.clients.send_again(connection, id, &delivery, now, out);
+                continue;
+            }
+            let success = ReasonCode::Success;
+            self.clients
+                .send_ack(connection, AckKind::Pubrel, id, success, out);
+        }
+    }
+}
+
+/// What a connection's timer is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Overdue {
+    /// No CONNECT.
+    Connect,
+    /// What was promised does not get to the disk.
+    Disk,
+    /// What its authentication brought holds no longer.
+    Grant,
+    /// Silence.
+    KeepAlive,
+    /// Its session can't be read, because the store is full or behind.
+    Load,
+    /// An incomplete packet makes no progress.
+    Packet,
+    /// A rate that may allow more by now, or a look whether a held connection is still held.
+    Rate,
+    /// The client takes nothing.
+    Send,
+}
+
+/// How often an overdue connection is looked at after a pause of the process.
+const GRACE_CHECK: Duration = Duration::from_millis(250);
+
+/// How often to look whether a held connection is still held.
+const HELD_CHECK: Duration = Duration::from_secs(1);
+
+impl Clients {
+    /// The limits for what the session's client sends.
+    pub(super) fn inbound_limits(&self, key: SessionKey) -> shard_session::InboundLimits {
+        let limits = self.mqtt_of(key).inbound;
+        let connection = self
+            .sessions
+            .get(key)
+            .and_then(|session| session.connection);
+        let connection = connection.and_then(|connection| self.connections.get(connection));
+        let v5 = connection.is_some_and(|connection| connection.version == Version::V5);
+        if v5 {
+            return limits;
+        }
+        // 3.x has no Receive Maximum, and not reading the client would block its PUBRELs too. The
+        // 65,535 packet ids are the bound.
+        shard_session::InboundLimits {
+            receive_max: u16::MAX,
+            awaited_max: u32::MAX,
+            ..limits
+        }
+    }
+
+    /// Has the session's timer look after a PUBREL that is awaited from now on.
+    pub(super) fn arm_release(&mut self, key: SessionKey) {
+        let latest = Inbound::latest_expiry(&self.mqtt_of(key).inbound, self.now);
+        let armed = self.sessions.get(key).map(|session| session.armed);
+        // A timer that fires by then looks after all that are awaited. To find the earliest takes a
+        // look at each.
+        if armed.is_some_and(|armed| armed > latest)
+            && let Some(at) = self.next_release_timeout(key, self.now)
+        {
+            self.arm_session(key, at);
+        }
+    }
+
+    /// When a PUBREL has been awaited for too long. None can come from a client that is away.
+    fn next_release_timeout(&self, key: SessionKey, now: Instant) -> Option<Instant> {
+        let limits = self.inbound_limits(key);
+        let session = self.sessions.get(key)?;
+        session.connection?;
+        session.inbound.next_expiry(&limits, now)
+    }
+}

@@ -1,0 +1,38 @@
+//! The data that enters and leaves an engine: from and to the driver, other shards, other nodes and the control plane.
+
+mod admin;
+mod batch;
+mod cause;
+mod cluster;
+mod control;
+mod diagnostics;
+mod input;
+mod output;
+mod ring;
+mod trace;
+
+pub use self::admin::{
+    AdminQuery, AdminReply, AdminSubscription, ClientFilter, ClientView, ConnectionView, DelayedId,
+    DelayedView, ListCursor, ListPage, MessageView, MessagesOf, PageRequest, PublishRequest,
+    RetainedPage, RetainedView, SlowState, SlowView, SubscriptionFilter, SubscriptionView,
+};
+pub use self::batch::PublishBatch;
+pub(crate) use self::batch::{BatchBuffer, BatchOrigin, PublishBatchRef, QOS_BITS, usual_message};
+pub use self::cause::Cause;
+pub use self::cluster::{
+    Address, Evacuation, InterestUpdate, PeerIncarnation, RpcEnvelope, SpoolRef,
+};
+pub use self::control::{
+    AclTrigger, AuthState, AuthenticationStep, ControlInput, ControlOutput, Credentials,
+    MemoryPressure, OwnedPrincipal, QuestionId,
+};
+pub use self::diagnostics::{Denial, DeniedAction, DenyReason, Diagnostic};
+pub use self::input::{Input, Next, Received};
+pub use self::output::{Output, Outputs};
+pub(crate) use self::ring::Block;
+pub use self::ring::{
+    BacklogPage, BacklogQuery, BlockNotice, DedupTag, GroupPick, Handover, InterestOptions,
+    Interested, NotRetained, Picks, Publish, RequestId, RetainedChunk, RetainedQuery, Retaining,
+    RingMessage, RingReply, SpooledFrame,
+};
+pub use self::trace::{AclTrace, TopicCounts, TraceEvent, TraceTarget};

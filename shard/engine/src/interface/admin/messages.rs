@@ -1,0 +1,72 @@
+//! Queued, retained and delayed messages as admin queries show them.
+
+use std::sync::Arc;
+
+use shard_topics::RetainedCursor;
+use store_model::UnixMillis;
+use wire_message::{Instant, Message, Qos};
+
+/// A delayed message of a shard: when it is due, and its number. The default stands before all of them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DelayedId {
+    /// When it is due.
+    pub due: Instant,
+    /// Its number among those of the shard.
+    pub number: u64,
+}
+
+/// A message that is published later.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DelayedView {
+    /// Which it is.
+    pub id: DelayedId,
+    /// The message itself.
+    pub message: Arc<Message>,
+    /// When it came.
+    pub since: UnixMillis,
+    /// When it is published.
+    pub due: UnixMillis,
+}
+
+/// Which messages are wanted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MessagesOf {
+    /// The client id.
+    pub client: Box<str>,
+    /// Those that it was sent and has not acknowledged, or those that wait until it has. What waits on the disk for a
+    /// client that is away is not among them.
+    pub are_sent: bool,
+}
+
+/// A message on its way to a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MessageView {
+    /// The message itself.
+    pub message: Arc<Message>,
+    /// The quality of service with which the client gets it.
+    pub qos: Qos,
+    /// When it was published.
+    pub since: UnixMillis,
+    /// When it ends; `None`: never.
+    pub until: Option<UnixMillis>,
+}
+
+/// A retained message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RetainedView {
+    /// The message itself.
+    pub message: Arc<Message>,
+    /// When it was published.
+    pub since: UnixMillis,
+    /// When it ends; `None`: never.
+    pub until: Option<UnixMillis>,
+}
+
+/// A part of a shard's retained messages.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RetainedPage {
+    /// Those that match, in the order of their topics. May be empty though more follows.
+    pub rows: Vec<RetainedView>,
+    /// Where to go on; `None`: there are no more.
+    pub next: Option<RetainedCursor>,
+}

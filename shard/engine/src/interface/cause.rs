@@ -1,0 +1,119 @@
+//! The causes of diagnostics, as `skein why` names them.
+
+macro_rules! causes {
+    ($($(#[doc = $about:literal])+ $cause:ident = $name:literal, $kind:literal;)+) => {
+        /// What kept something from a client.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Cause {
+            $($(#[doc = $about])+ $cause,)+
+        }
+
+        impl Cause {
+            /// All of them.
+            pub const ALL: &[Self] = &[$(Self::$cause),+];
+
+            /// The cause in a word.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self { $(Self::$cause => $name,)+ }
+            }
+
+            /// What came of it: a `delay`, `denial`, `disconnect` or `drop`.
+            #[must_use]
+            pub const fn kind(self) -> &'static str {
+                match self { $(Self::$cause => $kind,)+ }
+            }
+
+            /// What it means, in a sentence without its end.
+            #[must_use]
+            pub const fn about(self) -> &'static str {
+                match self { $(Self::$cause => concat!($($about),+).trim_ascii(),)+ }
+            }
+        }
+    };
+}
+
+causes! {
+    /// A message for the client was dropped because its queue was full (`mqtt.max_mqueue_bytes`, `mqtt.max_mqueue_len`)
+    QueueFull = "queue_full", "drop";
+    /// A message for the client was dropped because the session queues on disk were full (`store.max_waiting_bytes`)
+    WaitingFull = "waiting_full", "drop";
+    /// A message expired before it was delivered
+    Expired = "expired", "drop";
+    /// A message exceeded the client's Maximum Packet Size
+    TooLarge = "too_large", "drop";
+    /// Queued messages were lost when the client's session ended
+    SessionEnded = "session_ended", "drop";
+    /// The client's connection was refused
+    ConnectRefused = "connect_refused", "denial";
+    /// The client is not authorized to publish to the topic
+    PublishDenied = "publish_denied", "denial";
+    /// A message from the client was refused because the disk was too slow or full
+    PublishRefused = "publish_refused", "denial";
+    /// A message or subscription from the client was refused because of a limit
+    LimitReached = "limit_reached", "denial";
+    /// The client is not authorized to subscribe to the filter
+    SubscribeDenied = "subscribe_denied", "denial";
+    /// A subscription was revoked because changed ACL rules deny it
+    SubscriptionRevoked = "subscription_revoked", "denial";
+    /// The client or the network closed the connection without a DISCONNECT
+    ConnectionLost = "tcp_closed", "disconnect";
+    /// Keep-alive timeout: the client sent nothing for one and a half times its keep-alive
+    KeepAliveTimeout = "keepalive_timeout", "disconnect";
+    /// Send timeout: the client read nothing for too long
+    SendTimeout = "send_timeout", "disconnect";
+    /// Slow consumer: the client's queue did not drain (`mqtt.max_mqueue_bytes`, `mqtt.slow_consumer_timeout`)
+    SlowConsumer = "slow_consumer", "disconnect";
+    /// The client held too much memory near `node.max_memory`
+    MemoryLimit = "memory_limit", "disconnect";
+    /// Session takeover: another connection used the same client ID
+    TakenOver = "takenover", "disconnect";
+    /// An operator disconnected the client
+    Kicked = "kicked", "disconnect";
+    /// The client sent a packet that was too large
+    PacketTooLarge = "frame_too_large", "disconnect";
+    /// The client was disconnected because of a limit
+    LimitExceeded = "limit_exceeded", "disconnect";
+    /// The client attempted an unauthorized operation, or is no longer allowed to be connected
+    NotAuthorized = "not_authorized", "disconnect";
+    /// The client's request could not be persisted because the disk was too slow or full
+    QuotaExceeded = "quota_exceeded", "disconnect";
+    /// An internal error of the broker: please report it
+    InternalError = "internal_error", "disconnect";
+    /// The client violated the MQTT protocol, or its credentials expired
+    ProtocolError = "protocol_error", "disconnect";
+    /// Reading from the client was paused by a rate limit
+    Throttled = "throttled", "delay";
+    /// Deliveries to the client were paused by a rate limit
+    Paced = "delivery_throttled", "delay";
+    /// A message from the client waited because another shard was too busy
+    RingFull = "ring_full", "delay";
+    /// A message from the client waited for a slow subscriber to catch up
+    SubscriberSlow = "subscriber_slow", "delay";
+    /// A message from the client waited for the disk
+    StoreBehind = "store_behind", "delay";
+    /// Reading from the client was paused because it did not read its acknowledgements
+    AnswersNotTaken = "answers_not_taken", "delay";
+}
+
+impl Cause {
+    /// The cause of a connection's end, by the word that events have for it; none if all was well.
+    pub(crate) fn of_end(word: &str) -> Option<Self> {
+        Some(match word {
+            "frame_too_large" => Self::PacketTooLarge,
+            "internal_error" => Self::InternalError,
+            "keepalive_timeout" => Self::KeepAliveTimeout,
+            "kicked" => Self::Kicked,
+            "limit_exceeded" => Self::LimitExceeded,
+            "not_authorized" => Self::NotAuthorized,
+            "protocol_error" => Self::ProtocolError,
+            "quota_exceeded" => Self::QuotaExceeded,
+            "send_timeout" => Self::SendTimeout,
+            "slow_consumer" => Self::SlowConsumer,
+            "memory_limit" => Self::MemoryLimit,
+            "takenover" => Self::TakenOver,
+            "tcp_closed" => Self::ConnectionLost,
+            _ => return None,
+        })
+    }
+}

@@ -1,0 +1,72 @@
+//! What the driver and an engine exchange about other nodes.
+
+use cluster_link::Peer;
+use cluster_link::link::{Content, Letter};
+use store_model::EntryPlace;
+use wire_message::ShardId;
+use wire_mqtt::ReasonCode;
+
+/// Another node, in one of its runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PeerIncarnation {
+    /// Its number, the same on all shards of this process.
+    pub peer: Peer,
+    /// Its run.
+    pub run: u64,
+    /// Its shards.
+    pub shards: u16,
+}
+
+/// What a shard of this node and one of another tell each other about filters.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InterestUpdate {
+    /// The other node.
+    pub partner: PeerIncarnation,
+    /// The other node's shard.
+    pub shard: ShardId,
+    /// What one tells the other.
+    pub content: Content,
+}
+
+/// A shard, of this node or of another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Address {
+    /// The node; `None`: this one.
+    pub node: Option<Peer>,
+    /// The shard there.
+    pub shard: ShardId,
+}
+
+/// A letter on its way.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RpcEnvelope {
+    /// To whom it goes; once it is there, from whom it comes.
+    pub address: Address,
+    /// What one tells the other.
+    pub letter: Letter,
+}
+
+/// Where a frame is on the disk, and how much it takes there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SpoolRef {
+    pub(crate) place: EntryPlace,
+    pub(crate) bytes: u64,
+}
+
+/// How a node gives its clients away.
+///
+/// # Specification
+///
+/// MQTT 5.0 section 4.11.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Evacuation {
+    /// Sessions that leave this node in a second, with and without a client.
+    pub rate: u32,
+    /// What 5.0 clients are told: [`ReasonCode::UseAnotherServer`], or [`ReasonCode::ServerMoved`] if this one will not
+    /// be back.
+    pub reason: ReasonCode,
+    /// Where they are to go; `None`: they have to know.
+    pub server_reference: Option<Box<str>>,
+    /// Whether all leave, or only those above this node's share.
+    pub is_whole: bool,
+}

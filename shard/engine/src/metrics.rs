@@ -1,0 +1,11 @@
+//! What a shard counts and measures.
+
+mod counters;
+mod gauges;
+mod histogram;
+mod latency;
+
+pub use self::counters::Counters;
+pub use self::gauges::Gauges;
+pub use self::histogram::Histogram;
+pub use self::latency::{Durations, Latencies};

@@ -1,0 +1,168 @@
+//! How long messages and clients wait, counted by what they waited for.
+
+use core::time::Duration;
+
+use super::counters::Counters;
+use super::histogram::Histogram;
+
+/// The times that are told apart, microseconds.
+const BOUNDS_US: [u64; 15] = [
+    100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
+    1_000_000, 2_500_000, 10_000_000,
+];
+
+/// How often something took how long.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Durations {
+    /// Each once; the last place is for those above all bounds.
+    counts: [u64; BOUNDS_US.len() + 1],
+    steps: Histogram,
+    sum: Duration,
+}
+
+/// A time, and where it is counted.
+#[derive(Clone, Copy)]
+struct Sample {
+    took: Duration,
+    bound: usize,
+    step: usize,
+}
+
+impl Sample {
+    fn of(took: Duration) -> Self {
+        let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+        Self {
+            took,
+            bound: BOUNDS_US.partition_point(|bound| *bound < took_us),
+            step: Histogram::place(took),
+        }
+    }
+}
+
+impl Durations {
+    /// Counts something that took so long, and happened so many `times`.
+    pub(crate) fn count(&mut self, took: Duration, times: u64) {
+        self.count_at(Sample::of(took), times);
+    }
+
+    fn count_at(&mut self, place: Sample, times: u64) {
+        self.counts[place.bound] += times;
+        self.steps.count_at(place.step, times);
+        self.sum += place.took * u32::try_from(times).unwrap_or(u32::MAX);
+    }
+
+    /// How many took up to so long, in ascending order.
+    #[must_use]
+    pub fn up_to(&self) -> Vec<(Duration, u64)> {
+        let mut count = 0;
+        let bounds = BOUNDS_US.iter().zip(&self.counts);
+        let bounds = bounds.map(|(bound, more)| {
+            count += more;
+            (Duration::from_micros(*bound), count)
+        });
+        bounds.collect()
+    }
+
+    /// The same, told apart more finely.
+    #[must_use]
+    pub const fn steps(&self) -> &Histogram {
+        &self.steps
+    }
+
+    /// How many there were.
+    #[must_use]
+    pub fn total(&self) -> u64 {
+        self.counts.iter().sum()
+    }
+
+    /// What they took together.
+    #[must_use]
+    pub const fn sum(&self) -> Duration {
+        self.sum
+    }
+
+    fn add(&mut self, other: &Self) {
+        for (count, more) in self.counts.iter_mut().zip(&other.counts) {
+            *count += more;
+        }
+        self.steps.add(&other.steps);
+        self.sum += other.sum;
+    }
+}
+
+/// How long messages and clients of one shard waited since its start.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Latencies {
+    /// Clients, from their connection accepted to their being let in.
+    pub connect: Durations,
+    /// Messages, from their arrival at the broker to their being handed to a receiver's connection. Those for a client that was
+    /// away count from when it came.
+    pub delivery: Durations,
+    /// What other shards sent, from the arrival of its first message at the broker to its arrival here.
+    pub ring: Durations,
+    /// What clients of this shard want, from its telling all other nodes to the last one's answer that it knows.
+    pub known: Durations,
+    /// Nodes that came or went, from their doing so to this shard's knowing what is wanted on the others, and which sessions there are.
+    pub settled: Durations,
+}
+
+impl Latencies {
+    /// Counts what came from another shard, and was sent to so many clients at once.
+    pub(crate) fn crossed(&mut self, took: Duration, receivers: u64) {
+        let place = Sample::of(took);
+        self.ring.count_at(place, 1);
+        self.delivery.count_at(place, receivers);
+    }
+
+    /// With the messages that waited for nothing, which nobody counts here while they are sent.
+    pub(crate) fn completed(&self, counters: &Counters) -> Self {
+        let mut all = self.clone();
+        let waited = all.delivery.total();
+        let rest = counters.messages_sent.saturating_sub(waited);
+        all.delivery.count(Duration::ZERO, rest);
+        all
+    }
+
+    /// Adds those of another shard.
+    pub fn add(&mut self, other: &Self) {
+        self.connect.add(&other.connect);
+        self.delivery.add(&other.delivery);
+        self.ring.add(&other.ring);
+        self.known.add(&other.known);
+        self.settled.add(&other.settled);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_counted_up_to_their_bounds() {
+        let mut times = Durations::default();
+        for took_us in [0, 100, 101, 1_000_000] {
+            times.count(Duration::from_micros(took_us), 2);
+        }
+        times.count(Duration::from_mins(1), 1);
+        let up_to = times.up_to();
+        assert_eq!(up_to[0], (Duration::from_micros(100), 4));
+        assert_eq!(up_to[1].1, 6);
+        assert_eq!(up_to[12], (Duration::from_secs(1), 8));
+        assert_eq!((up_to[14].1, times.total()), (8, 9));
+        assert_eq!((times.steps().least(), times.steps().total()), (2, 9));
+        assert_eq!(times.sum(), Duration::from_micros(62_000_402));
+    }
+
+    #[test]
+    fn what_waits_for_nothing_is_counted_with_the_rest() {
+        let mut delays = Latencies::default();
+        delays.crossed(Duration::from_millis(3), 2);
+        let counters = Counters {
+            messages_sent: 10,
+            ..Counters::default()
+        };
+        let all = delays.completed(&counters);
+        assert_eq!((all.delivery.total(), all.ring.total()), (10, 1));
+        assert_eq!(all.delivery.up_to()[0].1, 8);
+    }
+}

@@ -1,0 +1,44 @@
+//! Messages read back from the store, shared among the sessions that read them.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use store_model::{Number, StoredEntry};
+use wire_message::Message;
+
+/// Entries of the table that are looked at for each one that is added, to remove those that no session holds any more.
+const PRUNED_PER_INSERT: usize = 2;
+
+/// The messages of several sessions that some session of this shard has in memory, by their numbers in the store.
+#[derive(Debug, Default)]
+pub(crate) struct Bodies {
+    known: BTreeMap<Number, Weak<Message>>,
+    /// Where pruning goes on.
+    cursor: u64,
+}
+
+impl Bodies {
+    /// Replaces each shared message by the copy that is in memory already, if there is one.
+    pub(crate) fn share(&mut self, entries: &mut [StoredEntry]) {
+        for entry in entries.iter_mut().filter(|entry| entry.is_shared) {
+            if let Some(message) = self.known.get(&entry.number).and_then(Weak::upgrade) {
+                entry.message = message;
+            } else {
+                (0..PRUNED_PER_INSERT).for_each(|_| self.prune_next());
+                self.known
+                    .insert(entry.number, Arc::downgrade(&entry.message));
+            }
+        }
+    }
+
+    fn prune_next(&mut self) {
+        let Some((&number, message)) = self.known.range(Number(self.cursor)..).next() else {
+            self.cursor = 0;
+            return;
+        };
+        self.cursor = number.0 + 1;
+        if message.strong_count() == 0 {
+            self.known.remove(&number);
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! What was read of a session so far for a client that connects, and what of it is in flight.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use store_model::{
+    EntryKey, FlightStage, Number, QueueChunk, StoredEntry, StoredFlight, StoredReceipt,
+};
+use wire_mqtt::PacketId;
+
+use crate::key::ConnectionKey;
+
+/// What was read of a session so far.
+#[derive(Debug)]
+pub(crate) struct Loading {
+    pub(crate) connection: ConnectionKey,
+    pub(crate) flights: Option<Vec<StoredFlight>>,
+    pub(crate) receipts: Option<Vec<StoredReceipt>>,
+    /// From the front of the queue.
+    pub(crate) entries: Vec<StoredEntry>,
+    /// Where the queue goes on, if it does.
+    pub(crate) after: Option<EntryKey>,
+    /// Entries are awaited.
+    pub(crate) awaits_page: bool,
+    /// Where those in flight stand that are behind `after` and not read, once that is known.
+    pub(crate) behind: Option<Vec<EntryKey>>,
+    /// Those that are.
+    pub(crate) apart: Vec<StoredEntry>,
+}
+
+impl Loading {
+    /// Whether the last entry that was read is in flight, and so may be the next.
+    pub(crate) fn flies_on(&self, flights: &[StoredFlight]) -> bool {
+        self.entries.last().is_some_and(|last| {
+            let mut sent = flights.iter().filter_map(place_of);
+            last.queued.packet_id.is_some() || sent.any(|place| place.number == last.number)
+        })
+    }
+
+    /// Where those in flight stand that are behind what was read.
+    pub(crate) fn unseen(&self, flights: &[StoredFlight]) -> Vec<EntryKey> {
+        if self.after.is_none() {
+            return Vec::new();
+        }
+        let seen: BTreeSet<Number> = self.entries.iter().map(|entry| entry.number).collect();
+        let sent = flights.iter().filter_map(place_of);
+        sent.filter(|place| !seen.contains(&place.number)).collect()
+    }
+
+    /// Some of those have come.
+    pub(crate) fn take_apart(&mut self, chunk: QueueChunk) {
+        self.apart.extend(chunk.entries);
+        let asked = self.behind.take().unwrap_or_default();
+        let rest = chunk.after.map_or(Vec::new(), |after| {
+            let rest = asked.into_iter().skip_while(|place| *place != after);
+            rest.skip(1).collect()
+        });
+        self.behind = Some(rest);
+        self.awaits_page = false;
+    }
+}
+
+/// Where the entry stands that is in flight.
+const fn place_of(one: &StoredFlight) -> Option<EntryKey> {
+    match one.flight.stage {
+        FlightStage::Released => None,
+        FlightStage::Sent { priority, number } => Some(EntryKey {
+            session: one.key.session,
+            priority,
+            number,
+        }),
+    }
+}
+
+/// A packet id in use.
+pub(crate) struct Inflight {
+    rank: Number,
+    pub(crate) id: PacketId,
+    pub(crate) entry: InflightKind,
+}
+
+pub(crate) enum InflightKind {
+    Entry(Box<StoredEntry>),
+    Released,
+}
+
+/// What is in flight, in the order of sending, and what waits.
+pub(crate) fn split(
+    flights: Vec<StoredFlight>,
+    entries: Vec<StoredEntry>,
+) -> (Vec<Inflight>, Vec<StoredEntry>) {
+    let mut in_flight = Vec::new();
+    let mut by_number = BTreeMap::new();
+    for one in flights {
+        let (rank, id) = (one.flight.rank, one.key.packet_id);
+        match one.flight.stage {
+            FlightStage::Released => in_flight.push(Inflight {
+                rank,
+                id,
+                entry: InflightKind::Released,
+            }),
+            FlightStage::Sent { number, .. } => {
+                by_number.insert(number, (rank, id));
+            }
+        }
+    }
+    let mut waiting = Vec::new();
+    for entry in entries {
+        let flight = by_number.remove(&entry.number);
+        let own = entry.queued.packet_id.map(|id| (entry.number, id));
+        match flight.or(own) {
+            Some((rank, id)) => in_flight.push(Inflight {
+                rank,
+                id,
+                entry: InflightKind::Entry(Box::new(entry)),
+            }),
+            None => waiting.push(entry),
+        }
+    }
+    // A delivery whose entry is gone, dropped or damaged, can only be brought to its end: by PUBREL.
+    in_flight.extend(by_number.into_values().map(|(rank, id)| Inflight {
+        rank,
+        id,
+        entry: InflightKind::Released,
+    }));
+    in_flight.sort_by_key(|one| one.rank);
+    (in_flight, waiting)
+}

@@ -1,0 +1,86 @@
+//! How much waits for clients that are away, in all sessions of this shard together.
+
+use store_model::limits::SHARED_ENTRY_BYTES_MAX;
+use wire_message::Message;
+
+/// What an entry takes beside its message.
+pub(crate) const ENTRY_BYTES: u64 = SHARED_ENTRY_BYTES_MAX as u64;
+
+/// Bytes of what waits on the disk for absent clients, and the most that there may be.
+///
+/// The sum of what sessions say of themselves, each of which is zero when nothing waits: so no error
+/// of an estimate outlasts a queue. Once full it stays so until a sixteenth is free: every queue would
+/// else have a gap here and there instead of one.
+#[derive(Debug)]
+pub(crate) struct Quota {
+    bytes: u64,
+    max: u64,
+    is_full: bool,
+}
+
+impl Quota {
+    pub(crate) const fn new(max: u64) -> Self {
+        Self {
+            bytes: 0,
+            max,
+            is_full: false,
+        }
+    }
+
+    /// Bytes that wait.
+    pub(crate) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Bytes beyond the most that there may be.
+    pub(crate) const fn excess(&self) -> u64 {
+        self.bytes.saturating_sub(self.max)
+    }
+
+    /// Whether it has been full, and a sixteenth is not free yet.
+    pub(crate) const fn is_full(&self) -> bool {
+        self.is_full && self.bytes > self.max - self.max / 16
+    }
+
+    /// Whether so many more may wait.
+    pub(crate) const fn admits(&mut self, more: u64) -> bool {
+        self.is_full = self.is_full() || self.bytes.saturating_add(more) > self.max;
+        !self.is_full
+    }
+
+    /// What one session has goes from `before` to `after`.
+    pub(crate) const fn change(&mut self, before: u64, after: u64) {
+        self.bytes = self.bytes + after - before;
+    }
+}
+
+/// What a message takes, divided among as many entries as share it.
+pub(crate) fn part_bytes(message: &Message, sharing: usize) -> u64 {
+    message.cost_bytes().div_ceil(sharing.max(1)) as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_was_full_is_so_until_a_part_is_free() {
+        let mut quota = Quota::new(1_600);
+        assert!(quota.admits(1_600) && !quota.admits(1_601));
+        assert!(quota.admits(1), "what is too large for it fills nothing");
+        quota.change(0, 1_550);
+        assert!(quota.admits(50));
+        assert!(!quota.admits(51) && !quota.admits(1));
+        quota.change(1_550, 1_501);
+        assert!(!quota.admits(1));
+        quota.change(1_501, 1_500);
+        assert!(quota.admits(100) && quota.bytes() == 1_500);
+    }
+
+    #[test]
+    fn without_a_bound_all_is_admitted() {
+        let mut quota = Quota::new(u64::MAX);
+        quota.change(0, u64::MAX / 2);
+        assert!(quota.admits(u64::MAX));
+    }
+}
