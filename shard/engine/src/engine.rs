@@ -301,7 +301,7 @@ impl Engine {
         }
         self.settle_backpressure(now, out);
         if self.tracer.is_some() {
-            self.see_sent(now, out);
+            self.trace_sent(now, out);
         }
     }
 

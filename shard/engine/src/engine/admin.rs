@@ -3,6 +3,7 @@
 mod diagnostics;
 mod query;
 mod trace;
+mod trace_points;
 
 use std::sync::Arc;
 
@@ -82,7 +83,7 @@ impl Engine {
                 self.apply_effects(question, effects, now, out);
             }
             ControlInput::Rules(set) => self.change_rules(set, out),
-            ControlInput::Watch(wanted) => self.watch(wanted),
+            ControlInput::Watch(wanted) => self.set_trace_targets(wanted),
             ControlInput::Report(question) => self.report(question, out),
         }
     }

@@ -44,12 +44,12 @@ impl Engine {
             return Received { consumed: 0, next };
         }
         if self.tracer.is_some() {
-            self.look_ahead(key);
+            self.trace_receiving(key);
         }
         let received = self.receive(key, bytes, now, out);
         self.end_fast(key, out);
         if self.tracer.is_some() {
-            self.see_received(key, bytes, received, now, out);
+            self.trace_received(key, bytes, received, now, out);
         }
         self.settle(now, out);
         received

@@ -72,7 +72,7 @@ impl Engine {
     /// What a request wanted to be known is known.
     pub(super) fn known(&mut self, request: Request, now: Instant, out: &mut Outputs) {
         match request {
-            Request::Arrival(client, epoch) => self.arrival_known(client, epoch, now, out),
+            Request::Arrival(client, epoch) => self.import_known(client, epoch, now, out),
             Request::Interest(key) => self.subscribe_answered(key, now, out),
             Request::Nobody => {}
             Request::Claim(..)

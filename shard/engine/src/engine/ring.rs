@@ -33,9 +33,9 @@ impl Engine {
             }
             RingMessage::InterestRemove(interested) => self.remove_interest(&interested, from),
             RingMessage::Kept(_) => unreachable!("it goes to another node"),
-            RingMessage::Letter(post) => self.read_letter(post.address, post.letter, now, out),
+            RingMessage::Letter(post) => self.handle_rpc(post.address, post.letter, now, out),
             RingMessage::NodeBack(peer) => self.compare_replicas_anew(peer),
-            RingMessage::NodeInterest(update) => self.hear(*update, out),
+            RingMessage::NodeInterest(update) => self.handle_interest(*update, out),
             RingMessage::Presence(interested) => self.change_presence(&interested, from),
             RingMessage::Packets(packets) => {
                 let sent = self.clients.counters.messages_sent;
@@ -51,7 +51,7 @@ impl Engine {
                 self.crossed(received_at, sent, now);
             }
             RingMessage::RetainedQuery(id, query) => {
-                self.answer_retained(from, id, *query, now, out)
+                self.answer_retained(from, id, *query, now, out);
             }
             RingMessage::RetainedStore(id, message, retaining) => {
                 let answer = match self.store_retained(&message, retaining, now, out) {

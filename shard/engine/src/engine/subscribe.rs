@@ -26,7 +26,7 @@ use crate::limits::FILTERS_PER_TURN_MAX;
 use crate::routing::Request;
 use crate::settings::RewriteAction;
 
-pub(crate) use self::retained::{Excess, SearchBudget, SystemRetained};
+pub(crate) use self::retained::{Excess, SearchBudget, SystemRetained, hold_retained};
 
 /// SUBSCRIBEs that await answers. One for each connection at the most.
 pub(crate) type Subscribing = Slab<Progress, OfSubscribe>;

@@ -17,8 +17,8 @@ impl Engine {
     /// Does what is due at `now`. Early or repeated calls are harmless.
     pub fn handle_timeout(&mut self, now: Instant, out: &mut Outputs) {
         self.clients.now = now;
-        if self.scan_due().is_some_and(|due| due <= now) {
-            self.scan(out);
+        if self.interest_scan_due().is_some_and(|due| due <= now) {
+            self.scan_interest(out);
         }
         let mut budget = TIMERS_PER_TURN_MAX;
         while let Some(bits) = self.clients.wheel.poll(now, &mut budget) {
@@ -51,7 +51,7 @@ impl Engine {
             return Some(Instant::ZERO);
         }
         let wheel = self.clients.wheel.next_due();
-        wheel.into_iter().chain(self.scan_due()).min()
+        wheel.into_iter().chain(self.interest_scan_due()).min()
     }
 
     /// The driver did not run for `length`, until `now`. Clients could not be heard meanwhile, so no

@@ -1,7 +1,8 @@
-//! Watching single clients: what comes from them and goes to them is told to the control side.
+//! Packet tracing: copies of the packets of selected clients are sent to the control plane.
 //!
-//! While nobody is watched this costs a look at an empty box for each call. What one client sends and gets is copied,
-//! as it is, up to a bound for each second.
+//! Targets are clients and addresses (here), topics (`trace/topics.rs`) and ACL rules
+//! (`trace/acl.rs`). Packets are copied unchanged, up to a number of bytes per second. Without a
+//! target there is no [`Tracer`], and tracing costs one check per call.
 
 mod acl;
 mod topics;
@@ -10,128 +11,113 @@ use core::net::SocketAddr;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use store_model::WallClock;
 use wire_message::{Instant, TopicFilter};
 use wire_mqtt::{Frame, Version, frame};
 
-use self::acl::AclSubject;
-use self::topics::TracedClient;
-use crate::engine::Engine;
+use self::topics::MountedClient;
+use crate::clients::Clients;
 use crate::interface::{
-    ControlOutput, Next, Output, Outputs, Received, TopicCounts, TraceEvent, TraceTarget,
+    AclTrace, ControlOutput, Next, Output, Outputs, Received, TopicCounts, TraceEvent, TraceTarget,
 };
 use crate::key::ConnectionKey;
 use crate::limits::SIGHT_BYTES_PER_S_MAX;
 
-/// Who is watched.
-#[derive(Debug)]
+/// The trace targets of a shard, and the connections that match them.
+#[derive(Debug, Default)]
 pub(crate) struct Tracer {
-    wanted: Arc<[TraceTarget]>,
-    /// Whether topics are among them.
+    targets: Arc<[TraceTarget]>,
+    /// Whether topics are among the targets.
     has_topics: bool,
-    /// Whether rules are.
+    /// Whether ACL rules are.
     has_rules: bool,
-    /// What they have decided about the packet that is being taken.
-    judged: Option<AclSubject>,
+    /// What those rules have decided about the current packet.
+    acl_traces: Option<(TracedClient, Vec<AclTrace>)>,
     /// Topics that are counted.
     counts: Vec<(TopicFilter, TopicCounts)>,
-    /// Connections of those who are, with their clients' ids.
-    known: BTreeMap<ConnectionKey, (Arc<str>, SocketAddr, Version)>,
-    /// Whose packets are being taken, if any topic is watched.
-    sender: Option<TracedClient>,
-    /// The second that is counted, and the bytes that were told in it.
+    /// Connections that match a target.
+    traced: BTreeMap<ConnectionKey, TracedClient>,
+    /// Whose packets are being handled, if any topic is traced.
+    sender: Option<MountedClient>,
+    budget: Budget,
+}
+
+/// What the tracer reads of its shard during one call.
+#[derive(Clone, Copy)]
+pub(super) struct TraceContext<'a> {
+    pub(super) clients: &'a Clients,
+    pub(super) clock: WallClock,
+    pub(super) now: Instant,
+}
+
+/// A client as trace events identify it.
+#[derive(Debug)]
+struct TracedClient {
+    id: Arc<str>,
+    peer: SocketAddr,
+    version: Version,
+}
+
+/// The rate limit of trace events.
+#[derive(Debug, Default)]
+struct Budget {
+    /// The current second, and the bytes sent in it.
     second: u64,
-    told: usize,
+    sent_bytes: usize,
+    /// Events dropped since the last one that was sent.
     missed: u64,
 }
 
 impl Tracer {
-    /// A connection is gone, and nothing more is said to it.
-    pub(crate) fn forget(&mut self, key: ConnectionKey) {
-        self.known.remove(&key);
-    }
-}
-
-impl Engine {
-    /// Has these be watched from now on, and no others.
-    pub(super) fn watch(&mut self, wanted: Arc<[TraceTarget]>) {
-        let counts = self.counts_of(&wanted);
-        let has_rules = wanted.iter().any(|it| matches!(it, TraceTarget::Rule(_)));
-        self.clients.traces_access = has_rules;
-        self.clients.update_fast_path();
-        self.tracer = (!wanted.is_empty()).then(|| {
-            let is_topic = |watched: &TraceTarget| {
-                matches!(watched, TraceTarget::Counted(_) | TraceTarget::Topic(_))
-            };
-            Box::new(Tracer {
-                has_topics: wanted.iter().any(is_topic),
-                has_rules,
-                judged: None,
-                wanted,
-                counts,
-                known: BTreeMap::new(),
-                sender: None,
-                second: 0,
-                told: 0,
-                missed: 0,
+    /// A tracer for these targets, if there are any. Topic counts carry over from `previous`.
+    pub(super) fn new(targets: Arc<[TraceTarget]>, previous: Option<&Self>) -> Option<Box<Self>> {
+        let is_topic = |it: &_| matches!(it, TraceTarget::Counted(_) | TraceTarget::Topic(_));
+        (!targets.is_empty()).then(|| {
+            Box::new(Self {
+                has_topics: targets.iter().any(is_topic),
+                has_rules: targets.iter().any(|it| matches!(it, TraceTarget::Rule(_))),
+                counts: topics::counts_for(&targets, previous.map_or(&[], Self::topic_counts)),
+                targets,
+                ..Self::default()
             })
-        });
+        })
     }
 
-    /// Finds out whether a connection is to be watched. To be asked again once it has a session.
-    fn look_at(&mut self, key: ConnectionKey) {
-        let Some(tracer) = &mut self.tracer else {
-            return;
-        };
-        let Some(connection) = self.clients.connections.get(key) else {
-            return;
-        };
-        let session = connection.session;
-        let session = session.and_then(|session| self.clients.sessions.get(session));
-        let client = session.map_or("", |session| session.client.as_str());
-        let known = tracer.known.get(&key);
-        if known.is_some_and(|(known, ..)| **known == *client) {
-            return;
-        }
-        let peer = SocketAddr::from(connection.peer);
-        if tracer.wanted.iter().any(|it| it.is(client, peer.ip())) {
-            let entry = (client.into(), peer, connection.version);
-            tracer.known.insert(key, entry);
-        }
+    /// Forgets a connection to which nothing more is sent.
+    pub(crate) fn forget(&mut self, key: ConnectionKey) {
+        self.traced.remove(&key);
     }
 
-    /// Tells what a client has sent, if it is watched: `received` of `bytes`, and the packet behind them if that was
+    /// Traces what a client has sent: `received` of `bytes`, and the packet behind them if that was
     /// its last.
-    #[cold]
-    pub(crate) fn see_received(
+    pub(super) fn received(
         &mut self,
+        context: TraceContext<'_>,
         key: ConnectionKey,
         bytes: &[u8],
         received: Received,
-        now: Instant,
         out: &mut Outputs,
     ) {
-        self.look_at(key);
+        self.match_targets(context.clients, key);
         let (packets, rest) = bytes.split_at(received.consumed);
         let mut packets = packets.to_vec();
-        let migrations = |action: &Output| matches!(action, Output::HandOver { connection, .. } if *connection == key);
+        let is_handover =
+            |it: &_| matches!(it, Output::HandOver { connection, .. } if *connection == key);
         // One that moves to another shard takes its packet along.
         if received.next == Next::Gone
-            && !out.actions.iter().any(migrations)
+            && !out.actions.iter().any(is_handover)
             && let Ok(Frame::Whole { size }) = frame(rest, u32::MAX)
         {
             packets.extend_from_slice(&rest[..size as usize]);
         }
         if !packets.is_empty() {
-            self.see_topics(key, true, &packets, now, out);
-            self.see(key, true, packets, now, out);
+            self.trace(context, key, true, packets, out);
         }
     }
 
-    /// Tells what is being sent to clients that are watched, and forgets those that go.
-    #[cold]
-    pub(crate) fn see_sent(&mut self, now: Instant, out: &mut Outputs) {
+    /// Traces what `out` sends to clients, and forgets the connections that it ends.
+    pub(super) fn sent(&mut self, context: TraceContext<'_>, out: &mut Outputs) {
         let mut sent = BTreeMap::<ConnectionKey, Vec<u8>>::new();
-        let watches_topics = self.watches_topics();
         for action in &out.actions {
             if let Output::Send {
                 connection,
@@ -139,8 +125,8 @@ impl Engine {
                 packet_id,
             } = action
             {
-                self.look_at(*connection);
-                if !watches_topics && !self.is_watched(*connection) {
+                self.match_targets(context.clients, *connection);
+                if !self.has_topics && !self.traced.contains_key(connection) {
                     continue;
                 }
                 let packets = sent.entry(*connection).or_default();
@@ -160,68 +146,83 @@ impl Engine {
             }
         }
         for (key, packets) in sent {
-            self.see_topics(key, false, &packets, now, out);
-            self.see(key, false, packets, now, out);
+            self.trace(context, key, false, packets, out);
         }
-        let Some(tracer) = &mut self.tracer else {
-            return;
-        };
         for action in &out.actions {
             if let Output::Close { connection, .. } | Output::HandOver { connection, .. } = action {
-                tracer.forget(*connection);
+                self.forget(*connection);
             }
         }
     }
 
-    fn is_watched(&self, key: ConnectionKey) -> bool {
-        let tracer = self.tracer.as_ref();
-        tracer.is_some_and(|tracer| tracer.known.contains_key(&key))
+    /// Traces a connection if it matches a target. To be called again once it has a session.
+    fn match_targets(&mut self, clients: &Clients, key: ConnectionKey) {
+        let Some(connection) = clients.connections.get(key) else {
+            return;
+        };
+        let session = connection.session.and_then(|it| clients.sessions.get(it));
+        let id = session.map_or("", |session| session.client.as_str());
+        if self.traced.get(&key).is_some_and(|it| *it.id == *id) {
+            return;
+        }
+        let (peer, version) = (SocketAddr::from(connection.peer), connection.version);
+        if self.targets.iter().any(|it| it.is(id, peer.ip())) {
+            let id = id.into();
+            self.traced.insert(key, TracedClient { id, peer, version });
+        }
     }
 
-    fn see(
+    fn trace(
         &mut self,
+        context: TraceContext<'_>,
         key: ConnectionKey,
         is_from_client: bool,
         packets: Vec<u8>,
-        now: Instant,
         out: &mut Outputs,
     ) {
-        let Some(tracer) = &self.tracer else {
-            return;
-        };
-        let Some((client, peer, version)) = tracer.known.get(&key) else {
-            return;
-        };
-        let sight = TraceEvent {
-            client: Arc::clone(client),
-            peer: *peer,
-            version: *version,
-            at: self.place.clock.at(now),
+        self.trace_topics(context, key, is_from_client, &packets, out);
+        if let Some(client) = self.traced.get(&key) {
+            let event = client.event(context, is_from_client, packets);
+            self.budget.send(event, context.now, out);
+        }
+    }
+}
+
+impl TracedClient {
+    fn event(
+        &self,
+        context: TraceContext<'_>,
+        is_from_client: bool,
+        packets: Vec<u8>,
+    ) -> TraceEvent {
+        TraceEvent {
+            client: Arc::clone(&self.id),
+            peer: self.peer,
+            version: self.version,
+            at: context.clock.at(context.now),
             is_from_client,
             packets,
             topic: None,
             acl_trace: None,
             missed: 0,
-        };
-        self.send_trace_event(sight, now, out);
+        }
     }
+}
 
-    /// Tells what was seen, unless there was too much in this second.
-    fn send_trace_event(&mut self, mut sight: TraceEvent, now: Instant, out: &mut Outputs) {
-        let Some(tracer) = &mut self.tracer else {
-            return;
-        };
+impl Budget {
+    /// Sends an event, unless this second's bytes are used up.
+    fn send(&mut self, mut event: TraceEvent, now: Instant, out: &mut Outputs) {
         let second = now.as_millis() / 1000;
-        if second != tracer.second {
-            (tracer.second, tracer.told) = (second, 0);
+        if second != self.second {
+            (self.second, self.sent_bytes) = (second, 0);
         }
-        if tracer.told >= SIGHT_BYTES_PER_S_MAX {
-            tracer.missed += 1;
+        if self.sent_bytes >= SIGHT_BYTES_PER_S_MAX {
+            self.missed += 1;
             return;
         }
-        tracer.told += sight.packets.len();
-        sight.missed = core::mem::take(&mut tracer.missed);
-        let seen = ControlOutput::Seen(Box::new(sight));
+        self.sent_bytes += event.packets.len();
+        event.missed = core::mem::take(&mut self.missed);
+        let seen = ControlOutput::Seen(Box::new(event));
         out.actions.push(Output::Control(Box::new(seen)));
     }
 }

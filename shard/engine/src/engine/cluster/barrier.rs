@@ -1,8 +1,9 @@
-//! Fences: something is done when all others know what this shard has said, and all that they had sent is here.
+//! Cluster-wide flush barriers: a continuation runs once all other shards have received what this one
+//! has sent, and all that they had sent has arrived here.
 //!
-//! Letters keep their place among messages and what is told of interest. So once every other shard has answered one
-//! that was sent now, both hold. Whoever comes while answers are awaited waits for the next round, in which all of
-//! them share the letters.
+//! RPCs keep their order among messages and interest updates. So both hold once every other shard has
+//! answered an RPC that was sent now. A continuation that is added while a barrier is open waits for
+//! the next one, which all such continuations share. `after_barrier.rs` runs them.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -10,17 +11,19 @@ use std::collections::BTreeSet;
 use cluster_link::link::{Fence, Letter};
 use cluster_link::{Peer, PeerSet};
 use shard_topics::Epochs;
+use store_model::UnixMillis;
 use wire_message::{Instant, ShardId};
 
-use crate::engine::Engine;
-use crate::interface::{Address, Outputs, RequestId, RingReply};
+use super::members::Members;
+use super::rpc::Outbox;
+use crate::interface::{Address, Outputs, RequestId};
 use crate::key::ExportKey;
 
 /// How long the answers of nodes are awaited that the gossip takes to be up, and that say nothing to any shard. Who still
 /// sends what has waited for this node answers when that is done, and so do the other shards of this node.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What waits behind a fence.
+/// A continuation: what is done when a barrier has completed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum AfterBarrier {
     /// The rest of a session that leaves.
@@ -33,9 +36,11 @@ pub(crate) enum AfterBarrier {
     Dedup(u64),
 }
 
-/// The fence that is up, and the next one.
+/// The open barrier, and the continuations that wait for the next one.
 #[derive(Debug, Default)]
-pub(crate) struct Barriers {
+pub(super) struct Barriers {
+    /// Barriers that this shard has begun or answered.
+    passed: u64,
     number: u64,
     since: Instant,
     /// When other nodes were asked first; `None`: there are none.
@@ -45,210 +50,181 @@ pub(crate) struct Barriers {
     /// Nodes that were asked, and are not given up.
     awaited: PeerSet,
     /// Nodes that have not answered the last one, or have been absent since: they may not know what this shard has said.
-    pub(super) missed: PeerSet,
+    missed: PeerSet,
     current: Vec<AfterBarrier>,
     next: Vec<AfterBarrier>,
     /// Since when there is a next one.
     wanted_at: Instant,
 }
 
+/// A barrier that all have answered, or are not awaited any more.
+pub(super) struct Completed {
+    pub(super) continuations: Vec<AfterBarrier>,
+    /// When other nodes were asked first; `None`: there were none.
+    pub(super) begun_at: Option<Instant>,
+    pub(super) answered: PeerSet,
+    pub(super) missed: PeerSet,
+    /// Whether continuations wait for another barrier.
+    pub(super) has_next: bool,
+}
+
 impl Barriers {
-    pub(crate) const fn is_idle(&self) -> bool {
+    /// Whether no barrier is open.
+    pub(super) const fn is_idle(&self) -> bool {
         self.current.is_empty()
     }
 
-    /// Whether somebody waits, for this one or the next.
-    pub(crate) const fn is_busy(&self) -> bool {
+    /// Whether a continuation waits, for this barrier or the next.
+    pub(super) const fn is_busy(&self) -> bool {
         !self.current.is_empty() || !self.next.is_empty()
+    }
+
+    pub(super) const fn passed(&self) -> u64 {
+        self.passed
+    }
+
+    pub(super) const fn missed(&self) -> PeerSet {
+        self.missed
+    }
+
+    /// A node is unreachable. Until it has answered a barrier, neither need know the other's interest.
+    pub(super) fn mark_missed(&mut self, peer: Peer) {
+        self.missed.insert(peer);
+    }
+
+    /// Counts a barrier of another shard that this one answers.
+    pub(super) const fn count_answered(&mut self) {
+        self.passed += 1;
+    }
+
+    /// Adds a continuation to the next barrier.
+    pub(super) fn enqueue(&mut self, continuation: AfterBarrier, now: Instant) {
+        if self.next.is_empty() {
+            self.wanted_at = now;
+        }
+        self.next.push(continuation);
+    }
+
+    /// Opens the next barrier; false if it is put off.
+    pub(super) fn begin(
+        &mut self,
+        context: BarrierContext<'_>,
+        wall: UnixMillis,
+        outbox: &mut Outbox<'_>,
+        out: &mut Outputs,
+    ) -> bool {
+        let now = context.now;
+        if !context.members.has_met_all() && now.since(self.wanted_at) < TIMEOUT {
+            // Who is about to be connected with may have something that waits for this node.
+            return false;
+        }
+        // Of wall time, so that no late answer to an earlier run fits.
+        self.number = (self.number + 1).max(wall.0);
+        self.passed += 1;
+        self.current = core::mem::take(&mut self.next);
+        self.missing = context.participants();
+        self.awaited = self.missing.iter().filter_map(|it| it.node).collect();
+        self.begun_at = (!self.awaited.is_empty()).then_some(now);
+        self.send(now, outbox, out);
+        true
+    }
+
+    /// Records an answer; whether it was awaited.
+    pub(super) fn acknowledge(&mut self, from: Address, number: u64) -> bool {
+        self.number == number && self.missing.remove(&from)
+    }
+
+    /// Stops waiting for nodes that are down; whether a barrier is open.
+    pub(super) fn skip_absent(&mut self, context: BarrierContext<'_>) -> bool {
+        let members = context.members;
+        self.missed = self.missed.union(members.known().without(members.up()));
+        if !self.is_idle() {
+            let participants = context.participants();
+            self.give_up(|one| participants.contains(one));
+        }
+        !self.is_idle()
+    }
+
+    /// Gives up silent nodes and asks the rest again, if the open barrier has timed out; whether it has.
+    pub(super) fn retry(
+        &mut self,
+        context: BarrierContext<'_>,
+        outbox: &mut Outbox<'_>,
+        out: &mut Outputs,
+    ) -> bool {
+        let BarrierContext { epochs, now, .. } = context;
+        if now.since(self.since) < TIMEOUT {
+            return false;
+        }
+        // A node may have come back with fewer shards.
+        let participants = context.participants();
+        self.give_up(|from| {
+            let node = from.node;
+            participants.contains(from) && node.is_none_or(|peer| is_speaking(epochs, peer, now))
+        });
+        // The request is lost if there was no connection to the node then.
+        self.send(now, outbox, out);
+        true
+    }
+
+    /// Closes the open barrier if no answer is missing.
+    pub(super) fn complete(&mut self, members: &Members) -> Option<Completed> {
+        self.missing.is_empty().then(|| {
+            self.missed = members.known().without(self.awaited);
+            Completed {
+                continuations: core::mem::take(&mut self.current),
+                begun_at: self.begun_at.take(),
+                answered: self.awaited,
+                missed: self.missed,
+                has_next: !self.next.is_empty(),
+            }
+        })
+    }
+
+    fn send(&mut self, now: Instant, outbox: &mut Outbox<'_>, out: &mut Outputs) {
+        self.since = now;
+        let number = self.number;
+        for to in &self.missing {
+            outbox.send(*to, Letter::Fence(Fence { number }), out);
+        }
     }
 
     /// Waits only for those who will answer.
     fn give_up(&mut self, will_answer: impl Fn(&Address) -> bool) {
         let silent = self.missing.extract_if(.., |from| !will_answer(from));
-        self.awaited = self
-            .awaited
-            .without(silent.filter_map(|it| it.node).collect());
+        let silent = silent.filter_map(|it| it.node).collect();
+        self.awaited = self.awaited.without(silent);
     }
 }
 
-impl Engine {
-    /// Does what is `behind` a fence that begins now, or with the next one.
-    pub(crate) fn barrier(&mut self, behind: AfterBarrier, now: Instant, out: &mut Outputs) {
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
-            self.let_through(behind, PeerSet::EMPTY, now, out);
-            return;
-        };
-        if registry.barriers.next.is_empty() {
-            registry.barriers.wanted_at = now;
-        }
-        registry.barriers.next.push(behind);
-        if registry.barriers.is_idle() {
-            self.begin_barrier(now, out);
+/// What barriers read of their shard during one call.
+#[derive(Clone, Copy)]
+pub(super) struct BarrierContext<'a> {
+    members: &'a Members,
+    epochs: &'a Epochs,
+    now: Instant,
+}
+
+impl<'a> BarrierContext<'a> {
+    pub(super) const fn new(members: &'a Members, epochs: &'a Epochs, now: Instant) -> Self {
+        Self {
+            members,
+            epochs,
+            now,
         }
     }
 
-    /// All others that are up, and nodes that send something before the gossip has told of them: it may be what has waited
-    /// for this one.
-    pub(super) fn asked_by_barriers(&self, now: Instant) -> BTreeSet<Address> {
-        let mut others: BTreeSet<Address> = self.others().into_iter().collect();
-        let nodes = self.cluster.nodes.iter();
-        for (peer, node) in nodes.filter(|(peer, _)| is_speaking(&self.place.epochs, **peer, now)) {
-            let shards = (0..=u8::MAX).map(ShardId).take(node.partner.shards.into());
-            let node = Some(*peer);
-            others.extend(shards.map(|shard| Address { node, shard }));
-        }
-        others
-    }
-
-    fn begin_barrier(&mut self, now: Instant, out: &mut Outputs) {
-        // What others are to know must be on its way.
-        self.tell_nodes(out);
-        let others = self.asked_by_barriers(now);
-        let wall = self.place.clock.at(now).0;
-        let has_met_all = self.has_met_all();
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
-            return;
-        };
-        let barriers = &mut registry.barriers;
-        if !has_met_all && now.since(barriers.wanted_at) < PATIENCE {
-            // Who is about to be connected with may have something that waits for this node.
-            self.tick_soon(now);
-            return;
-        }
-        // Of wall time, so that no late answer to an earlier run fits.
-        barriers.number = (barriers.number + 1).max(wall);
-        self.cluster.fences_passed += 1;
-        barriers.since = now;
-        barriers.begun_at = others.iter().any(|it| it.node.is_some()).then_some(now);
-        barriers.current = core::mem::take(&mut barriers.next);
-        barriers.missing.clone_from(&others);
-        barriers.awaited = others.iter().filter_map(|it| it.node).collect();
-        let number = barriers.number;
-        for to in others {
-            self.send_letter(to, Letter::Fence(Fence { number }), now, out);
-        }
-        self.tick_soon(now);
-        self.end_barrier(now, out);
-    }
-
-    /// Another shard has answered.
-    pub(super) fn fenced(&mut self, from: Address, number: u64, now: Instant, out: &mut Outputs) {
-        if let Some(registry) = self.cluster.registry.as_deref_mut()
-            && registry.barriers.number == number
-            && registry.barriers.missing.remove(&from)
-        {
-            self.end_barrier(now, out);
-        }
-    }
-
-    /// Lets through what waits, if all others have answered.
-    fn end_barrier(&mut self, now: Instant, out: &mut Outputs) {
-        let known = self.known_nodes();
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
-            return;
-        };
-        if !registry.barriers.missing.is_empty() {
-            return;
-        }
-        let behind = core::mem::take(&mut registry.barriers.current);
-        let answered = registry.barriers.awaited;
-        let missed = known.without(answered);
-        registry.barriers.missed = missed;
-        let has_next = !registry.barriers.next.is_empty();
-        if let Some(begun_at) = registry.barriers.begun_at.take() {
-            self.clients.delays.known.count(now.since(begun_at), 1);
-            self.settle_relays(answered);
-        }
-        if has_next {
-            self.begin_barrier(now, out);
-        }
-        for one in behind {
-            self.let_through(one, missed, now, out);
-        }
-    }
-
-    fn let_through(
-        &mut self,
-        behind: AfterBarrier,
-        missed: PeerSet,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
-        match behind {
-            AfterBarrier::Export(key) => self.give_tail(key, missed, now, out),
-            AfterBarrier::Known(shard, id) if shard == self.place.shard => {
-                let request = self.requests.take(id);
-                self.known(request, now, out);
-            }
-            AfterBarrier::Known(shard, id) => Self::answer(shard, RingReply::Known(id), out),
-            AfterBarrier::Measured => {}
-            AfterBarrier::Dedup(client) => self.forget_dedup(client),
-        }
-    }
-
-    /// A node is away. Until it has answered a fence, neither need know what the other wants.
-    pub(super) fn doubt_node(&mut self, peer: Peer) {
-        if let Some(registry) = self.cluster.registry.as_deref_mut() {
-            registry.barriers.missed.insert(peer);
-        }
-    }
-
-    /// Nodes that are absent, or have not answered a fence since they were.
-    pub(super) fn unaware_nodes(&self) -> PeerSet {
-        let registry = self.cluster.registry.as_deref();
-        let missed = registry.map_or(PeerSet::EMPTY, |registry| registry.barriers.missed);
-        self.absent_nodes().union(missed)
-    }
-
-    /// Waits no longer for nodes that are down.
-    pub(super) fn barrier_without_absent(&mut self, now: Instant, out: &mut Outputs) {
-        let (others, known) = (self.asked_by_barriers(now), self.known_nodes());
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
-            return;
-        };
-        let barriers = &mut registry.barriers;
-        barriers.missed = barriers.missed.union(known.without(registry.members.up));
-        if !barriers.is_idle() {
-            barriers.give_up(|one| others.contains(one));
-            self.end_barrier(now, out);
-        }
-    }
-
-    pub(super) fn tick_barriers(&mut self, now: Instant, out: &mut Outputs) {
-        let Some(registry) = self.cluster.registry.as_deref() else {
-            return;
-        };
-        if registry.barriers.is_idle() {
-            if registry.barriers.is_busy() {
-                self.begin_barrier(now, out);
-            }
-            return;
-        }
-        if now.since(registry.barriers.since) < PATIENCE {
-            return;
-        }
-        // A node may have come back with fewer shards.
-        let others = self.asked_by_barriers(now);
-        let epochs = &self.place.epochs;
-        if let Some(registry) = self.cluster.registry.as_deref_mut() {
-            let barriers = &mut registry.barriers;
-            let will_answer = |from: &Address| {
-                let node = from.node;
-                others.contains(from) && node.is_none_or(|peer| is_speaking(epochs, peer, now))
-            };
-            barriers.give_up(will_answer);
-            barriers.since = now;
-            let (number, missing) = (barriers.number, barriers.missing.clone());
-            // The question is lost if there was no connection to the node then.
-            for to in missing {
-                self.send_letter(to, Letter::Fence(Fence { number }), now, out);
-            }
-            self.end_barrier(now, out);
-        }
+    /// All other shards that are up, and those of nodes that send something before the gossip has told of them: it may be
+    /// what has waited for this one.
+    pub(super) fn participants(self) -> BTreeSet<Address> {
+        let nodes = self.members.linked().iter();
+        let speaking = nodes.filter(|peer| is_speaking(self.epochs, *peer, self.now));
+        let speaking = speaking.flat_map(|peer| self.members.shards_of(peer));
+        self.members.others().into_iter().chain(speaking).collect()
     }
 }
 
 /// Whether a node has sent something lately, or a shard is not done with what it has sent.
 pub(super) fn is_speaking(epochs: &Epochs, peer: Peer, now: Instant) -> bool {
-    now.since(epochs.heard_at(peer)) < PATIENCE
+    now.since(epochs.heard_at(peer)) < TIMEOUT
 }

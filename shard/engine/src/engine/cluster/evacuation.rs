@@ -1,10 +1,10 @@
-//! A node gives its clients and their sessions to the others: all of them, so that it can be taken out of the cluster,
-//! or as many as it has above its share.
+//! Node evacuation: a node hands its clients and their sessions to the others. Either all, so that it can
+//! be removed from the cluster, or as many as it has above its share (`session_count.rs`).
 //!
-//! Clients that are here are told to go, and whoever comes is turned away. A session whose client is away is offered to
-//! the arbiter of its client id, which fetches it (`offers.rs`). Delayed messages go along (`delays.rs`).
+//! Connected clients are disconnected, and new ones refused. An offline session is offered to the
+//! coordinator of its client id, which fetches it (`offers.rs`). Delayed messages go along (`delayed.rs`).
 //!
-//! A shard looks through its sessions again and again until nothing is left, a few at a time, and no faster than it may.
+//! A shard scans its sessions repeatedly until none is left, a few at a time and within a rate limit.
 
 mod delayed;
 mod offers;
@@ -18,13 +18,12 @@ use cluster_link::link::{Letter, Offer};
 use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
+use self::delayed::{DelayedExport, DelayedImport};
 use self::session_count::SessionCount;
 use crate::engine::Engine;
 use crate::interface::{Evacuation, Outputs};
 use crate::key::SessionKey;
 use crate::limits::{DEPARTURE_LOOKS_MAX, DEPARTURES_PER_TICK_MAX, OFFERS_MAX};
-
-pub(crate) use self::delayed::{DelayedExport, DelayedImport};
 
 /// How long a session stays that has just lost its client: it goes along when the client connects elsewhere.
 const SETTLE: Duration = Duration::from_secs(5);
@@ -35,9 +34,31 @@ const AGAIN: Duration = Duration::from_secs(2);
 /// Time between two looks through all sessions.
 const REST: Duration = Duration::from_secs(1);
 
-/// How far a shard is.
+/// The evacuation of this node, and the delayed messages that evacuations move.
+#[derive(Debug, Default)]
+pub(super) struct Evacuator {
+    /// `Some`: this node is being evacuated.
+    progress: Option<Box<EvacuationProgress>>,
+    export: DelayedExport,
+    import: DelayedImport,
+}
+
+impl Evacuator {
+    pub(super) fn is_busy(&self) -> bool {
+        self.progress.is_some() || self.export.is_busy() || self.import.is_busy()
+    }
+
+    /// The session of a client has left.
+    pub(super) fn note_left(&mut self, client: u64) {
+        if let Some(progress) = &mut self.progress {
+            progress.offered.remove(&client);
+        }
+    }
+}
+
+/// How far the evacuation of a shard has come.
 #[derive(Debug)]
-pub(crate) struct EvacuationProgress {
+struct EvacuationProgress {
     terms: Arc<Evacuation>,
     stage: Stage,
     ticked_at: Instant,
@@ -64,11 +85,11 @@ enum Stage {
 impl Engine {
     /// Has this node give its clients away; to be called on all shards. Without a cluster nothing happens.
     pub fn evacuate(&mut self, terms: Arc<Evacuation>, now: Instant) {
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+        if !self.cluster.members.is_joined() {
             return;
-        };
+        }
         self.clients.elsewhere = Some(Arc::clone(&terms));
-        registry.departure = Some(Box::new(EvacuationProgress {
+        self.cluster.evacuation.progress = Some(Box::new(EvacuationProgress {
             terms,
             stage: Stage::Resting(now),
             ticked_at: now,
@@ -80,46 +101,39 @@ impl Engine {
     /// Ends what [`Self::evacuate`] began: clients may come again. What is on its way arrives.
     pub fn stay(&mut self) {
         self.clients.elsewhere = None;
-        if let Some(registry) = self.cluster.registry.as_deref_mut() {
-            registry.departure = None;
-        }
+        self.cluster.evacuation.progress = None;
     }
 
     /// Sessions and delayed messages that are still to leave this shard, as far as that is known, and nodes that may still send
     /// something for those that have; 0: it is done. `None`: nobody has to leave.
     #[must_use]
     pub fn departing(&self) -> Option<u64> {
-        let registry = self.cluster.registry.as_deref()?;
-        let departure = registry.departure.as_deref()?;
-        if departure.terms.is_whole {
+        let progress = self.cluster.evacuation.progress.as_deref()?;
+        if progress.terms.is_whole {
             let left = self.clients.sessions.len() + self.delayed.len();
-            return Some((left + registry.relays.count()) as u64);
+            return Some((left + self.cluster.migrations.relay_count()) as u64);
         }
-        Some(match departure.stage {
+        Some(match progress.stage {
             Stage::Counting(_) | Stage::Resting(_) => 1,
             Stage::Leaving { left, .. } => left.max(1),
             Stage::Over => 0,
         })
     }
 
-    fn departure(&mut self) -> Option<&mut EvacuationProgress> {
-        self.cluster
-            .registry
-            .as_deref_mut()?
-            .departure
-            .as_deref_mut()
+    fn evacuation_progress(&mut self) -> Option<&mut EvacuationProgress> {
+        self.cluster.evacuation.progress.as_deref_mut()
     }
 
     /// Has the next ones leave, as many as may since the last call.
-    pub(super) fn give_away(&mut self, now: Instant, out: &mut Outputs) {
+    pub(super) fn tick_evacuation(&mut self, now: Instant, out: &mut Outputs) {
         let chance = self.random.next();
         let shards = self.place.shards;
-        let Some(departure) = self.departure() else {
+        let Some(progress) = self.evacuation_progress() else {
             return;
         };
-        let due = departure.due(shards, chance, now);
-        let is_whole = departure.terms.is_whole;
-        match departure.stage {
+        let due = progress.due(shards, chance, now);
+        let is_whole = progress.terms.is_whole;
+        match progress.stage {
             Stage::Counting(_) => self.count_again(now, out),
             Stage::Leaving {
                 next,
@@ -127,14 +141,14 @@ impl Engine {
                 has_sent,
             } => {
                 let stage = self.send_more((next, has_sent), left, due, now, out);
-                if let Some(departure) = self.departure() {
-                    departure.stage = stage;
+                if let Some(progress) = self.evacuation_progress() {
+                    progress.stage = stage;
                 }
             }
             Stage::Over => {}
             Stage::Resting(until) if now < until => {}
             Stage::Resting(_) if is_whole => {
-                departure.stage = Stage::Leaving {
+                progress.stage = Stage::Leaving {
                     next: 0,
                     left: u64::MAX,
                     has_sent: false,
@@ -157,7 +171,7 @@ impl Engine {
         let mut due = due.min(left);
         for _ in 0..DEPARTURE_LOOKS_MAX {
             let has_room = self
-                .departure()
+                .evacuation_progress()
                 .is_some_and(|it| it.offered.len() < OFFERS_MAX);
             if left > 0 && (due == 0 || !has_room) {
                 break;
@@ -204,25 +218,21 @@ impl Engine {
         let id = session.client.clone();
         let client = self.clients.hash_of(id.as_str());
         let epoch = self.clients.epoch_of(key);
-        // Of its own clients' ids a node keeps the share that it is the arbiter of.
-        let to = self.arbiter_of(client).filter(|to| to.node.is_some());
-        let Some((to, registry)) = to.zip(self.cluster.registry.as_deref_mut()) else {
+        // Of its own clients' ids a node keeps the share that it is the coordinator of.
+        let to = self.cluster.members.coordinator_of(client);
+        let to = to.filter(|to| to.node.is_some() && !self.cluster.migrations.is_incoming(client));
+        let Some((to, progress)) = to.zip(self.evacuation_progress()) else {
             return false;
         };
-        let is_moving =
-            registry.migrations.contains_key(&client) || registry.merges.contains_key(&client);
-        let Some(departure) = registry.departure.as_deref_mut().filter(|_| !is_moving) else {
-            return false;
-        };
-        if departure.offered.contains_key(&client) {
+        if progress.offered.contains_key(&client) {
             return false;
         }
-        departure.offered.insert(client, now);
+        progress.offered.insert(client, now);
         let offer = Offer {
             client: id.as_str().into(),
             epoch,
         };
-        self.send_letter(to, Letter::Offer(offer), now, out);
+        self.send_rpc(to, Letter::Offer(offer), now, out);
         true
     }
 }
@@ -241,10 +251,5 @@ impl EvacuationProgress {
         );
         let due = due / of + u64::from(chance % of < due % of);
         due.min(DEPARTURES_PER_TICK_MAX)
-    }
-
-    /// The session of a client has left.
-    pub(crate) fn left(&mut self, client: u64) {
-        self.offered.remove(&client);
     }
 }

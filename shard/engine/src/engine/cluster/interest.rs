@@ -1,55 +1,47 @@
-//! Nodes tell each other which filters their sessions want: from owner to owner of the same keys.
+//! Interest propagation: nodes tell each other which filters their sessions subscribe to, from the shard
+//! that owns a filter to the one that owns it there.
+//!
+//! This file handles nodes that come and go, and what they send. `repair.rs` has the sending side.
 
 mod repair;
 
 use cluster_link::Peer;
-use cluster_link::interest::Announcer;
+
 use cluster_link::link::Content;
-use shard_topics::{FilterKey, Place, WishChange, node_shard};
-use wire_message::ShardId;
 
-use super::Node;
+use wire_message::{Instant, ShardId};
+
 use super::barrier::AfterBarrier;
+use super::rpc::Outbox;
 use crate::engine::Engine;
-use crate::interface::{InterestUpdate, Outputs, PeerIncarnation, RingMessage};
+use crate::interface::{InterestUpdate, Outputs, PeerIncarnation};
 
-pub(crate) use self::repair::InterestScans;
+pub(super) use self::repair::InterestScans;
 
 impl Engine {
     /// There is another node, or it has begun anew. It is sent everything until it has said what it wants. What
     /// is known already is passed over.
     pub fn meet(&mut self, partner: PeerIncarnation, out: &mut Outputs) {
         let PeerIncarnation { peer, run, shards } = partner;
-        self.cluster.forgotten.remove(peer);
-        self.cluster.recalled.remove(peer);
-        let known = self.cluster.nodes.get_mut(&peer);
-        if known.as_ref().is_some_and(|node| node.partner.run >= run) {
+        let known = self.cluster.members.readmit(peer);
+        if known.is_some_and(|known| known.run >= run) {
             return;
         }
-        match known {
-            Some(node) if node.partner.shards == shards => {
-                node.partner = partner;
-                self.interest.restart_peer(peer);
+        if known.is_some_and(|known| known.shards == shards) {
+            self.interest.restart_peer(peer);
+        } else {
+            if known.is_some() {
+                self.interest.close_peer(peer);
             }
-            known => {
-                if known.is_some() {
-                    self.interest.close_peer(peer);
-                }
-                // Those who were there before hear of what changed before.
-                self.tell_nodes(out);
-                self.expect_node(peer);
-                self.interest.open_peer(peer, shards.into());
-                let node = Node {
-                    partner,
-                    announcers: vec![Announcer::default(); shards.into()],
-                    uncounted: Some(Place::FIRST),
-                    is_owed_sums: false,
-                };
-                self.cluster.nodes.insert(peer, node);
-            }
+            // Those who were there before hear of what changed before.
+            self.announce_interest(out);
+            self.expect_node(peer);
+            self.interest.open_peer(peer, shards.into());
+            self.cluster.scans.add_node(peer, shards.into());
         }
-        self.cluster.scans.forget(peer);
-        self.scan(out);
+        self.cluster.members.link(partner);
+        self.cluster.scans.cancel(peer);
+        self.scan_interest(out);
         self.ask_node(peer, out);
         // It has to be told of its clients' sessions.
         self.report_anew(self.clients.now);
@@ -60,8 +52,7 @@ impl Engine {
     /// it is sent everything until it says so, or is gone for good.
     pub fn recall_node(&mut self, peer: Peer) {
         self.expect_node(peer);
-        if !self.cluster.nodes.contains_key(&peer) {
-            self.cluster.recalled.insert(peer);
+        if self.cluster.members.recall(peer) {
             self.interest.recall_peer(peer);
         }
     }
@@ -69,8 +60,9 @@ impl Engine {
     /// There is a connection to a node, perhaps after a while without one: either may have missed what the other
     /// wants.
     pub fn reconnected(&mut self, peer: Peer, out: &mut Outputs) {
-        self.tell_nodes(out);
-        self.tell_sums(peer, out);
+        self.announce_interest(out);
+        let outbox = &mut Outbox::new(&self.cluster.members, &mut self.rings);
+        self.cluster.scans.send_digests(peer, outbox, out);
         self.ask_node(peer, out);
         // What it was told of sessions may be lost, too.
         self.report_anew(self.clients.now);
@@ -79,14 +71,11 @@ impl Engine {
 
     /// A node is gone for good: it is sent nothing any more.
     pub fn forget(&mut self, peer: Peer) {
-        let was_known = self.cluster.nodes.remove(&peer).is_some();
-        if was_known || self.cluster.recalled.contains(peer) {
-            self.cluster.recalled.remove(peer);
+        if self.cluster.members.forget(peer) {
             self.interest.close_peer(peer);
             self.cluster.asked.retain(|(other, _)| *other != peer);
-            self.cluster.scans.forget(peer);
+            self.cluster.scans.remove_node(peer);
         }
-        self.cluster.forgotten.insert(peer);
         self.forget_spool(peer);
         self.end_relay(peer);
     }
@@ -94,15 +83,14 @@ impl Engine {
     /// Compares what is known of the other nodes' interest with what they want, and what is retained here and there,
     /// which repairs whatever was missed. To be called from time to time.
     pub fn compare_interest(&mut self, out: &mut Outputs) {
-        let peers: Vec<Peer> = self.cluster.nodes.keys().copied().collect();
-        for peer in peers {
+        for peer in self.cluster.members.linked().iter() {
             self.ask_node(peer, out);
         }
-        self.cluster.scans.tidy(self.clients.now);
+        self.cluster.scans.expire(self.clients.now);
         self.compare_replicas(None);
         self.forget_unheard(self.clients.now);
         self.resume_relays(self.clients.now);
-        self.forget_old_tickets(self.clients.now);
+        self.expire_dedup_keys(self.clients.now);
         self.clients.expire_residencies(self.clients.now);
         self.report_again(self.clients.now);
         self.schedule_dedup_expiry(self.clients.now);
@@ -110,31 +98,26 @@ impl Engine {
     }
 
     /// Takes what a shard of another node says to this one.
-    pub(crate) fn hear(&mut self, update: InterestUpdate, out: &mut Outputs) {
+    pub(crate) fn handle_interest(&mut self, update: InterestUpdate, out: &mut Outputs) {
         let InterestUpdate {
             partner,
             shard,
             content,
         } = update;
         let peer = partner.peer;
-        if self.cluster.forgotten.contains(peer) {
+        if self.cluster.members.is_forgotten(peer) {
             return;
         }
         self.meet(partner, out);
-        let known = self.cluster.nodes.get(&peer);
-        if known.is_none_or(|node| node.partner.run != partner.run) {
+        let known = self.cluster.members.incarnation(peer);
+        if known.is_none_or(|node| node.run != partner.run) {
             // It has begun anew since.
             return;
         }
         let asks = match content {
             Content::Delta(delta) => self.interest.hear_delta(peer, shard, &delta),
             Content::Inquiry(inquiry) => {
-                let node = self.cluster.nodes.get_mut(&peer);
-                let announcer = node.and_then(|node| node.announcers.get_mut(shard.index()));
-                if let Some(announcer) = announcer {
-                    announcer.catch_up(&inquiry);
-                }
-                self.cluster.scans.ask(peer, shard, inquiry);
+                self.cluster.scans.request(peer, shard, inquiry);
                 false
             }
             Content::Repair(repair) => {
@@ -150,43 +133,30 @@ impl Engine {
     }
 
     /// Tells other nodes which filters came and went since the last call.
-    pub(crate) fn tell_nodes(&mut self, out: &mut Outputs) {
+    pub(crate) fn announce_interest(&mut self, out: &mut Outputs) {
         let changes = self.interest.take_changes();
-        if changes.is_empty() {
-            return;
+        if !changes.is_empty() {
+            let outbox = &mut Outbox::new(&self.cluster.members, &mut self.rings);
+            self.cluster.scans.announce(&changes, outbox, out);
         }
-        self.cluster.scans.note(&self.cluster.nodes, &changes);
-        for node in self.cluster.nodes.values_mut() {
-            let uncounted = node.uncounted;
-            // What has not been counted yet will be, as it is then.
-            let is_counted =
-                |change: &&WishChange| uncounted.is_none_or(|next| change.place < next);
-            for change in changes.iter().filter(is_counted) {
-                for receiver in receivers(change.key, node.announcers.len()) {
-                    node.announcers[receiver].change(change.is_wanted, change.wish.clone());
-                }
-            }
-            for (shard, announcer) in (0..=u8::MAX).map(ShardId).zip(&mut node.announcers) {
-                // Who was never told anything asks for all.
-                if let Some(delta) = announcer.flush().filter(|_| uncounted.is_none()) {
-                    let update = InterestUpdate {
-                        partner: node.partner,
-                        shard,
-                        content: Content::Delta(delta),
-                    };
-                    let to = node_shard(node.partner.peer, self.place.shards);
-                    let entry = RingMessage::NodeInterest(Box::new(update));
-                    self.rings.push(to, entry, out);
-                }
-            }
-        }
+    }
+
+    /// When [`Self::scan_interest`] has something to do.
+    pub(crate) fn interest_scan_due(&self) -> Option<Instant> {
+        self.cluster.scans.next_timeout()
+    }
+
+    /// Continues the scans that answer other nodes, for a bounded number of filters.
+    pub(crate) fn scan_interest(&mut self, out: &mut Outputs) {
+        self.announce_interest(out);
+        let outbox = &mut Outbox::new(&self.cluster.members, &mut self.rings);
+        let now = self.clients.now;
+        self.cluster.scans.scan(&self.interest, outbox, now, out);
     }
 
     /// Asks each shard of a node for what it wants.
     fn ask_node(&mut self, peer: Peer, out: &mut Outputs) {
-        let node = self.cluster.nodes.get(&peer);
-        let shards = node.map_or(0, |node| node.announcers.len());
-        for shard in (0..=u8::MAX).map(ShardId).take(shards) {
+        for shard in self.cluster.members.shards_of(peer).map(|it| it.shard) {
             self.cluster.asked.remove(&(peer, shard));
             self.ask_node_shard(peer, shard, out);
         }
@@ -198,28 +168,8 @@ impl Engine {
         };
         // Who only compares may get no answer, and who does not know is asked for once.
         if inquiry.unknown == 0 || self.cluster.asked.insert((peer, shard)) {
-            self.tell_node(peer, shard, Content::Inquiry(inquiry), out);
+            let mut outbox = Outbox::new(&self.cluster.members, &mut self.rings);
+            outbox.send_interest(peer, shard, Content::Inquiry(inquiry), out);
         }
-    }
-
-    fn tell_node(&mut self, peer: Peer, shard: ShardId, content: Content, out: &mut Outputs) {
-        let Some(node) = self.cluster.nodes.get(&peer) else {
-            return;
-        };
-        let update = InterestUpdate {
-            partner: node.partner,
-            shard,
-            content,
-        };
-        let entry = RingMessage::NodeInterest(Box::new(update));
-        self.rings.push(self.node_shard(peer), entry, out);
-    }
-}
-
-/// The shards of a node with so many that own a filter, or hold it.
-pub(super) fn receivers(key: FilterKey, shards: usize) -> core::ops::Range<usize> {
-    match key.owner(shards) {
-        None => 0..shards,
-        Some(owner) => owner.index()..owner.index() + 1,
     }
 }

@@ -1,29 +1,43 @@
-//! Which nodes are up: the same on all shards, and on all nodes once the gossip has got around.
+//! Membership as one shard sees it: which nodes are up, which it has links with, and their addresses.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use cluster_link::arbiter::{Electorate, OWN};
 use cluster_link::{NodeId, Peer, PeerSet};
-use wire_message::Seed;
+use wire_message::{Instant, Seed, ShardId};
+
+use crate::interface::{Address, PeerIncarnation};
+use crate::key::ConnectionKey;
+use crate::settings::ShardInfo;
+
+/// How long clients wait after a start for the first links with other nodes, which may have their sessions.
+const GRACE: Duration = Duration::from_secs(1);
+
+/// For how long after a membership change sessions are reported again, and duplicates expected. A client may
+/// have claimed its id in several places meanwhile, and what one report shows follows from the one before.
+const UNSTABLE: Duration = Duration::from_mins(3);
 
 /// A node that takes part in deciding who has the session of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Member {
     /// Its id.
     pub node: NodeId,
-    /// Its run.
+    /// Its incarnation.
     pub run: u64,
     /// Its share of the clients, relative to the others'.
     pub weight: u16,
 }
 
-/// The nodes of the cluster, those included that are down.
+/// The nodes of the cluster, those included that are down: the same on all shards, and on all nodes once the gossip has
+/// converged.
 #[derive(Clone, Debug)]
 pub struct MemberSet {
     pub(super) own: NodeId,
     pub(super) up: PeerSet,
-    /// The nodes that are up and their runs as one number.
-    pub(super) voters: u64,
+    /// The nodes that are up and their incarnations, as one hash.
+    pub(super) digest: u64,
     /// How long a client waits for a node that has its session and does not answer.
     pub(super) patience: Duration,
     electorate: Electorate,
@@ -40,30 +54,30 @@ impl MemberSet {
     /// its session for as long as `patience` if the node that has it does not answer.
     #[must_use]
     pub fn new(own: Member, others: &[(Member, bool)], patience: Duration) -> Self {
-        let (mut up, mut takers, mut voters) = (PeerSet::EMPTY, PeerSet::EMPTY, vec![own]);
+        let (mut up, mut takers, mut live) = (PeerSet::EMPTY, PeerSet::EMPTY, vec![own]);
         for (peer, (other, is_up)) in (0..OWN.0).map(Peer).zip(others) {
             if *is_up {
                 up.insert(peer);
-                voters.push(*other);
+                live.push(*other);
                 if other.weight > 0 {
                     takers.insert(peer);
                 }
             }
         }
-        let all = voters.iter().map(|member| u64::from(member.weight));
+        let all = live.iter().map(|member| u64::from(member.weight));
         let weights = (own.weight.into(), all.sum());
-        voters.sort_unstable_by_key(|member| member.node);
+        live.sort_unstable_by_key(|member| member.node);
         let mut bytes = Vec::new();
-        for member in &voters {
+        for member in &live {
             bytes.extend(member.node.0);
             bytes.extend(member.run.to_be_bytes());
             bytes.extend(member.weight.to_be_bytes());
         }
-        let electorate = voters.iter().map(|member| (member.node, member.weight));
+        let electorate = live.iter().map(|member| (member.node, member.weight));
         Self {
             own: own.node,
             up,
-            voters: Seed(0).hash(&bytes),
+            digest: Seed(0).hash(&bytes),
             patience,
             electorate: Electorate::new(electorate),
             takers,
@@ -72,32 +86,255 @@ impl MemberSet {
         }
     }
 
-    /// The arbiter of the client id with this hash.
-    pub(super) fn arbiter(&self, client: u64) -> NodeId {
+    /// The coordinator of the client id with this hash.
+    pub(super) fn coordinator(&self, client: u64) -> NodeId {
         self.electorate.arbiter(client).unwrap_or(self.own)
     }
 
     /// Whether clients may go to another node.
-    pub(crate) const fn takes(&self, peer: Peer) -> bool {
+    pub(super) const fn takes(&self, peer: Peer) -> bool {
         self.takers.contains(peer)
     }
 
     /// The weight of this node, and of all that are up.
-    pub(crate) const fn weights(&self) -> (u64, u64) {
+    pub(super) const fn weights(&self) -> (u64, u64) {
         self.weights
     }
 
     /// The number of another node.
-    pub(crate) fn peer(&self, node: NodeId) -> Option<Peer> {
+    pub(super) fn peer(&self, node: NodeId) -> Option<Peer> {
         let place = self.others.iter().position(|other| *other == node)?;
         u8::try_from(place).ok().map(Peer)
     }
 
     /// The node of a number; [`OWN`] is this one.
-    pub(crate) fn node(&self, peer: Peer) -> Option<NodeId> {
+    pub(super) fn node(&self, peer: Peer) -> Option<NodeId> {
         if peer == OWN {
             return Some(self.own);
         }
         self.others.get(usize::from(peer.0)).copied()
     }
+}
+
+/// The nodes that a shard knows of.
+#[derive(Debug, Default)]
+pub(super) struct Members {
+    /// This shard, and the number of shards of this node.
+    own: (u8, usize),
+    /// What the gossip says; `None`: this process is no node, or has not joined yet.
+    set: Option<Arc<MemberSet>>,
+    /// Connections that wait for the first member set; `None`: none has to.
+    waiting: Option<Vec<ConnectionKey>>,
+    /// Nodes with which there has been a link, in their last incarnation.
+    linked: BTreeMap<Peer, PeerIncarnation>,
+    /// Nodes that were there before this process began, and have not been heard of since.
+    recalled: PeerSet,
+    /// Nodes that are gone for good, unless they connect again. What other shards still pass on of them does not count.
+    forgotten: PeerSet,
+    joined_at: Instant,
+    /// When nodes came or went last.
+    changed_at: Instant,
+    /// Since when this shard does not know the interest or the sessions of others; `None`: it does.
+    unsettled_since: Option<Instant>,
+    /// Whether the broker's own publishes were resumed since the last change.
+    has_resumed: bool,
+}
+
+impl Members {
+    pub(super) fn new(place: &ShardInfo) -> Self {
+        Self {
+            own: (place.shard.0, place.shards),
+            ..Self::default()
+        }
+    }
+
+    /// Has connections wait for the first member set.
+    pub(super) fn begin_joining(&mut self) {
+        self.waiting = Some(Vec::new());
+    }
+
+    /// Adds a connection to those that wait for it; false if none has to.
+    pub(super) fn wait_for_join(&mut self, key: ConnectionKey) -> bool {
+        self.waiting.as_mut().map(|all| all.push(key)).is_some()
+    }
+
+    /// Takes a new member set, and returns the connections that waited for it.
+    pub(super) fn update(&mut self, set: Arc<MemberSet>, now: Instant) -> Vec<ConnectionKey> {
+        match &self.set {
+            Some(before) if before.digest != set.digest => self.unsettled_since = Some(now),
+            Some(_) => {}
+            None => self.joined_at = now,
+        }
+        (self.set, self.changed_at, self.has_resumed) = (Some(set), now, false);
+        self.waiting.take().unwrap_or_default()
+    }
+
+    /// A node is heard of, so it is neither forgotten nor just recalled. Returns its last incarnation.
+    pub(super) fn readmit(&mut self, peer: Peer) -> Option<PeerIncarnation> {
+        self.forgotten.remove(peer);
+        self.recalled.remove(peer);
+        self.incarnation(peer)
+    }
+
+    pub(super) fn link(&mut self, node: PeerIncarnation) {
+        self.linked.insert(node.peer, node);
+    }
+
+    /// Notes a node of an earlier run; false if there is a link with it already.
+    pub(super) fn recall(&mut self, peer: Peer) -> bool {
+        let is_new = !self.linked.contains_key(&peer);
+        if is_new {
+            self.recalled.insert(peer);
+        }
+        is_new
+    }
+
+    /// A node is gone for good; whether it was known.
+    pub(super) fn forget(&mut self, peer: Peer) -> bool {
+        let was_known = self.linked.remove(&peer).is_some() || self.recalled.contains(peer);
+        self.recalled.remove(peer);
+        self.forgotten.insert(peer);
+        was_known
+    }
+
+    /// Ends the convergence after a change, if there was one, and returns when it began.
+    pub(super) const fn settle(&mut self) -> Option<Instant> {
+        self.unsettled_since.take()
+    }
+
+    /// Notes that the broker's own publishes go on; false if they did already.
+    pub(super) const fn resume(&mut self) -> bool {
+        !core::mem::replace(&mut self.has_resumed, true)
+    }
+
+    pub(super) const fn is_joined(&self) -> bool {
+        self.set.is_some()
+    }
+
+    pub(super) const fn is_joining(&self) -> bool {
+        self.waiting.is_some()
+    }
+
+    pub(super) const fn is_settled(&self) -> bool {
+        self.unsettled_since.is_none()
+    }
+
+    /// Whether this node has just joined, and is not linked with all that are up or lacks their interest.
+    pub(super) fn is_settling_in(&self, has_interest: bool, now: Instant) -> bool {
+        self.is_joining()
+            || self.is_joined()
+                && now.since(self.joined_at) < GRACE
+                && (self.up().is_empty() || !(has_interest && self.has_met_all()))
+    }
+
+    /// Whether nodes came or went lately.
+    pub(super) fn is_unstable(&self, now: Instant) -> bool {
+        self.is_joined() && now.since(self.changed_at) < UNSTABLE
+    }
+
+    /// Whether no other node is known.
+    pub(super) fn is_alone(&self) -> bool {
+        self.linked.is_empty() && self.recalled.is_empty()
+    }
+
+    pub(super) fn is_forgotten(&self, peer: Peer) -> bool {
+        self.forgotten.contains(peer)
+    }
+
+    /// Whether there is a link with each node that is up.
+    pub(super) fn has_met_all(&self) -> bool {
+        self.up().iter().all(|peer| self.linked.contains_key(&peer))
+    }
+
+    /// Whether each node with which there has been a link is up.
+    pub(super) fn are_linked_up(&self) -> bool {
+        self.linked().without(self.up()).is_empty()
+    }
+
+    /// Whether a node is down that may come back, and may have sessions.
+    pub(super) fn misses_nodes(&self) -> bool {
+        self.is_joined() && !(self.recalled.is_empty() && self.are_linked_up())
+    }
+
+    pub(super) fn set(&self) -> Option<&Arc<MemberSet>> {
+        self.set.as_ref()
+    }
+
+    /// Other nodes that are up.
+    pub(super) fn up(&self) -> PeerSet {
+        self.set().map_or(PeerSet::EMPTY, |set| set.up)
+    }
+
+    pub(super) fn linked(&self) -> PeerSet {
+        self.linked.keys().copied().collect()
+    }
+
+    /// Nodes that there are, or that may come back.
+    pub(super) fn known(&self) -> PeerSet {
+        self.linked().union(self.recalled)
+    }
+
+    /// All other nodes that are up and can be asked.
+    pub(super) fn met_nodes(&self) -> Vec<NodeId> {
+        let met = self.up().iter().filter(|it| self.linked.contains_key(it));
+        met.filter_map(|peer| self.node(peer)).collect()
+    }
+
+    pub(super) fn incarnation(&self, peer: Peer) -> Option<PeerIncarnation> {
+        self.linked.get(&peer).copied()
+    }
+
+    pub(super) fn node(&self, peer: Peer) -> Option<NodeId> {
+        self.set()?.node(peer)
+    }
+
+    pub(super) fn peer(&self, node: NodeId) -> Option<Peer> {
+        self.set()?.peer(node)
+    }
+
+    pub(super) const fn own_address(&self) -> Address {
+        let shard = ShardId(self.own.0);
+        Address { node: None, shard }
+    }
+
+    pub(super) const fn own_shards(&self) -> usize {
+        self.own.1
+    }
+
+    /// The shards of another node; none without a link.
+    pub(super) fn shards_of(&self, peer: Peer) -> impl ExactSizeIterator<Item = Address> + use<> {
+        let shards = self.linked.get(&peer).map_or(0, |node| node.shards.into());
+        addresses(Some(peer), shards)
+    }
+
+    /// All other shards of this node, and those of nodes that are up.
+    pub(super) fn others(&self) -> Vec<Address> {
+        let local = addresses(None, self.own_shards());
+        let local = local.filter(|it| self.is_joined() && *it != self.own_address());
+        let remote = self.up().iter().flat_map(|peer| self.shards_of(peer));
+        local.chain(remote).collect()
+    }
+
+    /// The shard that keeps the claim to a client id; `None` if it can't be reached yet.
+    pub(super) fn coordinator_of(&self, client: u64) -> Option<Address> {
+        self.home_on(self.set()?.coordinator(client), client)
+    }
+
+    /// The shard where the session of a client lives, if it is on this node.
+    pub(super) fn home_on(&self, node: NodeId, client: u64) -> Option<Address> {
+        if node == self.set()?.own {
+            return Some(self.own_address());
+        }
+        let peer = self.peer(node)?;
+        let shard = client % u64::from(self.linked.get(&peer)?.shards.max(1));
+        Some(Address {
+            node: Some(peer),
+            shard: ShardId(u8::try_from(shard).ok()?),
+        })
+    }
+}
+
+fn addresses(node: Option<Peer>, shards: usize) -> impl ExactSizeIterator<Item = Address> {
+    let shards = (0..=u8::MAX).map(ShardId).take(shards);
+    shards.map(move |shard| Address { node, shard })
 }

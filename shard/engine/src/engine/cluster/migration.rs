@@ -1,19 +1,19 @@
-//! A client connects whose session may be on another node: who has it is found out, and it is fetched.
+//! Session migration: when a client connects whose session may be on another node, that is found and fetched.
 //!
 //! ```text
 //! Claiming ---> Asking ---> Arriving ---> Admitted
-//!     ^           |  ^  (arrival.rs)          ^
+//!     ^           |  ^  (import.rs)           ^
 //!     |           |  |                        |
 //!     |           |  +-- Ceding <- an older session is here
 //!     +-- a later claim is needed             |
 //!                 +-- nobody has one: Confirming, if somebody had the client id before
 //! ```
 //!
-//! A session whose client is away moves the same way, without a connection, when its node gives it away (`offers.rs`). Such
-//! a move never goes on against anybody: the other node has the session still, and offers it again.
+//! An offline session migrates the same way, without a connection, when its node is evacuated (`evacuation/offers.rs`).
+//! Such a migration yields to any other: the source still has the session, and offers it again.
 //!
-//! Claims are in order, and who has the later one is never kept waiting by an earlier one for long: it is refused
-//! what it asks for, or it is done and its session moves on. So no two moves wait for each other.
+//! Claims are ordered, and an earlier one never blocks a later one for long: it is refused what it asks for, or it
+//! completes and its session moves on. So two migrations cannot deadlock.
 
 mod export;
 mod import;
@@ -21,6 +21,7 @@ mod merge;
 mod metadata;
 mod relay;
 mod select;
+mod table;
 
 use core::time::Duration;
 
@@ -35,9 +36,8 @@ use crate::engine::Engine;
 use crate::interface::{Address, Outputs};
 use crate::key::ConnectionKey;
 
-pub(crate) use self::export::Export;
-pub(crate) use self::merge::Merge;
-pub(crate) use self::relay::{RecoveredObligation, RelayObligations};
+pub(super) use self::relay::RecoveredObligation;
+pub(super) use self::table::Migrations;
 
 /// When a question is asked again that was not answered.
 pub(super) const AGAIN: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ pub(super) const AGAIN: Duration = Duration::from_secs(1);
 /// When a node is asked again that had to do something first.
 pub(super) const BUSY: Duration = Duration::from_millis(20);
 
-/// A client that waits to be connected, or a session without one that is on its way.
+/// The migration of one session to this shard; its client waits to be connected, or is offline.
 #[derive(Debug)]
 #[expect(
     clippy::struct_excessive_bools,
@@ -54,13 +54,13 @@ pub(super) const BUSY: Duration = Duration::from_millis(20);
 pub(crate) struct Migration {
     client: ClientId,
     /// The connection whose CONNECT waits; `None`: the client is away.
-    pub(super) connection: Option<ConnectionKey>,
+    connection: Option<ConnectionKey>,
     /// Whether the client wants nothing of what was before.
     is_clean: bool,
-    /// The claim; 0: the arbiter has not answered.
+    /// The claim; 0: the coordinator has not answered.
     epoch: u64,
-    /// An earlier claim, which the arbiter may not know; not below the present one: a later one is to follow.
-    pub(super) above: u64,
+    /// An earlier claim, which the coordinator may not know; not below the present one: a later one is to follow.
+    above: u64,
     voters: u64,
     /// Nodes that had the client id, or may have had it, as any of its claims has told.
     sources: Vec<NodeId>,
@@ -87,9 +87,9 @@ pub(crate) struct Migration {
     again_at: Instant,
 }
 
-/// How far a move has come.
+/// How far a migration has come.
 #[derive(Debug)]
-pub(super) enum Stage {
+enum Stage {
     /// Nothing is waited for any more: the CONNECT is about to be taken.
     Admitted,
     /// The session comes.
@@ -98,9 +98,9 @@ pub(super) enum Stage {
     Asking(Vec<NodeId>),
     /// This node has an older session than that one, which takes over what waits here first.
     Ceding(NodeId),
-    /// The arbiter is asked.
+    /// The coordinator is asked.
     Claiming,
-    /// Nobody has a session, though somebody had the client id: the arbiter is asked whether another claim has come
+    /// Nobody has a session, though somebody had the client id: the coordinator is asked whether another claim has come
     /// since, to whose node the session may be on its way.
     Confirming,
 }
@@ -134,8 +134,9 @@ impl Migration {
         }
     }
 
-    /// Another connection waits: its claim is later than that of the one before.
-    pub(crate) fn renew(&mut self) {
+    /// Another connection waits: its claim is later than that of the one before. Returns that connection, and the
+    /// epoch that the claim must exceed.
+    pub(super) fn renew(&mut self, key: ConnectionKey) -> (Option<ConnectionKey>, u64) {
         self.above = self.above.max(self.epoch);
         match self.stage {
             Stage::Arriving(_) | Stage::Ceding(_) => self.is_renewed = true,
@@ -144,6 +145,7 @@ impl Migration {
                 self.stage = Stage::Claiming;
             }
         }
+        (self.connection.replace(key), self.above)
     }
 
     /// The last claim.
@@ -153,7 +155,7 @@ impl Migration {
     }
 
     /// The last claim, if its answer is not awaited.
-    pub(super) fn last_answered(&self) -> Option<u64> {
+    fn last_answered(&self) -> Option<u64> {
         (!matches!(self.stage, Stage::Claiming)).then(|| self.last_epoch())
     }
 
@@ -189,29 +191,24 @@ impl Migration {
 }
 
 impl Engine {
-    pub(super) fn move_of(&mut self, client: u64) -> Option<&mut Migration> {
-        let registry = self.cluster.registry.as_deref_mut()?;
-        registry.migrations.get_mut(&client)
+    pub(super) fn migration_of(&mut self, client: u64) -> Option<&mut Migration> {
+        self.cluster.migrations.active.get_mut(&client)
     }
 
-    fn take_move(&mut self, client: u64) -> Option<Migration> {
-        let registry = self.cluster.registry.as_deref_mut()?;
-        registry.migrations.remove(&client)
+    pub(super) fn take_migration(&mut self, client: u64) -> Option<Migration> {
+        self.cluster.migrations.active.remove(&client)
     }
 
-    pub(super) fn put_move(&mut self, client: u64, one: Migration) {
-        if let Some(registry) = self.cluster.registry.as_deref_mut() {
-            registry.migrations.insert(client, one);
-        }
+    pub(super) fn put_migration(&mut self, client: u64, one: Migration) {
+        self.cluster.migrations.active.insert(client, one);
     }
 
-    /// Asks for what a move waits for, perhaps again.
-    pub(super) fn ask(&mut self, client: u64, now: Instant, out: &mut Outputs) {
-        let own = self.cluster.registry.as_deref();
-        let Some(own) = own.map(|registry| registry.members.own) else {
+    /// Asks for what a migration waits for, perhaps again.
+    pub(super) fn drive_migration(&mut self, client: u64, now: Instant, out: &mut Outputs) {
+        let Some(own) = self.cluster.members.set().map(|members| members.own) else {
             return;
         };
-        let Some(one) = self.move_of(client) else {
+        let Some(one) = self.migration_of(client) else {
             return;
         };
         one.again_at = now + AGAIN;
@@ -223,8 +220,8 @@ impl Engine {
         };
         let (nodes, letter) = match &one.stage {
             Stage::Admitted => return,
-            Stage::Arriving(arrival) => match arrival.wants {
-                ImportNeeds::Piece(part) => (vec![arrival.from], one.fetch(part)),
+            Stage::Arriving(import) => match import.wants {
+                ImportNeeds::Piece(part) => (vec![import.from], one.fetch(part)),
                 ImportNeeds::Durable | ImportNeeds::Known(_) => return,
             },
             Stage::Asking(nodes) => {
@@ -233,66 +230,55 @@ impl Engine {
             }
             Stage::Ceding(node) => {
                 one.again_at = now + BUSY;
-                let node = *node;
-                (
-                    vec![node],
-                    Letter::Older(Older {
-                        client,
-                        node: own.0,
-                    }),
-                )
+                let (nodes, node) = (vec![*node], own.0);
+                (nodes, Letter::Older(Older { client, node }))
             }
             Stage::Claiming | Stage::Confirming => {
                 if self.is_settling_in(now) {
-                    if let Some(one) = self.move_of(client) {
+                    if let Some(one) = self.migration_of(client) {
                         one.again_at = now + BUSY;
                     }
-                } else if let Some(arbiter) = self.arbiter_of(client) {
-                    self.send_letter(
-                        arbiter,
-                        Letter::Claim(Claim {
-                            client,
-                            above,
-                            confirms,
-                        }),
-                        now,
-                        out,
-                    );
+                } else {
+                    let claim = Claim {
+                        client,
+                        above,
+                        confirms,
+                    };
+                    self.send_claim(claim, now, out);
                 }
                 return;
             }
         };
         for node in nodes {
-            if let Some(to) = self.home_on(node, client) {
+            if let Some(to) = self.cluster.members.home_on(node, client) {
                 if let Letter::Fetch(fetch) = &letter {
                     self.begin_part(to, fetch.part, now, out);
                 }
-                self.send_letter(to, letter.clone(), now, out);
+                self.send_rpc(to, letter.clone(), now, out);
             }
         }
     }
 
-    /// The arbiter has answered a claim.
-    pub(super) fn judged(&mut self, verdict: &Verdict, now: Instant, out: &mut Outputs) {
+    /// The coordinator has answered a claim.
+    pub(super) fn handle_verdict(&mut self, verdict: &Verdict, now: Instant, out: &mut Outputs) {
         let holders = verdict.holders.iter().map(|node| NodeId(*node));
         // Nobody can ask a node to which there has been no link.
         let holders = holders.filter(|node| {
-            let home = self.home_on(*node, verdict.client);
+            let home = self.cluster.members.home_on(*node, verdict.client);
             home.is_some_and(|home| home.node.is_some())
         });
         let holders: Vec<NodeId> = holders.collect();
-        if self.move_of(verdict.client).is_none() {
-            // It is the answer to a claim that was under way for long, and the arbiter names the others only once.
+        if self.migration_of(verdict.client).is_none() {
+            // It is the answer to a claim that was under way for long, and the coordinator names the others only once.
             for node in holders {
                 self.merge(verdict.client, node, now, out);
             }
             return;
         }
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+        let Some(members) = self.cluster.members.set() else {
             return;
         };
-        let members = &registry.members;
-        let Some(one) = registry.migrations.get_mut(&verdict.client) else {
+        let Some(one) = self.cluster.migrations.active.get_mut(&verdict.client) else {
             return;
         };
         if matches!(one.stage, Stage::Confirming) && verdict.epoch <= one.epoch {
@@ -302,7 +288,7 @@ impl Engine {
             } else if verdict.epoch == epoch && above >= epoch {
                 self.claim_again(verdict.client, above, now, out);
             } else if verdict.epoch == epoch
-                && let Some(one) = self.take_move(verdict.client)
+                && let Some(one) = self.take_migration(verdict.client)
             {
                 self.admit(verdict.client, one, out);
             }
@@ -315,7 +301,7 @@ impl Engine {
             one.renewal = Some((verdict.epoch, holders));
             return;
         }
-        // If the claim was made twice, it is the second one that the arbiter remembers.
+        // If the claim was made twice, it is the second one that the coordinator remembers.
         let is_claim = match one.stage {
             Stage::Asking(_) | Stage::Confirming => verdict.epoch > one.epoch,
             Stage::Claiming => true,
@@ -324,18 +310,18 @@ impl Engine {
         if !is_claim {
             return;
         }
-        (one.voters, one.heard_at) = (members.voters, now);
+        (one.voters, one.heard_at) = (members.digest, now);
         one.was_held |= !verdict.holders.is_empty();
         one.begin_asking(verdict.epoch, &holders);
         if one.sources.is_empty() {
             self.choose(verdict.client, now, out);
         } else {
-            self.ask(verdict.client, now, out);
+            self.drive_migration(verdict.client, now, out);
         }
     }
 
     /// A node has answered what it was asked about a session.
-    pub(super) fn take_piece(
+    pub(super) fn handle_piece(
         &mut self,
         from: Address,
         piece: Piece,
@@ -343,21 +329,20 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let client = piece.client;
-        let registry = self.cluster.registry.as_deref();
-        let node = registry.and_then(|registry| registry.members.node(from.node?));
+        let node = from.node.and_then(|peer| self.cluster.members.node(peer));
         let Some(node) = node else { return };
         if piece.is_late {
             self.take_late_piece(node, piece, now, out);
             return;
         }
         let clock = self.place.clock;
-        let Some(one) = self.move_of(client) else {
+        let Some(one) = self.migration_of(client) else {
             return;
         };
         let nodes = match &mut one.stage {
             Stage::Asking(nodes) => nodes,
-            Stage::Arriving(arrival)
-                if arrival.from == node && arrival.wants == ImportNeeds::Piece(piece.part) =>
+            Stage::Arriving(import)
+                if import.from == node && import.wants == ImportNeeds::Piece(piece.part) =>
             {
                 if one.epoch == piece.epoch {
                     one.heard_at = now;

@@ -1,20 +1,63 @@
-//! The right to a client id: asked for when its client connects, given by its arbiter, given back when its session ends.
+//! Ownership of client ids: claimed when a client connects, granted by the id's coordinator, released when its session ends.
+//!
+//! The coordinator is a node chosen by rendezvous hashing. The claim is kept by the shard that would be the client's home there.
 
 mod reports;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use cluster_link::Peer;
-use cluster_link::arbiter::{Epoch, Holding, OWN};
+use cluster_link::arbiter::{Claims, Epoch, Holding, OWN};
 use cluster_link::link::{Claim, Letter, Release, Report, Verdict};
 use store_model::Stays;
 use wire_message::{ClientId, Instant};
 
+use super::members::Members;
 use super::migration::Migration;
 use crate::clients::{Claimed, Wait};
 use crate::engine::Engine;
 use crate::interface::{Address, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 
-pub(crate) use self::reports::UNSETTLED;
+/// Pages of claims that a tick looks through for those that have another coordinator now.
+const SWEEP_PAGES: usize = 256;
+
+/// The claims that a shard coordinates, and the reporting of its own sessions to other coordinators.
+#[derive(Debug, Default)]
+pub(super) struct Ownership {
+    claims: Claims,
+    /// Whether claims may be left that have another coordinator now.
+    is_sweeping: bool,
+    /// The digest of the member set that each shard had when it had reported all its sessions.
+    reported: BTreeMap<Address, u64>,
+    /// The session from which on coordinators are to be told.
+    unreported: Option<u32>,
+    /// Clients whose sessions began here while somebody who may have had one did not answer.
+    tentative: BTreeSet<u64>,
+}
+
+impl Ownership {
+    pub(super) const fn claims(&self) -> &Claims {
+        &self.claims
+    }
+
+    pub(super) const fn is_busy(&self) -> bool {
+        self.unreported.is_some() || self.is_sweeping
+    }
+
+    /// Drops some of the claims that have another coordinator now.
+    pub(super) fn sweep(&mut self, members: &Members) {
+        if let Some(members) = members.set().filter(|_| self.is_sweeping) {
+            let is_mine = |client| members.coordinator(client) == members.own;
+            self.is_sweeping = !self.claims.sweep(SWEEP_PAGES, is_mine);
+        }
+    }
+
+    /// The session of a client is gone; whether it was tentative.
+    pub(super) fn forget_tentative(&mut self, client: u64) -> bool {
+        self.tentative.remove(&client)
+    }
+}
 
 impl Engine {
     /// Whether a client that connects has the right to its id, and its session is here if there is one anywhere. If
@@ -34,45 +77,29 @@ impl Engine {
         if connection.hold_mut().claimed.is_some() {
             return true;
         }
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
-            if let Some(early) = &mut self.cluster.early {
-                early.push(key);
+        let Some(members) = self.cluster.members.set() else {
+            let has_to_wait = self.cluster.members.wait_for_join(key);
+            if has_to_wait {
                 self.hold(key, Wait::Claimed);
-                return false;
             }
-            return true;
+            return !has_to_wait;
         };
-        if let Some(one) = registry.migrations.get_mut(&hash) {
+        let (voters, own) = (members.digest, members.own.0);
+        let is_own = members.coordinator(hash) == members.own;
+        if let Some(one) = self.migration_of(hash) {
             // The client is here by now.
-            let earlier = one.connection.replace(key);
-            one.renew();
-            let above = one.above;
+            let (earlier, above) = one.renew(key);
             self.hold(key, Wait::Claimed);
             if let Some(earlier) = earlier.filter(|earlier| *earlier != key)
                 && self.clients.connections.contains(earlier)
             {
                 self.close(earlier, now, out);
             }
-            if let Some(to) = self.arbiter_of(hash) {
-                let claim = Claim {
-                    client: hash,
-                    above,
-                    confirms: 0,
-                };
-                self.send_letter(to, Letter::Claim(claim), now, out);
-            }
+            self.send_claim(new_claim(hash, above), now, out);
             return false;
         }
-        let members = &registry.members;
-        let (voters, own) = (members.voters, members.own.0);
-        let is_own = members.arbiter(hash) == members.own;
         let is_own = is_own && !self.is_settling_in(now);
-        let claim = Claim {
-            client: hash,
-            above: 0,
-            confirms: 0,
-        };
-        let verdict = is_own.then(|| self.decide(OWN, &claim, now));
+        let verdict = is_own.then(|| self.decide(OWN, &new_claim(hash, 0), now));
         let is_here = self.clients.find(client.as_str()).is_some();
         let is_own_alone = |verdict: &Verdict| {
             let mut holders = verdict.holders.iter();
@@ -86,13 +113,11 @@ impl Engine {
             return true;
         }
         self.hold(key, Wait::Claimed);
-        if let Some(registry) = self.cluster.registry.as_deref_mut() {
-            let one = Migration::new(client.clone(), Some(key), is_clean, now);
-            registry.migrations.insert(hash, one);
-        }
+        let one = Migration::new(client.clone(), Some(key), is_clean, now);
+        self.put_migration(hash, one);
         match verdict {
-            Some(verdict) => self.judged(&verdict, now, out),
-            None => self.ask(hash, now, out),
+            Some(verdict) => self.handle_verdict(&verdict, now, out),
+            None => self.drive_migration(hash, now, out),
         }
         self.tick_soon(now);
         false
@@ -111,26 +136,16 @@ impl Engine {
         }
         if is_here {
             let one = Migration::admitted(client.clone(), key, claimed, now);
-            self.put_move(self.clients.hash_of(client.as_str()), one);
+            self.put_migration(self.clients.hash_of(client.as_str()), one);
             self.tick_soon(now);
         }
-    }
-
-    /// Whether a node is away that may come back, and may have sessions.
-    pub(super) fn misses_nodes(&self) -> bool {
-        let registry = self.cluster.registry.as_deref();
-        registry.is_some_and(|registry| {
-            let mut known = self.cluster.nodes.keys();
-            let up = registry.members.up;
-            !self.cluster.recalled.is_empty() || known.any(|peer| !up.contains(*peer))
-        })
     }
 
     /// Whether a client that connects may have a session on a node that is out of reach.
     pub(super) fn may_have_older(&self, connection: ConnectionKey) -> bool {
         let connection = self.clients.connections.get(connection);
         let claimed = connection.and_then(|it| it.hold.as_ref()?.claimed);
-        self.misses_nodes() || claimed.is_some_and(|claimed| claimed.is_unsure)
+        self.cluster.members.misses_nodes() || claimed.is_some_and(|claimed| claimed.is_unsure)
     }
 
     /// A client that has the right to its id has its session from here on. `may_be_older`: it would rather have one that
@@ -145,22 +160,17 @@ impl Engine {
         let connection = self.clients.connections.get(connection);
         let hold = connection.and_then(|connection| connection.hold.as_ref());
         let claimed = hold.and_then(|hold| hold.claimed);
-        let (Some(registry), Some(session)) = (
-            self.cluster.registry.as_deref_mut(),
-            self.clients.sessions.get(key),
-        ) else {
+        let session = self.clients.sessions.get(key);
+        let Some(session) = session.filter(|_| self.cluster.members.is_joined()) else {
             return;
         };
         let claimed = claimed.unwrap_or(Claimed::sure(self.place.clock.at(now).0, 0));
         self.clients.epochs.insert(key.index(), claimed.epoch);
         let client = self.clients.hash_of(session.client.as_str());
-        registry.migrations.remove(&client);
-        let is_unsure = claimed.is_unsure || self.misses_nodes();
-        if may_be_older
-            && is_unsure
-            && let Some(registry) = self.cluster.registry.as_deref_mut()
-        {
-            registry.tentative.insert(client);
+        self.take_migration(client);
+        let is_unsure = claimed.is_unsure || self.cluster.members.misses_nodes();
+        if may_be_older && is_unsure {
+            self.cluster.ownership.tentative.insert(client);
             self.clients.dedup.begin(key, true);
             // What has come here before, it has not got in the place of the older one.
             let (since, former) = (self.place.clock.at(now), Vec::new());
@@ -170,7 +180,7 @@ impl Engine {
         self.settle_in(client, claimed, now, out);
     }
 
-    /// A client's session is here, with or without him. Its arbiter knows, and what waits in older ones follows.
+    /// A client's session is here, with or without its client. Its coordinator knows, and what waits in older ones follows.
     pub(super) fn settle_in(
         &mut self,
         client: u64,
@@ -178,21 +188,15 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+        let Some(members) = self.cluster.members.set() else {
             return;
         };
-        let older = registry.older.remove(&client);
-        if claimed.voters != registry.members.voters
-            && let Some(to) = self.arbiter_of(client)
-        {
+        let older = self.cluster.migrations.take_older(client);
+        if claimed.voters != members.digest {
             // Another node decides by now, and may have been told of all others already.
-            let report = Report {
-                held: vec![(client, claimed.epoch)],
-                voters: None,
-            };
-            self.send_letter(to, Letter::Report(report), now, out);
+            self.report_claim(client, claimed.epoch, now, out);
         }
-        for node in older.into_iter().flatten() {
+        for node in older {
             self.merge(client, node, now, out);
         }
     }
@@ -200,13 +204,15 @@ impl Engine {
     /// Whether a session began because an older one may be out of reach, and the client has made nothing of it. Perhaps
     /// it has never heard that it has a new one. So such a session ends with its connection, or when the older one is found.
     pub(crate) fn is_tentative(&self, key: SessionKey) -> bool {
-        let registry = self.cluster.registry.as_deref();
-        let registry = registry.filter(|registry| !registry.tentative.is_empty());
-        let Some((registry, session)) = registry.zip(self.clients.sessions.get(key)) else {
+        let tentative = &self.cluster.ownership.tentative;
+        if tentative.is_empty() {
+            return false;
+        }
+        let Some(session) = self.clients.sessions.get(key) else {
             return false;
         };
         let client = self.clients.hash_of(session.client.as_str());
-        registry.tentative.contains(&client)
+        tentative.contains(&client)
             && session.subscriptions.as_slice().is_empty()
             && session.will().is_none()
             && session.inbound.ids().next().is_none()
@@ -223,36 +229,61 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let client = self.clients.hash_of(client.as_str());
-        let registry = self.cluster.registry.as_deref_mut();
+        self.cluster.migrations.forget_halted(client);
         // Then there may be an older one, which counts again.
-        let was_tentative = registry.is_some_and(|it| {
-            it.halted.remove(&client);
-            it.tentative.remove(&client)
-        });
+        let was_tentative = self.cluster.ownership.forget_tentative(client);
         let mark = if was_tentative { Release::IN_VAIN } else { 0 };
         let epoch = epoch | mark;
-        if let Some(to) = self.arbiter_of(client) {
-            self.send_letter(to, Letter::Release(Release { client, epoch }), now, out);
+        if let Some(to) = self.cluster.members.coordinator_of(client) {
+            self.send_rpc(to, Letter::Release(Release { client, epoch }), now, out);
         }
     }
 
-    /// A session of a client has ended whose arbiter this shard is.
-    pub(super) fn released(&mut self, from: Address, release: &Release) {
+    /// Sends a claim to the coordinator of its client id, if that can be reached.
+    pub(super) fn send_claim(&mut self, claim: Claim, now: Instant, out: &mut Outputs) {
+        if let Some(to) = self.cluster.members.coordinator_of(claim.client) {
+            self.send_rpc(to, Letter::Claim(claim), now, out);
+        }
+    }
+
+    /// Reports one session to the coordinator of its client id, if that can be reached.
+    pub(super) fn report_claim(
+        &mut self,
+        client: u64,
+        epoch: u64,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        if let Some(to) = self.cluster.members.coordinator_of(client) {
+            let (held, voters) = (vec![(client, epoch)], None);
+            self.send_rpc(to, Letter::Report(Report { held, voters }), now, out);
+        }
+    }
+
+    /// A session of a client has ended whose coordinator this shard is.
+    pub(super) fn handle_release(&mut self, from: Address, release: &Release) {
         let holder = from.node.unwrap_or(OWN);
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+        if !self.cluster.members.is_joined() {
             return;
-        };
+        }
+        let claims = &mut self.cluster.ownership.claims;
         let epoch = Epoch(release.epoch & !Release::IN_VAIN);
         let ended = Holding { holder, epoch };
         if release.epoch & Release::IN_VAIN == 0 {
-            registry.claims.release(release.client, ended);
+            claims.release(release.client, ended);
         } else {
-            registry.claims.annul(release.client, ended);
+            claims.annul(release.client, ended);
         }
     }
 
     /// Answers a claim, unless this node does not know enough yet: then it is asked again.
-    pub(super) fn judge(&mut self, from: Address, claim: &Claim, now: Instant, out: &mut Outputs) {
+    pub(super) fn handle_claim(
+        &mut self,
+        from: Address,
+        claim: &Claim,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
         if self.is_settling_in(now) {
             return;
         }
@@ -261,13 +292,12 @@ impl Engine {
         } else {
             self.confirm(claim)
         };
-        self.send_letter(from, Letter::Verdict(verdict), now, out);
+        self.send_rpc(from, Letter::Verdict(verdict), now, out);
     }
 
     /// Whether a claim is still the last one, as far as this node knows.
     fn confirm(&self, claim: &Claim) -> Verdict {
-        let registry = self.cluster.registry.as_deref();
-        let last = registry.and_then(|registry| registry.claims.holding(claim.client));
+        let last = self.cluster.ownership.claims.holding(claim.client);
         let is_last = last.is_none_or(|last| last.epoch.0 <= claim.confirms);
         Verdict {
             client: claim.client,
@@ -278,26 +308,22 @@ impl Engine {
 
     /// Gives a client id to `claimant`.
     pub(super) fn decide(&mut self, claimant: Peer, claim: &Claim, now: Instant) -> Verdict {
-        let wall = self
-            .place
-            .clock
-            .at(now)
-            .0
-            .max(claim.above.saturating_add(1));
+        let wall = self.place.clock.at(now).0;
+        let wall = wall.max(claim.above.saturating_add(1));
         let client = claim.client;
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+        let Some(members) = self.cluster.members.set() else {
             return Verdict {
                 client,
                 epoch: wall,
                 holders: Vec::new(),
             };
         };
-        let verdict = registry.claims.claim(client, claimant, wall);
+        let verdict = self.cluster.ownership.claims.claim(client, claimant, wall);
         let before = verdict.before.map(|before| before.holder);
         let mut unheard = verdict.unheard;
-        if registry.members.arbiter(client) != registry.members.own {
+        if members.coordinator(client) != members.own {
             // The claimant takes other nodes to be up. Nobody reports to this one, so the session may be anywhere.
-            unheard = registry.members.up;
+            unheard = members.up;
             unheard.insert(OWN);
         }
         unheard.remove(claimant);
@@ -305,11 +331,20 @@ impl Engine {
             unheard.remove(before);
         }
         let holders = before.into_iter().chain(unheard.iter());
-        let holders = holders.filter_map(|holder| registry.members.node(holder));
+        let holders = holders.filter_map(|holder| members.node(holder));
         Verdict {
             client,
             epoch: verdict.epoch.0,
             holders: holders.map(|node| node.0).collect(),
         }
+    }
+}
+
+/// A new claim to a client id, whose epoch is to exceed `above`.
+pub(super) const fn new_claim(client: u64, above: u64) -> Claim {
+    Claim {
+        client,
+        above,
+        confirms: 0,
     }
 }

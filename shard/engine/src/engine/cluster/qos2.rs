@@ -1,11 +1,11 @@
-//! Messages of QoS 2 that come again, because this node or the sending one has begun anew.
+//! Deduplication of QoS 2 messages that come again, because this node or the sender has restarted.
 //!
-//! A link sends again what the receiver had not said to be done with, a start what it finds on the disk for other nodes, and a
-//! client what it has no PUBREC for. So each such message has a ticket, which the receiving shard keeps for a while. Shards that
-//! store the message leave receipts with the ticket, in the batch that its entries are in; after a start these say who has it.
+//! A link resends what was not acknowledged, a start what it finds in the spool, and a client what it has no PUBREC for.
+//! So each such message has a dedup key ([`Ticket`]), which the receiving shard keeps for a while. Shards that store the
+//! message write dedup records with that key, in the batch of its queue entries; after a start these say who has it.
 //!
-//! Receipts of a client's message that only some sessions have stay on this node when its session leaves, as if the message had come over a
-//! link from this very shard.
+//! Dedup records of a client's message that only some sessions have stay on this node when its session leaves, as if the
+//! message had come over a link from this very shard.
 
 mod lookup;
 mod packet_id_ranges;
@@ -31,7 +31,7 @@ pub(crate) use self::lookup::DedupLookups;
 pub(crate) use self::packet_id_ranges::{ahead_in, lane_of};
 pub(crate) use self::window::DedupWindow;
 
-/// What a ticket says about its message.
+/// What a dedup key says about its message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Seen {
     /// It has come in this very frame before.
@@ -44,20 +44,20 @@ pub(super) enum Seen {
     Unknown,
 }
 
-/// The ticket of the publish that begins at byte `at` of a frame's packets.
+/// The dedup key of the publish that begins at byte `at` of a frame's packets.
 pub(super) fn ticket_within(frame: Ticket, at: usize) -> Ticket {
     let digest = Seed(frame.digest).hash(&(at as u64).to_le_bytes());
     Ticket { digest, ..frame }
 }
 
-/// A ticket as it is kept.
+/// A dedup key as it is kept.
 fn kept(ticket: Ticket) -> store_model::Ticket {
     store_model::Ticket::new(ticket.digest, Number(ticket.number))
 }
 
 impl Engine {
-    /// The ticket that an entry goes to another node with, in this `run` of the link; only QoS 2 has one.
-    pub(super) fn ticket_of(&mut self, entry: &RingMessage, run: u64) -> Option<Ticket> {
+    /// The dedup key that an entry goes to another node with, in this `run` of the link; only QoS 2 has one.
+    pub(super) fn dedup_key_of(&mut self, entry: &RingMessage, run: u64) -> Option<Ticket> {
         if entry.qos() != Qos::ExactlyOnce {
             return None;
         }
@@ -72,8 +72,8 @@ impl Engine {
             });
         }
         // Nobody repeats it but the link.
-        self.cluster.tickets_given += 1;
-        let number = self.cluster.tickets_given;
+        self.cluster.dedup_keys_given += 1;
+        let number = self.cluster.dedup_keys_given;
         Some(Ticket {
             digest: Seed(run).hash(&number.to_le_bytes()),
             number,
@@ -81,7 +81,7 @@ impl Engine {
         })
     }
 
-    /// Notes the ticket of a frame with packets; whether that has come before, since the start.
+    /// Notes the dedup key of a frame with packets; whether that has come before, since the start.
     pub(super) fn has_come(
         &mut self,
         key: InboundLinkKey,
@@ -102,16 +102,16 @@ impl Engine {
         has_come
     }
 
-    /// Whether the message of a ticket has come before. Has shards that store it leave receipts, and pass over sessions that
+    /// Whether the message of a dedup key has come before. Has shards that store it leave receipts, and pass over sessions that
     /// have it.
-    pub(super) fn check_ticket(
+    pub(super) fn check_dedup_key(
         &mut self,
         key: InboundLinkKey,
         ticket: Ticket,
         envelope: &mut Envelope<'_>,
         now: Instant,
     ) -> Seen {
-        let is_known = self.knows_tickets(key);
+        let is_known = self.knows_dedup_keys(key);
         let Some(InboundLink { tickets, .. }) = self.cluster.inbound_links.get_mut(&key) else {
             return Seen::New;
         };
@@ -135,8 +135,8 @@ impl Engine {
         tickets.seen(ticket)
     }
 
-    /// The message of a ticket, which came in a frame of a link, is on its way. Those store it whom `waits` names.
-    pub(super) fn keep_ticket(
+    /// The message of a dedup key, which came in a frame of a link, is on its way. Those store it whom `waits` names.
+    pub(super) fn keep_dedup_key(
         &mut self,
         (key, frame): (InboundLinkKey, u64),
         ticket: Ticket,
@@ -166,7 +166,7 @@ impl Engine {
         Number::of_link(self.place.seed.hash(&name))
     }
 
-    /// Names the tickets that publishers have left on this shard.
+    /// Names the dedup keys that publishers have left on this shard.
     const fn own_link(&self) -> InboundLinkKey {
         InboundLinkKey {
             peer: OWN,
@@ -179,14 +179,14 @@ impl Engine {
             let inbound_link = self.cluster.inbound_links.get_mut(&key);
             return inbound_link.map(|inbound_link| &mut inbound_link.tickets);
         }
-        let own = self.cluster.registry.as_deref()?.members.own;
+        let own = self.cluster.members.set()?.own;
         let origin = self.origin_of_link(own, key.shard);
-        let left = &mut self.cluster.tickets_left;
+        let left = &mut self.cluster.departed_window;
         Some(left.get_or_insert_with(|| DedupWindow::new(origin)))
     }
 
     /// Whether it is known what has come over a link before the start. If not, the disk is asked.
-    fn knows_tickets(&mut self, key: InboundLinkKey) -> bool {
+    fn knows_dedup_keys(&mut self, key: InboundLinkKey) -> bool {
         let is_on = self.clients.journal.is_on();
         let Some(tickets) = self.tickets(key).filter(|_| is_on) else {
             return true;
@@ -200,7 +200,7 @@ impl Engine {
     }
 
     /// The store has told what has come over a link before the start. If it can't, twice is better than never.
-    pub(crate) fn tickets_read(
+    pub(crate) fn dedup_keys_read(
         &mut self,
         key: InboundLinkKey,
         answer: Answer,
@@ -225,8 +225,8 @@ impl Engine {
         if receipts.is_empty() {
             return true;
         }
-        let is_known = self.knows_tickets(self.own_link());
-        if let Some(left) = self.cluster.tickets_left.as_mut().filter(|_| is_known) {
+        let is_known = self.knows_dedup_keys(self.own_link());
+        if let Some(left) = self.cluster.departed_window.as_mut().filter(|_| is_known) {
             left.adopt(receipts, now, &mut self.clients.journal);
         }
         is_known
@@ -234,7 +234,7 @@ impl Engine {
 
     /// Who has the messages that are sought, each with its place among them, and what must be durable for that to hold;
     /// `None`: it can't be said yet.
-    fn find_witnesses(&mut self, sought: &[Sought]) -> Option<(Vec<(u32, Witness)>, Watermarks)> {
+    fn find_evidence(&mut self, sought: &[Sought]) -> Option<(Vec<(u32, Witness)>, Watermarks)> {
         let inbound_links = self.cluster.inbound_links.iter();
         let mut is_known = !inbound_links
             .clone()
@@ -244,7 +244,7 @@ impl Engine {
             .chain([self.own_link()])
             .collect();
         for key in &keys {
-            is_known &= self.knows_tickets(*key);
+            is_known &= self.knows_dedup_keys(*key);
         }
         if !is_known {
             return None;
@@ -272,11 +272,11 @@ impl Engine {
         Some((found, waits))
     }
 
-    /// Forgets tickets whose messages are too old to come again.
-    pub(super) fn forget_old_tickets(&mut self, now: Instant) {
+    /// Forgets dedup keys whose messages are too old to come again.
+    pub(super) fn expire_dedup_keys(&mut self, now: Instant) {
         let inbound_links = self.cluster.inbound_links.values_mut();
         let all = inbound_links.map(|inbound_link| &mut inbound_link.tickets);
-        for tickets in all.chain(&mut self.cluster.tickets_left) {
+        for tickets in all.chain(&mut self.cluster.departed_window) {
             tickets.forget_old(now, &mut self.clients.journal);
         }
     }

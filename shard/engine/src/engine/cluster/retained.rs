@@ -1,9 +1,14 @@
-//! Retained messages are on all nodes: what this shard knows of its topics, the same as their owners elsewhere.
+//! Replication of retained messages: every node has all of them, each in the shard that owns its topic.
 //!
-//! Every write has a [`Stamp`], and the latest holds. That a topic has no message any more is remembered for a while, or
-//! a node that was away would bring back what was removed. What clients here write is told at once (`news.rs`); what
-//! was missed is found by comparing sums (`repairs.rs`), and after a start what subscribers want comes first (`lookups.rs`). A
-//! topic's *place* is its hash with the bits in front that say who owns it, its *slice*.
+//! Every write has a [`Stamp`], and the last writer wins. A removal leaves a tombstone for a while, or
+//! a node that was unreachable would bring the message back. Local writes (`writes.rs`) are pushed
+//! at once (`push.rs`); what was missed is found by comparing digests (`anti_entropy.rs`); and after a
+//! start, what subscribers ask for is fetched first (`read_through.rs`).
+//!
+//! A topic's *position* is its hash, rotated so that the 16 bits that select its owner, its *slice*,
+//! come first. A *group* is 256 slices.
+//!
+//! [`Replicas`] is the state. [`Replicator`] borrows it for one call, with all else that it may touch.
 
 mod anti_entropy;
 mod push;
@@ -16,55 +21,103 @@ use core::ops::RangeInclusive;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use store_model::{Stamp, UnixMillis};
+use cluster_link::{Peer, PeerSet};
+use shard_topics::Retained;
+use store_model::{Stamp, UnixMillis, WallClock};
 use wire_message::{Instant, Message, Seed, TopicRef};
 
-use self::anti_entropy::Repairs;
-use self::read_through::Lookups;
+use self::anti_entropy::AntiEntropy;
+use self::read_through::ReadThrough;
+use super::members::Members;
+use super::rpc::Outbox;
+use crate::interface::{Address, Outputs};
 use crate::limits::REMOVALS_MAX;
-use crate::settings::ShardInfo;
+use crate::metrics::Counters;
+use crate::persistence::Journal;
+use crate::settings::{RetainedSettings, ShardInfo};
 
-/// A shard among those of its node, which owns every so many slices.
+pub(super) use self::read_through::Availability;
+
+/// The slices that a shard owns: those equal to its index modulo the shards of its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Share {
+struct Share {
     shard: u16,
     shards: u16,
 }
 
-/// What is known of a topic.
+/// The last write to a topic: a message or a tombstone.
 #[derive(Clone, Debug)]
-pub(super) struct Replica {
+struct Replica {
     stamp: Stamp,
-    /// Without a payload: there is none. Then it expires when that is forgotten.
+    /// Without a payload it is a tombstone, and expires when that is dropped.
     message: Arc<Message>,
     /// There is a message, but not here: it exceeds a limit of this node.
     is_refused: bool,
 }
 
-/// What a shard knows of the topics that it owns.
+/// The replicas of the topics that a shard owns, and the state of their replication.
 #[derive(Debug)]
-pub(crate) struct Replicas {
+pub(super) struct Replicas {
     own: Share,
     seed: Seed,
-    /// By place. Of two topics with one hash only the later is known to other nodes.
-    known: BTreeMap<u64, Replica>,
-    /// Those without a message, by when that is forgotten.
-    ends: BTreeSet<(Instant, u64)>,
+    /// By position. Of two topics with one hash only the later is known to other nodes.
+    entries: BTreeMap<u64, Replica>,
+    /// Positions of tombstones, by expiry.
+    tombstones: BTreeSet<(Instant, u64)>,
     /// Of every slice that this shard owns, in their order; empty as long as nothing was known.
-    sums: Vec<u64>,
+    digests: Vec<u64>,
     /// The latest time that a stamp had.
     latest: u64,
     /// When the newest message that the start found on the disk was received.
     restored_until: Instant,
-    /// Places of which other nodes are to be told.
-    news: BTreeSet<u64>,
-    repairs: Repairs,
+    /// Positions that are still to be pushed.
+    unpushed: BTreeSet<u64>,
+    anti_entropy: AntiEntropy,
     /// `None`: this shard has caught up with the nodes that were up after its start.
-    lookups: Option<Lookups>,
+    read_through: Option<ReadThrough>,
+}
+
+/// One step of the replication: its state, and what it borrows from the shard.
+pub(crate) struct Replicator<'a> {
+    pub(super) replicas: &'a mut Replicas,
+    pub(super) members: &'a Members,
+    /// Nodes that this shard does not reach.
+    pub(super) away: PeerSet,
+    pub(super) outbox: Outbox<'a>,
+    /// The messages that subscribers get.
+    pub(super) retained: &'a mut Retained,
+    pub(super) settings: &'a RetainedSettings,
+    pub(super) journal: &'a mut Journal,
+    pub(super) counters: &'a mut Counters,
+    pub(super) clock: WallClock,
+    pub(super) now: Instant,
+}
+
+impl Replicator<'_> {
+    /// Pushes local writes, and continues or times out what is being fetched.
+    pub(super) fn tick(&mut self, out: &mut Outputs) {
+        self.push(out);
+        self.tick_anti_entropy(out);
+        self.tick_read_through(out);
+    }
+
+    /// The shards of these nodes that own topics which this one owns.
+    fn shards_sharing(&self, nodes: impl Iterator<Item = Peer>) -> Vec<(Address, Share)> {
+        let shards = nodes.flat_map(|peer| self.members.shards_of(peer));
+        let shared = shards.filter_map(|other| Some((other, self.share_of(other)?)));
+        shared.collect()
+    }
+
+    /// The slices of a shard of another node; `None` if this shard has none of them.
+    fn share_of(&self, address: Address) -> Option<Share> {
+        let node = self.members.incarnation(address.node?)?;
+        let share = Share::new(address.shard.index(), node.shards.into())?;
+        self.replicas.own.meets(share).then_some(share)
+    }
 }
 
 impl Share {
-    pub(crate) fn new(shard: usize, shards: usize) -> Option<Self> {
+    fn new(shard: usize, shards: usize) -> Option<Self> {
         let (shard, shards) = (shard.try_into().ok()?, shards.try_into().ok()?);
         (shard < shards).then_some(Self { shard, shards })
     }
@@ -84,43 +137,60 @@ impl Share {
 }
 
 impl Replica {
-    fn is_removal(&self) -> bool {
+    const fn new(stamp: Stamp, message: Arc<Message>) -> Self {
+        Self {
+            stamp,
+            message,
+            is_refused: false,
+        }
+    }
+
+    fn is_tombstone(&self) -> bool {
         self.message.payload().is_empty()
     }
 
     /// Whether it is to be forgotten, and nobody to be told of it.
     fn is_over(&self, now: Instant) -> bool {
-        self.is_removal() && self.message.expiry().is_past(now)
+        self.is_tombstone() && self.message.expiry().is_past(now)
     }
 }
 
 impl Replicas {
     /// What a shard knows at first; `None` if its process is no node of a cluster.
-    pub(crate) fn new(place: &ShardInfo) -> Option<Box<Self>> {
+    pub(super) fn new(place: &ShardInfo) -> Option<Box<Self>> {
         let own = Share::new(place.shard.index(), place.shards)?;
         place.epochs.is_in_cluster().then(|| {
             Box::new(Self {
                 own,
                 seed: place.seed,
-                known: BTreeMap::new(),
-                ends: BTreeSet::new(),
-                sums: Vec::new(),
+                entries: BTreeMap::new(),
+                tombstones: BTreeSet::new(),
+                digests: Vec::new(),
                 latest: 0,
                 restored_until: Instant::ZERO,
-                news: BTreeSet::new(),
-                repairs: Repairs::default(),
-                lookups: Some(Lookups::default()),
+                unpushed: BTreeSet::new(),
+                anti_entropy: AntiEntropy::default(),
+                read_through: Some(ReadThrough::default()),
             })
         })
     }
 
     /// Whether something is to be told, or missed.
-    pub(crate) fn is_busy(&self) -> bool {
-        let is_looking_up = self.lookups.as_ref().is_some_and(Lookups::is_busy);
-        !self.news.is_empty() || self.repairs.is_busy() || is_looking_up
+    pub(super) fn is_busy(&self) -> bool {
+        let is_looking_up = self.read_through.as_ref().is_some_and(ReadThrough::is_busy);
+        !self.unpushed.is_empty() || self.anti_entropy.is_busy() || is_looking_up
     }
 
-    fn place_of(&self, topic: TopicRef<'_>) -> u64 {
+    /// Whether a topic has a replica.
+    pub(super) fn contains(&self, topic: TopicRef<'_>) -> bool {
+        self.entries.contains_key(&self.position_of(topic))
+    }
+
+    pub(super) const fn restored_until(&self) -> Instant {
+        self.restored_until
+    }
+
+    fn position_of(&self, topic: TopicRef<'_>) -> u64 {
         self.seed.hash(topic.as_str().as_bytes()).rotate_right(16)
     }
 
@@ -135,68 +205,68 @@ impl Replicas {
     }
 
     /// Whether a write is later than what is known of its topic.
-    fn is_later(&self, place: u64, stamp: Stamp) -> bool {
-        let known = self.known.get(&place);
+    fn is_later(&self, position: u64, stamp: Stamp) -> bool {
+        let known = self.entries.get(&position);
         known.is_none_or(|known| known.stamp < stamp)
     }
 
-    fn put(&mut self, place: u64, replica: Replica) {
-        self.remove(place);
+    fn put(&mut self, position: u64, replica: Replica) {
+        self.remove(position);
         self.latest = self.latest.max(replica.stamp.time);
-        self.add_up(place, replica.stamp);
-        if replica.is_removal() {
+        self.toggle_digest(position, replica.stamp);
+        if replica.is_tombstone() {
             let end = replica.message.expiry().instant();
-            self.ends.insert((end.unwrap_or_default(), place));
+            self.tombstones.insert((end.unwrap_or_default(), position));
         }
-        self.known.insert(place, replica);
+        self.entries.insert(position, replica);
     }
 
-    fn remove(&mut self, place: u64) -> Option<Replica> {
-        let replica = self.known.remove(&place)?;
-        self.add_up(place, replica.stamp);
-        if replica.is_removal() {
+    fn remove(&mut self, position: u64) -> Option<Replica> {
+        let replica = self.entries.remove(&position)?;
+        self.toggle_digest(position, replica.stamp);
+        if replica.is_tombstone() {
             let end = replica.message.expiry().instant();
-            self.ends.remove(&(end.unwrap_or_default(), place));
+            self.tombstones.remove(&(end.unwrap_or_default(), position));
         }
         Some(replica)
     }
 
-    /// Adds a topic to the sum of its slice, or takes it out: that is the same.
-    fn add_up(&mut self, place: u64, stamp: Stamp) {
+    /// Adds a topic to the digest of its slice, or takes it out: that is the same.
+    fn toggle_digest(&mut self, position: u64, stamp: Stamp) {
         let shards = usize::from(self.own.shards);
-        if self.sums.is_empty() {
-            self.sums = vec![0; (1 << 16) / shards + 1];
+        if self.digests.is_empty() {
+            self.digests = vec![0; (1 << 16) / shards + 1];
         }
         let mut bytes = [0; 16];
         bytes[..8].copy_from_slice(&stamp.time.to_le_bytes());
         bytes[8..].copy_from_slice(&stamp.mark.to_le_bytes());
-        self.sums[usize::from(slice_of(place)) / shards] ^= Seed(place).hash(&bytes);
+        self.digests[usize::from(slice_of(position)) / shards] ^= Seed(position).hash(&bytes);
     }
 
-    /// The next removal that is to be forgotten, because its time is over or because there are too many.
-    fn forget_removal(&mut self, now: Instant) -> Option<Replica> {
-        let (end, place) = *self.ends.first()?;
-        let is_surplus = self.ends.len() > self.removals_max();
+    /// The next tombstone that is to be forgotten, because its time is over or because there are too many.
+    fn drop_tombstone(&mut self, now: Instant) -> Option<Replica> {
+        let (end, position) = *self.tombstones.first()?;
+        let is_surplus = self.tombstones.len() > self.tombstones_max();
         if end > now && !is_surplus {
             return None;
         }
-        self.remove(place)
+        self.remove(position)
     }
 
-    /// Topics without a message that are remembered here.
-    fn removals_max(&self) -> usize {
+    /// The number of tombstones that this shard keeps.
+    fn tombstones_max(&self) -> usize {
         REMOVALS_MAX / usize::from(self.own.shards)
     }
 
-    /// The sums of what this shard and another one both own: of the slices in a group, or of all groups. Zeros are
+    /// The digests of what this shard and another one both own: of the slices in a group, or of all groups. Zeros are
     /// left out.
-    fn sums(&self, group: Option<u8>, other: Share) -> BTreeMap<u8, u64> {
+    fn digests(&self, group: Option<u8>, other: Share) -> BTreeMap<u8, u64> {
         let slices = match group {
             Some(group) => slices_in(group),
             None => 0..=u16::MAX,
         };
-        let mut sums = [0; 1 << u8::BITS];
-        if self.sums.is_empty() {
+        let mut digests = [0; 1 << u8::BITS];
+        if self.digests.is_empty() {
             return BTreeMap::new();
         }
         let shards = usize::from(self.own.shards);
@@ -204,27 +274,27 @@ impl Replicas {
         for slice in own {
             let [first, second] = slice.to_be_bytes();
             let part = if group.is_some() { second } else { first };
-            sums[usize::from(part)] ^= self.sums[usize::from(slice) / shards];
+            digests[usize::from(part)] ^= self.digests[usize::from(slice) / shards];
         }
-        let sums = (0..=u8::MAX).zip(sums);
-        sums.filter(|(_, sum)| *sum != 0).collect()
+        let digests = (0..=u8::MAX).zip(digests);
+        digests.filter(|(_, digest)| *digest != 0).collect()
     }
 
-    /// What is known in a slice, behind a place.
+    /// What is known in a slice, behind a position.
     fn slice(&self, slice: u16, after: Option<u64>) -> impl Iterator<Item = (u64, &Replica)> {
         let first = u64::from(slice) << 48;
         let last = first | u64::MAX >> 16;
         let from = after.map_or(first, |after| after.clamp(first, last));
-        let is_behind = move |place: u64| after.is_none_or(|after| place > after);
-        let known = self.known.range(from..=last);
-        let known = known.filter(move |(place, _)| is_behind(**place));
-        known.map(|(place, replica)| (*place, replica))
+        let is_behind = move |position: u64| after.is_none_or(|after| position > after);
+        let known = self.entries.range(from..=last);
+        let known = known.filter(move |(position, _)| is_behind(**position));
+        known.map(|(position, replica)| (*position, replica))
     }
 }
 
-/// The slice of a place.
-const fn slice_of(place: u64) -> u16 {
-    (place >> 48) as u16
+/// The slice of a position.
+const fn slice_of(position: u64) -> u16 {
+    (position >> 48) as u16
 }
 
 /// The slices of a group.

@@ -1,43 +1,90 @@
-//! Letters between shards, of one node or of two.
+//! RPCs between shards, of one node or of two: sending and dispatch.
 
-use cluster_link::link::{Fenced, Letter};
+use cluster_link::Peer;
+use cluster_link::link::{Content, Letter};
+use shard_topics::node_shard;
 use wire_message::{Instant, ShardId};
 
+use super::members::Members;
 use crate::engine::Engine;
-use crate::interface::{Address, Outputs, RingMessage, RpcEnvelope};
+use crate::interface::{Address, InterestUpdate, Outputs, RingMessage, RpcEnvelope};
 use crate::key::InboundLinkKey;
+use crate::routing::Rings;
 
-impl Engine {
-    pub(super) const fn own_address(&self) -> Address {
-        Address {
-            node: None,
-            shard: self.place.shard,
+/// Lets a component send to other shards. It never handles an RPC itself, so it is not re-entrant.
+pub(crate) struct Outbox<'a> {
+    members: &'a Members,
+    rings: &'a mut Rings,
+}
+
+impl<'a> Outbox<'a> {
+    pub(super) const fn new(members: &'a Members, rings: &'a mut Rings) -> Self {
+        Self { members, rings }
+    }
+
+    /// Whether the ring towards a shard has a free slot.
+    pub(super) fn has_room(&self, to: Address) -> bool {
+        self.rings.has_room(self.ring(to))
+    }
+
+    /// Sends an RPC to another shard than this one.
+    pub(super) fn send(&mut self, to: Address, letter: Letter, out: &mut Outputs) {
+        // The envelope names the receiver on a link, and the sender on a ring.
+        let address = to.node.map_or(self.members.own_address(), |_| to);
+        let envelope = Box::new(RpcEnvelope { address, letter });
+        let ring = self.ring(to);
+        self.rings.push(ring, RingMessage::Letter(envelope), out);
+    }
+
+    /// Sends an interest update to a shard of another node, if there is a link with that.
+    pub(super) fn send_interest(
+        &mut self,
+        peer: Peer,
+        shard: ShardId,
+        content: Content,
+        out: &mut Outputs,
+    ) {
+        if let Some(partner) = self.members.incarnation(peer) {
+            let update = Box::new(InterestUpdate {
+                partner,
+                shard,
+                content,
+            });
+            let ring = node_shard(peer, self.members.own_shards());
+            self.rings
+                .push(ring, RingMessage::NodeInterest(update), out);
         }
     }
 
-    /// Sends a letter, behind everything that went the same way before. It may be lost if the node is out of reach.
-    pub(super) fn send_letter(
+    fn ring(&self, to: Address) -> ShardId {
+        let shards = self.members.own_shards();
+        to.node.map_or(to.shard, |peer| node_shard(peer, shards))
+    }
+}
+
+impl Engine {
+    pub(super) const fn own_address(&self) -> Address {
+        self.cluster.members.own_address()
+    }
+
+    /// Sends an RPC, behind everything that went the same way before. It may be lost if the node is out of reach.
+    /// One to this shard itself is handled before the call returns.
+    pub(super) fn send_rpc(
         &mut self,
         to: Address,
         letter: Letter,
         now: Instant,
         out: &mut Outputs,
     ) {
-        let here = self.own_address();
-        if to == here {
-            self.read_letter(here, letter, now, out);
-            return;
+        if to == self.own_address() {
+            self.handle_rpc(to, letter, now, out);
+        } else {
+            Outbox::new(&self.cluster.members, &mut self.rings).send(to, letter, out);
         }
-        let (ring, address) = match to.node {
-            Some(peer) => (self.node_shard(peer), to),
-            None => (to.shard, here),
-        };
-        let post = Box::new(RpcEnvelope { address, letter });
-        self.rings.push(ring, RingMessage::Letter(post), out);
     }
 
-    /// A letter has come from another node, for this shard or another one.
-    pub(super) fn pass_letter(
+    /// An RPC has come from another node, for this shard or another one.
+    pub(super) fn route_rpc(
         &mut self,
         from: InboundLinkKey,
         to: ShardId,
@@ -50,15 +97,15 @@ impl Engine {
             shard: from.shard,
         };
         if to == self.place.shard {
-            self.read_letter(address, letter, now, out);
+            self.handle_rpc(address, letter, now, out);
         } else {
-            let post = Box::new(RpcEnvelope { address, letter });
-            self.rings.push(to, RingMessage::Letter(post), out);
+            let envelope = Box::new(RpcEnvelope { address, letter });
+            self.rings.push(to, RingMessage::Letter(envelope), out);
         }
     }
 
-    /// Does what a letter asks for.
-    pub(crate) fn read_letter(
+    /// Does what an RPC asks for.
+    pub(crate) fn handle_rpc(
         &mut self,
         from: Address,
         letter: Letter,
@@ -66,36 +113,35 @@ impl Engine {
         out: &mut Outputs,
     ) {
         match letter {
-            Letter::Claim(claim) => self.judge(from, &claim, now, out),
-            Letter::Count(count) => self.tell_count(from, &count, now, out),
-            Letter::Counted(counted) => self.counted(from, &counted),
-            Letter::Delayed(delayed) => self.delays_taken(from, &delayed, now),
-            Letter::Delays(delays) => self.take_delays(from, delays, now, out),
-            Letter::Differing(differing) => self.hear_differing(from, differing, now, out),
-            Letter::Fence(barrier) => {
-                // What was retained before is known to whoever asks, too.
-                self.tell_replicas(now, out);
-                self.name_unaware(from, now, out);
-                self.cluster.fences_passed += 1;
-                let number = barrier.number;
-                self.send_letter(from, Letter::Fenced(Fenced { number }), now, out);
+            Letter::Claim(claim) => self.handle_claim(from, &claim, now, out),
+            Letter::Count(count) => self.handle_count(from, &count, now, out),
+            Letter::Counted(counted) => self.handle_counted(from, &counted),
+            Letter::Delayed(delayed) => self.handle_delayed_ack(from, &delayed, now),
+            Letter::Delays(delays) => self.import_delayed_batch(from, delays, now, out),
+            Letter::Differing(body) => {
+                self.replicate(now, |it| it.handle_differing(from, body, out));
             }
-            Letter::Fenced(fenced) => self.fenced(from, fenced.number, now, out),
-            Letter::Fetch(fetch) => self.fetched(from, fetch, now, out),
-            Letter::Lookup(lookup) => self.give_matches(from, &lookup, now, out),
-            Letter::Matches(matches) => self.take_matches(from, matches, now, out),
-            Letter::Missing(missing) => self.give_missing(from, &missing, now, out),
-            Letter::Offer(offer) => self.offered(from, &offer, now, out),
-            Letter::Older(older) => self.hear_of_older(from, &older, now, out),
-            Letter::Piece(piece) => self.take_piece(from, piece, now, out),
-            Letter::Release(release) => self.released(from, &release),
-            Letter::Replicas(replicas) => self.take_replicas(from, &replicas, now, out),
-            Letter::Report(report) => self.reported(from, &report, now, out),
-            Letter::Search(search) => self.searched(from, search, now, out),
-            Letter::Sums(sums) => self.compare_sums(from, sums, now, out),
-            Letter::Unaware(unaware) => self.hear_of_unaware(&unaware, now),
-            Letter::Verdict(verdict) => self.judged(&verdict, now, out),
-            Letter::Witnesses(answer) => self.take_witnesses(from, answer, now, out),
+            Letter::Fence(barrier) => self.answer_barrier(from, barrier.number, now, out),
+            Letter::Fenced(answer) => {
+                if self.cluster.barriers.acknowledge(from, answer.number) {
+                    self.end_barrier(now, out);
+                }
+            }
+            Letter::Fetch(fetch) => self.handle_fetch(from, fetch, now, out),
+            Letter::Lookup(body) => self.replicate(now, |it| it.handle_lookup(from, &body, out)),
+            Letter::Matches(body) => self.replicate(now, |it| it.handle_matches(from, body, out)),
+            Letter::Missing(body) => self.replicate(now, |it| it.handle_missing(from, &body, out)),
+            Letter::Offer(offer) => self.handle_offer(from, &offer, now, out),
+            Letter::Older(older) => self.handle_older(from, &older, now, out),
+            Letter::Piece(piece) => self.handle_piece(from, piece, now, out),
+            Letter::Release(release) => self.handle_release(from, &release),
+            Letter::Replicas(replicas) => self.handle_replicas(from, &replicas, now, out),
+            Letter::Report(report) => self.handle_report(from, &report, now, out),
+            Letter::Search(search) => self.handle_dedup_lookup(from, search, now, out),
+            Letter::Sums(body) => self.replicate(now, |it| it.handle_digests(from, body, out)),
+            Letter::Unaware(unaware) => self.handle_unaware(&unaware, now),
+            Letter::Verdict(verdict) => self.handle_verdict(&verdict, now, out),
+            Letter::Witnesses(answer) => self.handle_evidence(from, answer, now, out),
         }
     }
 }

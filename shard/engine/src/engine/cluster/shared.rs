@@ -26,7 +26,7 @@ pub(crate) use self::failover::{SharedFailover, Undelivered};
 /// When a session that should have left is a member again.
 const BACK: Duration = Duration::from_secs(10);
 
-/// Groups that a session has left, though it is still here.
+/// Group memberships of a session that are suspended for its migration.
 #[derive(Debug)]
 pub(crate) struct SuspendedGroups {
     subscriptions: Vec<StoredSubscription>,
@@ -55,7 +55,7 @@ impl Engine {
             let shard = self.cursors.pick_shard(group, pick)?;
             return Some((shard, has_online(group)));
         }
-        let near = self.near_members(group, pick.strategy);
+        let near = self.eligible_members(group, pick.strategy);
         let members = near.as_ref().unwrap_or(group);
         let online = has_online(members);
         let nodes = self.by_node(members);
@@ -80,7 +80,7 @@ impl Engine {
     fn by_node(&self, group: &GroupRoute) -> GroupRoute {
         let mut own = Members::default();
         let mut nodes = Vec::with_capacity(group.shards.len());
-        let known = self.cluster.registry.as_deref().map(|it| &it.members);
+        let known = &self.cluster.members;
         for members in &group.shards {
             let peer = members.shard.index().checked_sub(self.place.shards);
             let Some(peer) = peer.and_then(|peer| u8::try_from(peer).ok()) else {
@@ -88,13 +88,13 @@ impl Engine {
                 own.offline += members.offline;
                 continue;
             };
-            let node = known.and_then(|known| known.node(Peer(peer)));
+            let node = known.node(Peer(peer));
             nodes.push((node, *members));
         }
         let Members { online, offline } = own.told();
         if online + offline > 0 {
             let shard = self.place.shard;
-            let node = known.and_then(|known| known.node(OWN));
+            let node = known.node(OWN);
             let own = GroupShard {
                 shard,
                 online,
@@ -114,7 +114,7 @@ impl Engine {
 
     /// Those members of a group among whom one is picked, if they are not all: nobody waits for a node that is down while there are
     /// others, and [`Strategy::Local`] keeps messages on this node.
-    fn near_members(&self, group: &GroupRoute, strategy: Strategy) -> Option<GroupRoute> {
+    fn eligible_members(&self, group: &GroupRoute, strategy: Strategy) -> Option<GroupRoute> {
         let is_here = |shard: ShardId| !self.is_node(shard);
         if strategy == Strategy::Local
             && let Some(here) = group.within(is_here)
@@ -122,7 +122,7 @@ impl Engine {
         {
             return Some(here);
         }
-        self.cluster.registry.as_ref()?;
+        self.cluster.members.set()?;
         let live = self.live_nodes();
         group.within(|shard| is_here(shard) || live.contains(shard))
     }
@@ -135,10 +135,8 @@ impl Engine {
 
     /// Whether a session of the client is being fetched or merged from another node.
     pub(crate) fn is_migrating_here(&self, client: &ClientId) -> bool {
-        self.cluster.registry.as_deref().is_some_and(|registry| {
-            let client = self.clients.hash_of(client.as_str());
-            registry.migrations.contains_key(&client) || registry.merges.contains_key(&client)
-        })
+        let hash = || self.clients.hash_of(client.as_str());
+        self.cluster.members.is_joined() && self.cluster.migrations.is_incoming(hash())
     }
 
     /// The shared subscriptions of a session.
@@ -167,9 +165,7 @@ impl Engine {
             self.end_subscription(key, id, mark, out);
             self.forget_subscription(key, id);
         }
-        if let Some(registry) = self.cluster.registry.as_deref_mut()
-            && !subscriptions.is_empty()
-        {
+        if self.cluster.members.is_joined() && !subscriptions.is_empty() {
             let since = now;
             let suspended = SuspendedGroups {
                 subscriptions,
@@ -177,30 +173,26 @@ impl Engine {
                 late: Vec::new(),
                 is_given: false,
             };
-            registry.suspended.insert(client, suspended);
+            self.cluster.suspended.insert(client, suspended);
         }
     }
 
     /// The last of what waits for the session of a client is on its way to another node.
     pub(super) fn note_given(&mut self, client: u64) {
-        let registry = self.cluster.registry.as_deref_mut();
-        if let Some(suspended) = registry.and_then(|registry| registry.suspended.get_mut(&client)) {
+        if let Some(suspended) = self.cluster.suspended.get_mut(&client) {
             suspended.is_given = true;
         }
     }
 
     /// Whether the session of a client may have got something for its groups that no other node was sent.
     pub(super) fn has_more_for_groups(&self, key: SessionKey, client: u64) -> bool {
-        let registry = self.cluster.registry.as_deref();
-        let suspended = registry.and_then(|registry| registry.suspended.get(&client));
+        let suspended = self.cluster.suspended.get(&client);
         suspended.map_or_else(|| !self.groups_of(key).is_empty(), |it| !it.is_given)
     }
 
     /// The session of a client stays, or its client is back: it is a member of its groups again.
     pub(super) fn rejoin_groups(&mut self, client: u64, now: Instant, out: &mut Outputs) {
-        let registry = self.cluster.registry.as_deref_mut();
-        let Some(suspended) = registry.and_then(|registry| registry.suspended.remove(&client))
-        else {
+        let Some(suspended) = self.cluster.suspended.remove(&client) else {
             return;
         };
         self.clients.now = now;
@@ -211,14 +203,12 @@ impl Engine {
         for subscription in &suspended.subscriptions {
             self.restore_subscription(key, subscription, &mut told);
         }
-        self.tell_owners(told, Request::Nobody, out);
+        self.notify_owners(told, Request::Nobody, out);
     }
 
     /// One more node asks for a session: it is to have all subscriptions, and the groups a member until it has them.
     pub(super) fn rejoin_for_now(&mut self, client: u64, now: Instant, out: &mut Outputs) {
-        let registry = self.cluster.registry.as_deref_mut();
-        let Some(suspended) = registry.and_then(|registry| registry.suspended.get_mut(&client))
-        else {
+        let Some(suspended) = self.cluster.suspended.get_mut(&client) else {
             return;
         };
         let rejoined = SuspendedGroups {
@@ -228,19 +218,16 @@ impl Engine {
             is_given: suspended.is_given,
         };
         self.rejoin_groups(client, now, out);
-        if let Some(registry) = self.cluster.registry.as_deref_mut() {
-            registry.suspended.insert(client, rejoined);
-        }
+        self.cluster.suspended.insert(client, rejoined);
     }
 
     /// Notes what a session gets as a member of a group, if it may go without that.
     pub(crate) fn note_member(&mut self, key: SessionKey, envelope: &mut Envelope<'_>, group: u64) {
         self.clients.dedup.note_shared(key, envelope, group);
-        let registry = self.cluster.registry.as_deref_mut();
-        if let Some(registry) = registry.filter(|registry| !registry.suspended.is_empty())
+        if !self.cluster.suspended.is_empty()
             && let Some(session) = self.clients.sessions.get(key)
             && let client = self.clients.hash_of(session.client.as_str())
-            && let Some(suspended) = registry.suspended.get_mut(&client)
+            && let Some(suspended) = self.cluster.suspended.get_mut(&client)
             && suspended.late.len() < ASIDE_MAX
             && envelope.message().qos != Qos::AtMostOnce
         {
@@ -255,17 +242,13 @@ impl Engine {
         client: u64,
     ) -> Vec<(Arc<Message>, u64)> {
         let mut shared = self.clients.dedup.take_shared(key);
-        let registry = self.cluster.registry.as_deref_mut();
-        let suspended = registry.and_then(|registry| registry.suspended.remove(&client));
+        let suspended = self.cluster.suspended.remove(&client);
         shared.extend(suspended.into_iter().flat_map(|suspended| suspended.late));
         shared
     }
 
     pub(super) fn tick_suspended_groups(&mut self, now: Instant, out: &mut Outputs) {
-        let Some(registry) = self.cluster.registry.as_deref() else {
-            return;
-        };
-        let suspended = registry.suspended.iter();
+        let suspended = self.cluster.suspended.iter();
         let late = suspended.filter(|(_, suspended)| now.since(suspended.since) >= BACK);
         let late: Vec<u64> = late.map(|(client, _)| *client).collect();
         for client in late {

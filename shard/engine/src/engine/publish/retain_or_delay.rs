@@ -28,7 +28,7 @@ impl Engine {
         let size_max = self.clients.settings.retained.payload_bytes_max as usize;
         if publish.retain && publish.payload.len() > size_max {
             // Known now, whether the message is retained at once or after a delay.
-            self.count_excess(Excess::TooLarge);
+            Excess::TooLarge.count(&mut self.clients.counters);
             return Some(self.refuse_unretained(key, publish, NotRetained::TooLarge, now, out));
         }
         let before = self.clients.journal.operations();

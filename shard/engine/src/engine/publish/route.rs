@@ -57,7 +57,7 @@ impl Engine {
         matches.clear();
         // What comes to a member of a group that has left goes on to another one.
         let is_good = |held: &&PinnedRoute| {
-            held.barriers == self.cluster.fences_passed || scope != Scope::All
+            held.barriers == self.cluster.barriers_passed() || scope != Scope::All
         };
         let routed = match held.filter(is_good) {
             Some(held) => {
@@ -188,7 +188,7 @@ impl Engine {
             self.clients.begin_taking(&taking.witnesses);
         }
         if let Some(leavers) = envelope.leavers {
-            self.deliver_to_leavers(envelope, matches, *leavers, now, out);
+            self.deliver_relayed(envelope, matches, *leavers, now, out);
         } else if plain {
             self.deliver_plain(envelope, matches, stored, now, out);
         }

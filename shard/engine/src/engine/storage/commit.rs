@@ -14,7 +14,7 @@ impl Engine {
     /// engine.
     pub fn end_turn(&mut self, now: Instant, out: &mut Outputs) {
         self.clients.now = now;
-        self.tell_nodes(out);
+        self.announce_interest(out);
         let is_behind = self.clients.journal.is_heavy();
         if self.told_behind != is_behind {
             self.told_behind = is_behind;
@@ -79,7 +79,7 @@ impl Engine {
         self.clients.awaiting.reach(shard, through);
         while let Some(waiter) = self.clients.awaiting.next_ready(shard) {
             match waiter {
-                DurableWaiter::Arrival(client) => self.arrival_durable(client, now, out),
+                DurableWaiter::Arrival(client) => self.import_durable(client, now, out),
                 DurableWaiter::Connection(key) => {
                     self.advance_ack_queue(key, now, out);
                     self.read_on(key, out);

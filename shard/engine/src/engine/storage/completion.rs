@@ -22,9 +22,9 @@ impl Engine {
     ) {
         let (key, asked) = match self.clients.answered(id) {
             Some(Reader::Session(key, asked)) => (key, asked),
-            Some(Reader::Export(key)) => return self.give_read(key, answer, now, out),
+            Some(Reader::Export(key)) => return self.export_read(key, answer, now, out),
             Some(Reader::Group(shard)) => return self.group_backlog_read(shard, answer, now, out),
-            Some(Reader::InboundLink(key)) => return self.tickets_read(key, answer, now, out),
+            Some(Reader::InboundLink(key)) => return self.dedup_keys_read(key, answer, now, out),
             Some(Reader::Item(key)) => return self.receipts_told(key, answer, now),
             Some(Reader::Node(node)) => return self.spool_read(node, answer, now, out),
             None => return,

@@ -197,7 +197,7 @@ impl Engine {
     /// Takes a retained message of an earlier run back, on the owner of its topic.
     pub fn restore_retained(&mut self, stored: StoredRetained, now: Instant) {
         if self.place.epochs.is_in_cluster() {
-            self.restore_replica(stored, now);
+            self.replicate(now, |it| it.restore(stored));
             return;
         }
         let message = stored.message;

@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::sync::Arc;
 
+use shard_topics::Retained;
 use store_model::Operation;
 use wire_message::{
     Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicFilter, TopicName,
@@ -14,6 +15,8 @@ use crate::interface::{
     NotRetained, Outputs, RequestId, RetainedChunk, RetainedQuery, Retaining, RingReply,
 };
 use crate::limits::{RETAINED_CHUNK_MAX, RETAINED_SKIPS_PER_TURN_MAX, TIMERS_PER_TURN_MAX};
+use crate::metrics::Counters;
+use crate::settings::RetainedSettings;
 
 /// Why a message is not retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +25,30 @@ pub(crate) enum Excess {
     Full,
     /// Its payload is larger than one may be.
     TooLarge,
+}
+
+impl Excess {
+    /// Counts a message that was not retained for this reason.
+    pub(crate) fn count(self, counters: &mut Counters) {
+        counters.messages_retained_dropped += 1;
+        match self {
+            Self::Full => counters.messages_retained_dropped_full += 1,
+            Self::TooLarge => counters.messages_retained_dropped_too_large += 1,
+        }
+    }
+}
+
+/// Retains a message, as far as subscribers are concerned.
+pub(crate) fn hold_retained(
+    retained: &mut Retained,
+    settings: &RetainedSettings,
+    message: &Arc<Message>,
+) -> Result<(), Excess> {
+    if message.payload().len() > settings.payload_bytes_max as usize {
+        return Err(Excess::TooLarge);
+    }
+    let held = retained.set(Arc::clone(message));
+    held.map(drop).map_err(|_| Excess::Full)
 }
 
 /// The few retained messages below `$SYS/`. They describe this process, so they are not stored,
@@ -84,14 +111,18 @@ impl Engine {
             return Ok(());
         }
         let message = self.with_life(message, now);
-        match self.hold_retained(&message) {
+        match hold_retained(
+            &mut self.retained,
+            &self.clients.settings.retained,
+            &message,
+        ) {
             Ok(()) => {
                 self.clients.counters.messages_retained += 1;
                 self.write_retained(&message, now);
                 Ok(())
             }
             Err(excess) => {
-                self.count_excess(excess);
+                excess.count(&mut self.clients.counters);
                 if retaining != Retaining::Client {
                     // What was there is not the topic's last message any more.
                     self.forget_retained(&message.topic().to_owned(), now);
@@ -145,25 +176,6 @@ impl Engine {
         }
     }
 
-    /// Retains a message, as far as subscribers are concerned.
-    pub(crate) fn hold_retained(&mut self, message: &Arc<Message>) -> Result<(), Excess> {
-        let settings = &self.clients.settings.retained;
-        if message.payload().len() > settings.payload_bytes_max as usize {
-            return Err(Excess::TooLarge);
-        }
-        let held = self.retained.set(Arc::clone(message));
-        held.map(drop).map_err(|_| Excess::Full)
-    }
-
-    pub(crate) fn count_excess(&mut self, excess: Excess) {
-        let counters = &mut self.clients.counters;
-        counters.messages_retained_dropped += 1;
-        match excess {
-            Excess::Full => counters.messages_retained_dropped_full += 1,
-            Excess::TooLarge => counters.messages_retained_dropped_too_large += 1,
-        }
-    }
-
     /// Writes down what a topic has from now on; without a payload nothing.
     fn write_retained(&mut self, message: &Arc<Message>, now: Instant) {
         if self.place.epochs.is_in_cluster() {
@@ -182,7 +194,7 @@ impl Engine {
     /// told.
     pub(crate) fn forget_retained(&mut self, topic: &TopicName, now: Instant) -> bool {
         let was_here = self.retained.clear(topic.as_ref()).is_some();
-        if was_here || self.knows_of(topic) {
+        if was_here || self.has_replica(topic) {
             let nothing = MessageRef {
                 topic: topic.as_ref(),
                 payload: &[],
@@ -272,13 +284,14 @@ impl Engine {
         });
         for message in gone {
             if self.place.epochs.is_in_cluster() {
-                self.expire_replica(&message, now);
+                self.replicate(now, |it| it.expire(&message));
             } else if self.clients.journal.is_on() {
                 let topic = message.topic().to_owned();
                 self.clients.journal.push(Operation::DropRetained(topic));
             }
         }
-        let removed = removed.max(self.sweep_removals(now));
+        let removed =
+            removed.max(self.replicate(now, |it| it.sweep_tombstones(TIMERS_PER_TURN_MAX)));
         if removed < TIMERS_PER_TURN_MAX {
             self.arm_retained_sweep(now);
         } else {

@@ -1,60 +1,43 @@
-//! Watching rules: the packets about which they decide.
+//! Tracing of ACL rules: the packets that they allow or deny.
 //!
-//! While a rule is watched, no publish takes the short way, and rules are asked twice.
+//! While a rule is traced, no publish takes the fast path, and rules are evaluated twice.
 
-use core::net::SocketAddr;
-use std::sync::Arc;
-
-use wire_message::Instant;
-use wire_mqtt::Version;
-
+use super::{TraceContext, TracedClient, Tracer};
 use crate::access::{AclAction, Permission};
 use crate::clients::Clients;
-use crate::engine::Engine;
-use crate::engine::receive::Step;
-use crate::interface::{AclTrace, Outputs, OwnedPrincipal, TraceEvent, TraceTarget};
+use crate::interface::{AclTrace, Outputs, OwnedPrincipal, TraceTarget};
 use crate::key::ConnectionKey;
 
-/// A client whose packet is being taken, and what rules have decided about that.
-#[derive(Debug)]
-pub(super) struct AclSubject {
-    client: Arc<str>,
-    peer: SocketAddr,
-    version: Version,
-    acl_traces: Vec<AclTrace>,
-}
+impl Tracer {
+    /// Whether any ACL rule is traced.
+    pub(crate) const fn has_rules(&self) -> bool {
+        self.has_rules
+    }
 
-impl Engine {
-    /// Notes what rules that are watched have decided about the wishes of the packet that is being taken.
-    #[cold]
-    pub(crate) fn note_acl_traces(
+    /// Records what the traced rules have decided about the actions of the current packet.
+    pub(crate) fn record_decisions(
         &mut self,
+        clients: &Clients,
         key: ConnectionKey,
-        asker: impl FnOnce(&Clients) -> Option<OwnedPrincipal>,
-        judged: &[(AclAction<'_>, Permission)],
+        principal: &OwnedPrincipal,
+        decisions: &[(AclAction<'_>, Permission)],
     ) {
-        let Self {
-            clients, tracer, ..
-        } = self;
-        let Some(tracer) = tracer.as_mut().filter(|it| it.has_rules) else {
+        let Some(connection) = clients.connections.get(key) else {
             return;
         };
-        let (Some(connection), Some(asker)) = (clients.connections.get(key), asker(clients)) else {
-            return;
-        };
-        let who = asker.who();
-        let acl_traces = tracer.wanted.iter().filter_map(|watched| {
-            let TraceTarget::Rule(rule) = watched else {
+        let who = principal.who();
+        let acl_traces = self.targets.iter().filter_map(|target| {
+            let TraceTarget::Rule(rule) = target else {
                 return None;
             };
             let decided = |is_allowed: bool| {
-                let wishes = judged.iter().filter(|(intent, permission)| {
+                let actions = decisions.iter().filter(|(action, permission)| {
                     // What is undecided is decided by others.
                     *permission != Permission::Undecided
                         && (*permission == Permission::Allow) == is_allowed
-                        && clients.access.rests_on(rule, &who, intent)
+                        && clients.access.rests_on(rule, &who, action)
                 });
-                let topics = wishes.map(|(intent, _)| intent.topic().into());
+                let topics = actions.map(|(action, _)| action.topic().into());
                 topics.collect::<Vec<Box<str>>>()
             };
             let (allowed, denied) = (decided(true), decided(false));
@@ -65,40 +48,28 @@ impl Engine {
                 denied,
             })
         });
-        tracer.judged = Some(AclSubject {
-            client: asker.client.as_str().into(),
-            peer: asker.peer,
+        let client = TracedClient {
+            id: principal.client.as_str().into(),
+            peer: principal.peer,
             version: connection.version,
-            acl_traces: acl_traces.collect(),
-        });
+        };
+        self.acl_traces = Some((client, acl_traces.collect()));
     }
 
-    /// Tells of the packet that was taken if such a rule has decided about it. One that is held comes again.
-    #[cold]
-    pub(crate) fn send_acl_traces(
+    /// Sends the recorded decisions with their packet. `None` discards them.
+    pub(in crate::engine::admin) fn send_decisions(
         &mut self,
-        packet: &[u8],
-        step: Step,
-        now: Instant,
+        context: TraceContext<'_>,
+        packet: Option<&[u8]>,
         out: &mut Outputs,
     ) {
-        let judged = self.tracer.as_mut().and_then(|it| it.judged.take());
-        let Some(judged) = judged.filter(|_| step != Step::Held) else {
+        let Some(((client, acl_traces), packet)) = self.acl_traces.take().zip(packet) else {
             return;
         };
-        for acl_trace in judged.acl_traces {
-            let sight = TraceEvent {
-                client: Arc::clone(&judged.client),
-                peer: judged.peer,
-                version: judged.version,
-                at: self.place.clock.at(now),
-                is_from_client: true,
-                packets: packet.to_vec(),
-                topic: None,
-                acl_trace: Some(acl_trace),
-                missed: 0,
-            };
-            self.send_trace_event(sight, now, out);
+        for acl_trace in acl_traces {
+            let mut event = client.event(context, true, packet.to_vec());
+            event.acl_trace = Some(acl_trace);
+            self.budget.send(event, context.now, out);
         }
     }
 }

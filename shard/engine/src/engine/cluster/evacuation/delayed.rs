@@ -1,7 +1,7 @@
-//! Delayed messages of a node that gives its clients away: another node publishes them when they are due.
+//! Handover of an evacuated node's delayed messages: another node publishes them when they are due.
 //!
-//! One letter with some of them is under way at a time. They are gone here when they are on the other node's disk. If
-//! that is not heard of, they go to a third node or are published here: so a message can come twice, and none is lost.
+//! One batch is in flight at a time, and is deleted here once it is on the other node's disk. Without that
+//! acknowledgement it goes to a third node or is published here: so delivery is at least once.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -25,9 +25,9 @@ const SOON: Duration = Duration::from_secs(30);
 /// When another node is tried.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// What is under way. It goes on when the evacuation is stopped: the other node may have it already.
+/// The batch of delayed messages in flight. It outlasts the evacuation: the other node may have it already.
 #[derive(Debug, Default)]
-pub(crate) struct DelayedExport {
+pub(super) struct DelayedExport {
     batch: Option<Batch>,
     /// The number of the last one.
     last: u64,
@@ -36,7 +36,7 @@ pub(crate) struct DelayedExport {
 
 impl DelayedExport {
     /// Whether an answer is awaited.
-    pub(crate) const fn is_busy(&self) -> bool {
+    pub(super) const fn is_busy(&self) -> bool {
         self.batch.is_some()
     }
 }
@@ -50,9 +50,9 @@ struct Batch {
     asked_at: Instant,
 }
 
-/// The last letter that came from each shard of other nodes.
+/// The last batch of delayed messages from each shard of other nodes.
 #[derive(Debug, Default)]
-pub(crate) struct DelayedImport(BTreeMap<Address, Receipt>);
+pub(super) struct DelayedImport(BTreeMap<Address, Receipt>);
 
 #[derive(Debug)]
 struct Receipt {
@@ -64,31 +64,24 @@ struct Receipt {
 
 impl DelayedImport {
     /// Whether an answer is owed.
-    pub(crate) fn is_busy(&self) -> bool {
+    pub(super) fn is_busy(&self) -> bool {
         self.0.values().any(|receipt| !receipt.is_told)
     }
 }
 
 impl Engine {
     /// Sends the next delayed messages to another node if all are to leave, or the last ones again.
-    pub(crate) fn send_delays(&mut self, now: Instant, out: &mut Outputs) {
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
-            return;
-        };
-        let departure = registry.departure.as_deref();
-        let are_leaving = departure.is_some_and(|departure| departure.terms.is_whole);
-        let DelayedExport {
-            batch, rests_until, ..
-        } = &mut registry.sending;
-        if now < *rests_until
-            || batch
-                .as_ref()
-                .is_some_and(|it| now.since(it.asked_at) < AGAIN)
-        {
+    pub(crate) fn export_delayed(&mut self, now: Instant, out: &mut Outputs) {
+        let progress = self.cluster.evacuation.progress.as_deref();
+        let are_leaving = progress.is_some_and(|progress| progress.terms.is_whole);
+        let export = &mut self.cluster.evacuation.export;
+        let is_recent = |batch: &Batch| now.since(batch.asked_at) < AGAIN;
+        if now < export.rests_until || export.batch.as_ref().is_some_and(is_recent) {
             return;
         }
-        let again = batch.take().filter(|it| now.since(it.since) < PATIENCE);
-        let next = || are_leaving.then(|| self.next_delays(now)).flatten();
+        let again = export.batch.take();
+        let again = again.filter(|it| now.since(it.since) < PATIENCE);
+        let next = || are_leaving.then(|| self.next_delayed_batch(now)).flatten();
         let Some(mut batch) = again.or_else(next) else {
             return;
         };
@@ -101,14 +94,12 @@ impl Engine {
             delays: delays.collect(),
         };
         let to = batch.to;
-        if let Some(registry) = self.cluster.registry.as_deref_mut() {
-            registry.sending.last = batch.number;
-            registry.sending.batch = Some(batch);
-        }
-        self.send_letter(to, Letter::Delays(delays), now, out);
+        self.cluster.evacuation.export.last = batch.number;
+        self.cluster.evacuation.export.batch = Some(batch);
+        self.send_rpc(to, Letter::Delays(delays), now, out);
     }
 
-    fn next_delays(&self, now: Instant) -> Option<Batch> {
+    fn next_delayed_batch(&self, now: Instant) -> Option<Batch> {
         let (mut bytes, mut places) = (0, Vec::new());
         for (place, message) in self.delayed.due_from(now + SOON) {
             bytes += message.cost_bytes();
@@ -119,10 +110,10 @@ impl Engine {
             places.push(place);
         }
         // Of wall time, so that it is higher than those of earlier runs; that may be set back in this one.
-        let registry = self.cluster.registry.as_deref();
-        let last = registry.map_or(0, |registry| registry.sending.last);
+        let last = self.cluster.evacuation.export.last;
         let number = self.place.clock.at(now).0.max(last + 1);
-        let to = self.arbiter_of(self.place.seed.hash(&number.to_le_bytes()));
+        let hash = self.place.seed.hash(&number.to_le_bytes());
+        let to = self.cluster.members.coordinator_of(hash);
         Some(Batch {
             number,
             to: to.filter(|to| to.node.is_some() && !places.is_empty())?,
@@ -133,16 +124,13 @@ impl Engine {
     }
 
     /// Another node has messages on its disk, or wants none.
-    pub(crate) fn delays_taken(&mut self, from: Address, told: &Delayed, now: Instant) {
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
-            return;
-        };
+    pub(crate) fn handle_delayed_ack(&mut self, from: Address, told: &Delayed, now: Instant) {
         let is_answer = |batch: &mut Batch| batch.to == from && batch.number == told.number;
-        let Some(batch) = registry.sending.batch.take_if(is_answer) else {
+        let Some(batch) = self.cluster.evacuation.export.batch.take_if(is_answer) else {
             return;
         };
         if !told.are_taken {
-            registry.sending.rests_until = now + REST;
+            self.cluster.evacuation.export.rests_until = now + REST;
             return;
         }
         for place in batch.places {
@@ -154,7 +142,7 @@ impl Engine {
     }
 
     /// Another node gives messages away.
-    pub(crate) fn take_delays(
+    pub(crate) fn import_delayed_batch(
         &mut self,
         from: Address,
         delays: Delays,
@@ -164,17 +152,18 @@ impl Engine {
         let number = delays.number;
         let all = self.delayed.len() + delays.delays.len();
         let has_room = all <= self.clients.settings.delayed.messages_max as usize;
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+        if !self.cluster.members.is_joined() {
             return;
-        };
-        let takes = has_room && registry.departure.is_none() && self.stopping == Stopping::No;
-        match registry.received.0.get_mut(&from) {
+        }
+        let takes =
+            has_room && self.cluster.evacuation.progress.is_none() && self.stopping == Stopping::No;
+        match self.cluster.evacuation.import.0.get_mut(&from) {
             Some(receipt) if receipt.number == number => receipt.is_told = false,
             Some(receipt) if receipt.number > number => return,
             Some(_) | None if self.clients.journal.is_congested() => return,
             Some(_) | None if takes => {
                 for delay in delays.delays {
-                    self.take_delay(&delay, now);
+                    self.import_delayed(&delay, now);
                 }
                 self.clients.journal.hurry();
                 let receipt = Receipt {
@@ -182,21 +171,19 @@ impl Engine {
                     waits: self.clients.waits_written(),
                     is_told: false,
                 };
-                if let Some(registry) = self.cluster.registry.as_deref_mut() {
-                    registry.received.0.insert(from, receipt);
-                }
+                self.cluster.evacuation.import.0.insert(from, receipt);
             }
             Some(_) | None => {
                 let are_taken = false;
                 let answer = Letter::Delayed(Delayed { number, are_taken });
-                self.send_letter(from, answer, now, out);
+                self.send_rpc(from, answer, now, out);
             }
         }
-        self.tell_received(now, out);
+        self.acknowledge_delayed(now, out);
         self.tick_soon(now);
     }
 
-    fn take_delay(&mut self, delay: &Delay, now: Instant) {
+    fn import_delayed(&mut self, delay: &Delay, now: Instant) {
         let topic = TopicRef::new(&delay.topic).ok();
         let Some((topic, qos)) = topic.zip(Qos::from_bits(delay.qos)) else {
             return;
@@ -219,12 +206,9 @@ impl Engine {
     }
 
     /// Tells nodes which of their messages are on the disk here.
-    pub(crate) fn tell_received(&mut self, now: Instant, out: &mut Outputs) {
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
-            return;
-        };
+    pub(crate) fn acknowledge_delayed(&mut self, now: Instant, out: &mut Outputs) {
         let mut durable = Vec::new();
-        for (from, receipt) in &mut registry.received.0 {
+        for (from, receipt) in &mut self.cluster.evacuation.import.0 {
             if !receipt.is_told && self.clients.awaiting.unmet(&receipt.waits).is_none() {
                 receipt.is_told = true;
                 durable.push((*from, receipt.number));
@@ -232,7 +216,7 @@ impl Engine {
         }
         for (to, number) in durable {
             let are_taken = true;
-            self.send_letter(to, Letter::Delayed(Delayed { number, are_taken }), now, out);
+            self.send_rpc(to, Letter::Delayed(Delayed { number, are_taken }), now, out);
         }
     }
 }

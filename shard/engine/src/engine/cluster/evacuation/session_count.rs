@@ -1,4 +1,4 @@
-//! How many sessions this node has above its share: each shard asks all others, and answers for its own part.
+//! The cluster-wide session count, from which each shard derives its part of this node's surplus.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -38,48 +38,49 @@ impl Engine {
             here: self.clients.sessions.len() as u64,
             there: 0,
         };
-        if let Some(departure) = self.departure() {
-            departure.stage = Stage::Counting(session_count);
+        if let Some(progress) = self.evacuation_progress() {
+            progress.stage = Stage::Counting(session_count);
         }
         self.ask_counts(now, out);
         self.end_count();
     }
 
+    fn evacuation_stage(&mut self) -> Option<&mut Stage> {
+        Some(&mut self.evacuation_progress()?.stage)
+    }
+
     fn session_count_peers(&self) -> BTreeSet<Address> {
-        let Some(registry) = self.cluster.registry.as_deref() else {
+        let Some(members) = self.cluster.members.set() else {
             return BTreeSet::new();
         };
-        let others = self.others().into_iter();
-        let takes = |to: &Address| to.node.is_none_or(|peer| registry.members.takes(peer));
+        let others = self.cluster.members.others().into_iter();
+        let takes = |to: &Address| to.node.is_none_or(|peer| members.takes(peer));
         others.filter(takes).collect()
     }
 
     fn ask_counts(&mut self, now: Instant, out: &mut Outputs) {
-        let Some(departure) = self.departure() else {
-            return;
-        };
-        let Stage::Counting(session_count) = &mut departure.stage else {
+        let Some(Stage::Counting(session_count)) = self.evacuation_stage() else {
             return;
         };
         session_count.asked_at = now;
         let number = session_count.number;
         for to in session_count.missing.clone() {
-            self.send_letter(to, Letter::Count(Count { number }), now, out);
+            self.send_rpc(to, Letter::Count(Count { number }), now, out);
         }
     }
 
     /// Asks again where no answer came, and no longer where none will.
     pub(super) fn count_again(&mut self, now: Instant, out: &mut Outputs) {
         let takers = self.session_count_peers();
-        let Some(departure) = self.departure() else {
+        let Some(progress) = self.evacuation_progress() else {
             return;
         };
-        let Stage::Counting(session_count) = &mut departure.stage else {
+        let Stage::Counting(session_count) = &mut progress.stage else {
             return;
         };
         session_count.missing.retain(|one| takers.contains(one));
         if !session_count.missing.is_empty() && now.since(session_count.since) >= PATIENCE {
-            departure.stage = Stage::Over;
+            progress.stage = Stage::Over;
             return;
         }
         if now.since(session_count.asked_at) >= AGAIN {
@@ -89,7 +90,7 @@ impl Engine {
     }
 
     /// Another shard asks how many sessions there are.
-    pub(crate) fn tell_count(
+    pub(crate) fn handle_count(
         &mut self,
         from: Address,
         count: &Count,
@@ -100,15 +101,12 @@ impl Engine {
             number: count.number,
             sessions: self.clients.sessions.len() as u64,
         };
-        self.send_letter(from, Letter::Counted(counted), now, out);
+        self.send_rpc(from, Letter::Counted(counted), now, out);
     }
 
     /// Another shard has answered.
-    pub(crate) fn counted(&mut self, from: Address, counted: &Counted) {
-        let Some(departure) = self.departure() else {
-            return;
-        };
-        if let Stage::Counting(session_count) = &mut departure.stage
+    pub(crate) fn handle_counted(&mut self, from: Address, counted: &Counted) {
+        if let Some(Stage::Counting(session_count)) = self.evacuation_stage()
             && session_count.number == counted.number
             && session_count.missing.remove(&from)
         {
@@ -125,18 +123,18 @@ impl Engine {
     /// Has as many sessions leave as this shard has of the surplus, if all have answered.
     fn end_count(&mut self) {
         let mine = self.clients.sessions.len() as u64;
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+        let Some(members) = self.cluster.members.set() else {
             return;
         };
-        let weights = registry.members.weights();
-        let Some(departure) = registry.departure.as_deref_mut() else {
+        let weights = members.weights();
+        let Some(progress) = self.cluster.evacuation.progress.as_deref_mut() else {
             return;
         };
-        if let Stage::Counting(session_count) = &departure.stage
+        if let Stage::Counting(session_count) = &progress.stage
             && session_count.missing.is_empty()
         {
             let surplus = surplus(session_count.here, session_count.there, weights);
-            departure.stage = match surplus * mine / session_count.here.max(1) {
+            progress.stage = match surplus * mine / session_count.here.max(1) {
                 0 => Stage::Over,
                 left => Stage::Leaving {
                     next: 0,

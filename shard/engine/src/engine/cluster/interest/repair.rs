@@ -1,8 +1,8 @@
-//! Answers to what shards of other nodes ask about the filters of this one, found a few filters at a time.
+//! What other nodes are told of this shard's interest: deltas, and answers to their repair requests.
 //!
-//! An answer has all filters of some parts, wherever they are among those of this shard. So all must be looked at, which
-//! may be millions: a walk goes on in each turn for a bounded number of them. Of what changes meanwhile it is told where
-//! it has been. What is found goes in pieces, one for each time that the other shard asks.
+//! An answer has all filters of some parts, wherever they are among those of this shard. So all must be
+//! visited, which may be millions: a scan goes on in each turn for a bounded number of them, and gets
+//! the changes in the range that it has passed. Its result goes in pieces, one for each request.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -11,34 +11,44 @@ use cluster_link::Peer;
 use cluster_link::interest::limits::GATHERED_FILTERS_MAX;
 use cluster_link::interest::{Announcer, Gathering, Inquiry, Repair};
 use cluster_link::link::Content;
-use shard_topics::{Place, WishChange};
+use shard_topics::{FilterKey, Interest, Place, WishChange};
 use wire_message::{Instant, ShardId};
 
-use super::receivers;
-use crate::engine::Engine;
-use crate::engine::cluster::Node;
+use crate::engine::cluster::rpc::Outbox;
 use crate::interface::Outputs;
 use crate::limits::{SURVEYED_FILTERS_MAX, SURVEYS_MAX};
 
 /// For how long what was found waits for the other shard to ask for it, if others wait for room.
-const PATIENCE: Duration = Duration::from_secs(1);
+const IDLE_MAX: Duration = Duration::from_secs(1);
 
 /// A shard of another node.
 type Requester = (Peer, ShardId);
 
-/// What other nodes have asked, and what was found for them.
+/// The interest announced to each node, its open repair requests, and the scans that answer them.
 #[derive(Debug, Default)]
 pub(crate) struct InterestScans {
-    /// The last question of each that has no answer yet.
-    questions: BTreeMap<Requester, Inquiry>,
-    found: BTreeMap<Requester, Found>,
+    nodes: BTreeMap<Peer, Announced>,
+    /// The last request of each that has no answer yet.
+    requests: BTreeMap<Requester, Inquiry>,
+    scans: BTreeMap<Requester, Scan>,
 }
 
-/// Filters that a shard of another node lacks.
+/// The interest announced to one node.
 #[derive(Debug)]
-struct Found {
+struct Announced {
+    /// One for each of its shards.
+    announcers: Vec<Announcer>,
+    /// From where on the announcers do not know the filters that there were before the node; `None`: they know all.
+    uncounted: Option<Place>,
+    /// Whether the node is to be sent the digests when they do.
+    is_owed_digests: bool,
+}
+
+/// A scan for the filters that a shard of another node lacks.
+#[derive(Debug)]
+struct Scan {
     filters: Gathering,
-    /// Where the walk goes on; `None`: it is over.
+    /// Where the scan goes on; `None`: it is over.
     next: Option<Place>,
     /// When something was last done for it.
     used_at: Instant,
@@ -48,39 +58,85 @@ struct Found {
 enum Step {
     /// The announcers for a node learn more of the filters that were there before it.
     Count(Peer),
-    /// The walk for a shard goes on.
+    /// The scan for a shard goes on.
     Find(Requester),
-    /// A question is looked at.
-    Take(Requester),
+    /// A request is answered.
+    Answer(Requester),
 }
 
 impl InterestScans {
-    /// A shard of another node asks.
-    pub(crate) fn ask(&mut self, peer: Peer, shard: ShardId, inquiry: Inquiry) {
-        self.questions.insert((peer, shard), inquiry);
+    /// Begins to announce to a node with so many shards, from scratch.
+    pub(super) fn add_node(&mut self, peer: Peer, shards: usize) {
+        let node = Announced {
+            announcers: vec![Announcer::default(); shards],
+            uncounted: Some(Place::FIRST),
+            is_owed_digests: false,
+        };
+        self.nodes.insert(peer, node);
     }
 
-    /// A node is gone, or begins anew.
-    pub(crate) fn forget(&mut self, peer: Peer) {
-        self.questions.retain(|(asker, _), _| *asker != peer);
-        self.found.retain(|(asker, _), _| *asker != peer);
+    /// A node is gone for good.
+    pub(super) fn remove_node(&mut self, peer: Peer) {
+        self.nodes.remove(&peer);
+        self.cancel(peer);
+    }
+
+    /// Queues the repair request of a shard of another node.
+    pub(super) fn request(&mut self, peer: Peer, shard: ShardId, inquiry: Inquiry) {
+        let node = self.nodes.get_mut(&peer);
+        if let Some(announcer) = node.and_then(|node| node.announcers.get_mut(shard.index())) {
+            announcer.catch_up(&inquiry);
+        }
+        self.requests.insert((peer, shard), inquiry);
+    }
+
+    /// Drops the requests and scans of a node that is gone or has restarted.
+    pub(super) fn cancel(&mut self, peer: Peer) {
+        self.requests.retain(|(requester, _), _| *requester != peer);
+        self.scans.retain(|(requester, _), _| *requester != peer);
     }
 
     /// Lets go of what was found, and nobody asks for any more.
-    pub(crate) fn tidy(&mut self, now: Instant) {
-        self.found
-            .retain(|_, found| found.next.is_some() || now.since(found.used_at) < PATIENCE);
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.scans
+            .retain(|_, scan| scan.next.is_some() || now.since(scan.used_at) < IDLE_MAX);
     }
 
-    /// Filters have come and gone.
-    pub(crate) fn note(&mut self, nodes: &BTreeMap<Peer, Node>, changes: &[WishChange]) {
-        for ((peer, shard), found) in &mut self.found {
-            let shards = nodes.get(peer).map_or(0, |node| node.announcers.len());
-            let next = found.next;
+    /// Sends filters that have come and gone to the nodes as deltas.
+    pub(super) fn announce(
+        &mut self,
+        changes: &[WishChange],
+        outbox: &mut Outbox<'_>,
+        out: &mut Outputs,
+    ) {
+        self.update_scans(changes);
+        for (peer, node) in &mut self.nodes {
+            let uncounted = node.uncounted;
+            // What has not been counted yet will be, as it is then.
+            let is_counted =
+                |change: &&WishChange| uncounted.is_none_or(|next| change.place < next);
+            for change in changes.iter().filter(is_counted) {
+                for receiver in receivers(change.key, node.announcers.len()) {
+                    node.announcers[receiver].change(change.is_wanted, change.wish.clone());
+                }
+            }
+            for (shard, announcer) in (0..=u8::MAX).map(ShardId).zip(&mut node.announcers) {
+                // Who was never told anything asks for all.
+                if let Some(delta) = announcer.flush().filter(|_| uncounted.is_none()) {
+                    outbox.send_interest(*peer, shard, Content::Delta(delta), out);
+                }
+            }
+        }
+    }
+
+    fn update_scans(&mut self, changes: &[WishChange]) {
+        for ((peer, shard), scan) in &mut self.scans {
+            let shards = self.nodes.get(peer).map_or(0, |node| node.announcers.len());
+            let next = scan.next;
             let is_passed = |change: &&WishChange| next.is_none_or(|next| change.place < next);
             for change in changes.iter().filter(is_passed) {
                 if receivers(change.key, shards).contains(&shard.index()) {
-                    found.filters.change(change.is_wanted, &change.wish);
+                    scan.filters.change(change.is_wanted, &change.wish);
                 }
             }
         }
@@ -88,57 +144,61 @@ impl InterestScans {
 
     /// What was found longest ago and not asked for since, if there is no room for more.
     fn idlest(&self) -> Option<(Requester, Instant)> {
-        let idlest = self.found.iter().min_by_key(|(_, found)| found.used_at);
-        let idlest = idlest.map(|(asker, found)| (*asker, found.used_at));
-        idlest.filter(|_| self.found.len() >= SURVEYS_MAX)
+        let idlest = self.scans.iter().min_by_key(|(_, scan)| scan.used_at);
+        let idlest = idlest.map(|(requester, scan)| (*requester, scan.used_at));
+        idlest.filter(|_| self.scans.len() >= SURVEYS_MAX)
     }
 
-    /// When the first question can be looked at.
-    fn question_due(&self) -> Option<(Requester, Instant)> {
-        let is_found = |asker: &&Requester| self.found.contains_key(*asker);
-        let asker = self.questions.keys().find(is_found);
-        if let Some(asker) = asker {
-            return Some((*asker, Instant::ZERO));
+    /// When the first request can be answered.
+    fn request_due(&self) -> Option<(Requester, Instant)> {
+        let has_scan = |requester: &&Requester| self.scans.contains_key(*requester);
+        let requester = self.requests.keys().find(has_scan);
+        if let Some(requester) = requester {
+            return Some((*requester, Instant::ZERO));
         }
-        let asker = *self.questions.keys().next()?;
-        let due = self.idlest().map_or(Instant::ZERO, |(_, at)| at + PATIENCE);
-        Some((asker, due))
+        let requester = *self.requests.keys().next()?;
+        let due = self.idlest().map_or(Instant::ZERO, |(_, at)| at + IDLE_MAX);
+        Some((requester, due))
     }
-}
 
-impl Engine {
     /// When [`Self::scan`] has something to do.
-    pub(crate) fn scan_due(&self) -> Option<Instant> {
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
         self.next_step().map(|(_, due)| due)
     }
 
     fn next_step(&self) -> Option<(Step, Instant)> {
-        let cluster = &self.cluster;
-        let mut nodes = cluster.nodes.iter();
+        let mut nodes = self.nodes.iter();
         if let Some((peer, _)) = nodes.find(|(_, node)| node.uncounted.is_some()) {
             return Some((Step::Count(*peer), Instant::ZERO));
         }
-        let mut found = cluster.scans.found.iter();
-        if let Some((asker, _)) = found.find(|(_, found)| found.next.is_some()) {
-            return Some((Step::Find(*asker), Instant::ZERO));
+        let mut scans = self.scans.iter();
+        if let Some((requester, _)) = scans.find(|(_, scan)| scan.next.is_some()) {
+            return Some((Step::Find(*requester), Instant::ZERO));
         }
-        let (asker, due) = cluster.scans.question_due()?;
-        Some((Step::Take(asker), due))
+        let (requester, due) = self.request_due()?;
+        Some((Step::Answer(requester), due))
     }
 
     /// Goes on with what other nodes are to be told, for a bounded number of filters.
-    pub(crate) fn scan(&mut self, out: &mut Outputs) {
-        // A walk goes on when it knows of all changes where it has been, and no answer overtakes a change.
-        self.tell_nodes(out);
-        let (now, mut looked_at) = (self.clients.now, 0);
-        while looked_at < SURVEYED_FILTERS_MAX
+    ///
+    /// All changes must have been announced: a scan needs those in the range that it has passed, and no answer may
+    /// overtake one.
+    pub(super) fn scan(
+        &mut self,
+        interest: &Interest,
+        outbox: &mut Outbox<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let mut visited = 0;
+        while visited < SURVEYED_FILTERS_MAX
             && let Some((step, _)) = self.next_step().filter(|(_, due)| *due <= now)
         {
-            looked_at += match step {
-                Step::Count(peer) => self.count_filters(peer, out),
-                Step::Find(asker) => self.find_filters(asker, now),
-                Step::Take(asker) => {
-                    self.take_question(asker, now, out);
+            visited += match step {
+                Step::Count(peer) => self.count_filters(peer, interest, outbox, out),
+                Step::Find(requester) => self.find_filters(requester, interest, now),
+                Step::Answer(requester) => {
+                    self.answer(requester, outbox, now, out);
                     1
                 }
             };
@@ -146,54 +206,59 @@ impl Engine {
     }
 
     /// Has the announcers for a node learn some of the filters that were there before it; their number.
-    fn count_filters(&mut self, peer: Peer, out: &mut Outputs) -> usize {
+    fn count_filters(
+        &mut self,
+        peer: Peer,
+        interest: &Interest,
+        outbox: &mut Outbox<'_>,
+        out: &mut Outputs,
+    ) -> usize {
         let mut count = 1;
-        let Some(node) = self.cluster.nodes.get_mut(&peer) else {
+        let Some(node) = self.nodes.get_mut(&peer) else {
             return count;
         };
         let announcers = &mut node.announcers;
         node.uncounted = node.uncounted.and_then(|from| {
-            self.interest.walk(from, |key, wish| {
+            interest.walk(from, |key, wish| {
                 count += 1;
                 for receiver in receivers(key, announcers.len()) {
                     announcers[receiver].learn(&wish);
                 }
             })
         });
-        if node.uncounted.is_none() && node.is_owed_sums {
-            self.tell_sums(peer, out);
+        if node.uncounted.is_none() && node.is_owed_digests {
+            self.send_digests(peer, outbox, out);
         }
         count
     }
 
-    /// Tells each shard of a node the sums of what it is to know; later, if they are not known yet.
-    pub(super) fn tell_sums(&mut self, peer: Peer, out: &mut Outputs) {
-        let Some(node) = self.cluster.nodes.get_mut(&peer) else {
+    /// Tells each shard of a node the digests of what it is to know; later, if they are not known yet.
+    pub(super) fn send_digests(&mut self, peer: Peer, outbox: &mut Outbox<'_>, out: &mut Outputs) {
+        let Some(node) = self.nodes.get_mut(&peer) else {
             return;
         };
-        node.is_owed_sums = node.uncounted.is_some();
-        if node.is_owed_sums {
+        node.is_owed_digests = node.uncounted.is_some();
+        if node.is_owed_digests {
             return;
         }
-        let sums: Vec<Repair> = node.announcers.iter().map(Announcer::summary).collect();
-        for (shard, sums) in (0..=u8::MAX).map(ShardId).zip(sums) {
-            self.tell_node(peer, shard, Content::Repair(sums), out);
+        for (shard, announcer) in (0..=u8::MAX).map(ShardId).zip(&node.announcers) {
+            outbox.send_interest(peer, shard, Content::Repair(announcer.summary()), out);
         }
     }
 
     /// Looks at some filters for those that a shard lacks; their number.
-    fn find_filters(&mut self, asker: Requester, now: Instant) -> usize {
-        let (peer, shard) = asker;
-        let node = self.cluster.nodes.get(&peer);
+    fn find_filters(&mut self, requester: Requester, interest: &Interest, now: Instant) -> usize {
+        let (peer, shard) = requester;
+        let node = self.nodes.get(&peer);
         let shards = node.map_or(0, |node| node.announcers.len());
         let mut count = 1;
-        if let Some(found) = self.cluster.scans.found.get_mut(&asker) {
-            found.used_at = now;
-            found.next = found.next.and_then(|from| {
-                self.interest.walk(from, |key, wish| {
+        if let Some(scan) = self.scans.get_mut(&requester) {
+            scan.used_at = now;
+            scan.next = scan.next.and_then(|from| {
+                interest.walk(from, |key, wish| {
                     count += 1;
                     if receivers(key, shards).contains(&shard.index()) {
-                        found.filters.take(wish);
+                        scan.filters.take(wish);
                     }
                 })
             });
@@ -201,57 +266,70 @@ impl Engine {
         count
     }
 
-    /// Answers a question if the answer is there, or begins to look for it.
-    fn take_question(&mut self, asker: Requester, now: Instant, out: &mut Outputs) {
-        let (peer, shard) = asker;
-        let scans = &mut self.cluster.scans;
-        let question = scans.questions.get(&asker);
-        let node = self.cluster.nodes.get(&peer);
+    /// Answers a request if the answer is there, or begins to look for it.
+    fn answer(
+        &mut self,
+        requester: Requester,
+        outbox: &mut Outbox<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let (peer, shard) = requester;
+        let request = self.requests.get(&requester);
+        let node = self.nodes.get(&peer);
         let announcer = node.and_then(|node| node.announcers.get(shard.index()));
-        let due = question.zip(announcer);
-        let due = due.and_then(|(question, announcer)| Some((announcer.due(question)?, announcer)));
+        let due = request.zip(announcer);
+        let due = due.and_then(|(request, announcer)| Some((announcer.due(request)?, announcer)));
         let Some((due, announcer)) = due else {
             // It has everything right.
-            scans.questions.remove(&asker);
-            scans.found.remove(&asker);
+            self.requests.remove(&requester);
+            self.scans.remove(&requester);
             return;
         };
-        let found = scans.found.get_mut(&asker);
-        let found = found.filter(|found| found.filters.left() & due != 0);
-        let parts = match found {
-            Some(found) => {
-                found.used_at = now;
-                found.filters.parts(due)
+        let scan = self.scans.get_mut(&requester);
+        let scan = scan.filter(|scan| scan.filters.left() & due != 0);
+        let parts = match scan {
+            Some(scan) => {
+                scan.used_at = now;
+                scan.filters.parts(due)
             }
             None if due == 0 => Vec::new(),
             None => {
-                if !scans.found.contains_key(&asker)
-                    && let Some((idlest, _)) = scans.idlest()
+                if !self.scans.contains_key(&requester)
+                    && let Some((idlest, _)) = self.idlest()
                 {
-                    scans.found.remove(&idlest);
+                    self.scans.remove(&idlest);
                 }
                 let chosen = announcer.choose(due, GATHERED_FILTERS_MAX);
-                let found = Found {
+                let scan = Scan {
                     filters: Gathering::new(chosen),
                     next: Some(Place::FIRST),
                     used_at: now,
                 };
-                scans.found.insert(asker, found);
+                self.scans.insert(requester, scan);
                 return;
             }
         };
-        scans.questions.remove(&asker);
-        if scans
-            .found
-            .get(&asker)
-            .is_some_and(|found| found.filters.left() == 0)
+        self.requests.remove(&requester);
+        if self
+            .scans
+            .get(&requester)
+            .is_some_and(|scan| scan.filters.left() == 0)
         {
-            scans.found.remove(&asker);
+            self.scans.remove(&requester);
         }
         let repair = Repair {
             parts,
             ..announcer.summary()
         };
-        self.tell_node(peer, shard, Content::Repair(repair), out);
+        outbox.send_interest(peer, shard, Content::Repair(repair), out);
+    }
+}
+
+/// The shards of a node with so many that own a filter, or hold it.
+fn receivers(key: FilterKey, shards: usize) -> core::ops::Range<usize> {
+    match key.owner(shards) {
+        None => 0..shards,
+        Some(owner) => owner.index()..owner.index() + 1,
     }
 }

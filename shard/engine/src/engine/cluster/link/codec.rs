@@ -1,4 +1,4 @@
-//! Entries for another node as frames, and back.
+//! Encoding of ring messages for another node as link frames, and their decoding.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -95,7 +95,7 @@ impl RingMessage {
     }
 
     /// Whether somebody relies on the entry, so that it is kept for a node that is out of reach: a message of
-    /// QoS 1 or 2, and letters that speak of all that was sent before.
+    /// QoS 1 or 2, and RPCs that speak of all that was sent before.
     #[must_use]
     pub fn is_relied_on(&self) -> bool {
         if let Self::Letter(post) = self {
@@ -175,7 +175,7 @@ fn publishes<'a>(packets: &PacketsFreight<'a>) -> impl Iterator<Item = PlainPubl
 /// Makes the publishes of QoS 0 in a frame's `content` be for nobody, because they may have been delivered, \[v5 4.3.1\]; how many
 /// there were.
 ///
-/// All stays in its place, which tickets depend on: a packet gets a topic that is none, and the receiver passes over that.
+/// All stays in its place, which dedup keys depend on: a packet gets a topic that is none, and the receiver passes over that.
 pub(super) fn strike_out_unacknowledged(content: &mut [u8]) -> u64 {
     match Freight::read(content) {
         Ok(Some(Freight::Message(message))) if message.qos == 0 => {
@@ -226,7 +226,7 @@ const fn version(packets: &PacketsFreight<'_>) -> Version {
     }
 }
 
-/// What messages a frame brought.
+/// The decoded messages of a frame.
 #[derive(Debug)]
 pub(crate) enum DecodedPayload {
     /// Those that it has brought before.
@@ -242,7 +242,7 @@ pub(crate) enum DecodedPayload {
         /// Who has it from earlier attempts.
         witnesses: Vec<Witness>,
         /// Only these sessions get it.
-        leavers: Option<Box<Leavers>>,
+        relay_targets: Option<Box<Leavers>>,
     },
     /// None, or none that this version knows.
     Nothing,
@@ -276,7 +276,7 @@ impl DecodedPayload {
             // Zero: somebody else has it.
             groups: freight.groups.into_iter().filter(|it| *it != 0).collect(),
             witnesses: freight.witnesses,
-            leavers: freight.leavers.map(Box::new),
+            relay_targets: freight.leavers.map(Box::new),
         })
     }
 

@@ -1,4 +1,4 @@
-//! The receiving end of a link, as the engine sees it: how it begins, and which frames it is done with.
+//! The receiving end of a node link: how it is opened, and which of its frames are settled.
 
 mod ack;
 
@@ -17,7 +17,7 @@ use crate::interface::{Outputs, PeerIncarnation, RingMessage};
 use crate::key::InboundLinkKey;
 use crate::persistence::{DurableWaiter, Watermarks};
 
-/// Frames of one link, in their order. Bounded by the link's window.
+/// The receiving end of a link: its frames in order. Bounded by the link's window.
 #[derive(Debug)]
 pub(crate) struct InboundLink {
     pub(super) partner: PeerIncarnation,

@@ -1,4 +1,4 @@
-//! Queues on the disk that are no client's: for nodes that are away (`kept.rs`), and for messages that look for a member of a group.
+//! Stored queues that belong to no client: the spool (`spool.rs`), and shared messages that await redispatch.
 
 use core::num::NonZeroU64;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ impl Clients {
         session
     }
 
-    /// Writes the head of a queue. If it `is_arriving`, a start gives what is in it to members of groups (`heirs.rs`).
+    /// Writes the head of a queue. If it `is_arriving`, a start gives what is in it to members of groups (`shared/failover.rs`).
     pub(crate) fn name_queue(&mut self, session: Number, name: ClientId, is_arriving: bool) {
         let head = PutSession {
             session,

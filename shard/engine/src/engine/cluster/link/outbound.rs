@@ -1,9 +1,9 @@
-//! What a shard sends to one other node, without the connection that carries it.
+//! The sending end of a node link, without the connection that carries it.
 //!
-//! While there is a connection, the node holds back who publishes to it, as another shard does. One that is *away*
-//! (without a connection for longer than [`NODE_PATIENCE`], or taken for dead) is waited for by nobody: what clients
-//! rely on is written to the disk instead, where `kept.rs` keeps it in order until the node is back. Only what is on the
-//! disk, or done with by the node, counts as taken.
+//! While there is a connection, the node exerts backpressure on publishers, as another shard does. Nobody
+//! waits for a node that is *away* (without a connection for longer than [`NODE_PATIENCE`], or considered
+//! dead): what clients rely on is written to the spool (`spool.rs`), which keeps it in order until the node
+//! is back. A message counts as accepted only when it is on the disk or acknowledged by the node.
 
 mod frame;
 
@@ -20,7 +20,7 @@ use crate::engine::Engine;
 use crate::interface::{Input, Outputs, RingMessage};
 use crate::limits::{NODE_BYTES_MAX, NODE_PATIENCE, RING_ENTRIES, RING_RESERVE};
 
-/// Who sends.
+/// The identity of the sender.
 #[derive(Clone, Copy, Debug)]
 pub struct Origin {
     /// This node.
@@ -61,7 +61,7 @@ pub struct OutboundLink {
     is_compressed: bool,
 }
 
-/// Whether anybody waits for a node.
+/// Whether a node exerts backpressure or is away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PeerStatus {
     /// With a connection, and for [`NODE_PATIENCE`] without one.
@@ -233,8 +233,8 @@ impl Engine {
         let (peer, number) = (link.peer, link.pushed);
         let copy = entry.copy();
         let is_relied_on = entry.is_relied_on();
-        let ticket = self.ticket_of(&entry, link.origin.run);
-        if copy.is_none() && is_relied_on && (link.is_away() || self.is_keeping(peer)) {
+        let ticket = self.dedup_key_of(&entry, link.origin.run);
+        if copy.is_none() && is_relied_on && (link.is_away() || self.is_spooling(peer)) {
             entry.write_frame(ticket, self.place.clock, now, buffer);
             let kept = self.keep(peer, number, buffer, now);
             buffer.clear();
@@ -271,7 +271,9 @@ impl Engine {
             return;
         }
         self.cluster.failover.away.insert(link.peer);
-        self.doubt_node(link.peer);
+        if self.cluster.members.is_joined() {
+            self.cluster.barriers.mark_missed(link.peer);
+        }
         self.release_frames(link);
         link.offers = link.released..link.released + link.frames.len() as u64;
         link.age(now);
@@ -305,8 +307,8 @@ impl Engine {
         if link.is_stale {
             // Nothing is written before the node has answered the greeting.
             link.age(now);
-            let node = self.cluster.nodes.get(&link.peer);
-            link.reach(node.map(|node| node.partner.run));
+            let node = self.cluster.members.incarnation(link.peer);
+            link.reach(node.map(|node| node.run));
         }
         let peer = link.peer;
         let is_in_doubt = link.standing == PeerStatus::InDoubt;

@@ -1,4 +1,4 @@
-//! What comes from other nodes, on its way to the sessions of this one.
+//! Delivery of frames from other nodes to the sessions of this one.
 
 use cluster_link::link::{Freight, LinkError, Ticket, Witness};
 use shard_topics::Pending;
@@ -49,7 +49,7 @@ impl Engine {
             return Ok(());
         };
         let (partner, freight) = (inbound_link.partner, Freight::read(content)?);
-        let has_ticks = self.cluster.registry.is_some();
+        let has_ticks = self.cluster.members.is_joined();
         let is_patient = has_ticks && freight.as_ref().is_some_and(Freight::is_patient);
         if inbound_link
             .progress
@@ -69,7 +69,7 @@ impl Engine {
                     content,
                 };
                 if to == self.place.shard {
-                    self.hear(update, out);
+                    self.handle_interest(update, out);
                 } else {
                     let entry = RingMessage::NodeInterest(Box::new(update));
                     self.rings.push(to, entry, out);
@@ -129,7 +129,7 @@ impl Engine {
         let mut done = 0;
         let inbound_link = self.cluster.inbound_links.get(&key);
         if inbound_link.is_some_and(|inbound_link| !inbound_link.arrivals.is_empty())
-            || self.leavers_of(key.peer).is_some()
+            || self.relay_targets_of(key.peer).is_some()
         {
             return Some(done);
         }
@@ -206,7 +206,7 @@ impl Engine {
             }
             DecodedPayload::Letter(to, letter) => {
                 if let Some(letter) = letter.take() {
-                    self.pass_letter(key, *to, *letter, now, out);
+                    self.route_rpc(key, *to, *letter, now, out);
                 }
                 true
             }
@@ -215,20 +215,20 @@ impl Engine {
                 plain,
                 groups,
                 witnesses,
-                leavers,
+                relay_targets,
             } => {
                 passage.witnesses = witnesses;
                 let near = LocalScope {
                     plain: *plain,
                     groups,
-                    // What is passed on is not passed on again: two nodes can be in debt to each other.
+                    // What is passed on is not passed on again: two nodes can relay for each other.
                     leavers: self
-                        .leavers_of(key.peer)
-                        .filter(|_| *plain && leavers.is_none()),
+                        .relay_targets_of(key.peer)
+                        .filter(|_| *plain && relay_targets.is_none()),
                 };
                 let mut envelope = Envelope::shared(message, now);
-                envelope.leavers = leavers.as_deref();
-                self.send_near(&mut passage, &mut envelope, near, now, out)
+                envelope.leavers = relay_targets.as_deref();
+                self.send_local(&mut passage, &mut envelope, near, now, out)
             }
             DecodedPayload::Nothing => true,
             DecodedPayload::Packets { packets, done } => {
@@ -250,7 +250,7 @@ impl Engine {
         let near = LocalScope {
             plain: true,
             groups: &[],
-            leavers: self.leavers_of(passage.key.peer),
+            leavers: self.relay_targets_of(passage.key.peer),
         };
         let of_frame = passage.ticket;
         loop {
@@ -266,7 +266,7 @@ impl Engine {
                     Envelope::borrowed(message, now).arrived(packets.arrived_at(now));
                 let ticket = of_frame.filter(|_| plain.qos == Qos::ExactlyOnce);
                 passage.ticket = ticket.map(|ticket| ticket_within(ticket, *done));
-                if !self.send_near(passage, &mut envelope, near, now, out) {
+                if !self.send_local(passage, &mut envelope, near, now, out) {
                     return false;
                 }
             }
@@ -274,7 +274,7 @@ impl Engine {
         }
     }
 
-    fn send_near(
+    fn send_local(
         &mut self,
         passage: &mut InboundMessage<'_>,
         envelope: &mut Envelope<'_>,
@@ -287,7 +287,7 @@ impl Engine {
         let route = passage.route.take();
         let seen = passage
             .ticket
-            .map(|ticket| self.check_ticket(key, ticket, envelope, now));
+            .map(|ticket| self.check_dedup_key(key, ticket, envelope, now));
         if let Some(Seen::Again | Seen::Repeated) = seen {
             passage.waits.join(&self.watermarks_of_inbound_link(key));
         }
@@ -303,7 +303,7 @@ impl Engine {
             Routed::Sent(any, more) => {
                 self.clients.count_from_node(any, 1);
                 if let Some(ticket) = passage.ticket {
-                    self.keep_ticket((key, passage.frame), ticket, (envelope, near), &more, now);
+                    self.keep_dedup_key((key, passage.frame), ticket, (envelope, near), &more, now);
                 }
                 passage.waits.join(&more);
                 true

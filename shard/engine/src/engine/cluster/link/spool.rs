@@ -1,13 +1,13 @@
-//! What waits on the disk for nodes that are away: for each of them a queue, kept as that of a session.
+//! The spool (hinted handoff): for each unreachable node a queue on the disk, stored like that of a session.
 //!
 //! ```text
-//! [ on its way: in memory, too | behind the mark: on the disk only ]
-//!   removed when the node is     read piece by piece when there is
-//!   done with it                 a connection, and then on its way
+//! [ in flight: in memory, too  | behind the mark: on the disk only ]
+//!   removed when the node has    read piece by piece when there is
+//!   acknowledged it              a connection, and then in flight
 //! ```
 //!
 //! As long as something is behind the mark, what comes for the node goes behind it, so the order holds. Queues of an
-//! earlier run of this process come first. A message is kept as the frame that it goes in.
+//! earlier run of this process come first. A message is stored as the frame that it is sent in.
 
 mod frame;
 mod queue;
@@ -36,7 +36,7 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// For how long a queue is kept after a start for a node that nobody has heard of since.
 pub(crate) const UNHEARD_MAX: Duration = Duration::from_mins(10);
 
-/// What waits for all nodes.
+/// The spool queues of all nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Spool {
     nodes: BTreeMap<NodeId, Waiting>,
@@ -51,29 +51,29 @@ impl Spool {
 
 impl Engine {
     fn node_of(&self, peer: Peer) -> Option<NodeId> {
-        self.cluster.registry.as_deref()?.members.node(peer)
+        self.cluster.members.node(peer)
     }
 
     fn waiting(&mut self, peer: Peer) -> Option<&mut Waiting> {
         let node = self.node_of(peer)?;
-        self.cluster.kept.nodes.get_mut(&node)
+        self.cluster.spool.nodes.get_mut(&node)
     }
 
     /// Whether what clients rely on has to wait on the disk because something does already.
-    pub(super) fn is_keeping(&self, peer: Peer) -> bool {
+    pub(super) fn is_spooling(&self, peer: Peer) -> bool {
         let node = self.node_of(peer);
-        let waiting = node.and_then(|node| self.cluster.kept.nodes.get(&node));
+        let waiting = node.and_then(|node| self.cluster.spool.nodes.get(&node));
         waiting.is_some_and(Waiting::has_more)
     }
 
     /// Whether there is room on the disk for what comes for a node; `None`: it goes another way. `is_read`: what waits
     /// there is being sent.
     pub(super) fn keeps(&self, peer: Peer, is_away: bool, is_read: bool) -> Option<bool> {
-        let is_keeping = self.is_keeping(peer);
+        let is_keeping = self.is_spooling(peer);
         if !self.clients.journal.can_write() || !is_away && !is_keeping {
             return None;
         }
-        let kept = &self.cluster.kept;
+        let kept = &self.cluster.spool;
         let node = self.node_of(peer)?;
         let behind = kept.nodes.get(&node).and_then(Waiting::behind);
         // Nobody adds to the last ones, so that they can be read before more has come.
@@ -92,12 +92,12 @@ impl Engine {
     ) -> bool {
         let to = self.node_shard(peer);
         let is_away = self.cluster.failover.away.contains(peer);
-        let is_next = !is_away && !self.is_keeping(peer) && self.rings.has_room(to);
+        let is_next = !is_away && !self.is_spooling(peer) && self.rings.has_room(to);
         let (clock, mut content) = (self.place.clock, Vec::new());
-        let ticket = self.ticket_of(entry, self.place.chance);
+        let ticket = self.dedup_key_of(entry, self.place.chance);
         entry.write_frame(ticket, clock, now, &mut content);
         let message = Arc::new(message_of(&content, now));
-        let copy = self.keep_message(peer, None, Arc::clone(&message), now);
+        let copy = self.spool_message(peer, None, Arc::clone(&message), now);
         if let Some(copy) = copy.filter(|_| is_next) {
             self.pass_over(peer, Some(copy));
             let frame = Box::new(SpooledFrame { message, copy });
@@ -114,10 +114,10 @@ impl Engine {
         content: &[u8],
         now: Instant,
     ) -> Option<SpoolRef> {
-        self.keep_message(peer, Some(entry), Arc::new(message_of(content, now)), now)
+        self.spool_message(peer, Some(entry), Arc::new(message_of(content, now)), now)
     }
 
-    fn keep_message(
+    fn spool_message(
         &mut self,
         peer: Peer,
         entry: Option<u64>,
@@ -132,7 +132,7 @@ impl Engine {
         let bytes = message.cost_bytes() as u64;
         let (place, batch) = self.clients.put_in_queue(session, message, None);
         self.clients.journal.hurry();
-        let waiting = self.cluster.kept.nodes.get_mut(&node)?;
+        let waiting = self.cluster.spool.nodes.get_mut(&node)?;
         waiting.unwritten.extend(entry.map(|entry| Unwritten {
             entry,
             batch,
@@ -146,7 +146,7 @@ impl Engine {
 
     /// The queue for what comes now.
     fn growing(&mut self, node: NodeId, now: Instant) -> Number {
-        let waiting = self.cluster.kept.nodes.entry(node);
+        let waiting = self.cluster.spool.nodes.entry(node);
         let waiting = waiting.or_insert_with(|| Waiting::new(now));
         let last = waiting.queues.back();
         if let Some(queue) = last.filter(|queue| queue.behind.is_some()) {
@@ -191,7 +191,7 @@ impl Engine {
 
     fn remove_copy(&mut self, node: NodeId, SpoolRef { place, bytes }: SpoolRef) {
         self.clients.journal.push(Operation::Remove(place));
-        let waiting = self.cluster.kept.nodes.get_mut(&node);
+        let waiting = self.cluster.spool.nodes.get_mut(&node);
         let mut queues = waiting.into_iter().flat_map(|it| it.queues.iter_mut());
         if let Some(queue) = queues.find(|queue| queue.session == place.session) {
             queue.ahead = queue.ahead.saturating_sub(1);
@@ -201,7 +201,7 @@ impl Engine {
 
     /// Forgets queues of which nothing is left.
     fn tidy_spool(&mut self, node: NodeId) {
-        let waiting = self.cluster.kept.nodes.get_mut(&node);
+        let waiting = self.cluster.spool.nodes.get_mut(&node);
         for session in waiting.map(Waiting::tidy).unwrap_or_default() {
             self.clients
                 .journal
@@ -214,7 +214,7 @@ impl Engine {
         let Some(node) = self.node_of(peer) else {
             return;
         };
-        let waiting = self.cluster.kept.nodes.get_mut(&node);
+        let waiting = self.cluster.spool.nodes.get_mut(&node);
         let Some(waiting) = waiting.filter(|it| it.read_at.is_some_and(|at| at <= now)) else {
             return;
         };
@@ -241,7 +241,7 @@ impl Engine {
             return;
         }
         if let Answer::Measured { bytes, .. } = answer {
-            let waiting = self.cluster.kept.nodes.get_mut(&node);
+            let waiting = self.cluster.spool.nodes.get_mut(&node);
             let mut queues = waiting.into_iter().flat_map(|it| it.queues.iter_mut());
             // Several of them are asked for in their order.
             if let Some(queue) = queues.find(|it| it.behind.is_none() && it.bytes == 0) {
@@ -249,9 +249,8 @@ impl Engine {
             }
             return;
         }
-        let registry = self.cluster.registry.as_deref();
-        let peer = registry.and_then(|registry| registry.members.peer(node));
-        let Some((waiting, peer)) = self.cluster.kept.nodes.get_mut(&node).zip(peer) else {
+        let peer = self.cluster.members.peer(node);
+        let Some((waiting, peer)) = self.cluster.spool.nodes.get_mut(&node).zip(peer) else {
             return;
         };
         let Answer::Queue(chunk) = answer else {
@@ -307,7 +306,7 @@ impl Engine {
                 .push(Operation::DropSession { session });
             return true;
         };
-        let waiting = self.cluster.kept.nodes.entry(node);
+        let waiting = self.cluster.spool.nodes.entry(node);
         let waiting = waiting.or_insert_with(|| Waiting::new(now));
         waiting.queues.push_back(Queue::new(session, None));
         self.clients.ask_for_node(node, Read::Measure { session });
@@ -322,7 +321,7 @@ impl Engine {
     }
 
     fn drop_spooled(&mut self, node: NodeId) {
-        let waiting = self.cluster.kept.nodes.remove(&node);
+        let waiting = self.cluster.spool.nodes.remove(&node);
         for queue in waiting.into_iter().flat_map(|waiting| waiting.queues) {
             self.inherit_queue(queue.session, queue.after);
         }
@@ -330,10 +329,9 @@ impl Engine {
 
     /// Drops what an earlier run has kept for nodes of which nobody has heard since.
     pub(crate) fn forget_unheard(&mut self, now: Instant) {
-        let members = self.cluster.registry.as_deref().map(|it| &it.members);
-        let nodes = self.cluster.kept.nodes.iter();
+        let nodes = self.cluster.spool.nodes.iter();
         let unheard = nodes.filter(|(node, waiting)| {
-            let is_known = members.is_some_and(|members| members.peer(**node).is_some());
+            let is_known = self.cluster.members.peer(**node).is_some();
             !is_known && now.since(waiting.since) >= UNHEARD_MAX
         });
         let unheard: Vec<NodeId> = unheard.map(|(node, _)| *node).collect();
@@ -345,7 +343,7 @@ impl Engine {
     /// Bytes that wait on the disk for other nodes.
     #[must_use]
     pub fn spooled_for_nodes(&self) -> u64 {
-        self.cluster.kept.bytes()
+        self.cluster.spool.bytes()
     }
 }
 

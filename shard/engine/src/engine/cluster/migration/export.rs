@@ -1,7 +1,7 @@
-//! A client of this node has connected to another one, which asks for its session part by part.
+//! The source side of a migration: another node fetches a session of this one, part by part.
 //!
-//! Nothing is remembered between the parts: they are read from the disk as they are asked for. The session goes on to
-//! get messages until the other node says that it has all.
+//! No state is kept between the parts: they are read from the disk on request. The session goes on
+//! receiving messages until the target confirms that it has all.
 
 mod finish;
 mod qos2;
@@ -16,6 +16,7 @@ use self::records::record_of;
 use super::Stage;
 use super::metadata::MigrationMetadata;
 use crate::engine::Engine;
+use crate::engine::cluster::barrier::AfterBarrier;
 use crate::interface::{Address, Outputs};
 use crate::key::{ExportKey, SessionKey};
 
@@ -40,7 +41,13 @@ impl Export {
 
 impl Engine {
     /// A node wants a part of a session.
-    pub(crate) fn fetched(&mut self, from: Address, fetch: Fetch, now: Instant, out: &mut Outputs) {
+    pub(crate) fn handle_fetch(
+        &mut self,
+        from: Address,
+        fetch: Fetch,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
         let client = self.clients.hash_of(&fetch.client);
         let key = self.clients.find(&fetch.client);
         if fetch.part == Part::Done {
@@ -78,20 +85,20 @@ impl Engine {
     /// Why a node gets nothing of a session now, if there is a reason.
     fn refuses(&self, export: &Export) -> Option<Found> {
         let (client, fetch) = (export.client, &export.fetch);
-        let registry = self.cluster.registry.as_deref()?;
-        if let Some(one) = registry.migrations.get(&client)
+        let members = self.cluster.members.set()?;
+        if let Some(one) = self.cluster.migrations.active.get(&client)
             && !fetch.is_late
         {
-            // Two arbiters may have given the same one.
-            let asker = export.to.node.and_then(|peer| registry.members.node(peer));
-            let (own, other) = (Some(registry.members.own), asker);
+            // Two coordinators may have given the same one.
+            let asker = export.to.node.and_then(|peer| members.node(peer));
+            let (own, other) = (Some(members.own), asker);
             return Some(if (one.last_epoch(), own) > (fetch.epoch, other) {
                 Found::Superseded
             } else {
                 Found::Busy
             });
         }
-        if let Some(one) = registry.migrations.get(&client)
+        if let Some(one) = self.cluster.migrations.active.get(&client)
             && matches!(one.stage, Stage::Arriving(_))
         {
             // Who has the later session gets this one when it is here.
@@ -111,8 +118,8 @@ impl Engine {
         if fetch.is_late && later.is_some() {
             return later;
         }
-        if let Some(merge) = registry.merges.get(&client) {
-            let asker = export.to.node.and_then(|peer| registry.members.node(peer));
+        if let Some(merge) = self.cluster.migrations.merges.get(&client) {
+            let asker = export.to.node.and_then(|peer| members.node(peer));
             if asker != Some(merge.from()) {
                 return Some(Found::Busy);
             }
@@ -130,13 +137,15 @@ impl Engine {
     ) -> Option<Found> {
         if export.fetch.part == Part::Receipts {
             // From here on the other node may keep what it has, whether this one hears of it or not.
-            self.leave_lane(key);
+            self.leave_packet_id_range(key);
         }
         let is_stored = self.clients.sessions.get(key)?.is_stored();
         match export.fetch.part {
-            Part::Head { is_clean } => Some(self.give_head(key, export.client, is_clean, now, out)),
+            Part::Head { is_clean } => {
+                Some(self.export_head(key, export.client, is_clean, now, out))
+            }
             Part::Flights if !is_stored => Some(found(self.released_in_memory(key), None)),
-            Part::Receipts if !is_stored => Some(self.give_exchanges(key, &[], now)),
+            Part::Receipts if !is_stored => Some(self.export_qos2(key, &[], now)),
             Part::Queue { .. } if !is_stored => Some(found(Vec::new(), None)),
             Part::Done
             | Part::Flights
@@ -147,7 +156,7 @@ impl Engine {
     }
 
     /// The client of a session is elsewhere: if it is still here, it has to go, \[v5 3.1.4-3\], \[v311 3.1.4-2\].
-    fn give_head(
+    fn export_head(
         &mut self,
         key: SessionKey,
         client: u64,
@@ -188,15 +197,16 @@ impl Engine {
         let session = self.clients.stored(key).unwrap_or_default();
         let part = export.fetch.part;
         let client = export.client;
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+        if !self.cluster.members.is_joined() {
             return;
-        };
-        let is_waiting = registry.exports.iter().any(|(_, it)| it.is_same(&export));
+        }
+        let exports = &self.cluster.migrations.exports;
+        let is_waiting = exports.iter().any(|(_, it)| it.is_same(&export));
         if export.fetch.is_late && is_waiting {
             // It is still being waited for: what came for the session while this node was away is on its way.
             return self.send_piece(export, Found::Busy, now, out);
         }
-        let export = registry.exports.insert(export);
+        let export = self.cluster.migrations.exports.insert(export);
         if let Part::Tail { after: Some(_), .. } = part {
             self.note_had(export);
         }
@@ -221,11 +231,7 @@ impl Engine {
                 self.leave_groups(key, client, now, out);
                 let is_owed = self.owe_absent(now);
                 self.mark_owed(export, is_owed);
-                self.barrier(
-                    crate::engine::cluster::barrier::AfterBarrier::Export(export),
-                    now,
-                    out,
-                );
+                self.barrier(AfterBarrier::Export(export), now, out);
                 return;
             }
             Part::Done | Part::Head { .. } => return,
@@ -233,19 +239,17 @@ impl Engine {
         self.clients.ask_to_give(export, read);
     }
 
-    /// All that other nodes had for a session is here, but for those that have `missed` the fence: the rest of it can be read.
-    pub(crate) fn give_tail(
+    /// All that other nodes had for a session is here, but for those that have `missed` the barrier: the rest of it can be read.
+    pub(crate) fn export_tail(
         &mut self,
         export: ExportKey,
         missed: PeerSet,
         now: Instant,
         out: &mut Outputs,
     ) {
-        let registry = self.cluster.registry.as_deref_mut();
-        let Some(registry) = registry else { return };
         let Some(Export {
             fetch, asked_at, ..
-        }) = registry.exports.get(export)
+        }) = self.cluster.migrations.exports.get(export)
         else {
             return;
         };
@@ -268,8 +272,7 @@ impl Engine {
             self.clients.ask_to_give(export, read);
             return;
         }
-        let registry = self.cluster.registry.as_deref_mut();
-        let Some(export) = registry.and_then(|registry| registry.exports.remove(export)) else {
+        let Some(export) = self.cluster.migrations.exports.remove(export) else {
             return;
         };
         let records = key.map(|key| self.queue_in_memory(key));
@@ -278,7 +281,7 @@ impl Engine {
     }
 
     fn export(&mut self, key: ExportKey) -> Option<&mut Export> {
-        self.cluster.registry.as_deref_mut()?.exports.get_mut(key)
+        self.cluster.migrations.exports.get_mut(key)
     }
 
     fn mark_owed(&mut self, export: ExportKey, is_owed: bool) {
@@ -296,15 +299,14 @@ impl Engine {
     }
 
     /// A part has been read.
-    pub(crate) fn give_read(
+    pub(crate) fn export_read(
         &mut self,
         export: ExportKey,
         answer: Answer,
         now: Instant,
         out: &mut Outputs,
     ) {
-        let registry = self.cluster.registry.as_deref_mut();
-        let Some(export) = registry.and_then(|registry| registry.exports.remove(export)) else {
+        let Some(export) = self.cluster.migrations.exports.remove(export) else {
             return;
         };
         let first = if let Part::Tail { from, .. } = export.fetch.part {
@@ -327,9 +329,7 @@ impl Engine {
             }
             Answer::Receipts(receipts) => {
                 let key = self.clients.find(&export.fetch.client);
-                key.map_or(Found::Nothing, |key| {
-                    self.give_exchanges(key, &receipts, now)
-                })
+                key.map_or(Found::Nothing, |key| self.export_qos2(key, &receipts, now))
             }
             // The disk could not be read now.
             Answer::Delayed(_)
@@ -371,7 +371,7 @@ impl Engine {
             part: export.fetch.part,
             found,
         };
-        self.send_letter(export.to, Letter::Piece(piece), now, out);
+        self.send_rpc(export.to, Letter::Piece(piece), now, out);
     }
 }
 

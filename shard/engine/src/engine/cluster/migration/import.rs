@@ -1,8 +1,8 @@
-//! A session comes from another node, part by part, and is whole here before it is gone there.
+//! The target side of a migration: a session arrives part by part, and is complete here before it is removed there.
 //!
-//! Its head is written down first, marked as arriving: a start throws away what has such a mark. When all that waited
-//! there is here, the session subscribes; once all nodes know that, the rest follows that came in the meantime, and
-//! the mark goes. Then the client is connected, and the other node forgets the session.
+//! Its session record is written first, marked as arriving: recovery discards what has such a mark. When its queue
+//! is here, the session subscribes; once all nodes know that, the messages that came in the meantime follow, and
+//! the mark is removed. Then the client is connected, and the source deletes the session.
 
 mod chunks;
 mod residency;
@@ -33,7 +33,7 @@ pub(super) struct RemoteSession {
     pub(super) session: StoredSession,
 }
 
-/// A session on its way.
+/// A session that is being imported.
 #[derive(Debug)]
 pub(crate) struct Import {
     pub(super) from: NodeId,
@@ -62,7 +62,7 @@ pub(crate) struct Import {
     pub(super) waits: Watermarks,
 }
 
-/// What is awaited before an arrival goes on.
+/// What an import waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ImportNeeds {
     /// The disk.
@@ -75,7 +75,7 @@ pub(super) enum ImportNeeds {
 
 impl Engine {
     /// The session of a client that waits is on another node.
-    pub(super) fn begin_arrival(
+    pub(super) fn begin_import(
         &mut self,
         client: u64,
         mut one: Migration,
@@ -115,15 +115,15 @@ impl Engine {
             is_cut_off: false,
             waits: Watermarks::NONE,
         }));
-        self.put_move(client, one);
-        self.ask(client, now, out);
+        self.put_migration(client, one);
+        self.drive_migration(client, now, out);
     }
 
     /// The part that was asked for last has come, or not.
     pub(super) fn take_part(&mut self, client: u64, found: Found, now: Instant, out: &mut Outputs) {
         match found {
             Found::Busy => {
-                if let Some(one) = self.move_of(client) {
+                if let Some(one) = self.migration_of(client) {
                     one.again_at = now + BUSY;
                 }
             }
@@ -132,11 +132,11 @@ impl Engine {
             }
             Found::Later(_) | Found::Nothing => {
                 // It has ended there, or gone elsewhere.
-                let epoch = self.discard_arrival(client, now, out);
+                let epoch = self.discard_import(client, now, out);
                 self.confirm_first(client, epoch, now, out);
             }
             Found::Superseded => {
-                self.discard_arrival(client, now, out);
+                self.discard_import(client, now, out);
                 self.give_way(client, now, out);
             }
         }
@@ -150,49 +150,49 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let Some(mut one) = self.take_move(client) else {
+        let Some(mut one) = self.take_migration(client) else {
             return;
         };
-        let Stage::Arriving(arrival) = &mut one.stage else {
+        let Stage::Arriving(import) = &mut one.stage else {
             return;
         };
-        let ImportNeeds::Piece(part) = arrival.wants else {
+        let ImportNeeds::Piece(part) = import.wants else {
             return;
         };
-        self.take_notes(arrival, records);
+        self.import_metadata(import, records);
         let next = match part {
             Part::Flights => {
-                arrival.take_flights(records);
+                import.take_flights(records);
                 Some(Part::Receipts)
             }
             Part::Receipts => {
-                self.take_receipts(arrival, records, now);
+                self.take_receipts(import, records, now);
                 Some(Part::Queue { after: None })
             }
             Part::Queue { .. } => {
-                self.take_entries(arrival, records, true);
+                self.take_entries(import, records, true);
                 after.map(|after| Part::Queue { after: Some(after) })
             }
             Part::Tail { from, .. } => {
-                self.take_entries(arrival, records, false);
+                self.take_entries(import, records, false);
                 let after = after.map(Some);
                 after.map(|after| Part::Tail { from, after })
             }
             Part::Done | Part::Head { .. } => None,
         };
-        let is_entered = arrival.is_entered;
-        arrival.wants = next.map_or(ImportNeeds::Known(0), ImportNeeds::Piece);
-        self.put_move(client, one);
+        let is_entered = import.is_entered;
+        import.wants = next.map_or(ImportNeeds::Known(0), ImportNeeds::Piece);
+        self.put_migration(client, one);
         match next {
-            Some(_) => self.ask(client, now, out),
+            Some(_) => self.drive_migration(client, now, out),
             None if is_entered => self.complete(client, now, out),
-            None => self.enter_arrival(client, now, out),
+            None => self.subscribe_import(client, now, out),
         }
     }
 
     /// All of the session is here. It is whole once it is on the disk.
     fn complete(&mut self, client: u64, now: Instant, out: &mut Outputs) {
-        let Some(mut one) = self.take_move(client) else {
+        let Some(mut one) = self.take_migration(client) else {
             return;
         };
         let Some(key) = self.clients.find(one.client.as_str()) else {
@@ -200,22 +200,22 @@ impl Engine {
             self.admit(client, one, out);
             return;
         };
-        let Stage::Arriving(arrival) = &mut one.stage else {
+        let Stage::Arriving(import) = &mut one.stage else {
             return;
         };
-        arrival.wants = ImportNeeds::Durable;
-        let cut = arrival.is_cut_off.then_some(Number(arrival.next));
+        import.wants = ImportNeeds::Durable;
+        let cut = import.is_cut_off.then_some(Number(import.next));
         // A node that is away does not know where the session is now.
-        let is_whole = !arrival.is_cut_off && !self.misses_nodes();
-        let stays = arrival
+        let is_whole = !import.is_cut_off && !self.cluster.members.misses_nodes();
+        let stays = import
             .past
             .in_the_end(self.place.clock.at(now), cut, is_whole);
         self.clients.stays.put(key, stays);
         let mut waits = Watermarks::NONE;
-        if arrival.is_stored() {
-            arrival.release_lost();
-            let session = arrival.session.number;
-            for (_, packet_id, stage) in core::mem::take(&mut arrival.in_flight) {
+        if import.is_stored() {
+            import.release_lost();
+            let session = import.session.number;
+            for (_, packet_id, stage) in core::mem::take(&mut import.in_flight) {
                 let rank = self.clients.journal.take_number();
                 let flight = Flight { stage, rank };
                 self.clients.journal.push(Operation::PutFlight {
@@ -231,30 +231,29 @@ impl Engine {
             self.clients.journal.hurry();
             waits = self.clients.waits_written();
         } else {
-            self.fill(key, arrival, now);
+            self.fill(key, import, now);
             self.take_passed_on(key, now, out);
             self.clients.take_aside(key, now, out);
         }
         let unmet = self.clients.awaiting.unmet(&waits);
-        arrival.waits = waits;
-        self.put_move(client, one);
+        import.waits = waits;
+        self.put_migration(client, one);
         match unmet {
             Some(unmet) => {
                 let waiter = DurableWaiter::Arrival(client);
                 self.clients.awaiting.register(unmet, waiter);
             }
-            None => self.arrival_durable(client, now, out),
+            None => self.import_durable(client, now, out),
         }
     }
 
-    /// What was written down for an arrival, or for what was merged, is on the disk.
-    pub(crate) fn arrival_durable(&mut self, client: u64, now: Instant, out: &mut Outputs) {
-        let registry = self.cluster.registry.as_deref();
-        let one = registry.and_then(|registry| registry.migrations.get(&client));
+    /// What was written down for an import, or for what was merged, is on the disk.
+    pub(crate) fn import_durable(&mut self, client: u64, now: Instant, out: &mut Outputs) {
+        let one = self.cluster.migrations.active.get(&client);
         let is_whole = one.is_some_and(|one| match &one.stage {
-            Stage::Arriving(arrival) => {
-                let unmet = self.clients.awaiting.unmet(&arrival.waits);
-                arrival.wants == ImportNeeds::Durable && unmet.is_none()
+            Stage::Arriving(import) => {
+                let unmet = self.clients.awaiting.unmet(&import.waits);
+                import.wants == ImportNeeds::Durable && unmet.is_none()
             }
             Stage::Admitted
             | Stage::Asking(_)
@@ -266,13 +265,13 @@ impl Engine {
             self.merge_durable(client, now, out);
             return;
         }
-        let Some(one) = self.take_move(client) else {
+        let Some(one) = self.take_migration(client) else {
             return;
         };
         self.clients.counters.session_moved_in += 1;
-        if let Stage::Arriving(arrival) = &one.stage
-            && !arrival.is_cut_off
-            && let Some(to) = self.home_on(arrival.from, client)
+        if let Stage::Arriving(import) = &one.stage
+            && !import.is_cut_off
+            && let Some(to) = self.cluster.members.home_on(import.from, client)
         {
             let fetch = Fetch {
                 client: one.client.as_str().into(),
@@ -280,7 +279,7 @@ impl Engine {
                 is_late: false,
                 part: Part::Done,
             };
-            self.send_letter(to, Letter::Fetch(fetch), now, out);
+            self.send_rpc(to, Letter::Fetch(fetch), now, out);
             self.end_dedup(client, now, out);
         }
         self.admit(client, one, out);
@@ -288,44 +287,44 @@ impl Engine {
 
     /// The node that has the rest of the session is out of reach. A client gets a session that has begun to get
     /// messages; of another one it gets nothing, and begins anew. The rest follows when the node is back.
-    pub(super) fn cut_arrival_short(
+    pub(super) fn cut_import_short(
         &mut self,
         client: u64,
         mut one: Migration,
         now: Instant,
         out: &mut Outputs,
     ) {
-        let Stage::Arriving(arrival) = &mut one.stage else {
+        let Stage::Arriving(import) = &mut one.stage else {
             return;
         };
         self.clients.counters.session_left_behind += u64::from(one.connection.is_some());
         one.heard_at = now;
-        if arrival.wants == ImportNeeds::Durable {
+        if import.wants == ImportNeeds::Durable {
             // It is the disk that keeps the client waiting, and what is there is not lost.
             self.admit(client, one, out);
-        } else if arrival.is_entered {
-            arrival.is_cut_off = true;
-            self.put_move(client, one);
+        } else if import.is_entered {
+            import.is_cut_off = true;
+            self.put_migration(client, one);
             self.complete(client, now, out);
         } else {
-            self.put_move(client, one);
-            self.discard_arrival(client, now, out);
-            if let Some(one) = self.take_move(client) {
+            self.put_migration(client, one);
+            self.discard_import(client, now, out);
+            if let Some(one) = self.take_migration(client) {
                 self.admit(client, one, out);
             }
         }
     }
 
     /// Throws away what has come of a session; the claim by which it was to be had.
-    fn discard_arrival(&mut self, client: u64, now: Instant, out: &mut Outputs) -> u64 {
-        let Some(one) = self.move_of(client) else {
+    fn discard_import(&mut self, client: u64, now: Instant, out: &mut Outputs) -> u64 {
+        let Some(one) = self.migration_of(client) else {
             return 0;
         };
         let (epoch, id) = (one.epoch, one.client.clone());
-        let Stage::Arriving(arrival) = &one.stage else {
+        let Stage::Arriving(import) = &one.stage else {
             return epoch;
         };
-        let (session, is_entered) = (arrival.session.number, arrival.is_entered);
+        let (session, is_entered) = (import.session.number, import.is_entered);
         one.stage = Stage::Claiming;
         if is_entered {
             if let Some(key) = self.clients.find(id.as_str()) {

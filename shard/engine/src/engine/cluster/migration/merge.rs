@@ -1,7 +1,7 @@
-//! What waited for a client on a node that was out of reach when the client began anew elsewhere.
+//! Merging of an older session, left on a node that was unreachable when the client began a new one elsewhere.
 //!
-//! The session that the client has now gets it, late and behind what it has by itself; the older session then goes. If the
-//! node does not answer any more, the rest comes when it is back.
+//! The current session gets its messages, late and behind its own; the older session is then deleted. If the
+//! node stops answering, the rest comes when it is back.
 
 mod stalled;
 
@@ -21,7 +21,7 @@ use crate::key::SessionKey;
 use crate::persistence::{DurableWaiter, Watermarks};
 use crate::routing::{DeliveryOptions, Envelope};
 
-/// An older session that is joined to the one here.
+/// An older session that is being merged into the one here.
 #[derive(Debug)]
 pub(crate) struct Merge {
     from: NodeId,
@@ -66,7 +66,7 @@ impl Merge {
 
 impl Engine {
     /// Another node has an older session of a client than this one.
-    pub(crate) fn hear_of_older(
+    pub(crate) fn handle_older(
         &mut self,
         from: Address,
         older: &Older,
@@ -75,23 +75,18 @@ impl Engine {
     ) {
         let (client, node) = (older.client, NodeId(older.node));
         let is_here = self.clients.find_hashed(client).is_some();
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
-            return;
-        };
-        if registry.migrations.contains_key(&client) {
-            // Its client is not connected yet.
-            let older = registry.older.entry(client).or_default();
-            if !older.contains(&node) {
-                older.push(node);
-            }
+        if !self.cluster.members.is_joined() {
             return;
         }
-        if is_here {
+        if self.cluster.migrations.active.contains_key(&client) {
+            // Its client is not connected yet.
+            self.cluster.migrations.add_older(client, node);
+        } else if is_here {
             self.merge(client, node, now, out);
         } else {
             // The client claimed its id here, and went before it had a session: whichever claim it was, it was in vain.
             let epoch = u64::MAX;
-            self.send_letter(from, Letter::Release(Release { client, epoch }), now, out);
+            self.send_rpc(from, Letter::Release(Release { client, epoch }), now, out);
         }
     }
 
@@ -102,21 +97,21 @@ impl Engine {
             return;
         };
         let epoch = self.clients.epoch_of(key);
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+        let Some(members) = self.cluster.members.set() else {
             return;
         };
-        if node == registry.members.own {
+        if node == members.own {
             return;
         }
-        if let Some(one) = registry.merges.get(&client) {
-            let older = registry.older.entry(client).or_default();
+        if let Some(one) = self.cluster.migrations.merges.get(&client) {
+            let older = self.cluster.migrations.older.entry(client).or_default();
             if one.from != node && !older.contains(&node) {
                 older.push(node);
             }
             return;
         }
         self.clients.dedup.begin_rest(key);
-        let halted = registry.take_halted(client, node);
+        let halted = self.cluster.migrations.take_halted(client, node);
         let one = Merge {
             epoch,
             begun_at: now,
@@ -125,7 +120,7 @@ impl Engine {
             ..halted.unwrap_or_else(|| Merge::new(node))
         };
         let waits = (one.wants == Part::Done).then(|| one.waits.clone());
-        registry.merges.insert(client, one);
+        self.cluster.migrations.merges.insert(client, one);
         match waits {
             Some(waits) => self.end_when_durable(client, waits, now, out),
             None => self.ask_late(client, now, out),
@@ -139,13 +134,10 @@ impl Engine {
             self.end_merge(client, now, out);
             return;
         };
-        let (Some(registry), Some(session)) = (
-            self.cluster.registry.as_deref_mut(),
-            self.clients.sessions.get(key),
-        ) else {
+        let Some(session) = self.clients.sessions.get(key) else {
             return;
         };
-        let Some(one) = registry.merges.get_mut(&client) else {
+        let Some(one) = self.cluster.migrations.merges.get_mut(&client) else {
             return;
         };
         one.again_at = now + AGAIN;
@@ -164,9 +156,9 @@ impl Engine {
             is_late: true,
             part,
         };
-        if let Some(to) = self.home_on(from, client) {
+        if let Some(to) = self.cluster.members.home_on(from, client) {
             self.begin_part(to, part, now, out);
-            self.send_letter(to, Letter::Fetch(fetch), now, out);
+            self.send_rpc(to, Letter::Fetch(fetch), now, out);
         }
     }
 
@@ -178,8 +170,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let client = piece.client;
-        let registry = self.cluster.registry.as_deref_mut();
-        let Some(one) = registry.and_then(|registry| registry.merges.get_mut(&client)) else {
+        let Some(one) = self.cluster.migrations.merges.get_mut(&client) else {
             return;
         };
         if one.from != from || one.epoch != piece.epoch || one.wants != piece.part {
@@ -252,8 +243,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let unmet = self.clients.awaiting.unmet(&waits);
-        let registry = self.cluster.registry.as_deref_mut();
-        if let Some(one) = registry.and_then(|registry| registry.merges.get_mut(&client)) {
+        if let Some(one) = self.cluster.migrations.merges.get_mut(&client) {
             one.waits = waits;
         }
         match unmet {
@@ -325,8 +315,7 @@ impl Engine {
 
     /// All that waited on the other node is here, and on the disk.
     pub(super) fn merge_durable(&mut self, client: u64, now: Instant, out: &mut Outputs) {
-        let registry = self.cluster.registry.as_deref();
-        let one = registry.and_then(|registry| registry.merges.get(&client));
+        let one = self.cluster.migrations.merges.get(&client);
         let is_whole = |one: &&Merge| {
             let unmet = self.clients.awaiting.unmet(&one.waits);
             one.wants == Part::Done && unmet.is_none()
@@ -345,8 +334,8 @@ impl Engine {
                 part: Part::Done,
             };
             self.clients.counters.session_merged += 1;
-            if let Some(to) = self.home_on(from, client) {
-                self.send_letter(to, Letter::Fetch(fetch), now, out);
+            if let Some(to) = self.cluster.members.home_on(from, client) {
+                self.send_rpc(to, Letter::Fetch(fetch), now, out);
             }
         }
         self.end_merge(client, now, out);
@@ -357,11 +346,11 @@ impl Engine {
         if let Some(key) = self.clients.find_hashed(client) {
             self.take_passed_on(key, now, out);
         }
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+        if !self.cluster.members.is_joined() {
             return;
-        };
-        registry.merges.remove(&client);
-        for node in registry.older.remove(&client).into_iter().flatten() {
+        }
+        self.cluster.migrations.merges.remove(&client);
+        for node in self.cluster.migrations.take_older(client) {
             self.merge(client, node, now, out);
         }
         self.end_dedup(client, now, out);
@@ -369,11 +358,11 @@ impl Engine {
 
     /// Asks again where no answer came, and gives up nodes that are gone: they will be heard of when they are back.
     pub(crate) fn tick_merges(&mut self, now: Instant, out: &mut Outputs) {
-        let Some(registry) = self.cluster.registry.as_deref() else {
+        let Some(members) = self.cluster.members.set() else {
             return;
         };
-        let patience = registry.members.patience;
-        let merges = registry.merges.iter();
+        let patience = members.patience;
+        let merges = self.cluster.migrations.merges.iter();
         let due = merges.filter(|(_, one)| one.wants != Part::Done && now >= one.again_at);
         let due = due.map(|(client, one)| {
             let is_over = one.unknown.0 == 0 && one.heard_at + patience <= now;

@@ -1,4 +1,4 @@
-//! What goes along with a session beside its records. Each stands under a key that no record has, so earlier versions pass over it.
+//! Metadata that migrates with a session's records. Its keys are those of no record, so earlier versions skip it.
 
 use store_model::{Record, Stays, UnixMillis};
 
@@ -14,7 +14,7 @@ const TWINS: &[u8] = b"twins";
 /// All that came before this time is in its rest; with the first piece of that.
 const UNTIL: &[u8] = b"until";
 
-/// A word about a session.
+/// One item of metadata about a migrating session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum MigrationMetadata {
     Owed(Stays),

@@ -1,11 +1,12 @@
-//! A session has left this node, and another node does not know: it goes on sending here what the session wants, or has that on
-//! its disk.
+//! Relaying for migrated sessions until routes converge: a node that does not know of a migration goes on sending
+//! the session's messages here, or has them in its spool.
 //!
-//! This node is in *debt* to it then. It goes on wanting the session's filters, and passes on what comes from there to the
-//! *leavers*: the sessions that have left while the debt lasted. Each of them knows by its stays whether it is one (`leavers.rs`).
+//! This node then has a *relay obligation* for that node. It keeps the session's filters, and forwards what comes from there
+//! to the *relay targets*: the sessions that left while the obligation lasted. Each knows by its residency whether it is one
+//! (`relay/deliver.rs`).
 //!
-//! Who answers a fence names the nodes that may not know what it wants. A debt is over when its node has answered a fence at which
-//! nobody has named it, so that it knows; and one more, so that all has come which it sent before.
+//! The answer to a barrier names the nodes that may not know the responder's interest. An obligation ends when its node has
+//! answered a barrier at which nobody named it, so that it knows; and one more, so that all has come which it sent before.
 
 mod deliver;
 mod forward;
@@ -23,7 +24,6 @@ use wire_message::Instant;
 use super::metadata::MigrationMetadata;
 use crate::engine::Engine;
 use crate::engine::cluster::barrier::{AfterBarrier, is_speaking};
-use crate::engine::cluster::tick::Registry;
 use crate::interface::{Address, Interested, Outputs};
 use crate::key::SessionKey;
 use crate::limits::{FILTERS_LEFT_MAX, FILTERS_WITHDRAWN_MAX};
@@ -36,7 +36,7 @@ const AGAIN: Duration = Duration::from_millis(200);
 /// For how long it counts that nodes were named as unaware: the question for the rest of a session follows at once.
 const NAMED: Duration = Duration::from_secs(1);
 
-/// What a shard owes for sessions that have left it.
+/// The nodes whose messages a shard relays to sessions that have left it.
 #[derive(Debug, Default)]
 pub(crate) struct RelayObligations {
     nodes: BTreeMap<Peer, RelayObligation>,
@@ -59,7 +59,7 @@ struct RelayObligation {
 /// Whether a node may still send something for the sessions that have left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RelayProgress {
-    /// It did not know during the fence that is up.
+    /// It did not know during the barrier that is up.
     Fresh,
     /// It did not know before.
     Old,
@@ -68,7 +68,7 @@ enum RelayProgress {
 }
 
 impl RelayObligations {
-    /// Whether there is something to do, while these nodes are `up` and those have `missed` the last fence.
+    /// Whether there is something to do, while these nodes are `up` and those have `missed` the last barrier.
     pub(crate) fn is_busy(&self, up: PeerSet, missed: PeerSet) -> bool {
         self.nodes.is_empty() && !self.filters.is_empty()
             || self.doubted(missed).iter().any(|peer| up.contains(peer))
@@ -86,50 +86,38 @@ impl RelayObligations {
 }
 
 impl Engine {
-    fn relays(&mut self) -> Option<&mut RelayObligations> {
-        Some(&mut self.cluster.registry.as_deref_mut()?.relays)
-    }
-
     /// Before the rest of a session is asked for, says who may still send its messages to where it was.
     pub(super) fn begin_part(&mut self, to: Address, part: Part, now: Instant, out: &mut Outputs) {
         if matches!(part, Part::Tail { after: None, .. }) {
-            self.name_unaware(to, now, out);
+            self.send_unaware(to, now, out);
         }
     }
 
     /// Says which nodes may not know what the sessions of this shard want, if there are any.
-    pub(crate) fn name_unaware(&mut self, to: Address, now: Instant, out: &mut Outputs) {
-        let Some(registry) = self.cluster.registry.as_deref() else {
-            return;
-        };
-        let unaware = self.unaware_nodes();
-        let nodes = unaware
-            .iter()
-            .filter_map(|peer| registry.members.node(peer));
+    pub(crate) fn send_unaware(&mut self, to: Address, now: Instant, out: &mut Outputs) {
+        let unaware = self.unaware_nodes().iter();
+        let nodes = unaware.filter_map(|peer| self.cluster.members.node(peer));
         let nodes: Vec<[u8; 16]> = nodes.map(|node| node.0).collect();
         if !nodes.is_empty() {
-            self.send_letter(to, Letter::Unaware(Unaware { nodes }), now, out);
+            self.send_rpc(to, Letter::Unaware(Unaware { nodes }), now, out);
         }
     }
 
-    /// The other end of [`Self::name_unaware`].
-    pub(crate) fn hear_of_unaware(&mut self, unaware: &Unaware, now: Instant) {
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
-            return;
-        };
+    /// The other end of [`Self::send_unaware`].
+    pub(crate) fn handle_unaware(&mut self, unaware: &Unaware, now: Instant) {
         let nodes = unaware.nodes.iter().map(|node| NodeId(*node));
-        for peer in nodes.filter_map(|node| registry.members.peer(node)) {
-            registry.relays.named.insert(peer, now);
-            if let Some(relay) = registry.relays.nodes.get_mut(&peer) {
+        for peer in nodes.filter_map(|node| self.cluster.members.peer(node)) {
+            self.cluster.migrations.relays.named.insert(peer, now);
+            if let Some(relay) = self.cluster.migrations.relays.nodes.get_mut(&peer) {
                 relay.doubt = RelayProgress::Fresh;
             }
         }
     }
 
-    /// The rest of a session is asked for. Debts begin before the fence: what other shards take after they have answered it, they
+    /// The rest of a session is asked for. Relay obligations begin before the barrier: what other shards take after they have answered it, they
     /// pass on. Whether anybody is owed.
     pub(super) fn owe_absent(&mut self, now: Instant) -> bool {
-        let named = self.relays().into_iter().flat_map(|relays| &relays.named);
+        let named = self.cluster.migrations.relays.named.iter();
         let named = named.filter(|(_, at)| now.since(**at) < NAMED);
         let named: PeerSet = named.map(|(peer, _)| *peer).collect();
         self.owe(named.union(self.absent_nodes()), now)
@@ -137,7 +125,7 @@ impl Engine {
 
     /// A session has left `at` a time, and these nodes do not know. Whether there are any.
     pub(super) fn owe(&mut self, unaware: PeerSet, at: Instant) -> bool {
-        let (wall, known) = (self.place.clock.at(at).0, self.known_nodes());
+        let (wall, known) = (self.place.clock.at(at).0, self.cluster.members.known());
         let mut is_owed = false;
         for peer in unaware.iter().filter(|peer| known.contains(*peer)) {
             self.add_relay(peer, (wall, wall));
@@ -148,12 +136,10 @@ impl Engine {
 
     /// Sessions have left within some time, and a node does not know.
     fn add_relay(&mut self, peer: Peer, (from, until): (u64, u64)) {
-        let registry = self.cluster.registry.as_deref_mut();
-        let Some((node, relays)) =
-            registry.and_then(|it| Some((it.members.node(peer)?, &mut it.relays)))
-        else {
+        let Some(node) = self.cluster.members.node(peer) else {
             return;
         };
+        let relays = &mut self.cluster.migrations.relays;
         let before = relays.nodes.get(&peer).map(|relay| relay.left);
         let relay = relays.nodes.entry(peer).or_insert_with(|| RelayObligation {
             left: (from, until),
@@ -194,9 +180,9 @@ impl Engine {
         }))
     }
 
-    /// A session lives on another node. As long as there are debts, this one goes on wanting what that did.
+    /// A session lives on another node. As long as there are relay obligations, this one goes on wanting what that did.
     pub(super) fn keep_filters(&mut self, key: SessionKey, out: &mut Outputs) {
-        let relays = self.relays().filter(|relays| !relays.nodes.is_empty());
+        let relays = Some(&self.cluster.migrations.relays).filter(|it| it.count() > 0);
         let room = relays.map_or(0, |it| FILTERS_LEFT_MAX.saturating_sub(it.filters.len()));
         let Some(session) = self.clients.sessions.get(key) else {
             return;
@@ -207,20 +193,14 @@ impl Engine {
         for id in plain {
             let filter = self.take_subscription(key, id, mark, out);
             self.forget_subscription(key, id);
-            if let Some(relays) = self.relays() {
-                relays.filters.extend(filter);
-            }
+            self.cluster.migrations.relays.filters.extend(filter);
         }
     }
 
-    /// A fence is over, which these nodes have `answered`.
+    /// A barrier is over, which these nodes have `answered`.
     pub(crate) fn settle_relays(&mut self, answered: PeerSet) {
         let mut settled = PeerSet::EMPTY;
-        for (peer, relay) in self
-            .relays()
-            .into_iter()
-            .flat_map(|relays| &mut relays.nodes)
-        {
+        for (peer, relay) in &mut self.cluster.migrations.relays.nodes {
             match relay.doubt {
                 _ if !answered.contains(*peer) => relay.doubt = RelayProgress::Old,
                 RelayProgress::Fresh => relay.doubt = RelayProgress::Old,
@@ -233,22 +213,17 @@ impl Engine {
 
     /// Nothing is passed on any more that comes from a node.
     pub(crate) fn end_relay(&mut self, peer: Peer) {
-        if let Some(relay) = self.relays().and_then(|relays| relays.nodes.remove(&peer)) {
+        if let Some(relay) = self.cluster.migrations.relays.nodes.remove(&peer) {
             self.place.epochs.set_left(self.place.shard, peer, None);
             self.clients.remove_relay(relay.record);
             self.tick_soon(self.clients.now);
         }
     }
 
-    /// Asks nodes that are back; when there are no debts, withdraws the next filters.
+    /// Asks nodes that are back; when there are no relay obligations, withdraws the next filters.
     pub(crate) fn tick_relays(&mut self, now: Instant, out: &mut Outputs) {
         let absent = self.absent_nodes();
-        let Some(Registry {
-            relays, barriers, ..
-        }) = self.cluster.registry.as_deref_mut()
-        else {
-            return;
-        };
+        let (relays, barriers) = (&mut self.cluster.migrations.relays, &self.cluster.barriers);
         let mut over = Vec::new();
         if relays.nodes.is_empty() {
             let kept = relays.filters.len().saturating_sub(FILTERS_WITHDRAWN_MAX);
@@ -257,8 +232,8 @@ impl Engine {
                 relays.filters = Vec::new();
             }
         }
-        // A fence that waits for a silent node keeps those of clients waiting.
-        let mut back = relays.doubted(barriers.missed).without(absent).iter();
+        // A barrier that waits for a silent node keeps those of clients waiting.
+        let mut back = relays.doubted(barriers.missed()).without(absent).iter();
         let is_back = back.any(|peer| is_speaking(&self.place.epochs, peer, now));
         if is_back && barriers.is_idle() && now.since(relays.asked_at) >= AGAIN {
             relays.asked_at = now;

@@ -1,4 +1,4 @@
-//! Which session a client gets when all who may have one have answered, or are not waited for any more.
+//! Selection of the session that a client gets, once all possible holders have answered or timed out.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ impl Migration {
     /// Whether those who have not answered were waited for long enough.
     ///
     /// Each answer gives the next ones their time. Not so for nodes that are not `reached`: the client may have waited for one of them as
-    /// its arbiter, and be sent back to it by the next arbiter, who has not heard yet.
+    /// its coordinator, and be sent back to it by the next coordinator, who has not heard yet.
     fn is_in_vain(&self, members: &MemberSet, reached: PeerSet, now: Instant) -> bool {
         let is_absent = |node: &NodeId| members.peer(*node).is_some_and(|it| !reached.contains(it));
         let since = match &self.stage {
@@ -52,7 +52,7 @@ impl Engine {
     /// All who could have a session have answered, or are not waited for: the latest one is the client's. What waits
     /// in others follows when the client is connected.
     pub(super) fn choose(&mut self, client: u64, now: Instant, out: &mut Outputs) {
-        let Some(mut one) = self.take_move(client) else {
+        let Some(mut one) = self.take_migration(client) else {
             return;
         };
         if one.connection.is_none() && one.found.is_empty() {
@@ -68,31 +68,30 @@ impl Engine {
         {
             one.stage = Stage::Ceding(latest.node);
             one.found.clear();
-            self.put_move(client, one);
-            self.ask(client, now, out);
+            self.put_migration(client, one);
+            self.drive_migration(client, now, out);
             return;
         }
         let head = one.found.pop_if(|_| own.is_none());
         let older = core::mem::take(&mut one.found).into_iter();
-        if older.len() > 0
-            && let Some(registry) = self.cluster.registry.as_deref_mut()
-        {
+        if older.len() > 0 {
             let nodes = older.map(|head| head.node);
-            registry.older.entry(client).or_default().extend(nodes);
+            let older = &mut self.cluster.migrations.older;
+            older.entry(client).or_default().extend(nodes);
         }
         match head {
-            Some(head) => self.begin_arrival(client, one, head, now, out),
+            Some(head) => self.begin_import(client, one, head, now, out),
             None if own.is_none() && one.was_held => {
                 // Whoever had the client id last may have stepped back before it had the session.
-                let mut all = self.met_nodes();
+                let mut all = self.cluster.members.met_nodes();
                 all.retain(|node| !one.silent.contains(node));
                 one.stage = if core::mem::replace(&mut one.asks_all, true) || all.is_empty() {
                     Stage::Confirming
                 } else {
                     Stage::Asking(all)
                 };
-                self.put_move(client, one);
-                self.ask(client, now, out);
+                self.put_migration(client, one);
+                self.drive_migration(client, now, out);
             }
             None => self.admit(client, one, out),
         }
@@ -111,11 +110,11 @@ impl Engine {
                 None => one.stage = Stage::Claiming,
             }
             let is_over = is_known && one.sources.is_empty();
-            self.put_move(client, one);
+            self.put_migration(client, one);
             if is_over {
                 self.choose(client, now, out);
             } else if is_known {
-                self.ask(client, now, out);
+                self.drive_migration(client, now, out);
             }
             return;
         }
@@ -132,25 +131,25 @@ impl Engine {
         };
         connection.hold_mut().claimed = Some(one.claimed());
         one.stage = Stage::Admitted;
-        self.put_move(client, one);
+        self.put_migration(client, one);
         self.resume(key, Wait::Claimed, out);
     }
 
-    /// Claims the client id once more, later than a claim that the arbiter did not know.
+    /// Claims the client id once more, later than a claim that the coordinator did not know.
     pub(super) fn claim_again(&mut self, client: u64, above: u64, now: Instant, out: &mut Outputs) {
-        if let Some(one) = self.move_of(client) {
+        if let Some(one) = self.migration_of(client) {
             if one.connection.is_none() {
-                self.take_move(client);
+                self.take_migration(client);
                 return;
             }
             one.above = above.max(one.epoch);
             one.found.clear();
             one.stage = Stage::Claiming;
-            self.ask(client, now, out);
+            self.drive_migration(client, now, out);
         }
     }
 
-    /// A session that was on its way is gone. The client id is claimed once more, above `above`, unless the arbiter knows of
+    /// A session that was on its way is gone. The client id is claimed once more, above `above`, unless the coordinator knows of
     /// a later claim: the session is the other client's then, and must not be fetched back.
     pub(super) fn confirm_first(
         &mut self,
@@ -159,7 +158,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let Some(mut one) = self.take_move(client) else {
+        let Some(mut one) = self.take_migration(client) else {
             return;
         };
         if one.is_renewed {
@@ -168,14 +167,14 @@ impl Engine {
         } else if one.connection.is_some() {
             one.above = above.max(one.epoch);
             one.stage = Stage::Confirming;
-            self.put_move(client, one);
-            self.ask(client, now, out);
+            self.put_migration(client, one);
+            self.drive_migration(client, now, out);
         }
     }
 
     /// The client has connected to another node since: this connection is over.
     pub(super) fn give_way(&mut self, client: u64, now: Instant, out: &mut Outputs) {
-        let Some(one) = self.take_move(client) else {
+        let Some(one) = self.take_migration(client) else {
             return;
         };
         if one.is_renewed {
@@ -190,23 +189,22 @@ impl Engine {
 
     /// Asks again where no answer came, and stops waiting where none will.
     pub(crate) fn tick_migrations(&mut self, now: Instant, out: &mut Outputs) {
-        let Some(registry) = self.cluster.registry.as_deref() else {
+        let Some(members) = self.cluster.members.set().map(Arc::clone) else {
             return;
         };
-        let members = Arc::clone(&registry.members);
         let reached = self.reached_nodes();
-        let migrations = registry.migrations.iter();
+        let migrations = self.cluster.migrations.active.iter();
         let due = migrations
             .filter(|(_, one)| now >= one.again_at || one.is_in_vain(&members, reached, now));
         let due: Vec<u64> = due.map(|(client, _)| *client).collect();
         for client in due {
-            let Some(one) = self.move_of(client) else {
+            let Some(one) = self.migration_of(client) else {
                 continue;
             };
             if matches!(one.stage, Stage::Admitted) {
                 let connection = one.connection;
                 if !connection.is_some_and(|key| self.clients.connections.contains(key)) {
-                    self.take_move(client);
+                    self.take_migration(client);
                 }
                 continue;
             }
@@ -217,28 +215,28 @@ impl Engine {
             if let Stage::Ceding(node) = &one.stage {
                 let (node, id) = (*node, one.client.clone());
                 if self.clients.find(id.as_str()).is_none()
-                    && let Some(one) = self.move_of(client)
+                    && let Some(one) = self.migration_of(client)
                 {
                     one.stage = Stage::Asking(vec![node]);
                 }
             }
-            self.ask(client, now, out);
+            self.drive_migration(client, now, out);
         }
     }
 
     /// Whoever was asked is out of reach.
     fn wait_no_longer(&mut self, client: u64, now: Instant, out: &mut Outputs) {
         let wall = self.place.clock.at(now).0;
-        let Some(mut one) = self.take_move(client) else {
+        let Some(mut one) = self.take_migration(client) else {
             return;
         };
         let is_away = one.connection.is_none();
         one.is_unsure = true;
         match &mut one.stage {
-            Stage::Arriving(arrival) => {
+            Stage::Arriving(import) => {
                 // The node may be there, and wait itself for what others have for the session.
-                self.leave_rest(client, arrival);
-                self.cut_arrival_short(client, one, now, out);
+                self.leave_rest(client, import);
+                self.cut_import_short(client, one, now, out);
             }
             // The session stays where it is.
             _ if is_away => {}
@@ -247,14 +245,14 @@ impl Engine {
                 one.silent = core::mem::take(nodes);
                 // Those who are asked next get as much time.
                 one.heard_at = now;
-                self.put_move(client, one);
+                self.put_migration(client, one);
                 self.choose(client, now, out);
             }
             Stage::Admitted => {}
             Stage::Ceding(_) => self.admit(client, one, out),
             Stage::Confirming if one.above < one.epoch => self.admit(client, one, out),
             Stage::Claiming | Stage::Confirming => {
-                // Other nodes will learn of it when the arbiter is back, or another one has its part.
+                // Other nodes will learn of it when the coordinator is back, or another one has its part.
                 one.epoch = wall.max(one.above + 1);
                 self.admit(client, one, out);
             }

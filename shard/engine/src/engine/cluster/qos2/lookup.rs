@@ -1,7 +1,7 @@
-//! A client repeats a QoS 2 message that a node may have begun to spread before it ended: all shards are asked who has it.
+//! Dedup lookups: a client repeats a QoS 2 message that a node may have partly delivered before it failed, so all shards are asked who has it.
 //!
-//! The publish waits for the answers, and goes on with them: sessions and groups of which there is a witness are passed over,
-//! on whatever node they are by now. Whoever comes while answers are awaited waits for the next round, as with fences.
+//! The publish waits for the answers, then skips the sessions and groups for which there is evidence of delivery, on
+//! whatever node they are by now. A lookup that begins while answers are awaited joins the next round, as with barriers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,19 +11,20 @@ use wire_message::Instant;
 
 use crate::clients::Wait;
 use crate::engine::Engine;
+use crate::engine::cluster::barrier::BarrierContext;
 use crate::interface::{Address, Outputs};
 use crate::key::ConnectionKey;
 use crate::limits::{NODE_PATIENCE, SOUGHT_MAX, WITNESSES_MAX};
 use crate::persistence::{DurableWaiter, Watermarks};
 
-/// What this shard asks, and is asked.
+/// The dedup lookups that this shard makes, and those that it answers.
 #[derive(Debug, Default)]
 pub(crate) struct DedupLookups {
     number: u64,
     since: Instant,
     /// Who has not answered.
     missing: BTreeSet<Address>,
-    /// Whose publish each ticket of this round is sought for.
+    /// Whose publish each dedup key of this round is sought for.
     current: Vec<ConnectionKey>,
     /// A few for each connection that waits.
     next: VecDeque<(ConnectionKey, Sought)>,
@@ -48,7 +49,7 @@ impl DedupLookups {
 }
 
 impl Engine {
-    /// Holds the front packet of a connection until its note has all witnesses of these tickets.
+    /// Holds the front packet of a connection until its note has all witnesses of these dedup keys.
     pub(crate) fn search(
         &mut self,
         key: ConnectionKey,
@@ -64,15 +65,16 @@ impl Engine {
         dedup_lookups
             .next
             .extend(sought.into_iter().map(|it| (key, it)));
-        self.begin_search(now, out);
+        self.begin_dedup_lookup(now, out);
     }
 
-    fn begin_search(&mut self, now: Instant, out: &mut Outputs) {
+    fn begin_dedup_lookup(&mut self, now: Instant, out: &mut Outputs) {
         let dedup_lookups = &self.cluster.dedup_lookups;
         if !dedup_lookups.current.is_empty() || dedup_lookups.next.is_empty() {
             return;
         }
-        let mut all = self.asked_by_barriers(now);
+        let mut all =
+            BarrierContext::new(&self.cluster.members, &self.place.epochs, now).participants();
         all.insert(self.own_address());
         let wall = self.place.clock.at(now).0;
         let dedup_lookups = &mut self.cluster.dedup_lookups;
@@ -94,12 +96,12 @@ impl Engine {
         self.tick_soon(now);
         for to in all {
             let sought = sought.clone();
-            self.send_letter(to, Letter::Search(Search { number, sought }), now, out);
+            self.send_rpc(to, Letter::Search(Search { number, sought }), now, out);
         }
     }
 
     /// A shard has answered.
-    pub(crate) fn take_witnesses(
+    pub(crate) fn handle_evidence(
         &mut self,
         from: Address,
         answer: Witnesses,
@@ -122,11 +124,11 @@ impl Engine {
                 known.push(witness);
             }
         }
-        self.end_search(now, out);
+        self.end_dedup_lookup(now, out);
     }
 
     /// Has the publishes go on, if all have answered.
-    fn end_search(&mut self, now: Instant, out: &mut Outputs) {
+    fn end_dedup_lookup(&mut self, now: Instant, out: &mut Outputs) {
         if !self.cluster.dedup_lookups.missing.is_empty() {
             return;
         }
@@ -139,7 +141,7 @@ impl Engine {
     }
 
     /// A shard wants to know what has come over the links of this one.
-    pub(crate) fn searched(
+    pub(crate) fn handle_dedup_lookup(
         &mut self,
         from: Address,
         search: Search,
@@ -152,23 +154,23 @@ impl Engine {
             found: None,
         };
         self.cluster.dedup_lookups.asked.insert(from, question);
-        self.answer_search(from, now, out);
+        self.answer_dedup_lookup(from, now, out);
     }
 
     /// Answers those who can be by now.
     pub(crate) fn answer_dedup_lookups(&mut self, now: Instant, out: &mut Outputs) {
         let all: Vec<Address> = self.cluster.dedup_lookups.asked.keys().copied().collect();
         for from in all {
-            self.answer_search(from, now, out);
+            self.answer_dedup_lookup(from, now, out);
         }
     }
 
-    fn answer_search(&mut self, to: Address, now: Instant, out: &mut Outputs) {
+    fn answer_dedup_lookup(&mut self, to: Address, now: Instant, out: &mut Outputs) {
         let Some(mut question) = self.cluster.dedup_lookups.asked.remove(&to) else {
             return;
         };
         if question.found.is_none() {
-            question.found = self.find_witnesses(&question.search.sought);
+            question.found = self.find_evidence(&question.search.sought);
             let waits = question.found.as_ref().map(|(_, waits)| waits);
             if let Some(unmet) = waits.and_then(|waits| self.clients.awaiting.unmet(waits)) {
                 self.clients
@@ -180,7 +182,7 @@ impl Engine {
         let is_durable = |(_, waits): &mut (_, Watermarks)| awaiting.unmet(waits).is_none();
         if let Some((found, _)) = question.found.take_if(is_durable) {
             let number = question.search.number;
-            self.send_letter(to, Letter::Witnesses(Witnesses { number, found }), now, out);
+            self.send_rpc(to, Letter::Witnesses(Witnesses { number, found }), now, out);
         } else if now.since(question.since) < NODE_PATIENCE {
             self.cluster.dedup_lookups.asked.insert(to, question);
             self.tick_soon(now);
@@ -191,7 +193,8 @@ impl Engine {
     pub(crate) fn tick_dedup_lookups(&mut self, now: Instant, out: &mut Outputs) {
         self.answer_dedup_lookups(now, out);
         if !self.cluster.dedup_lookups.current.is_empty() {
-            let there = self.asked_by_barriers(now);
+            let there =
+                BarrierContext::new(&self.cluster.members, &self.place.epochs, now).participants();
             let dedup_lookups = &mut self.cluster.dedup_lookups;
             let missing = &mut dedup_lookups.missing;
             missing.retain(|one| one.node.is_none() || there.contains(one));
@@ -200,8 +203,8 @@ impl Engine {
                     dedup_lookups.silent.insert(peer);
                 }
             }
-            self.end_search(now, out);
+            self.end_dedup_lookup(now, out);
         }
-        self.begin_search(now, out);
+        self.begin_dedup_lookup(now, out);
     }
 }

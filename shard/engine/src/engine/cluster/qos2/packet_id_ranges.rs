@@ -1,8 +1,8 @@
-//! Which packet ids a session uses in a cluster. While nodes don't see each other, a client can have several sessions and
+//! Disjoint packet id ranges for sessions in a cluster. During a partition a client can have several sessions and
 //! go from one to the other as if they were one: see [`Lane`].
 //!
-//! The number of a stored session says which lane it has, and it gets another number of the same lane where it goes. So it
-//! has its lane for as long as it lives. What stays behind takes another one: a cut may leave it there.
+//! The number of a stored session determines its range, and where it migrates it gets another number of the same range. So it
+//! keeps its range for life. What stays behind takes another one: a partition may leave it there.
 
 #[cfg(test)]
 mod tests;
@@ -20,7 +20,7 @@ use crate::persistence::Journal;
 /// How far ids jump at least when it is not known which were used last.
 const AHEAD_MIN: u64 = 1_000;
 
-/// The lane of a stored session.
+/// The packet id range of a stored session.
 pub(crate) const fn lane_of(session: Number) -> Lane {
     Lane::new(session.0 / SHARDS_MAX as u64)
 }
@@ -35,7 +35,7 @@ pub(crate) fn ahead_in(lane: Lane, last: Option<PacketId>, random: u64) -> Packe
 }
 
 impl Journal {
-    /// A number for a session with this lane; any, if it has none.
+    /// A number for a session with this packet id range; any, if it has none.
     pub(crate) fn take_number_in(&mut self, lane: Option<Lane>) -> Number {
         loop {
             let number = self.take_number();
@@ -47,7 +47,7 @@ impl Journal {
 }
 
 impl Clients {
-    /// The lane of a session in a cluster.
+    /// The packet id range of a session in a cluster.
     pub(crate) fn lane_of(&self, key: SessionKey) -> Lane {
         let stored = self.lanes.get(&key).copied();
         let stored = stored.or_else(|| self.stored(key).map(lane_of));
@@ -55,7 +55,7 @@ impl Clients {
         lane.unwrap_or(Lane::HOME)
     }
 
-    /// The number under which a session goes to another node: one that says its lane; 0 if it is not stored.
+    /// The number under which a session goes to another node: one that says its packet id range; 0 if it is not stored.
     pub(crate) fn number_to_give(&self, key: SessionKey) -> Number {
         let number = self.stored(key).unwrap_or_default();
         self.lanes.get(&key).map_or(number, |lane| {
@@ -66,8 +66,8 @@ impl Clients {
 }
 
 impl Engine {
-    /// Another node gets a session with its lane. If the one here stays, it has another.
-    pub(crate) fn leave_lane(&mut self, key: SessionKey) {
+    /// Another node gets a session with its packet id range. If the one here stays, it has another.
+    pub(crate) fn leave_packet_id_range(&mut self, key: SessionKey) {
         let random = self.random.next();
         let lane = self.clients.lane_of(key).other(random);
         let Some(session) = self.clients.sessions.get_mut(key) else {

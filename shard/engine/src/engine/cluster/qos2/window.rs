@@ -1,6 +1,6 @@
-//! The tickets of one link: which have come, where their receipts are, and when they are forgotten.
+//! The dedup window of one link: which keys have come, where their records are, and when they expire.
 //!
-//! A node that goes on sending has soon written down that it is done with what it sent before. What has come last before a
+//! A node that goes on sending soon persists that its earlier frames were acknowledged. What came last before a
 //! connection was lost may come again much later: when the node is back, or its publisher.
 
 #[cfg(test)]
@@ -21,10 +21,10 @@ use crate::clients::{joined, witness};
 use crate::limits::{TICKET_AGE_MAX, TICKETS_MAX};
 use crate::persistence::Journal;
 
-/// A ticket is forgotten when another one comes so much later on the same connection, or when it is too old.
+/// A dedup key is forgotten when another one comes so much later on the same connection, or when it is too old.
 const FOLLOWED_AFTER: Duration = Duration::from_secs(10);
 
-/// The tickets of one link.
+/// The dedup keys of one link.
 #[derive(Debug)]
 pub(crate) struct DedupWindow {
     /// What their receipts stand under.
@@ -40,7 +40,7 @@ pub(crate) struct DedupWindow {
     last_place: u16,
 }
 
-/// Whether the receipts from before the start are known.
+/// Whether the dedup records from before the start are loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reading {
     Asked,
@@ -50,7 +50,7 @@ pub(super) enum Reading {
     NotBegun,
 }
 
-/// When a ticket came.
+/// When a dedup key came.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DedupEntry {
     ticket: Ticket,
@@ -59,7 +59,7 @@ pub(crate) struct DedupEntry {
     at: Instant,
 }
 
-/// Who has the message of a ticket.
+/// Who has the message of a dedup key.
 #[derive(Debug, Default)]
 struct Receivers {
     /// All sessions: it has come since the start, or no receipt is missing. Otherwise the stored ones at the homes of the receipts.
@@ -107,7 +107,7 @@ impl DedupWindow {
         self.former.append(&mut self.recent);
     }
 
-    /// The attempts that are known to have been for the message of a ticket.
+    /// The attempts that are known to have been for the message of a dedup key.
     fn attempts(
         &self,
         ticket: cluster_link::link::Ticket,
@@ -117,7 +117,7 @@ impl DedupWindow {
         self.known.range(Ticket { number, ..last }..=last)
     }
 
-    /// Whether the message of a ticket has come before.
+    /// Whether the message of a dedup key has come before.
     pub(crate) fn seen(&self, ticket: cluster_link::link::Ticket) -> Seen {
         let whole = self.attempts(ticket).filter(|(_, known)| known.is_whole);
         match whole.last() {
@@ -151,7 +151,7 @@ impl DedupWindow {
         free.unwrap_or(PacketId::MIN)
     }
 
-    /// All sessions have the message of a ticket that are here `at` this time, and these `groups`; those who store it leave
+    /// All sessions have the message of a dedup key that are here `at` this time, and these `groups`; those who store it leave
     /// `receipts`. Frames up to `settled` are done with.
     pub(crate) fn keep(
         &mut self,
@@ -224,7 +224,7 @@ impl DedupWindow {
         }
     }
 
-    /// Takes what the receipts of one ticket say.
+    /// Takes what the receipts of one dedup key say.
     fn take(&mut self, ticket: Ticket, receipts: &[StoredReceipt], now: Instant) {
         let is_new = !self.known.contains_key(&ticket);
         let keys = receipts.iter().map(|one| one.key);

@@ -1,7 +1,9 @@
-//! What this shard has missed of retained messages is found out and fetched: from one shard of another node after the
-//! other, piece by piece, and no faster than it is written down here. Who answers remembers nothing.
+//! Anti-entropy: finds and fetches the retained messages that this shard has missed.
 //!
-//! So a node that is new, that was away, or for which a link had no room gets all that others have.
+//! It repairs from one remote shard at a time: it compares the digests of groups, then those of the
+//! slices in each group that differs, then fetches these slices page by page, no faster than the store
+//! writes. The responder keeps no state. So a node that is new, was unreachable, or had no room on its
+//! link gets all that the others have.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,33 +14,32 @@ use store_model::Stamp;
 use wire_message::Instant;
 
 use super::push::Page;
-use super::{Replicas, slice_of};
-use crate::engine::Engine;
+use super::{Replicas, Replicator, Share, slice_of};
 use crate::interface::{Address, Outputs};
 use crate::limits::{KNOWN_PER_LETTER_MAX, REPLICA_LOOKS_MAX};
 
 /// How long an answer is awaited. A node that does not give one is asked again when nodes compare next; older versions
 /// never do.
-pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a node without room does not ask for what it could not keep.
-const REST: Duration = Duration::from_mins(10);
+const BACKOFF: Duration = Duration::from_mins(10);
 
-/// What is to be compared, and what is being fetched.
+/// The repair in progress, and those that are scheduled.
 #[derive(Debug, Default)]
-pub(super) struct Repairs {
+pub(super) struct AntiEntropy {
     /// Shards of other nodes to be asked.
     next: BTreeSet<Address>,
     /// That of the last question.
     number: u64,
     current: Option<Repair>,
     /// Until when there is no room for messages on new topics.
-    rests_from_messages: Instant,
-    /// Until when there is no room for more topics without a message.
-    rests_from_removals: Instant,
+    messages_paused_until: Instant,
+    /// Until when there is no room for more tombstones.
+    tombstones_paused_until: Instant,
 }
 
-/// What another shard has and this one has not.
+/// A repair from one remote shard.
 #[derive(Debug)]
 struct Repair {
     from: Address,
@@ -53,17 +54,17 @@ struct Repair {
     slices: Vec<u16>,
     /// How many of them were asked for.
     asked: usize,
-    /// The place up to which the first of them is repaired.
+    /// The position up to which the first of them is repaired.
     after: Option<u64>,
 }
 
-impl Repairs {
-    pub(crate) fn is_busy(&self) -> bool {
+impl AntiEntropy {
+    pub(super) fn is_busy(&self) -> bool {
         self.current.is_some() || !self.next.is_empty()
     }
 
     /// The shard from which is being fetched.
-    pub(crate) fn source(&self) -> Option<Address> {
+    pub(super) fn source(&self) -> Option<Address> {
         self.current.as_ref().map(|repair| repair.from)
     }
 
@@ -72,12 +73,12 @@ impl Repairs {
         self.source() == Some(other) || self.next.contains(&other)
     }
 
-    pub(super) fn rest_from_messages(&mut self, now: Instant) {
-        self.rests_from_messages = now + REST;
+    pub(super) fn pause_messages(&mut self, now: Instant) {
+        self.messages_paused_until = now + BACKOFF;
     }
 
-    pub(super) fn rest_from_removals(&mut self, now: Instant) {
-        self.rests_from_removals = now + REST;
+    pub(super) fn pause_tombstones(&mut self, now: Instant) {
+        self.tombstones_paused_until = now + BACKOFF;
     }
 
     /// What is being fetched, if the answer is to its last question.
@@ -91,51 +92,54 @@ impl Repairs {
 impl Replicas {
     /// Asks for what is later elsewhere in the next slices of a repair.
     fn missing(&mut self, now: Instant) -> Option<Missing> {
-        let repair = self.repairs.current.as_ref()?;
+        let repair = self.anti_entropy.current.as_ref()?;
         let (mut known, mut slices) = (Vec::new(), Vec::new());
         for slice in &repair.slices {
             if known.len() >= KNOWN_PER_LETTER_MAX {
                 break;
             }
             let replicas = self.slice(*slice, repair.after);
-            let stamps = replicas.map(|(place, known)| (place, known.stamp.time, known.stamp.mark));
+            let stamps =
+                replicas.map(|(position, known)| (position, known.stamp.time, known.stamp.mark));
             known.extend(stamps);
             slices.push(*slice);
         }
         let after = repair.after;
-        if let Some(repair) = &mut self.repairs.current {
+        if let Some(repair) = &mut self.anti_entropy.current {
             repair.asked = slices.len();
         }
         Some(Missing {
-            number: self.repairs.number,
+            number: self.anti_entropy.number,
             slices,
             after,
             known,
-            takes_messages: now >= self.repairs.rests_from_messages,
-            takes_removals: now >= self.repairs.rests_from_removals,
+            takes_messages: now >= self.anti_entropy.messages_paused_until,
+            takes_removals: now >= self.anti_entropy.tombstones_paused_until,
         })
     }
 
-    /// What is later here than what another shard knows, as far as one letter takes it.
-    pub(crate) fn later(&self, missing: &Missing, now: Instant) -> link::Replicas {
+    /// What is later here than what another shard knows, as far as one RPC takes it.
+    pub(super) fn later(&self, missing: &Missing, now: Instant) -> link::Replicas {
         let (mut page, mut looks) = (Page::default(), 0);
         let mut after = missing.after;
         let mut is_whole = true;
         'slices: for slice in &missing.slices {
-            for (place, replica) in self.slice(*slice, missing.after) {
+            for (position, replica) in self.slice(*slice, missing.after) {
                 looks += 1;
-                let known = missing.known.binary_search_by_key(&place, |known| known.0);
+                let known = missing
+                    .known
+                    .binary_search_by_key(&position, |known| known.0);
                 let is_wanted = match known.map(|at| missing.known[at]) {
                     Ok((_, time, mark)) => replica.stamp > Stamp { time, mark },
-                    Err(_) if replica.is_removal() => missing.takes_removals,
+                    Err(_) if replica.is_tombstone() => missing.takes_removals,
                     Err(_) => missing.takes_messages,
                 };
                 let is_told = is_wanted && !replica.is_refused && !replica.is_over(now);
-                if looks > REPLICA_LOOKS_MAX || is_told && !page.add(place, replica, now) {
+                if looks > REPLICA_LOOKS_MAX || is_told && !page.add(position, replica, now) {
                     is_whole = false;
                     break 'slices;
                 }
-                after = Some(place);
+                after = Some(position);
             }
         }
         link::Replicas {
@@ -146,177 +150,123 @@ impl Replicas {
     }
 }
 
-impl Engine {
-    /// There is a new connection to a node, or a new run of it: what it was asked may be lost.
-    pub(crate) fn compare_replicas_anew(&mut self, with: Peer) {
-        if let Some(replicas) = self.cluster.replicas.as_deref_mut() {
-            let current = &mut replicas.repairs.current;
-            current.take_if(|repair| repair.from.node == Some(with));
-        }
-        self.compare_replicas(Some(with));
+impl Replicator<'_> {
+    /// Schedules repairs from the shards of one node, or of all.
+    pub(crate) fn schedule_repair(&mut self, with: Option<Peer>) {
+        let nodes = self.members.linked().iter();
+        let shards = self.shards_sharing(nodes.filter(|peer| with.is_none_or(|it| it == *peer)));
+        let shards = shards.into_iter().map(|(address, _)| address);
+        self.replicas.anti_entropy.next.extend(shards);
     }
 
-    /// Has what is retained here compared with what another node has, or all of them.
-    pub(crate) fn compare_replicas(&mut self, with: Option<Peer>) {
-        let nodes = self.cluster.nodes.keys().copied();
-        let nodes = nodes.filter(|peer| with.is_none_or(|with| with == *peer));
-        let shards = self.shards_sharing(nodes).into_iter();
-        let shards = shards.map(|(address, _)| address);
-        if let Some(replicas) = self.cluster.replicas.as_deref_mut() {
-            replicas.repairs.next.extend(shards);
-            self.tick_soon(self.clients.now);
-        }
+    /// Abandons the repair in progress if it is from this node.
+    pub(crate) fn cancel_repair(&mut self, with: Peer) {
+        let current = &mut self.replicas.anti_entropy.current;
+        current.take_if(|repair| repair.from.node == Some(with));
     }
 
-    /// Begins what is to be repaired next, and gives up what gets no answer.
-    pub(crate) fn tick_anti_entropy(&mut self, now: Instant, out: &mut Outputs) {
-        let is_congested = self.clients.journal.is_congested();
-        let Some(replicas) = self.cluster.replicas.as_deref_mut() else {
-            return;
-        };
-        let repairs = &mut replicas.repairs;
+    /// Begins the next repair, and gives up one that gets no answer.
+    pub(super) fn tick_anti_entropy(&mut self, out: &mut Outputs) {
+        let repairs = &mut self.replicas.anti_entropy;
         match &repairs.current {
-            Some(repair) if repair.is_held => {
-                if !is_congested {
-                    self.ask_on(now, out);
-                }
-            }
-            Some(repair) if now.since(repair.asked_at) < PATIENCE => {}
+            Some(repair) if repair.is_held => self.continue_repair(out),
+            Some(repair) if self.now.since(repair.asked_at) < TIMEOUT => {}
             Some(repair) => {
                 let silent = repair.from.node;
                 repairs.next.retain(|other| other.node != silent);
                 repairs.current = None;
-                self.repair_next(now, out);
+                self.begin_repair(out);
             }
-            None => self.repair_next(now, out),
+            None => self.begin_repair(out),
         }
     }
 
-    fn repair_next(&mut self, now: Instant, out: &mut Outputs) {
-        let from = loop {
-            let replicas = self.cluster.replicas.as_deref_mut();
-            let Some(other) = replicas.and_then(|replicas| replicas.repairs.next.pop_first())
-            else {
-                return;
-            };
+    fn begin_repair(&mut self, out: &mut Outputs) {
+        while let Some(from) = self.replicas.anti_entropy.next.pop_first() {
             // A node may have been forgotten since.
-            if self.share_of(other).is_some() {
-                break other;
+            if let Some(share) = self.share_of(from) {
+                self.replicas.anti_entropy.current = Some(Repair {
+                    from,
+                    asked_at: self.now,
+                    is_held: false,
+                    groups: Vec::new(),
+                    group: None,
+                    slices: Vec::new(),
+                    asked: 0,
+                    after: None,
+                });
+                return self.send_digests(from, share, None, out);
             }
-        };
-        let Some(replicas) = self.cluster.replicas.as_deref_mut() else {
-            return;
-        };
-        replicas.repairs.current = Some(Repair {
-            from,
-            asked_at: now,
-            is_held: false,
-            groups: Vec::new(),
-            group: None,
-            slices: Vec::new(),
-            asked: 0,
-            after: None,
-        });
-        self.send_sums(None, now, out);
+        }
     }
 
-    /// Asks whoever is being asked which slices of a group differ, or which groups.
-    fn send_sums(&mut self, group: Option<u8>, now: Instant, out: &mut Outputs) {
-        let replicas = self.cluster.replicas.as_deref();
-        let Some(from) = replicas.and_then(|replicas| replicas.repairs.source()) else {
-            return;
-        };
-        let share = self.share_of(from);
-        let Some(replicas) = self.cluster.replicas.as_deref_mut() else {
-            return;
-        };
-        let sums = share.map(|share| replicas.sums(group, share));
-        let sums = sums.unwrap_or_default().into_iter().collect();
-        replicas.repairs.number += 1;
-        let number = replicas.repairs.number;
-        if let Some(repair) = &mut replicas.repairs.current {
-            (repair.group, repair.asked_at) = (group, now);
-        }
+    /// Asks which slices of a group differ, or which groups.
+    fn send_digests(&mut self, to: Address, share: Share, group: Option<u8>, out: &mut Outputs) {
+        self.replicas.anti_entropy.number += 1;
         let letter = Letter::Sums(Sums {
-            number,
+            number: self.replicas.anti_entropy.number,
             group,
-            sums,
+            sums: self.replicas.digests(group, share).into_iter().collect(),
         });
-        self.send_letter(from, letter, now, out);
+        self.outbox.send(to, letter, out);
     }
 
-    /// Asks the next question of a repair, or begins the next repair.
-    fn ask_on(&mut self, now: Instant, out: &mut Outputs) {
-        let replicas = self.cluster.replicas.as_deref();
-        let Some(from) = replicas.and_then(|replicas| replicas.repairs.source()) else {
+    /// Sends the next request of a repair, or begins the next repair.
+    fn continue_repair(&mut self, out: &mut Outputs) {
+        // The node may have restarted with other shards.
+        let share = self
+            .replicas
+            .anti_entropy
+            .source()
+            .and_then(|it| self.share_of(it));
+        let Some(repair) = &mut self.replicas.anti_entropy.current else {
             return;
         };
-        // The node may have begun anew with other shards.
-        let is_there = self.share_of(from).is_some();
-        let is_congested = self.clients.journal.is_congested();
-        let Some(replicas) = self.cluster.replicas.as_deref_mut() else {
-            return;
-        };
-        let Some(repair) = replicas.repairs.current.as_mut() else {
-            return;
-        };
-        repair.is_held = is_congested;
-        if is_congested {
+        let from = repair.from;
+        repair.is_held = self.journal.is_congested();
+        if repair.is_held {
             return;
         }
-        if is_there && !repair.slices.is_empty() {
-            repair.asked_at = now;
-            replicas.repairs.number += 1;
-            if let Some(missing) = replicas.missing(now) {
-                self.send_letter(from, Letter::Missing(missing), now, out);
+        if share.is_some() && !repair.slices.is_empty() {
+            repair.asked_at = self.now;
+            self.replicas.anti_entropy.number += 1;
+            if let Some(missing) = self.replicas.missing(self.now) {
+                self.outbox.send(from, Letter::Missing(missing), out);
             }
-        } else if let Some(group) = repair.groups.pop().filter(|_| is_there) {
-            self.send_sums(Some(group), now, out);
+        } else if let Some((group, share)) = repair.groups.pop().zip(share) {
+            (repair.group, repair.asked_at) = (Some(group), self.now);
+            self.send_digests(from, share, Some(group), out);
         } else {
-            replicas.repairs.current = None;
-            if is_there {
-                self.note_compared(from);
+            self.replicas.anti_entropy.current = None;
+            if share.is_some() {
+                self.note_repaired(from);
             }
-            self.repair_next(now, out);
+            self.begin_repair(out);
         }
     }
 
-    /// Another shard has told what it knows, in sums.
-    pub(crate) fn compare_sums(
-        &mut self,
-        from: Address,
-        theirs: Sums,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
-        let share = self.share_of(from);
-        let Some((replicas, share)) = self.cluster.replicas.as_deref().zip(share) else {
+    /// Tells another shard which of its digests differ.
+    pub(crate) fn handle_digests(&mut self, from: Address, theirs: Sums, out: &mut Outputs) {
+        let Some(share) = self.share_of(from) else {
             return;
         };
-        let own = replicas.sums(theirs.group, share);
-        let number = theirs.number;
+        let (own, number) = (self.replicas.digests(theirs.group, share), theirs.number);
         let theirs: BTreeMap<u8, u64> = theirs.sums.into_iter().collect();
         // What only they have is nothing that they miss.
-        let differ = own
-            .iter()
-            .filter(|(part, sum)| theirs.get(part) != Some(sum));
+        let differ = own.iter().filter(|(part, it)| theirs.get(part) != Some(it));
         let parts = differ.map(|(part, _)| *part).collect();
         let letter = Letter::Differing(Differing { number, parts });
-        self.send_letter(from, letter, now, out);
+        self.outbox.send(from, letter, out);
     }
 
-    /// Another shard has told where it knows something else.
-    pub(crate) fn hear_differing(
+    /// Another shard has told which digests differ.
+    pub(crate) fn handle_differing(
         &mut self,
         from: Address,
         differing: Differing,
-        now: Instant,
         out: &mut Outputs,
     ) {
-        let replicas = self.cluster.replicas.as_deref_mut();
-        let repairs = replicas.map(|replicas| &mut replicas.repairs);
-        let Some(repair) = repairs.and_then(|repairs| repairs.answered(from, differing.number))
-        else {
+        let Some(repair) = self.replicas.anti_entropy.answered(from, differing.number) else {
             return;
         };
         let parts = BTreeSet::from_iter(differing.parts);
@@ -328,45 +278,29 @@ impl Engine {
             }
             None => repair.groups = parts.into_iter().rev().collect(),
         }
-        self.ask_on(now, out);
+        self.continue_repair(out);
     }
 
-    /// Another shard has missed something.
-    pub(crate) fn give_missing(
-        &mut self,
-        from: Address,
-        missing: &Missing,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
-        if let Some(replicas) = self.cluster.replicas.as_deref() {
-            let letter = Letter::Replicas(replicas.later(missing, now));
-            self.send_letter(from, letter, now, out);
-        }
+    /// Sends another shard a page of what it has missed.
+    pub(crate) fn handle_missing(&mut self, from: Address, missing: &Missing, out: &mut Outputs) {
+        let letter = Letter::Replicas(self.replicas.later(missing, self.now));
+        self.outbox.send(from, letter, out);
     }
 
-    /// Another shard has told what it knows of some topics.
-    pub(crate) fn take_replicas(
+    /// Applies replicas of another shard, and continues the repair if they answer it.
+    pub(crate) fn handle_replicas(
         &mut self,
         from: Address,
-        told: &link::Replicas,
-        now: Instant,
+        page: &link::Replicas,
         out: &mut Outputs,
     ) {
-        if told.number == 0 && self.clients.journal.is_congested() {
-            // It is fetched when the store is not behind.
-            self.compare_replicas(from.node);
-            return;
+        for replica in &page.replicas {
+            self.apply(replica);
         }
-        for replica in &told.replicas {
-            self.take_replica(replica, now);
-        }
-        let replicas = self.cluster.replicas.as_deref_mut();
-        let repairs = replicas.map(|replicas| &mut replicas.repairs);
-        let Some(repair) = repairs.and_then(|repairs| repairs.answered(from, told.number)) else {
+        let Some(repair) = self.replicas.anti_entropy.answered(from, page.number) else {
             return;
         };
-        match told.after {
+        match page.after {
             Some(after) if Some(after) > repair.after => {
                 repair.after = Some(after);
                 repair.slices.retain(|slice| *slice >= slice_of(after));
@@ -376,6 +310,6 @@ impl Engine {
                 repair.after = None;
             }
         }
-        self.ask_on(now, out);
+        self.continue_repair(out);
     }
 }

@@ -1,7 +1,8 @@
-//! Until a shard has caught up after its start, what a new subscription matches is fetched ahead of the rest.
+//! Read-through: until anti-entropy has caught up after a start, the retained messages that a new
+//! subscription matches are fetched ahead of the rest.
 //!
-//! What comes is taken like all that other nodes tell, so the later write holds, and subscribers get it from here.
-//! Nobody waits here: who is told "not yet" asks again.
+//! They are applied like all remote writes, so the last writer wins, and subscribers get them from here.
+//! Nothing waits here: a caller that is told "not yet" asks again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,16 +11,26 @@ use cluster_link::link::{Letter, Matches};
 use shard_topics::RetainedCursor;
 use wire_message::{FilterRef, Instant, TopicFilter, TopicRef};
 
-use super::anti_entropy::PATIENCE;
+use super::anti_entropy::TIMEOUT;
 use super::push::Page;
-use super::{Replicas, slice_of};
-use crate::engine::Engine;
+use super::{Replicas, Replicator, Share, slice_of};
 use crate::interface::{Address, Outputs};
 use crate::limits::{LOOKED_UP_MAX, LOOKUPS_MAX, REPLICAS_PER_LETTER_MAX};
 
-/// What a shard has fetched that has not caught up yet, and what it is fetching.
+/// Whether the retained messages that match a filter are on this shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Availability {
+    #[default]
+    Here,
+    /// A lookup is open, or there is no room for another.
+    Pending,
+    /// This call has opened a lookup, which needs ticks.
+    Requested,
+}
+
+/// The open and the finished lookups of a shard that has not caught up yet.
 #[derive(Debug, Default)]
-pub(super) struct Lookups {
+pub(super) struct ReadThrough {
     /// Shards of other nodes from which everything has come.
     compared: BTreeSet<Address>,
     /// By the hash of the filter.
@@ -44,8 +55,8 @@ struct Lookup {
     has_gap: bool,
 }
 
-impl Lookups {
-    pub(crate) fn is_busy(&self) -> bool {
+impl ReadThrough {
+    pub(super) fn is_busy(&self) -> bool {
         !self.open.is_empty()
     }
 }
@@ -66,35 +77,28 @@ impl Lookup {
 impl Replicas {
     /// Whether a shard of another node may have what has not come here since the start.
     fn awaits(&self, other: Address) -> bool {
-        let lookups = self.lookups.as_ref();
+        let lookups = self.read_through.as_ref();
         lookups.is_some_and(|lookups| !lookups.compared.contains(&other))
-            && self.repairs.is_due(other)
+            && self.anti_entropy.is_due(other)
     }
 }
 
-impl Engine {
-    /// Whether the retained messages that match a filter are here, as far as this shard owns them. If not they are
-    /// fetched: ask again.
-    pub(crate) fn has_retained_for(
-        &mut self,
-        filter: &TopicFilter,
-        now: Instant,
-        out: &mut Outputs,
-    ) -> bool {
-        let seed = self.place.seed;
-        let Some(lookups) = self.lookups() else {
-            return true;
+impl Replicator<'_> {
+    /// Opens a lookup for a filter, unless its messages are here or on their way.
+    pub(crate) fn fetch(&mut self, filter: &TopicFilter, out: &mut Outputs) -> Availability {
+        let Some(lookups) = &self.replicas.read_through else {
+            return Availability::Here;
         };
-        let key = seed.hash(filter.as_str().as_bytes());
+        let key = self.replicas.seed.hash(filter.as_str().as_bytes());
         if lookups.done.contains(&key) {
-            return true;
+            return Availability::Here;
         }
         if lookups.open.contains_key(&key) || lookups.open.len() >= LOOKUPS_MAX {
-            return false;
+            return Availability::Pending;
         }
         let sources = self.sources(filter);
         let Some(lookups) = self.lookups().filter(|_| !sources.is_empty()) else {
-            return true;
+            return Availability::Here;
         };
         let lookup = Lookup {
             filter: filter.clone(),
@@ -104,34 +108,36 @@ impl Engine {
             has_gap: false,
         };
         lookups.open.insert(key, lookup);
-        self.look_up(key, now, out);
-        self.tick_soon(now);
-        false
+        self.look_up(key, out);
+        Availability::Requested
     }
 
-    fn lookups(&mut self) -> Option<&mut Lookups> {
-        self.cluster.replicas.as_deref_mut()?.lookups.as_mut()
+    fn lookups(&mut self) -> Option<&mut ReadThrough> {
+        self.replicas.read_through.as_mut()
+    }
+
+    /// Shards of other nodes that are up, as far as they own topics that this one owns.
+    fn counterparts(&self) -> Vec<(Address, Share)> {
+        self.shards_sharing(self.members.up().iter())
     }
 
     /// Shards that may have messages for a filter which are not here; last those of the node that is known to answer.
     fn sources(&self, filter: &TopicFilter) -> Vec<Address> {
-        let Some(replicas) = self.cluster.replicas.as_deref() else {
-            return Vec::new();
-        };
+        let replicas = &*self.replicas;
         let topic = TopicRef::new(filter.as_str()).ok();
-        let slice = topic.map(|topic| slice_of(replicas.place_of(topic)));
+        let slice = topic.map(|topic| slice_of(replicas.position_of(topic)));
         let owners = self.counterparts().into_iter();
         let owners = owners.filter(|(_, share)| slice.is_none_or(|slice| share.has(slice)));
         let sources = owners.map(|(other, _)| other);
         let mut sources: Vec<Address> = sources.filter(|other| replicas.awaits(*other)).collect();
-        let answering = replicas.repairs.source().map(|other| other.node);
+        let answering = replicas.anti_entropy.source().map(|other| other.node);
         sources.sort_by_key(|other| Some(other.node) == answering);
         sources
     }
 
     /// Asks the next question of a lookup, or ends it.
-    fn look_up(&mut self, key: u64, now: Instant, out: &mut Outputs) {
-        let is_congested = self.clients.journal.is_congested();
+    fn look_up(&mut self, key: u64, out: &mut Outputs) {
+        let (is_congested, now) = (self.journal.is_congested(), self.now);
         let Some(lookups) = self.lookups() else {
             return;
         };
@@ -157,19 +163,21 @@ impl Engine {
             filter: lookup.filter.as_str().into(),
             from: lookup.from.clone(),
         });
-        self.send_letter(to, letter, now, out);
+        self.outbox.send(to, letter, out);
     }
 
     /// Goes on with lookups that the store had held up, and past shards that do not answer or have told everything.
-    pub(crate) fn tick_read_through(&mut self, now: Instant, out: &mut Outputs) {
-        let Some(replicas) = self.cluster.replicas.as_deref() else {
-            return;
-        };
+    pub(super) fn tick_read_through(&mut self, out: &mut Outputs) {
+        let (replicas, now) = (&*self.replicas, self.now);
         let mut stuck = Vec::new();
-        for (key, lookup) in replicas.lookups.iter().flat_map(|lookups| &lookups.open) {
+        for (key, lookup) in replicas
+            .read_through
+            .iter()
+            .flat_map(|lookups| &lookups.open)
+        {
             let is_awaited = lookup.sources.last().is_some_and(|to| replicas.awaits(*to));
             match lookup.asked {
-                Some((_, at)) if is_awaited && now.since(at) < PATIENCE => {}
+                Some((_, at)) if is_awaited && now.since(at) < TIMEOUT => {}
                 asked => stuck.push((*key, asked.is_some() || !is_awaited)),
             }
         }
@@ -178,38 +186,27 @@ impl Engine {
             if let Some(lookup) = lookup.filter(|_| is_passed) {
                 lookup.pass(false);
             }
-            self.look_up(key, now, out);
+            self.look_up(key, out);
         }
     }
 
     /// Everything has come from a shard of another node. Once that holds for all that are up, this one has caught up.
-    pub(super) fn note_compared(&mut self, other: Address) {
+    pub(super) fn note_repaired(&mut self, other: Address) {
         let counterparts = self.counterparts();
-        let knows_all = self.cluster.registry.is_some() && self.has_met_all();
-        if let Some(replicas) = self.cluster.replicas.as_deref_mut() {
-            replicas.lookups.take_if(|lookups| {
-                lookups.compared.insert(other);
-                let mut others = counterparts.iter();
-                knows_all && others.all(|(other, _)| lookups.compared.contains(other))
-            });
-        }
+        let knows_all = self.members.is_joined() && self.members.has_met_all();
+        self.replicas.read_through.take_if(|lookups| {
+            lookups.compared.insert(other);
+            let mut others = counterparts.iter();
+            knows_all && others.all(|(other, _)| lookups.compared.contains(other))
+        });
     }
 
     /// A shard that has not caught up wants the messages of a filter.
-    pub(crate) fn give_matches(
-        &mut self,
-        to: Address,
-        lookup: &link::Lookup,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
-        let (Some(replicas), Some(share), Ok(filter)) = (
-            self.cluster.replicas.as_deref(),
-            self.share_of(to),
-            FilterRef::new(&lookup.filter),
-        ) else {
+    pub(crate) fn handle_lookup(&mut self, to: Address, lookup: &link::Lookup, out: &mut Outputs) {
+        let (Some(share), Ok(filter)) = (self.share_of(to), FilterRef::new(&lookup.filter)) else {
             return;
         };
+        let (replicas, now) = (&*self.replicas, self.now);
         let (mut cursor, mut messages) = (RetainedCursor::at(&lookup.from), Vec::new());
         let limit = REPLICAS_PER_LETTER_MAX;
         let is_last = self
@@ -218,10 +215,10 @@ impl Engine {
         let mut next = (!is_last).then(|| cursor.start());
         let mut page = Page::default();
         for message in &messages {
-            let place = replicas.place_of(message.topic());
-            let known = replicas.known.get(&place);
-            let told = known.filter(|known| share.has(slice_of(place)) && !known.is_refused);
-            if told.is_some_and(|told| !page.add(place, told, now)) {
+            let position = replicas.position_of(message.topic());
+            let known = replicas.entries.get(&position);
+            let told = known.filter(|known| share.has(slice_of(position)) && !known.is_refused);
+            if told.is_some_and(|told| !page.add(position, told, now)) {
                 next = Some(message.topic().as_str().into());
                 break;
             }
@@ -230,21 +227,15 @@ impl Engine {
             number: lookup.number,
             replicas: page.into_replicas(),
             next,
-            is_whole: replicas.lookups.is_none(),
+            is_whole: replicas.read_through.is_none(),
         });
-        self.send_letter(to, letter, now, out);
+        self.outbox.send(to, letter, out);
     }
 
     /// A shard has answered a lookup.
-    pub(crate) fn take_matches(
-        &mut self,
-        from: Address,
-        matches: Matches,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
+    pub(crate) fn handle_matches(&mut self, from: Address, matches: Matches, out: &mut Outputs) {
         for replica in &matches.replicas {
-            self.take_replica(replica, now);
+            self.apply(replica);
         }
         let mut open = self.lookups().into_iter().flat_map(|all| &mut all.open);
         let Some((&key, lookup)) = open.find(|(_, lookup)| {
@@ -257,6 +248,6 @@ impl Engine {
             Some(next) => lookup.from = next,
             None => lookup.pass(matches.is_whole),
         }
-        self.look_up(key, now, out);
+        self.look_up(key, out);
     }
 }

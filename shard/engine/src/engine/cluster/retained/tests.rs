@@ -1,4 +1,4 @@
-//! Stamps, sums, and what is forgotten.
+//! Stamps, digests and tombstones.
 
 use core::time::Duration;
 
@@ -13,14 +13,14 @@ fn replicas(shard: usize, shards: usize) -> Replicas {
     Replicas {
         own: Share::new(shard, shards).expect("one of them"),
         seed: Seed(5),
-        known: BTreeMap::new(),
-        ends: BTreeSet::new(),
-        sums: Vec::new(),
+        entries: BTreeMap::new(),
+        tombstones: BTreeSet::new(),
+        digests: Vec::new(),
         latest: 0,
         restored_until: Instant::ZERO,
-        news: BTreeSet::new(),
-        repairs: Repairs::default(),
-        lookups: None,
+        unpushed: BTreeSet::new(),
+        anti_entropy: AntiEntropy::default(),
+        read_through: None,
     }
 }
 
@@ -40,14 +40,9 @@ fn message(topic: &str, payload: &[u8]) -> Arc<Message> {
 
 fn put(replicas: &mut Replicas, topic: &str, payload: &[u8], time: u64) -> u64 {
     let message = message(topic, payload);
-    let place = replicas.place_of(message.topic());
-    let replica = Replica {
-        stamp: Stamp { time, mark: 1 },
-        message,
-        is_refused: false,
-    };
-    replicas.put(place, replica);
-    place
+    let position = replicas.position_of(message.topic());
+    replicas.put(position, Replica::new(Stamp { time, mark: 1 }, message));
+    position
 }
 
 #[test]
@@ -84,7 +79,8 @@ fn sums_tell_whether_shards_of_two_nodes_know_the_same_of_topics_that_both_own()
     let mut parts: Vec<Replicas> = (0..3).map(|shard| replicas(shard, 3)).collect();
     let (all, same) = (whole.own, |parts: &[Replicas], whole: &Replicas| {
         let parts = parts.iter();
-        let equal = parts.map(|part| part.sums(None, whole.own) == whole.sums(None, part.own));
+        let equal =
+            parts.map(|part| part.digests(None, whole.own) == whole.digests(None, part.own));
         equal.collect::<Vec<bool>>()
     });
     for number in 0..500 {
@@ -94,16 +90,16 @@ fn sums_tell_whether_shards_of_two_nodes_know_the_same_of_topics_that_both_own()
         put(&mut parts[owner], &topic, b"x", number);
     }
     assert_eq!(same(&parts, &whole), [true; 3]);
-    let place = put(&mut whole, "t/7", b"x", 1_000);
-    let owner = usize::from(slice_of(place) % 3);
+    let position = put(&mut whole, "t/7", b"x", 1_000);
+    let owner = usize::from(slice_of(position) % 3);
     let mut expected = [true; 3];
     expected[owner] = false;
     assert_eq!(same(&parts, &whole), expected);
-    let [group, slice] = slice_of(place).to_be_bytes();
-    let there = parts[owner].sums(Some(group), all);
-    let here = whole.sums(Some(group), parts[owner].own);
+    let [group, slice] = slice_of(position).to_be_bytes();
+    let there = parts[owner].digests(Some(group), all);
+    let here = whole.digests(Some(group), parts[owner].own);
     assert_ne!(here.get(&slice), there.get(&slice));
-    whole.remove(place);
+    whole.remove(position);
     put(&mut whole, "t/7", b"x", 7);
     assert_eq!(same(&parts, &whole), [true; 3]);
 }
@@ -127,25 +123,25 @@ fn shards_meet_if_a_slice_belongs_to_both() {
 fn a_removal_is_forgotten_when_its_time_is_over() {
     let mut replicas = replicas(0, 1);
     put(&mut replicas, "kept", b"x", 1);
-    let place = put(&mut replicas, "removed", b"", 2);
-    let before = replicas.sums(None, replicas.own);
-    assert!(replicas.forget_removal(Instant::from_secs(8)).is_none());
-    let forgotten = replicas.forget_removal(Instant::from_secs(9));
+    let position = put(&mut replicas, "removed", b"", 2);
+    let before = replicas.digests(None, replicas.own);
+    assert!(replicas.drop_tombstone(Instant::from_secs(8)).is_none());
+    let forgotten = replicas.drop_tombstone(Instant::from_secs(9));
     let forgotten = forgotten.map(|forgotten| forgotten.message.topic().to_owned());
     assert_eq!(forgotten, Some(message("removed", b"").topic().to_owned()));
-    assert!(!replicas.known.contains_key(&place) && replicas.ends.is_empty());
-    assert_ne!(replicas.sums(None, replicas.own), before);
+    assert!(!replicas.entries.contains_key(&position) && replicas.tombstones.is_empty());
+    assert_ne!(replicas.digests(None, replicas.own), before);
     let late = Instant::from_secs(9) + Duration::from_hours(1);
-    assert!(replicas.forget_removal(late).is_none(), "messages stay");
+    assert!(replicas.drop_tombstone(late).is_none(), "messages stay");
 }
 
 #[test]
 fn nobody_is_told_of_a_removal_whose_time_is_over() {
     let mut replicas = replicas(0, 1);
-    let place = put(&mut replicas, "removed", b"", 2);
+    let position = put(&mut replicas, "removed", b"", 2);
     let missing = Missing {
         number: 1,
-        slices: vec![slice_of(place)],
+        slices: vec![slice_of(position)],
         after: None,
         known: Vec::new(),
         takes_messages: true,

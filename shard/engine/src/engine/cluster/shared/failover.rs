@@ -1,9 +1,9 @@
-//! What a node was to give to a member of a shared subscription, and does not: another member gets it.
+//! Failover of shared subscriptions: what a node was to deliver to a member, and does not, goes to another member.
 //!
-//! While the node is away, what was under way to it is offered to members elsewhere. If there are none it stays where it is,
-//! and goes on when the node is back; so does a message of QoS 2 that the node may have.
-//! Once the node is gone for good, all goes to the groups' other members that is in memory
-//! or waits on the disk. A frame tells of a group by its hash; where somebody else has taken the message that is zero.
+//! While the node is away, what was in flight to it is redispatched to members elsewhere. If there are none it stays where it is,
+//! and goes on when the node is back; so does a QoS 2 message that the node may have.
+//! Once the node is gone for good, all that is in memory or in the spool goes to the groups' other members.
+//! A frame names a group by its hash; that is zero where somebody else has taken the message.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -54,7 +54,7 @@ struct OrphanedQueue {
     has_frames: bool,
 }
 
-/// What is known of messages that need another receiver.
+/// Shared messages that need another receiver.
 #[derive(Debug, Default)]
 pub(crate) struct SharedFailover {
     /// Nodes that nobody waits for.
@@ -118,11 +118,8 @@ impl Engine {
     /// Has frames say no more what others have taken.
     fn note_taken(&mut self, link: &mut OutboundLink) {
         let peer = link.peer();
-        let taken = self
-            .cluster
-            .failover
-            .taken
-            .extract_if(.., |it| it.peer == peer);
+        let taken = &mut self.cluster.failover.taken;
+        let taken = taken.extract_if(.., |it| it.peer == peer);
         for Undelivered { frame, group, .. } in taken {
             link.strike_out(frame, group);
         }
@@ -132,7 +129,7 @@ impl Engine {
     pub(crate) fn inherits(&mut self, undelivered: Undelivered, route: Option<&Pending>) -> bool {
         let failover = &self.cluster.failover;
         if !failover.away.contains(undelivered.peer)
-            || self.cluster.forgotten.contains(undelivered.peer)
+            || self.cluster.members.is_forgotten(undelivered.peer)
         {
             // It goes on by itself, or with all that there was for the node.
             return false;
@@ -176,7 +173,7 @@ impl Engine {
         now: Instant,
     ) -> bool {
         let mut groups = route.route().groups.iter();
-        if self.cluster.registry.is_none() || groups.any(|found| found.hash == group) {
+        if !self.cluster.members.is_joined() || groups.any(|found| found.hash == group) {
             return false;
         }
         let since = self.alone_since(key, now);

@@ -68,7 +68,7 @@ impl Engine {
                 let wanted = near.groups.iter().filter(|group| !served.contains(group));
                 self.give_to_other_members(envelope, wanted.copied(), &route.groups);
                 if let Some(onward) = onward {
-                    self.pass_to_leavers(envelope, onward, now, out);
+                    self.relay_to_targets(envelope, onward, now, out);
                 }
                 waits.join(&self.clients.waits_since(before));
             }

@@ -39,7 +39,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let owners = *pending.owners();
-        let barriers = self.cluster.fences_passed;
+        let barriers = self.cluster.barriers_passed();
         let resolving = Resolving {
             topic: topic.clone(),
             held: PinnedRoute { pending, barriers },
@@ -129,7 +129,7 @@ impl Engine {
                 self.resume(key, Wait::Route, out);
             }
             RouteWaiter::InboundLink(key) => {
-                self.inbound_routed(key, Box::new(held.pending.clone()))
+                self.inbound_routed(key, Box::new(held.pending.clone()));
             }
             RouteWaiter::Item(key) => self.item_routed(key, Box::new(held.clone())),
         }

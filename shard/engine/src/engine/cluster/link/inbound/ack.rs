@@ -1,10 +1,11 @@
-//! When a node is told how far a link has come.
+//! When the frames of an inbound link are acknowledged.
 //!
-//! Each word wakes it, and costs both about as much as a message. So frames that nobody waits for are spoken of together.
+//! Each acknowledgement wakes the sender, and costs both about as much as a message. So those of frames
+//! that nobody waits for are batched.
 
 use crate::limits::UNTOLD_BYTES_MAX;
 
-/// The frames of a link that its node may be told of.
+/// The frames of a link that may be acknowledged.
 #[derive(Debug)]
 pub(crate) struct Progress {
     /// The last of them.

@@ -1,4 +1,4 @@
-//! What an outlet knows of the frames that it keeps, and what it changes in them.
+//! The unacknowledged frames of an outbound link, and the changes that are made to them in place.
 
 use cluster_link::link::Freight;
 use wire_message::{Expiry, Instant};
@@ -9,7 +9,7 @@ use crate::engine::cluster::link::codec::{
 };
 use crate::interface::SpoolRef;
 
-/// A frame that the node has not said to be done with.
+/// A frame that the node has not acknowledged.
 #[derive(Debug)]
 pub(super) struct Frame {
     /// The entry that it is of.

@@ -1,4 +1,4 @@
-//! Frames for other nodes as messages that the store can keep, and back.
+//! Conversion between link frames and the messages that the spool stores.
 
 use std::sync::Arc;
 

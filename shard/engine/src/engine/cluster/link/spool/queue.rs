@@ -1,11 +1,11 @@
-//! The queues of one node that is away, as far as they are in memory.
+//! The in-memory state of the spool queues of one node.
 
 use std::collections::VecDeque;
 
 use store_model::{EntryKey, EntryPlace, Number};
 use wire_message::Instant;
 
-/// What waits for one node.
+/// The spool queues of one node.
 #[derive(Debug)]
 pub(super) struct Waiting {
     /// The last one grows, unless it is of an earlier run.
@@ -79,7 +79,7 @@ impl Waiting {
     }
 
     /// Forgets queues of which nothing is left; their numbers.
-    pub(crate) fn tidy(&mut self) -> Vec<Number> {
+    pub(super) fn tidy(&mut self) -> Vec<Number> {
         let is_over = |queue: &Queue| queue.is_read() && queue.ahead == 0;
         let over = self.queues.iter().filter(|queue| is_over(queue));
         let over = over.map(|queue| queue.session).collect();

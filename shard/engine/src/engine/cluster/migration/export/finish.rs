@@ -1,4 +1,4 @@
-//! The other node has all of a session, and it goes here.
+//! The end of an export: the target has the whole session, and it is removed here.
 
 use cluster_link::link::{Letter, Older};
 use wire_message::Instant;
@@ -19,11 +19,11 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        if let Some(registry) = self.cluster.registry.as_deref()
+        if let Some(members) = self.cluster.members.set()
             && self.has_more_for_groups(key, client)
         {
-            let node = registry.members.own.0;
-            self.send_letter(to, Letter::Older(Older { client, node }), now, out);
+            let node = members.own.0;
+            self.send_rpc(to, Letter::Older(Older { client, node }), now, out);
             return;
         }
         self.clients.counters.session_moved_out += 1;
@@ -55,12 +55,8 @@ impl Engine {
             self.redispatch_stored(message, group);
         }
         self.take_session_out(key, now, out);
-        if let Some(registry) = self.cluster.registry.as_deref_mut() {
-            registry.tentative.remove(&client);
-            registry.halted.remove(&client);
-            if let Some(departure) = &mut registry.departure {
-                departure.left(client);
-            }
-        }
+        self.cluster.ownership.forget_tentative(client);
+        self.cluster.migrations.forget_halted(client);
+        self.cluster.evacuation.note_left(client);
     }
 }

@@ -1,4 +1,4 @@
-//! QoS 2 messages of a client whose session leaves, and what the next node needs to know those that it repeats there.
+//! The inbound QoS 2 state of an exported session, by which the target recognises what the client repeats.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::key::SessionKey;
 
 impl Engine {
     /// The packet ids whose PUBREL is awaited, and where the session has been. `stored` are its receipts on the disk.
-    pub(super) fn give_exchanges(
+    pub(super) fn export_qos2(
         &mut self,
         key: SessionKey,
         stored: &[StoredReceipt],
@@ -48,7 +48,7 @@ impl Engine {
         found(records.chain([stays]).collect(), None)
     }
 
-    /// Where a session has been, with this node last. `closed`: the highest ticket of its exchanges that are over here.
+    /// Where a session has been, with this node last. `closed`: the highest dedup key of its exchanges that are over here.
     fn residency_to_export(&self, key: SessionKey, closed: Option<Number>, now: Instant) -> Stays {
         let book = &self.clients.stays;
         let mut former = book.former_to_give(key, self.place.clock.at(now));

@@ -1,4 +1,4 @@
-//! A session as records, from what is in memory.
+//! Serialization of an in-memory session as store records.
 
 use shard_topics::{SessionIndex, SubscriptionId};
 use store_model::{

@@ -1,4 +1,4 @@
-//! What the parts of a session bring: written down, or kept for a session in memory.
+//! The contents of imported parts: written to the store, or kept for an in-memory session.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,28 +19,28 @@ use crate::routing::Envelope;
 
 impl Engine {
     /// Takes what the other node says beside the records.
-    pub(super) fn take_notes(&mut self, arrival: &mut Import, records: &[Record]) {
+    pub(super) fn import_metadata(&mut self, import: &mut Import, records: &[Record]) {
         for note in records.iter().filter_map(MigrationMetadata::from_record) {
             match note {
                 MigrationMetadata::Owed(stays) => {
-                    arrival.past.is_owed = stays.former.last().is_some_and(|it| !it.is_whole);
-                    if let Some(key) = self.clients.find(arrival.session.client.as_str()) {
+                    import.past.is_owed = stays.former.last().is_some_and(|it| !it.is_whole);
+                    if let Some(key) = self.clients.find(import.session.client.as_str()) {
                         self.clients.dedup.begin_leaver(key);
                     }
                 }
-                MigrationMetadata::Stays(stays) => arrival.past.hear(stays),
+                MigrationMetadata::Stays(stays) => import.past.hear(stays),
                 MigrationMetadata::Dedup(had) => {
-                    if let Some(key) = self.clients.find(arrival.session.client.as_str()) {
+                    if let Some(key) = self.clients.find(import.session.client.as_str()) {
                         self.clients.dedup.inherit(key, &had);
                     }
                 }
-                MigrationMetadata::Until(until) => arrival.past.prolong(until),
+                MigrationMetadata::Until(until) => import.past.prolong(until),
             }
         }
     }
 
     /// Notes which QoS 2 messages of the client were taken over.
-    pub(super) fn take_receipts(&mut self, arrival: &mut Import, records: &[Record], now: Instant) {
+    pub(super) fn take_receipts(&mut self, import: &mut Import, records: &[Record], now: Instant) {
         let Some(part) = Home::new(self.place.shard, self.place.shards) else {
             return;
         };
@@ -53,11 +53,11 @@ impl Engine {
             let Some(id) = receipt.packet_id else {
                 continue;
             };
-            arrival.awaited.push(id);
-            if arrival.is_stored() {
+            import.awaited.push(id);
+            if import.is_stored() {
                 self.clients.journal.push(Operation::PutReceipt {
                     origin: Origin {
-                        number: arrival.session.number,
+                        number: import.session.number,
                         packet_id: Some(id),
                     },
                     part,
@@ -69,24 +69,19 @@ impl Engine {
 
     /// Keeps messages that waited on the other node, behind those that are here; of the first ones those that were
     /// there when the session was found, for the others come again.
-    pub(super) fn take_entries(
-        &mut self,
-        arrival: &mut Import,
-        records: &[Record],
-        is_first: bool,
-    ) {
+    pub(super) fn take_entries(&mut self, import: &mut Import, records: &[Record], is_first: bool) {
         let clock = self.place.clock;
-        let session = self.clients.find(arrival.session.client.as_str());
+        let session = self.clients.find(import.session.client.as_str());
         for (key, value) in records {
             let Ok(Stored::Entry(place, entry)) = Stored::decode(Family::Queue, key, value) else {
                 continue;
             };
             let there = place.number.0;
-            let Some(body) = entry.body.filter(|_| !is_first || there < arrival.next) else {
+            let Some(body) = entry.body.filter(|_| !is_first || there < import.next) else {
                 continue;
             };
-            arrival.past.take(place.number);
-            let is_under_way = entry.packet_id.is_some() || arrival.flights.contains_key(&there);
+            import.past.take(place.number);
+            let is_under_way = entry.packet_id.is_some() || import.flights.contains_key(&there);
             let mut envelope = Envelope::borrowed(body.message(clock), self.clients.now);
             if let Some(session) = session.filter(|_| !is_under_way && entry.group.is_none())
                 && self
@@ -95,7 +90,7 @@ impl Engine {
             {
                 continue;
             }
-            let number = match &mut arrival.reserved {
+            let number = match &mut import.reserved {
                 Some((numbers, left)) if *left > 0 => {
                     *left -= 1;
                     numbers.take()
@@ -103,13 +98,13 @@ impl Engine {
                 Some(_) | None => self.clients.journal.take_number(),
             };
             let own = entry.packet_id.map(|id| (there, id));
-            if let Some((rank, id)) = arrival.flights.remove(&there).or(own) {
+            if let Some((rank, id)) = import.flights.remove(&there).or(own) {
                 let priority = place.priority;
                 let stage = FlightStage::Sent { priority, number };
-                arrival.in_flight.push((rank, id, stage));
+                import.in_flight.push((rank, id, stage));
             }
             let queued = Queued {
-                session: arrival.session.number,
+                session: import.session.number,
                 priority: place.priority,
                 qos: entry.qos,
                 retain: entry.retain,
@@ -118,7 +113,7 @@ impl Engine {
                 subscription_ids: entry.subscription_ids.into_owned(),
             };
             let message = Arc::new(body.message(clock).to_message());
-            if arrival.is_stored() {
+            if import.is_stored() {
                 let enqueue = Enqueue {
                     number,
                     message,
@@ -128,24 +123,24 @@ impl Engine {
                 let operation = Operation::Enqueue(Box::new(enqueue));
                 self.clients.journal.push(operation);
             } else {
-                arrival.kept.push((queued, number, message));
+                import.kept.push((queued, number, message));
             }
         }
     }
 
     /// Gives a session in memory what has come for it, before what it got by itself.
-    pub(super) fn fill(&mut self, key: SessionKey, arrival: &mut Import, now: Instant) {
-        arrival.release_lost();
+    pub(super) fn fill(&mut self, key: SessionKey, import: &mut Import, now: Instant) {
+        import.release_lost();
         let limits = self.clients.mqtt_of(key).queue.clone();
         let random = self.random.next();
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
         };
-        for id in &arrival.awaited {
+        for id in &import.awaited {
             session.inbound.restore(*id, now);
         }
         let mut outbound = Outbound::new(1);
-        let kept = core::mem::take(&mut arrival.kept);
+        let kept = core::mem::take(&mut import.kept);
         let mut kept: BTreeMap<Number, _> = kept
             .into_iter()
             .map(|(queued, number, message)| (number, (queued, message)))
@@ -154,7 +149,7 @@ impl Engine {
             Delivery::new(message, queued.qos, queued.retain)
                 .with_subscription_ids(&queued.subscription_ids)
         };
-        for (_, id, stage) in &arrival.in_flight {
+        for (_, id, stage) in &import.in_flight {
             let sent = match stage {
                 FlightStage::Released => None,
                 FlightStage::Sent { number, .. } => kept.remove(number).map(delivery),

@@ -1,10 +1,10 @@
-//! Where a session that comes has been. Its time on the last node ends when the rest of it is asked for.
+//! The residency of an imported session. Its interval on the source ends when its tail is requested.
 
 use store_model::{Number, Stay, Stays, UnixMillis};
 
 use crate::clients::NOT_YET;
 
-/// The stays of a session on its way.
+/// The residency of a session that is being imported.
 #[derive(Debug, Default)]
 pub(super) struct ImportedResidency {
     /// As the other node has told them; none if that has an earlier version.
@@ -19,7 +19,7 @@ pub(super) struct ImportedResidency {
 
 impl ImportedResidency {
     /// The other node has told where the session has been.
-    pub(crate) fn hear(&mut self, stays: Stays) {
+    pub(super) fn hear(&mut self, stays: Stays) {
         self.former = stays.former;
     }
 

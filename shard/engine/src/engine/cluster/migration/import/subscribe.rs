@@ -1,4 +1,4 @@
-//! The session that comes subscribes here, and all nodes hear of it.
+//! Registration of an imported session's subscriptions, and the wait until all nodes know them.
 
 use cluster_link::link::Part;
 use store_model::StoredSession;
@@ -15,19 +15,19 @@ use crate::routing::Request;
 
 impl Engine {
     /// The session gets messages of its own from here on. It goes on when all nodes know.
-    pub(super) fn enter_arrival(&mut self, client: u64, now: Instant, out: &mut Outputs) {
+    pub(super) fn subscribe_import(&mut self, client: u64, now: Instant, out: &mut Outputs) {
         let reserved = self.clients.journal.reserve(TAIL_NUMBERS);
-        let Some(one) = self.move_of(client) else {
+        let Some(one) = self.migration_of(client) else {
             return;
         };
-        let Stage::Arriving(arrival) = &mut one.stage else {
+        let Stage::Arriving(import) = &mut one.stage else {
             return;
         };
-        arrival.is_entered = true;
-        arrival.reserved = Some((reserved, TAIL_NUMBERS));
+        import.is_entered = true;
+        import.reserved = Some((reserved, TAIL_NUMBERS));
         let stored = StoredSession {
-            stays: Some(arrival.past.so_far()),
-            ..arrival.session.clone()
+            stays: Some(import.past.so_far()),
+            ..import.session.clone()
         };
         let (key, told) = self.take_in_session(&stored, now);
         self.clients.dedup.begin_aside(key);
@@ -36,13 +36,13 @@ impl Engine {
         } else {
             self.place.shards
         };
-        if let Some(one) = self.move_of(client)
-            && let Stage::Arriving(arrival) = &mut one.stage
+        if let Some(one) = self.migration_of(client)
+            && let Stage::Arriving(import) = &mut one.stage
         {
-            arrival.wants = ImportNeeds::Known(1 + told.len() + shards);
+            import.wants = ImportNeeds::Known(1 + told.len() + shards);
         }
         let request = Request::Arrival(client, stored.epoch);
-        self.tell_owners(told, request, out);
+        self.notify_owners(told, request, out);
         // Owners answer this when all nodes know what they were just told.
         for shard in (0..=u8::MAX).map(ShardId).take(shards) {
             let id = self.requests.insert(request);
@@ -52,11 +52,11 @@ impl Engine {
                 self.rings.push(shard, RingMessage::Fence(id), out);
             }
         }
-        self.arrival_known(client, stored.epoch, now, out);
+        self.import_known(client, stored.epoch, now, out);
     }
 
     /// Tells the owners of filters on other shards what a session wants.
-    pub(crate) fn tell_owners(
+    pub(crate) fn notify_owners(
         &mut self,
         told: Vec<(ShardId, Restored)>,
         request: Request,
@@ -77,7 +77,7 @@ impl Engine {
     }
 
     /// One of the answers has come that the subscriptions are known of the session that came by the claim `epoch`.
-    pub(crate) fn arrival_known(
+    pub(crate) fn import_known(
         &mut self,
         client: u64,
         epoch: u64,
@@ -85,35 +85,35 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let wall = self.place.clock.at(now);
-        let Some(arrival) = self.arrival_in(client, epoch) else {
+        let Some(import) = self.import_in(client, epoch) else {
             // Its client was not kept waiting for that.
             self.rest_known(client, epoch, now, out);
             return;
         };
-        let ImportNeeds::Known(awaited) = &mut arrival.wants else {
+        let ImportNeeds::Known(awaited) = &mut import.wants else {
             return;
         };
         *awaited = awaited.saturating_sub(1);
         if *awaited > 0 {
             return;
         }
-        let (from, after) = (arrival.next, None);
-        arrival.wants = ImportNeeds::Piece(Part::Tail { from, after });
-        arrival.past.know(wall);
-        let stays = arrival.past.so_far();
+        let (from, after) = (import.next, None);
+        import.wants = ImportNeeds::Piece(Part::Tail { from, after });
+        import.past.know(wall);
+        let stays = import.past.so_far();
         if let Some(key) = self.clients.find_hashed(client) {
             self.clients.stays.put(key, stays);
         }
-        self.ask(client, now, out);
+        self.drive_migration(client, now, out);
     }
 
     /// The arrival by the claim `epoch`, if it waits for its subscriptions to be known.
-    fn arrival_in(&mut self, client: u64, epoch: u64) -> Option<&mut Import> {
-        let Stage::Arriving(arrival) = &mut self.move_of(client)?.stage else {
+    fn import_in(&mut self, client: u64, epoch: u64) -> Option<&mut Import> {
+        let Stage::Arriving(import) = &mut self.migration_of(client)?.stage else {
             return None;
         };
         let is_meant =
-            arrival.session.epoch == epoch && matches!(arrival.wants, ImportNeeds::Known(_));
-        is_meant.then_some(arrival)
+            import.session.epoch == epoch && matches!(import.wants, ImportNeeds::Known(_));
+        is_meant.then_some(import)
     }
 }

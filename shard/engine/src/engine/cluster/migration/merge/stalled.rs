@@ -1,9 +1,9 @@
-//! What is left of an older session on a node that does not answer, and when nothing of it can come any more.
+//! Merges whose source does not answer, and the end of deduplication once nothing more can come.
 
 use core::time::Duration;
 
 use cluster_link::NodeId;
-use cluster_link::link::{Letter, Part, Report};
+use cluster_link::link::Part;
 use store_model::{Number, Record, StoredSession};
 use wire_message::Instant;
 
@@ -13,8 +13,7 @@ use crate::engine::cluster::barrier::AfterBarrier;
 use crate::engine::cluster::migration::Stage;
 use crate::engine::cluster::migration::import::Import;
 use crate::engine::cluster::migration::metadata::MigrationMetadata;
-use crate::engine::cluster::ownership::UNSETTLED;
-use crate::engine::cluster::tick::Registry;
+use crate::engine::cluster::migration::table::Migrations;
 use crate::interface::Outputs;
 use crate::key::SessionKey;
 use crate::limits::TWINS_FORGOTTEN_MAX;
@@ -43,7 +42,7 @@ impl AlreadyMerged {
     }
 }
 
-impl Registry {
+impl Migrations {
     /// Takes up a merge where it was halted.
     pub(super) fn take_halted(&mut self, client: u64, node: NodeId) -> Option<Merge> {
         let halted = self.halted.get_mut(&client)?;
@@ -64,33 +63,25 @@ impl Registry {
 
 impl Engine {
     /// A client is connected before all of its session has come, or is on the disk. The rest follows, and nothing else.
-    pub(crate) fn leave_rest(&mut self, client: u64, arrival: &Import) {
+    pub(crate) fn leave_rest(&mut self, client: u64, import: &Import) {
         let is_here = self.clients.find_hashed(client).is_some();
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
-            return;
-        };
-        let older = registry.older.entry(client).or_default();
-        if !older.contains(&arrival.from) {
-            older.push(arrival.from);
-        }
-        if let Some(wants) = arrival.rest().filter(|_| is_here) {
+        self.cluster.migrations.add_older(client, import.from);
+        if let Some(wants) = import.rest().filter(|_| is_here) {
             let rest = Merge {
                 wants,
-                waits: arrival.waits.clone(),
-                unknown: arrival.unknown(),
-                ..Merge::new(arrival.from)
+                waits: import.waits.clone(),
+                unknown: import.unknown(),
+                ..Merge::new(import.from)
             };
-            registry.put_halted(client, rest);
+            self.cluster.migrations.put_halted(client, rest);
         }
     }
 
     /// One of the answers has come that the subscriptions are known of a session whose rest follows.
     pub(crate) fn rest_known(&mut self, client: u64, epoch: u64, now: Instant, out: &mut Outputs) {
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
-            return;
-        };
-        let halted = registry.halted.get_mut(&client).into_iter().flatten();
-        let mut rest = halted.chain(registry.merges.get_mut(&client));
+        let migrations = &mut self.cluster.migrations;
+        let halted = migrations.halted.get_mut(&client).into_iter().flatten();
+        let mut rest = halted.chain(migrations.merges.get_mut(&client));
         let is_meant = |one: &&mut Merge| one.unknown.0 > 0 && one.unknown.1 == epoch;
         if let Some(one) = rest.find(is_meant) {
             one.unknown.0 -= 1;
@@ -103,8 +94,7 @@ impl Engine {
     /// Another node asks for the session of a client, which it can't have before the rest of an older one is here. Nobody waits for
     /// ever until all nodes know the subscriptions: who does not by then may send what is published there to the older one alone.
     pub(crate) fn hurry_merge(&mut self, client: u64, now: Instant) {
-        let registry = self.cluster.registry.as_deref_mut();
-        if let Some(one) = registry.and_then(|registry| registry.merges.get_mut(&client))
+        if let Some(one) = self.cluster.migrations.merges.get_mut(&client)
             && one.unknown.0 > 0
             && now.since(one.begun_at) >= UNKNOWN_MAX
         {
@@ -113,7 +103,7 @@ impl Engine {
         }
     }
 
-    /// Two arbiters that did not see each other may have given the same `epoch` twice. Then the session here, which the arbiter of
+    /// Two coordinators that did not see each other may have given the same `epoch` twice. Then the session here, which the coordinator of
     /// now takes for the present one, becomes the later one; false if the other one is later.
     pub(super) fn outdo(
         &mut self,
@@ -126,14 +116,14 @@ impl Engine {
         let Some(key) = key.filter(|key| self.clients.epoch_of(*key) == epoch) else {
             return false;
         };
-        let Some(registry) = self.cluster.registry.as_deref_mut() else {
+        let Some(members) = self.cluster.members.set() else {
             return false;
         };
-        let Some(one) = registry.merges.get_mut(&client) else {
+        let Some(one) = self.cluster.migrations.merges.get_mut(&client) else {
             return false;
         };
         // Should the other one do the same at this moment, they are not equal again.
-        let later = epoch + 1 + u64::from(registry.members.own > one.from);
+        let later = epoch + 1 + u64::from(members.own > one.from);
         one.epoch = later;
         self.raise_epoch((client, key), later, now, out);
         self.ask_late(client, now, out);
@@ -149,11 +139,7 @@ impl Engine {
     ) {
         self.clients.epochs.insert(key.index(), later);
         self.clients.write_head(key);
-        if let Some(to) = self.arbiter_of(client) {
-            let held = vec![(client, later)];
-            let voters = None;
-            self.send_letter(to, Letter::Report(Report { held, voters }), now, out);
-        }
+        self.report_claim(client, later, now, out);
     }
 
     /// Notes whether the older session with this head is what the one here has left behind.
@@ -168,8 +154,7 @@ impl Engine {
     ) {
         let head = head.iter().map(|(key, value)| (&key[..], &value[..]));
         let older = StoredSession::from_records(head, self.place.clock);
-        let registry = self.cluster.registry.as_deref();
-        let from = registry.and_then(|registry| registry.merges.get(&client));
+        let from = self.cluster.migrations.merges.get(&client);
         let (Some(older), Some(one), Some(key)) = (older, from, self.clients.find_hashed(client))
         else {
             return;
@@ -180,8 +165,7 @@ impl Engine {
             below: stay.below,
             is_whole: stay.is_whole,
         });
-        let registry = self.cluster.registry.as_deref_mut();
-        if let Some(one) = registry.and_then(|registry| registry.merges.get_mut(&client)) {
+        if let Some(one) = self.cluster.migrations.merges.get_mut(&client) {
             one.taken = taken;
         }
         if !taken.is_whole && self.clients.lanes.contains_key(&key) {
@@ -204,11 +188,10 @@ impl Engine {
 
     /// Remembers how far a merge has come, so that nothing comes twice when it goes on.
     pub(super) fn halt_merge(&mut self, client: u64) {
-        if let Some(registry) = self.cluster.registry.as_deref_mut()
-            && let Some(one) = registry.merges.remove(&client)
+        if let Some(one) = self.cluster.migrations.merges.remove(&client)
             && !matches!(one.wants, Part::Head { .. })
         {
-            registry.put_halted(client, one);
+            self.cluster.migrations.put_halted(client, one);
         }
     }
 
@@ -246,16 +229,14 @@ impl Engine {
 
     /// Whether more may come of an older session, from a node that is not gone for good.
     fn awaits_older(&self, client: u64) -> bool {
-        let Some(registry) = self.cluster.registry.as_deref() else {
-            return false;
-        };
-        let one = registry.migrations.get(&client);
-        let older = registry.older.get(&client).into_iter().flatten().copied();
-        let halted = registry.halted.get(&client).into_iter().flatten();
+        let migrations = &self.cluster.migrations;
+        let one = migrations.active.get(&client);
+        let older = migrations.older.get(&client).into_iter().flatten().copied();
+        let halted = migrations.halted.get(&client).into_iter().flatten();
         let mut older = older.chain(halted.map(Merge::from));
         one.is_some_and(|one| matches!(one.stage, Stage::Arriving(_)))
-            || registry.merges.contains_key(&client)
-            || older.any(|node| self.home_on(node, client).is_some())
+            || migrations.merges.contains_key(&client)
+            || older.any(|node| self.cluster.members.home_on(node, client).is_some())
     }
 
     /// Has those forget, too, of whose older sessions nobody has heard, if all nodes have been there for long enough.
@@ -270,13 +251,12 @@ impl Engine {
     /// Has the next ones forget.
     pub(crate) fn expire_dedup(&mut self, now: Instant) {
         let is_forgetting = core::mem::take(&mut self.clients.dedup.is_forgetting);
-        let registry = self.cluster.registry.as_deref();
-        let Some(registry) = registry.filter(|_| is_forgetting) else {
-            return;
-        };
-        let up = registry.members.up;
-        let mut nodes = self.cluster.nodes.keys();
-        if now.since(registry.changed_at) < UNSETTLED || !nodes.all(|peer| up.contains(*peer)) {
+        let members = &self.cluster.members;
+        if !is_forgetting
+            || !members.is_joined()
+            || members.is_unstable(now)
+            || !members.are_linked_up()
+        {
             return;
         }
         let is_over = |(key, _): &(SessionKey, usize)| {

@@ -1,4 +1,4 @@
-//! Messages that have come to a node which sessions had left, and are passed on to them: see `cluster/debts.rs`.
+//! Delivery of relayed messages to the migrated sessions that they are for: see `relay.rs`.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::routing::{DeliveryOptions, Envelope};
 
 impl Engine {
     /// Delivers to the plain subscriptions of those of this shard's sessions that are among `leavers`.
-    pub(crate) fn deliver_to_leavers(
+    pub(crate) fn deliver_relayed(
         &mut self,
         envelope: &mut Envelope<'_>,
         matches: &[FilterId],

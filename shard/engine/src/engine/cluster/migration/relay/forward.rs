@@ -1,4 +1,4 @@
-//! What comes from a node to which this one is in debt goes on to the sessions that have left.
+//! Forwarding to migrated sessions of what comes from a node for which there is a relay obligation.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::interface::{Outputs, Picks, Publish, RingMessage};
 use crate::routing::Envelope;
 
 impl Engine {
-    /// For whom else it is what comes from a node, if any shard is in debt to that.
-    pub(crate) fn leavers_of(&self, peer: Peer) -> Option<Leavers> {
+    /// For whom else it is what comes from a node, if any shard has a relay obligation for that.
+    pub(crate) fn relay_targets_of(&self, peer: Peer) -> Option<Leavers> {
         let (from, until) = self.place.epochs.left(peer)?;
         let node = self.clients.stays.own;
         Some(Leavers { node, from, until })
@@ -22,14 +22,14 @@ impl Engine {
     ///
     /// Nobody waits for these nodes, neither for room nor for their disks: they may be passing on what comes from here, and
     /// wait themselves. So it is on the disk here until they have it.
-    pub(crate) fn pass_to_leavers(
+    pub(crate) fn relay_to_targets(
         &mut self,
         envelope: &mut Envelope<'_>,
         (leavers, route): (Leavers, ShardSet),
         now: Instant,
         out: &mut Outputs,
     ) {
-        // Who has it from earlier attempts goes along. Its ticket does not: that would make witnesses of whole nodes.
+        // Who has it from earlier attempts goes along. Its dedup key does not: that would make witnesses of whole nodes.
         let mut taking = envelope
             .taking
             .clone()
@@ -38,7 +38,7 @@ impl Engine {
             taking.receipt.ticket = None;
         }
         let unaware = self.unaware_nodes();
-        for peer in self.known_nodes().iter() {
+        for peer in self.cluster.members.known().iter() {
             let to = self.node_shard(peer);
             if !route.contains(to) && !unaware.contains(peer) {
                 continue;

@@ -1,4 +1,4 @@
-//! Debts outlast the process. Each is the name of an empty queue, which earlier versions throw away.
+//! Persistence of relay obligations. Each is the name of an empty queue, which earlier versions discard.
 
 use cluster_link::NodeId;
 use store_model::{Number, Operation, StoredSession};
@@ -11,7 +11,7 @@ use crate::engine::cluster::link::UNHEARD_MAX;
 /// No client has such an id, \[v5 1.5.4-2\]. The node follows, and when sessions have left first and last.
 const NAME: &str = "\0debt/";
 
-/// One of an earlier run, to a node that has no number yet.
+/// A relay obligation of an earlier run, for a node that has no number yet.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RecoveredObligation {
     node: NodeId,
@@ -33,7 +33,7 @@ impl RecoveredObligation {
 }
 
 impl Clients {
-    /// Writes a debt down, before the session for which it is made is removed.
+    /// Writes a relay obligation down, before the session for which it is made is removed.
     pub(super) fn write_relay(&mut self, record: Number, node: NodeId, (from, until): (u64, u64)) {
         if self.journal.can_write() {
             let name = format!("{NAME}{node}/{from}/{until}");
@@ -49,7 +49,7 @@ impl Clients {
 }
 
 impl Engine {
-    /// Takes a debt of an earlier run back, on whatever shard; false if the session is none.
+    /// Takes a relay obligation of an earlier run back, on whatever shard; false if the session is none.
     pub(crate) fn restore_relay(&mut self, stored: &StoredSession, now: Instant) -> bool {
         let relay = RecoveredObligation::parse(stored.client.as_str(), stored.number, now);
         let relay = relay.filter(|_| self.place.epochs.is_in_cluster());
@@ -57,11 +57,10 @@ impl Engine {
         relay.is_some()
     }
 
-    /// Debts of an earlier run count from when their nodes are known, and are forgotten if they never are.
+    /// Relay obligations of an earlier run count from when their nodes are known, and are forgotten if they never are.
     pub(crate) fn resume_relays(&mut self, now: Instant) {
         for relay in core::mem::take(&mut self.cluster.recovered_relays) {
-            let registry = self.cluster.registry.as_deref();
-            match registry.and_then(|registry| registry.members.peer(relay.node)) {
+            match self.cluster.members.peer(relay.node) {
                 Some(peer) => self.add_relay(peer, relay.left),
                 None if now.since(relay.read_at) >= UNHEARD_MAX => {}
                 None => {

@@ -1,4 +1,4 @@
-//! Sessions go on in their lanes, wherever they were.
+//! Sessions keep their packet id ranges, wherever they were.
 
 use proptest::prelude::*;
 

@@ -1,4 +1,4 @@
-//! Tickets are known, and forgotten in time.
+//! Dedup keys are recognised, and expire in time.
 
 use store_model::{Receipt, WallClock};
 use wire_message::ShardId;

@@ -1,0 +1,99 @@
+//! The points at which the engine calls its [`Tracer`]. Hot paths check first that there is one.
+
+use std::sync::Arc;
+
+use wire_message::{Instant, TopicFilter};
+
+use super::trace::{TraceContext, Tracer};
+use crate::access::{AclAction, Permission};
+use crate::clients::Clients;
+use crate::engine::Engine;
+use crate::engine::receive::Step;
+use crate::interface::{Outputs, OwnedPrincipal, Received, TopicCounts, TraceTarget};
+use crate::key::ConnectionKey;
+
+impl Engine {
+    /// Replaces the trace targets.
+    pub(super) fn set_trace_targets(&mut self, targets: Arc<[TraceTarget]>) {
+        self.tracer = Tracer::new(targets, self.tracer.as_deref());
+        self.clients.traces_access = self.tracer.as_deref().is_some_and(Tracer::has_rules);
+        self.clients.update_fast_path();
+    }
+
+    pub(super) fn topic_counts(&self) -> Vec<(TopicFilter, TopicCounts)> {
+        let tracer = self.tracer.as_deref();
+        tracer.map_or_else(Vec::new, |tracer| tracer.topic_counts().to_vec())
+    }
+
+    /// Before the bytes of a connection are handled.
+    #[cold]
+    pub(crate) fn trace_receiving(&mut self, key: ConnectionKey) {
+        if let Some(tracer) = &mut self.tracer {
+            tracer.receiving(&self.clients, key);
+        }
+    }
+
+    /// After the actions of a packet were authorized.
+    #[cold]
+    pub(crate) fn note_acl_traces(
+        &mut self,
+        key: ConnectionKey,
+        principal: impl FnOnce(&Clients) -> Option<OwnedPrincipal>,
+        decisions: &[(AclAction<'_>, Permission)],
+    ) {
+        if let Some(tracer) = self.tracer.as_mut().filter(|it| it.has_rules())
+            && let Some(principal) = principal(&self.clients)
+        {
+            tracer.record_decisions(&self.clients, key, &principal, decisions);
+        }
+    }
+
+    /// After each packet. One that is parked comes again, and is traced then.
+    #[cold]
+    pub(crate) fn send_acl_traces(
+        &mut self,
+        packet: &[u8],
+        step: Step,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        if let Some((tracer, context)) = self.tracing(now) {
+            tracer.send_decisions(context, (step != Step::Held).then_some(packet), out);
+        }
+    }
+
+    /// After the bytes of a connection were handled.
+    #[cold]
+    pub(crate) fn trace_received(
+        &mut self,
+        key: ConnectionKey,
+        bytes: &[u8],
+        received: Received,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        if let Some((tracer, context)) = self.tracing(now) {
+            tracer.received(context, key, bytes, received, out);
+        }
+    }
+
+    /// At the end of each call.
+    #[cold]
+    pub(crate) fn trace_sent(&mut self, now: Instant, out: &mut Outputs) {
+        if let Some((tracer, context)) = self.tracing(now) {
+            tracer.sent(context, out);
+        }
+    }
+
+    fn tracing(&mut self, now: Instant) -> Option<(&mut Tracer, TraceContext<'_>)> {
+        let (clients, clock) = (&self.clients, self.place.clock);
+        Some((
+            self.tracer.as_deref_mut()?,
+            TraceContext {
+                clients,
+                clock,
+                now,
+            },
+        ))
+    }
+}

@@ -1,0 +1,98 @@
+//! The engine's side of barriers (`barrier.rs`): it drives them and runs their continuations.
+
+use cluster_link::PeerSet;
+use cluster_link::link::{Fenced, Letter};
+use wire_message::Instant;
+
+use super::barrier::{AfterBarrier, BarrierContext};
+use super::rpc::Outbox;
+use crate::engine::Engine;
+use crate::interface::{Address, Outputs, RingReply};
+
+impl Engine {
+    /// Runs a continuation after a barrier that begins now, or after the next one.
+    pub(crate) fn barrier(&mut self, then: AfterBarrier, now: Instant, out: &mut Outputs) {
+        if !self.cluster.members.is_joined() {
+            return self.run_continuation(then, PeerSet::EMPTY, now, out);
+        }
+        self.cluster.barriers.enqueue(then, now);
+        if self.cluster.barriers.is_idle() {
+            self.begin_barrier(now, out);
+        }
+    }
+
+    /// Answers the barrier of another shard, behind all that it is to know.
+    pub(super) fn answer_barrier(
+        &mut self,
+        to: Address,
+        number: u64,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        self.replicate(now, |it| it.push(out));
+        self.send_unaware(to, now, out);
+        self.cluster.barriers.count_answered();
+        self.send_rpc(to, Letter::Fenced(Fenced { number }), now, out);
+    }
+
+    pub(super) fn tick_barriers(&mut self, now: Instant, out: &mut Outputs) {
+        let (members, barriers) = (&self.cluster.members, &mut self.cluster.barriers);
+        let context = BarrierContext::new(members, &self.place.epochs, now);
+        if barriers.is_idle() {
+            if barriers.is_busy() {
+                self.begin_barrier(now, out);
+            }
+        } else if barriers.retry(context, &mut Outbox::new(members, &mut self.rings), out) {
+            self.end_barrier(now, out);
+        }
+    }
+
+    /// Runs the continuations of the open barrier, if no answer is missing.
+    pub(super) fn end_barrier(&mut self, now: Instant, out: &mut Outputs) {
+        let Some(completed) = self.cluster.barriers.complete(&self.cluster.members) else {
+            return;
+        };
+        if let Some(begun_at) = completed.begun_at {
+            self.clients.delays.known.count(now.since(begun_at), 1);
+            self.settle_relays(completed.answered);
+        }
+        if completed.has_next {
+            self.begin_barrier(now, out);
+        }
+        for continuation in completed.continuations {
+            self.run_continuation(continuation, completed.missed, now, out);
+        }
+    }
+
+    fn begin_barrier(&mut self, now: Instant, out: &mut Outputs) {
+        // What others are to know must be on its way.
+        self.announce_interest(out);
+        let (members, barriers) = (&self.cluster.members, &mut self.cluster.barriers);
+        let context = BarrierContext::new(members, &self.place.epochs, now);
+        let outbox = &mut Outbox::new(members, &mut self.rings);
+        let has_begun = barriers.begin(context, self.place.clock.at(now), outbox, out);
+        self.tick_soon(now);
+        if has_begun {
+            self.end_barrier(now, out);
+        }
+    }
+
+    fn run_continuation(
+        &mut self,
+        continuation: AfterBarrier,
+        missed: PeerSet,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        match continuation {
+            AfterBarrier::Export(key) => self.export_tail(key, missed, now, out),
+            AfterBarrier::Known(shard, id) if shard == self.place.shard => {
+                let request = self.requests.take(id);
+                self.known(request, now, out);
+            }
+            AfterBarrier::Known(shard, id) => Self::answer(shard, RingReply::Known(id), out),
+            AfterBarrier::Measured => {}
+            AfterBarrier::Dedup(client) => self.forget_dedup(client),
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! The engine's side of retained replication (`retained.rs`): it lends the [`Replicator`] what that
+//! needs, and schedules the tick.
+
+use std::sync::Arc;
+
+use cluster_link::{Peer, link};
+use wire_message::{Instant, Message, TopicFilter, TopicName};
+
+use super::retained::{Availability, Replicator};
+use super::rpc::Outbox;
+use crate::engine::Engine;
+use crate::interface::{Address, Outputs};
+
+impl Engine {
+    /// Runs one step of the replication. Without a cluster it returns the default.
+    pub(crate) fn replicate<T: Default>(
+        &mut self,
+        now: Instant,
+        step: impl FnOnce(&mut Replicator<'_>) -> T,
+    ) -> T {
+        let Some(replicas) = self.cluster.replicas.as_deref_mut() else {
+            return T::default();
+        };
+        step(&mut Replicator {
+            replicas,
+            members: &self.cluster.members,
+            away: self.cluster.failover.away,
+            outbox: Outbox::new(&self.cluster.members, &mut self.rings),
+            retained: &mut self.retained,
+            settings: &self.clients.settings.retained,
+            journal: &mut self.clients.journal,
+            counters: &mut self.clients.counters,
+            clock: self.place.clock,
+            now,
+        })
+    }
+
+    /// Replicates the write of a client or an operator. An empty payload removes the message.
+    pub(crate) fn write_replica(&mut self, message: &Arc<Message>, now: Instant) {
+        self.replicate(now, |it| it.write(message));
+        self.tick_soon(now);
+    }
+
+    /// Whether a topic has a replica, be it a tombstone or a message that was refused here.
+    pub(crate) fn has_replica(&self, topic: &TopicName) -> bool {
+        let replicas = self.cluster.replicas.as_deref();
+        replicas.is_some_and(|replicas| replicas.contains(topic.as_ref()))
+    }
+
+    /// Retained messages received after this time were written while this node was down, or since.
+    /// `None` without a cluster.
+    pub(crate) fn replicas_restored_until(&self) -> Option<Instant> {
+        Some(self.cluster.replicas.as_deref()?.restored_until())
+    }
+
+    /// Whether the retained messages that match a filter are here, as far as this shard owns them.
+    /// If not they are fetched: ask again.
+    pub(crate) fn has_retained_for(
+        &mut self,
+        filter: &TopicFilter,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> bool {
+        let availability = self.replicate(now, |it| it.fetch(filter, out));
+        if availability == Availability::Requested {
+            self.tick_soon(now);
+        }
+        availability == Availability::Here
+    }
+
+    /// There is a new connection to a node, or a new incarnation of it: requests may be lost.
+    pub(crate) fn compare_replicas_anew(&mut self, with: Peer) {
+        self.replicate(self.clients.now, |it| it.cancel_repair(with));
+        self.compare_replicas(Some(with));
+    }
+
+    /// Schedules anti-entropy with one node, or with all.
+    pub(super) fn compare_replicas(&mut self, with: Option<Peer>) {
+        if self.cluster.replicas.is_some() {
+            self.replicate(self.clients.now, |it| it.schedule_repair(with));
+            self.tick_soon(self.clients.now);
+        }
+    }
+
+    /// Applies replicas that another shard has pushed, or has sent for a repair.
+    pub(super) fn handle_replicas(
+        &mut self,
+        from: Address,
+        replicas: &link::Replicas,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        if replicas.number == 0 && self.clients.journal.is_congested() {
+            // A push is dropped while the store is behind; anti-entropy fetches it later.
+            self.compare_replicas(from.node);
+        } else {
+            self.replicate(now, |it| it.handle_replicas(from, replicas, out));
+        }
+    }
+}
