@@ -1,0 +1,169 @@
+//! Tracing and counting of topics: their PUBLISH packets, whichever client sends or receives them.
+//!
+//! While a topic is traced, the packets of every client are decoded.
+
+use core::num::NonZeroU16;
+
+use wire_message::{Qos, TopicFilter, TopicName, TopicRef};
+use wire_mqtt::{Frame, Packet, PacketType, Side, frame};
+
+use super::{TraceContext, TracedClient, Tracer};
+use crate::clients::Clients;
+use crate::interface::{Outputs, TopicCounts, TraceTarget};
+use crate::key::ConnectionKey;
+
+/// A client whose packets are decoded for their topics.
+#[derive(Debug)]
+pub(super) struct MountedClient {
+    client: TracedClient,
+    /// Its mount point: the prefix of its topics within the broker.
+    mount: Box<str>,
+}
+
+impl Tracer {
+    /// Publishes so far on the topics that are counted.
+    pub(crate) fn topic_counts(&self) -> &[(TopicFilter, TopicCounts)] {
+        &self.counts
+    }
+
+    /// Remembers whose packets come next, because it may disconnect behind them.
+    pub(crate) fn receiving(&mut self, clients: &Clients, key: ConnectionKey) {
+        self.match_targets(clients, key);
+        self.sender = self.client_at(clients, key);
+    }
+
+    /// Counts and traces those of these packets that are published to a target.
+    pub(super) fn trace_topics(
+        &mut self,
+        context: TraceContext<'_>,
+        key: ConnectionKey,
+        is_from_client: bool,
+        packets: &[u8],
+        out: &mut Outputs,
+    ) {
+        let clients = context.clients;
+        let sender = self.sender.take().filter(|_| is_from_client);
+        let Some(mounted) = sender.or_else(|| self.client_at(clients, key)) else {
+            return;
+        };
+        let mut rest = packets;
+        while let Ok(Frame::Whole { size }) = frame(rest, u32::MAX) {
+            let (packet, more) = rest.split_at(size as usize);
+            rest = more;
+            let Some((topic, qos)) = mounted.decode(clients, key, is_from_client, packet) else {
+                continue;
+            };
+            self.count(topic.as_ref(), qos, is_from_client);
+            if self.is_traced(topic.as_ref()) {
+                let mut event = mounted
+                    .client
+                    .event(context, is_from_client, packet.to_vec());
+                event.topic = Some(topic);
+                self.budget.send(event, context.now, out);
+            }
+        }
+    }
+
+    /// The client of a connection, if any topic is traced.
+    fn client_at(&self, clients: &Clients, key: ConnectionKey) -> Option<MountedClient> {
+        let connection = clients.connections.get(key).filter(|_| self.has_topics)?;
+        let session = clients.sessions.get(connection.session?)?;
+        let client = TracedClient {
+            id: session.client.as_str().into(),
+            peer: connection.peer.into(),
+            version: connection.version,
+        };
+        let mount = session.mount().into();
+        Some(MountedClient { client, mount })
+    }
+
+    /// Counts a publish wherever its topic is counted.
+    fn count(&mut self, topic: TopicRef<'_>, qos: Qos, is_from_client: bool) {
+        let counts = self.counts.iter_mut();
+        for (_, counts) in counts.filter(|(filter, _)| filter.as_ref().matches(topic)) {
+            let side = if is_from_client {
+                &mut counts.received
+            } else {
+                &mut counts.sent
+            };
+            side[usize::from(qos.bits())] += 1;
+        }
+    }
+
+    /// Whether publishes to a topic are traced, and not just counted.
+    fn is_traced(&self, topic: TopicRef<'_>) -> bool {
+        let mut targets = self.targets.iter();
+        targets.any(|it| matches!(it, TraceTarget::Topic(filter) if filter.as_ref().matches(topic)))
+    }
+}
+
+impl MountedClient {
+    /// Topic and QoS of a packet, if it is a PUBLISH.
+    fn decode(
+        &self,
+        clients: &Clients,
+        key: ConnectionKey,
+        is_from_client: bool,
+        packet: &[u8],
+    ) -> Option<(TopicName, Qos)> {
+        if PacketType::of(*packet.first()?) != Some(PacketType::Publish) {
+            return None;
+        }
+        let side = if is_from_client {
+            Side::Server
+        } else {
+            Side::Client
+        };
+        let Ok(Packet::Publish(publish)) = Packet::decode(packet, self.client.version, side) else {
+            return None;
+        };
+        let topic = match publish.topic {
+            Some(topic) => topic.to_owned(),
+            None => aliased(
+                clients,
+                key,
+                publish.properties.topic_alias?,
+                is_from_client,
+            )?,
+        };
+        // With the mount point, as subscriptions are listed.
+        let topic = match &*self.mount {
+            "" => topic,
+            mount => TopicName::try_from(&*format!("{mount}{}", topic.as_str())).ok()?,
+        };
+        Some((topic, publish.qos))
+    }
+}
+
+/// The counters for these targets, starting from their values `before`.
+pub(super) fn counts_for(
+    targets: &[TraceTarget],
+    before: &[(TopicFilter, TopicCounts)],
+) -> Vec<(TopicFilter, TopicCounts)> {
+    let counted = targets.iter().filter_map(|target| {
+        let TraceTarget::Counted(filter) = target else {
+            return None;
+        };
+        let known = before.iter().find(|(known, _)| known == filter);
+        let counts = known.map_or_else(TopicCounts::default, |(_, counts)| *counts);
+        Some((filter.clone(), counts))
+    });
+    counted.collect()
+}
+
+/// The topic that an alias stands for.
+fn aliased(
+    clients: &Clients,
+    key: ConnectionKey,
+    alias: NonZeroU16,
+    is_from_client: bool,
+) -> Option<TopicName> {
+    let aliases = clients.connections.get(key)?.aliases.as_ref()?;
+    let topic = if is_from_client {
+        let maximum = clients.mqtt_at(key).connect.topic_alias_max;
+        aliases.inbound.get(alias.get(), maximum).ok()
+    } else {
+        aliases.outbound.topic(alias)
+    };
+    topic.map(TopicRef::to_owned)
+}

@@ -1,0 +1,175 @@
+//! Interest propagation: nodes tell each other which filters their sessions subscribe to, from the shard
+//! that owns a filter to the one that owns it there.
+//!
+//! This file handles nodes that come and go, and what they send. `repair.rs` has the sending side.
+
+mod repair;
+
+use cluster_link::Peer;
+
+use cluster_link::link::Content;
+
+use wire_message::{Instant, ShardId};
+
+use super::barrier::AfterBarrier;
+use super::rpc::Outbox;
+use crate::engine::Engine;
+use crate::interface::{InterestUpdate, Outputs, PeerIncarnation};
+
+pub(super) use self::repair::InterestScans;
+
+impl Engine {
+    /// There is another node, or it has begun anew. It is sent everything until it has said what it wants. What
+    /// is known already is passed over.
+    pub fn meet(&mut self, partner: PeerIncarnation, out: &mut Outputs) {
+        let PeerIncarnation { peer, run, shards } = partner;
+        let known = self.cluster.members.readmit(peer);
+        if known.is_some_and(|known| known.run >= run) {
+            return;
+        }
+        if known.is_some_and(|known| known.shards == shards) {
+            self.interest.restart_peer(peer);
+        } else {
+            if known.is_some() {
+                self.interest.close_peer(peer);
+            }
+            // Those who were there before hear of what changed before.
+            self.announce_interest(out);
+            self.expect_node(peer);
+            self.interest.open_peer(peer, shards.into());
+            self.cluster.scans.add_node(peer, shards.into());
+        }
+        self.cluster.members.link(partner);
+        self.cluster.scans.cancel(peer);
+        self.scan_interest(out);
+        self.ask_node(peer, out);
+        // It has to be told of its clients' sessions.
+        self.report_anew(self.clients.now);
+        self.compare_replicas_anew(peer);
+    }
+
+    /// A node was there before this process began, and has not been heard of since. Nobody here knows what its sessions want:
+    /// it is sent everything until it says so, or is gone for good.
+    pub fn recall_node(&mut self, peer: Peer) {
+        self.expect_node(peer);
+        if self.cluster.members.recall(peer) {
+            self.interest.recall_peer(peer);
+        }
+    }
+
+    /// There is a connection to a node, perhaps after a while without one: either may have missed what the other
+    /// wants.
+    pub fn reconnected(&mut self, peer: Peer, out: &mut Outputs) {
+        self.announce_interest(out);
+        let outbox = &mut Outbox::new(&self.cluster.members, &mut self.rings);
+        self.cluster.scans.send_digests(peer, outbox, out);
+        self.ask_node(peer, out);
+        // What it was told of sessions may be lost, too.
+        self.report_anew(self.clients.now);
+        self.compare_replicas_anew(peer);
+    }
+
+    /// A node is gone for good: it is sent nothing any more.
+    pub fn forget(&mut self, peer: Peer) {
+        if self.cluster.members.forget(peer) {
+            self.interest.close_peer(peer);
+            self.cluster.asked.retain(|(other, _)| *other != peer);
+            self.cluster.scans.remove_node(peer);
+        }
+        self.forget_spool(peer);
+        self.end_relay(peer);
+    }
+
+    /// Compares what is known of the other nodes' interest with what they want, and what is retained here and there,
+    /// which repairs whatever was missed. To be called from time to time.
+    pub fn compare_interest(&mut self, out: &mut Outputs) {
+        for peer in self.cluster.members.linked().iter() {
+            self.ask_node(peer, out);
+        }
+        self.cluster.scans.expire(self.clients.now);
+        self.compare_replicas(None);
+        self.forget_unheard(self.clients.now);
+        self.resume_relays(self.clients.now);
+        self.expire_dedup_keys(self.clients.now);
+        self.clients.expire_residencies(self.clients.now);
+        self.report_again(self.clients.now);
+        self.schedule_dedup_expiry(self.clients.now);
+        self.barrier(AfterBarrier::Measured, self.clients.now, out);
+    }
+
+    /// Takes what a shard of another node says to this one.
+    pub(crate) fn handle_interest(&mut self, update: InterestUpdate, out: &mut Outputs) {
+        let InterestUpdate {
+            partner,
+            shard,
+            content,
+        } = update;
+        let peer = partner.peer;
+        if self.cluster.members.is_forgotten(peer) {
+            return;
+        }
+        self.meet(partner, out);
+        let known = self.cluster.members.incarnation(peer);
+        if known.is_none_or(|node| node.run != partner.run) {
+            // It has begun anew since.
+            return;
+        }
+        let asks = match content {
+            Content::Delta(delta) => self.interest.hear_delta(peer, shard, &delta),
+            Content::Inquiry(inquiry) => {
+                self.cluster.scans.request(peer, shard, inquiry);
+                false
+            }
+            Content::Repair(repair) => {
+                self.cluster.asked.remove(&(peer, shard));
+                let asks = self.interest.hear_repair(peer, shard, &repair);
+                self.note_settled(self.clients.now);
+                asks
+            }
+        };
+        if asks {
+            self.ask_node_shard(peer, shard, out);
+        }
+    }
+
+    /// Tells other nodes which filters came and went since the last call.
+    pub(crate) fn announce_interest(&mut self, out: &mut Outputs) {
+        let changes = self.interest.take_changes();
+        if !changes.is_empty() {
+            let outbox = &mut Outbox::new(&self.cluster.members, &mut self.rings);
+            self.cluster.scans.announce(&changes, outbox, out);
+        }
+    }
+
+    /// When [`Self::scan_interest`] has something to do.
+    pub(crate) fn interest_scan_due(&self) -> Option<Instant> {
+        self.cluster.scans.next_timeout()
+    }
+
+    /// Continues the scans that answer other nodes, for a bounded number of filters.
+    pub(crate) fn scan_interest(&mut self, out: &mut Outputs) {
+        self.announce_interest(out);
+        let outbox = &mut Outbox::new(&self.cluster.members, &mut self.rings);
+        let now = self.clients.now;
+        self.cluster.scans.scan(&self.interest, outbox, now, out);
+    }
+
+    /// Asks each shard of a node for what it wants.
+    fn ask_node(&mut self, peer: Peer, out: &mut Outputs) {
+        for shard in self.cluster.members.shards_of(peer).map(|it| it.shard) {
+            self.cluster.asked.remove(&(peer, shard));
+            self.ask_node_shard(peer, shard, out);
+        }
+    }
+
+    fn ask_node_shard(&mut self, peer: Peer, shard: ShardId, out: &mut Outputs) {
+        let Some(inquiry) = self.interest.inquiry(peer, shard) else {
+            return;
+        };
+        // Who only compares may get no answer, and who does not know is asked for once.
+        if inquiry.unknown == 0 || self.cluster.asked.insert((peer, shard)) {
+            let mut outbox = Outbox::new(&self.cluster.members, &mut self.rings);
+            outbox.send_interest(peer, shard, Content::Inquiry(inquiry), out);
+        }
+    }
+}

@@ -1,0 +1,335 @@
+//! What other nodes are told of this shard's interest: deltas, and answers to their repair requests.
+//!
+//! An answer has all filters of some parts, wherever they are among those of this shard. So all must be
+//! visited, which may be millions: a scan goes on in each turn for a bounded number of them, and gets
+//! the changes in the range that it has passed. Its result goes in pieces, one for each request.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use cluster_link::Peer;
+use cluster_link::interest::limits::GATHERED_FILTERS_MAX;
+use cluster_link::interest::{Announcer, Gathering, Inquiry, Repair};
+use cluster_link::link::Content;
+use shard_topics::{FilterKey, Interest, Place, WishChange};
+use wire_message::{Instant, ShardId};
+
+use crate::engine::cluster::rpc::Outbox;
+use crate::interface::Outputs;
+use crate::limits::{SURVEYED_FILTERS_MAX, SURVEYS_MAX};
+
+/// For how long what was found waits for the other shard to ask for it, if others wait for room.
+const IDLE_MAX: Duration = Duration::from_secs(1);
+
+/// A shard of another node.
+type Requester = (Peer, ShardId);
+
+/// The interest announced to each node, its open repair requests, and the scans that answer them.
+#[derive(Debug, Default)]
+pub(crate) struct InterestScans {
+    nodes: BTreeMap<Peer, Announced>,
+    /// The last request of each that has no answer yet.
+    requests: BTreeMap<Requester, Inquiry>,
+    scans: BTreeMap<Requester, Scan>,
+}
+
+/// The interest announced to one node.
+#[derive(Debug)]
+struct Announced {
+    /// One for each of its shards.
+    announcers: Vec<Announcer>,
+    /// From where on the announcers do not know the filters that there were before the node; `None`: they know all.
+    uncounted: Option<Place>,
+    /// Whether the node is to be sent the digests when they do.
+    is_owed_digests: bool,
+}
+
+/// A scan for the filters that a shard of another node lacks.
+#[derive(Debug)]
+struct Scan {
+    filters: Gathering,
+    /// Where the scan goes on; `None`: it is over.
+    next: Option<Place>,
+    /// When something was last done for it.
+    used_at: Instant,
+}
+
+/// What is to be done next.
+enum Step {
+    /// The announcers for a node learn more of the filters that were there before it.
+    Count(Peer),
+    /// The scan for a shard goes on.
+    Find(Requester),
+    /// A request is answered.
+    Answer(Requester),
+}
+
+impl InterestScans {
+    /// Begins to announce to a node with so many shards, from scratch.
+    pub(super) fn add_node(&mut self, peer: Peer, shards: usize) {
+        let node = Announced {
+            announcers: vec![Announcer::default(); shards],
+            uncounted: Some(Place::FIRST),
+            is_owed_digests: false,
+        };
+        self.nodes.insert(peer, node);
+    }
+
+    /// A node is gone for good.
+    pub(super) fn remove_node(&mut self, peer: Peer) {
+        self.nodes.remove(&peer);
+        self.cancel(peer);
+    }
+
+    /// Queues the repair request of a shard of another node.
+    pub(super) fn request(&mut self, peer: Peer, shard: ShardId, inquiry: Inquiry) {
+        let node = self.nodes.get_mut(&peer);
+        if let Some(announcer) = node.and_then(|node| node.announcers.get_mut(shard.index())) {
+            announcer.catch_up(&inquiry);
+        }
+        self.requests.insert((peer, shard), inquiry);
+    }
+
+    /// Drops the requests and scans of a node that is gone or has restarted.
+    pub(super) fn cancel(&mut self, peer: Peer) {
+        self.requests.retain(|(requester, _), _| *requester != peer);
+        self.scans.retain(|(requester, _), _| *requester != peer);
+    }
+
+    /// Lets go of what was found, and nobody asks for any more.
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.scans
+            .retain(|_, scan| scan.next.is_some() || now.since(scan.used_at) < IDLE_MAX);
+    }
+
+    /// Sends filters that have come and gone to the nodes as deltas.
+    pub(super) fn announce(
+        &mut self,
+        changes: &[WishChange],
+        outbox: &mut Outbox<'_>,
+        out: &mut Outputs,
+    ) {
+        self.update_scans(changes);
+        for (peer, node) in &mut self.nodes {
+            let uncounted = node.uncounted;
+            // What has not been counted yet will be, as it is then.
+            let is_counted =
+                |change: &&WishChange| uncounted.is_none_or(|next| change.place < next);
+            for change in changes.iter().filter(is_counted) {
+                for receiver in receivers(change.key, node.announcers.len()) {
+                    node.announcers[receiver].change(change.is_wanted, change.wish.clone());
+                }
+            }
+            for (shard, announcer) in (0..=u8::MAX).map(ShardId).zip(&mut node.announcers) {
+                // Who was never told anything asks for all.
+                if let Some(delta) = announcer.flush().filter(|_| uncounted.is_none()) {
+                    outbox.send_interest(*peer, shard, Content::Delta(delta), out);
+                }
+            }
+        }
+    }
+
+    fn update_scans(&mut self, changes: &[WishChange]) {
+        for ((peer, shard), scan) in &mut self.scans {
+            let shards = self.nodes.get(peer).map_or(0, |node| node.announcers.len());
+            let next = scan.next;
+            let is_passed = |change: &&WishChange| next.is_none_or(|next| change.place < next);
+            for change in changes.iter().filter(is_passed) {
+                if receivers(change.key, shards).contains(&shard.index()) {
+                    scan.filters.change(change.is_wanted, &change.wish);
+                }
+            }
+        }
+    }
+
+    /// What was found longest ago and not asked for since, if there is no room for more.
+    fn idlest(&self) -> Option<(Requester, Instant)> {
+        let idlest = self.scans.iter().min_by_key(|(_, scan)| scan.used_at);
+        let idlest = idlest.map(|(requester, scan)| (*requester, scan.used_at));
+        idlest.filter(|_| self.scans.len() >= SURVEYS_MAX)
+    }
+
+    /// When the first request can be answered.
+    fn request_due(&self) -> Option<(Requester, Instant)> {
+        let has_scan = |requester: &&Requester| self.scans.contains_key(*requester);
+        let requester = self.requests.keys().find(has_scan);
+        if let Some(requester) = requester {
+            return Some((*requester, Instant::ZERO));
+        }
+        let requester = *self.requests.keys().next()?;
+        let due = self.idlest().map_or(Instant::ZERO, |(_, at)| at + IDLE_MAX);
+        Some((requester, due))
+    }
+
+    /// When [`Self::scan`] has something to do.
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        self.next_step().map(|(_, due)| due)
+    }
+
+    fn next_step(&self) -> Option<(Step, Instant)> {
+        let mut nodes = self.nodes.iter();
+        if let Some((peer, _)) = nodes.find(|(_, node)| node.uncounted.is_some()) {
+            return Some((Step::Count(*peer), Instant::ZERO));
+        }
+        let mut scans = self.scans.iter();
+        if let Some((requester, _)) = scans.find(|(_, scan)| scan.next.is_some()) {
+            return Some((Step::Find(*requester), Instant::ZERO));
+        }
+        let (requester, due) = self.request_due()?;
+        Some((Step::Answer(requester), due))
+    }
+
+    /// Goes on with what other nodes are to be told, for a bounded number of filters.
+    ///
+    /// All changes must have been announced: a scan needs those in the range that it has passed, and no answer may
+    /// overtake one.
+    pub(super) fn scan(
+        &mut self,
+        interest: &Interest,
+        outbox: &mut Outbox<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let mut visited = 0;
+        while visited < SURVEYED_FILTERS_MAX
+            && let Some((step, _)) = self.next_step().filter(|(_, due)| *due <= now)
+        {
+            visited += match step {
+                Step::Count(peer) => self.count_filters(peer, interest, outbox, out),
+                Step::Find(requester) => self.find_filters(requester, interest, now),
+                Step::Answer(requester) => {
+                    self.answer(requester, outbox, now, out);
+                    1
+                }
+            };
+        }
+    }
+
+    /// Has the announcers for a node learn some of the filters that were there before it; their number.
+    fn count_filters(
+        &mut self,
+        peer: Peer,
+        interest: &Interest,
+        outbox: &mut Outbox<'_>,
+        out: &mut Outputs,
+    ) -> usize {
+        let mut count = 1;
+        let Some(node) = self.nodes.get_mut(&peer) else {
+            return count;
+        };
+        let announcers = &mut node.announcers;
+        node.uncounted = node.uncounted.and_then(|from| {
+            interest.walk(from, |key, wish| {
+                count += 1;
+                for receiver in receivers(key, announcers.len()) {
+                    announcers[receiver].learn(&wish);
+                }
+            })
+        });
+        if node.uncounted.is_none() && node.is_owed_digests {
+            self.send_digests(peer, outbox, out);
+        }
+        count
+    }
+
+    /// Tells each shard of a node the digests of what it is to know; later, if they are not known yet.
+    pub(super) fn send_digests(&mut self, peer: Peer, outbox: &mut Outbox<'_>, out: &mut Outputs) {
+        let Some(node) = self.nodes.get_mut(&peer) else {
+            return;
+        };
+        node.is_owed_digests = node.uncounted.is_some();
+        if node.is_owed_digests {
+            return;
+        }
+        for (shard, announcer) in (0..=u8::MAX).map(ShardId).zip(&node.announcers) {
+            outbox.send_interest(peer, shard, Content::Repair(announcer.summary()), out);
+        }
+    }
+
+    /// Looks at some filters for those that a shard lacks; their number.
+    fn find_filters(&mut self, requester: Requester, interest: &Interest, now: Instant) -> usize {
+        let (peer, shard) = requester;
+        let node = self.nodes.get(&peer);
+        let shards = node.map_or(0, |node| node.announcers.len());
+        let mut count = 1;
+        if let Some(scan) = self.scans.get_mut(&requester) {
+            scan.used_at = now;
+            scan.next = scan.next.and_then(|from| {
+                interest.walk(from, |key, wish| {
+                    count += 1;
+                    if receivers(key, shards).contains(&shard.index()) {
+                        scan.filters.take(wish);
+                    }
+                })
+            });
+        }
+        count
+    }
+
+    /// Answers a request if the answer is there, or begins to look for it.
+    fn answer(
+        &mut self,
+        requester: Requester,
+        outbox: &mut Outbox<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let (peer, shard) = requester;
+        let request = self.requests.get(&requester);
+        let node = self.nodes.get(&peer);
+        let announcer = node.and_then(|node| node.announcers.get(shard.index()));
+        let due = request.zip(announcer);
+        let due = due.and_then(|(request, announcer)| Some((announcer.due(request)?, announcer)));
+        let Some((due, announcer)) = due else {
+            // It has everything right.
+            self.requests.remove(&requester);
+            self.scans.remove(&requester);
+            return;
+        };
+        let scan = self.scans.get_mut(&requester);
+        let scan = scan.filter(|scan| scan.filters.left() & due != 0);
+        let parts = match scan {
+            Some(scan) => {
+                scan.used_at = now;
+                scan.filters.parts(due)
+            }
+            None if due == 0 => Vec::new(),
+            None => {
+                if !self.scans.contains_key(&requester)
+                    && let Some((idlest, _)) = self.idlest()
+                {
+                    self.scans.remove(&idlest);
+                }
+                let chosen = announcer.choose(due, GATHERED_FILTERS_MAX);
+                let scan = Scan {
+                    filters: Gathering::new(chosen),
+                    next: Some(Place::FIRST),
+                    used_at: now,
+                };
+                self.scans.insert(requester, scan);
+                return;
+            }
+        };
+        self.requests.remove(&requester);
+        if self
+            .scans
+            .get(&requester)
+            .is_some_and(|scan| scan.filters.left() == 0)
+        {
+            self.scans.remove(&requester);
+        }
+        let repair = Repair {
+            parts,
+            ..announcer.summary()
+        };
+        outbox.send_interest(peer, shard, Content::Repair(repair), out);
+    }
+}
+
+/// The shards of a node with so many that own a filter, or hold it.
+fn receivers(key: FilterKey, shards: usize) -> core::ops::Range<usize> {
+    match key.owner(shards) {
+        None => 0..shards,
+        Some(owner) => owner.index()..owner.index() + 1,
+    }
+}

@@ -1,0 +1,190 @@
+//! After a membership change, all shards report their sessions to the coordinators.
+
+use std::collections::BTreeMap;
+
+use cluster_link::PeerSet;
+use cluster_link::arbiter::{Epoch, Holding, OWN};
+use cluster_link::link::{Letter, Older, Report};
+use wire_message::Instant;
+
+use crate::engine::Engine;
+use crate::interface::{Address, Outputs};
+use crate::limits::REPORTS_PER_TICK_MAX;
+
+impl Engine {
+    /// Tells all coordinators of all sessions once more, if nodes came or went lately.
+    pub(crate) fn report_again(&mut self, now: Instant) {
+        if self.cluster.members.is_unstable(now) {
+            self.report_anew(now);
+        }
+    }
+
+    /// Tells all coordinators of all sessions, because there are others, or because one may have forgotten.
+    pub(crate) fn report_anew(&mut self, now: Instant) {
+        if self.cluster.members.is_joined() {
+            let unheard = self.unheard();
+            let ownership = &mut self.cluster.ownership;
+            ownership.claims.change(unheard);
+            (ownership.is_sweeping, ownership.unreported) = (true, Some(0));
+            self.tick_soon(now);
+        }
+    }
+
+    /// Tells coordinators of the next sessions.
+    pub(crate) fn report_more(&mut self, now: Instant, out: &mut Outputs) {
+        let Some(mut index) = self.cluster.ownership.unreported else {
+            return;
+        };
+        let mut reports = BTreeMap::<Address, Vec<(u64, u64)>>::new();
+        if index == 0 {
+            self.report_migrations(&mut reports, now, out);
+        }
+        let mut is_last = false;
+        for _ in 0..REPORTS_PER_TICK_MAX {
+            let Some(key) = self.clients.sessions.key_from(index) else {
+                is_last = true;
+                break;
+            };
+            index = key.index() + 1;
+            let Some(session) = self.clients.sessions.get(key) else {
+                continue;
+            };
+            let client = self.clients.hash_of(session.client.as_str());
+            let epoch = match self.clients.epoch_of(key) {
+                // It connected before this shard knew that there is a cluster.
+                0 if session.connection.is_some() => self.place.clock.at(now).0,
+                epoch => epoch.max(1),
+            };
+            self.clients.epochs.insert(key.index(), epoch);
+            // Of a client that waits to be connected the coordinator knows the claim, which is later.
+            if self.migration_of(client).is_none()
+                && let Some(coordinator) = self.cluster.members.coordinator_of(client)
+            {
+                reports
+                    .entry(coordinator)
+                    .or_default()
+                    .push((client, epoch));
+            }
+        }
+        for (to, held) in reports {
+            let voters = None;
+            self.send_rpc(to, Letter::Report(Report { held, voters }), now, out);
+        }
+        let Some(members) = self.cluster.members.set() else {
+            return;
+        };
+        self.cluster.ownership.unreported = (!is_last).then_some(index);
+        if is_last {
+            let voters = Some(members.digest);
+            let held = Vec::new();
+            let letter = Letter::Report(Report { held, voters });
+            for to in self.cluster.members.others() {
+                if to.node.is_some() {
+                    self.send_rpc(to, letter.clone(), now, out);
+                }
+            }
+            self.send_rpc(self.own_address(), letter, now, out);
+        }
+    }
+
+    /// Claims are told, too, for their sessions are on the way. Those without an answer the coordinator may have forgotten, or
+    /// never got, and it takes this node for heard after this: they are made again.
+    fn report_migrations(
+        &mut self,
+        reports: &mut BTreeMap<Address, Vec<(u64, u64)>>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        for (client, claimed) in self.cluster.migrations.claims() {
+            let Some(claimed) = claimed else {
+                // Until the new claim is heard, the one of the session that it has here counts.
+                if let Some(key) = self.clients.find_hashed(client) {
+                    self.report_claim(client, self.clients.epoch_of(key).max(1), now, out);
+                }
+                self.drive_migration(client, now, out);
+                continue;
+            };
+            if let Some(coordinator) = self.cluster.members.coordinator_of(client) {
+                reports
+                    .entry(coordinator)
+                    .or_default()
+                    .push((client, claimed));
+            }
+        }
+    }
+
+    /// A shard has told which sessions it has.
+    pub(crate) fn handle_report(
+        &mut self,
+        from: Address,
+        report: &Report,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let Some(members) = self.cluster.members.set() else {
+            return;
+        };
+        let ownership = &mut self.cluster.ownership;
+        let holder = from.node.unwrap_or(OWN);
+        let mut twice = Vec::new();
+        for (client, epoch) in &report.held {
+            let epoch = Epoch(*epoch);
+            let older = ownership.claims.report(*client, Holding { holder, epoch });
+            let older = older.and_then(|older| members.node(older.holder));
+            let present = ownership.claims.holding(*client);
+            let present = present.and_then(|present| members.node(present.holder));
+            if let (Some(older), Some(present)) = (older, present) {
+                twice.push((*client, older, present));
+            }
+        }
+        if let Some(voters) = report.voters {
+            ownership.reported.insert(from, voters);
+        }
+        for (client, older, present) in twice {
+            let node = older.0;
+            if let Some(to) = self.cluster.members.home_on(present, client) {
+                self.send_rpc(to, Letter::Older(Older { client, node }), now, out);
+            }
+        }
+        if report.voters.is_some() {
+            if !self.unheard().contains(holder) {
+                self.cluster.ownership.claims.heard(holder);
+            }
+            self.note_settled(now);
+        }
+    }
+
+    /// Counts how long it took until this shard knew of all nodes what it has to, if it does since now.
+    pub(crate) fn note_settled(&mut self, now: Instant) {
+        let members = &self.cluster.members;
+        let mut asked = self.cluster.asked.iter();
+        if !members.is_settled()
+            && !asked.any(|(peer, _)| members.up().contains(*peer))
+            && members.has_met_all()
+            && self.unheard().is_empty()
+            && let Some(since) = self.cluster.members.settle()
+        {
+            self.clients.delays.settled.count(now.since(since), 1);
+        }
+    }
+
+    /// Nodes that have not reported all their sessions to this shard since nodes came or went last.
+    fn unheard(&self) -> PeerSet {
+        let mut unheard = PeerSet::EMPTY;
+        let Some(members) = self.cluster.members.set() else {
+            return unheard;
+        };
+        let reported = &self.cluster.ownership.reported;
+        let is_heard = |address: Address| reported.get(&address) == Some(&members.digest);
+        if !is_heard(self.own_address()) {
+            unheard.insert(OWN);
+        }
+        for peer in members.up.iter() {
+            let mut shards = self.cluster.members.shards_of(peer);
+            if shards.len() == 0 || !shards.all(is_heard) {
+                unheard.insert(peer);
+            }
+        }
+        unheard
+    }
+}

@@ -1,0 +1,104 @@
+//! Push replication: local writes are sent to the other nodes in batches, without acknowledgement.
+
+use core::time::Duration;
+
+use cluster_link::link;
+use cluster_link::link::Letter;
+use wire_message::Instant;
+
+use super::{Replica, Replicator, Share, slice_of};
+use crate::interface::Outputs;
+use crate::limits::{NEWS_PER_TICK_MAX, REPLICAS_BYTES_MAX, REPLICAS_PER_LETTER_MAX};
+
+/// Replicas for one RPC.
+#[derive(Debug, Default)]
+pub(super) struct Page {
+    replicas: Vec<(u64, link::Replica)>,
+    bytes: usize,
+}
+
+impl Page {
+    /// Adds what is known of a topic; false if it has to go with the next RPC.
+    pub(super) fn add(&mut self, position: u64, replica: &Replica, now: Instant) -> bool {
+        let bytes = self.bytes + replica.message.cost_bytes();
+        let is_full = bytes > REPLICAS_BYTES_MAX || self.replicas.len() == REPLICAS_PER_LETTER_MAX;
+        if is_full && !self.replicas.is_empty() {
+            return false;
+        }
+        self.bytes = bytes;
+        self.replicas.push((position, replica.to_wire(now)));
+        true
+    }
+
+    /// The replicas as an RPC carries them.
+    pub(super) fn into_replicas(self) -> Vec<link::Replica> {
+        let replicas = self.replicas.into_iter();
+        replicas.map(|(_, replica)| replica).collect()
+    }
+
+    fn share(&self, share: Share) -> Vec<link::Replica> {
+        let replicas = self.replicas.iter();
+        let own = replicas.filter(|(position, _)| share.has(slice_of(*position)));
+        own.map(|(_, replica)| replica.clone()).collect()
+    }
+}
+
+impl Replica {
+    fn to_wire(&self, now: Instant) -> link::Replica {
+        let message = &self.message;
+        let life = message.expiry().instant().map(|end| end.since(now));
+        let life_ms = |life: Duration| u64::try_from(life.as_millis()).unwrap_or(u64::MAX);
+        link::Replica {
+            topic: message.topic().as_str().into(),
+            properties: message.properties().into(),
+            payload: message.payload().into(),
+            publisher: message.publisher().0,
+            qos: message.qos().bits(),
+            life_ms: life.map(life_ms),
+            time: self.stamp.time,
+            mark: self.stamp.mark,
+        }
+    }
+}
+
+impl Replicator<'_> {
+    /// Pushes local writes, within a budget. A node without room gets them by anti-entropy.
+    pub(crate) fn push(&mut self, out: &mut Outputs) {
+        for _ in 0..NEWS_PER_TICK_MAX / REPLICAS_PER_LETTER_MAX {
+            let page = self.next_page();
+            if page.replicas.is_empty() {
+                return;
+            }
+            // A node compares as soon as there is a link, which may be before the gossip knows it
+            // to be up: what is written in between, it would miss.
+            let nodes = self.members.linked().without(self.away);
+            for (to, share) in self.shards_sharing(nodes.iter()) {
+                if !self.outbox.has_room(to) {
+                    continue;
+                }
+                let replicas = page.share(share);
+                if !replicas.is_empty() {
+                    let letter = Letter::Replicas(link::Replicas {
+                        number: 0,
+                        replicas,
+                        after: None,
+                    });
+                    self.outbox.send(to, letter, out);
+                }
+            }
+        }
+    }
+
+    fn next_page(&mut self) -> Page {
+        let mut page = Page::default();
+        while let Some(position) = self.replicas.unpushed.first().copied() {
+            let known = self.replicas.entries.get(&position);
+            if known.is_some_and(|known| !known.is_refused && !page.add(position, known, self.now))
+            {
+                break;
+            }
+            self.replicas.unpushed.remove(&position);
+        }
+        page
+    }
+}

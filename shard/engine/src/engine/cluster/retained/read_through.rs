@@ -1,0 +1,253 @@
+//! Read-through: until anti-entropy has caught up after a start, the retained messages that a new
+//! subscription matches are fetched ahead of the rest.
+//!
+//! They are applied like all remote writes, so the last writer wins, and subscribers get them from here.
+//! Nothing waits here: a caller that is told "not yet" asks again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_link::link;
+use cluster_link::link::{Letter, Matches};
+use shard_topics::RetainedCursor;
+use wire_message::{FilterRef, Instant, TopicFilter, TopicRef};
+
+use super::anti_entropy::TIMEOUT;
+use super::push::Page;
+use super::{Replicas, Replicator, Share, slice_of};
+use crate::interface::{Address, Outputs};
+use crate::limits::{LOOKED_UP_MAX, LOOKUPS_MAX, REPLICAS_PER_LETTER_MAX};
+
+/// Whether the retained messages that match a filter are on this shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Availability {
+    #[default]
+    Here,
+    /// A lookup is open, or there is no room for another.
+    Pending,
+    /// This call has opened a lookup, which needs ticks.
+    Requested,
+}
+
+/// The open and the finished lookups of a shard that has not caught up yet.
+#[derive(Debug, Default)]
+pub(super) struct ReadThrough {
+    /// Shards of other nodes from which everything has come.
+    compared: BTreeSet<Address>,
+    /// By the hash of the filter.
+    open: BTreeMap<u64, Lookup>,
+    /// Hashes of filters whose messages are here. Later ones are told without a question.
+    done: BTreeSet<u64>,
+    /// That of the last question.
+    number: u64,
+}
+
+/// The messages of one filter on their way here.
+#[derive(Debug)]
+struct Lookup {
+    filter: TopicFilter,
+    /// Shards that are still to be asked, node after node; the last is next.
+    sources: Vec<Address>,
+    /// The topic with which that one is to go on.
+    from: Box<str>,
+    /// Number and time of the question under way; `None`: the store is behind.
+    asked: Option<(u64, Instant)>,
+    /// A shard of the node that is being asked has not caught up itself, or has not answered.
+    has_gap: bool,
+}
+
+impl ReadThrough {
+    pub(super) fn is_busy(&self) -> bool {
+        !self.open.is_empty()
+    }
+}
+
+impl Lookup {
+    /// Goes on to the next shard. After a node that has everything no other is asked.
+    fn pass(&mut self, is_whole: bool) {
+        let node = self.sources.pop().map(|source| source.node);
+        self.from = Box::default();
+        self.has_gap |= !is_whole;
+        let is_node_over = self.sources.last().map(|next| next.node) != node;
+        if is_node_over && !core::mem::take(&mut self.has_gap) {
+            self.sources.clear();
+        }
+    }
+}
+
+impl Replicas {
+    /// Whether a shard of another node may have what has not come here since the start.
+    fn awaits(&self, other: Address) -> bool {
+        let lookups = self.read_through.as_ref();
+        lookups.is_some_and(|lookups| !lookups.compared.contains(&other))
+            && self.anti_entropy.is_due(other)
+    }
+}
+
+impl Replicator<'_> {
+    /// Opens a lookup for a filter, unless its messages are here or on their way.
+    pub(crate) fn fetch(&mut self, filter: &TopicFilter, out: &mut Outputs) -> Availability {
+        let Some(lookups) = &self.replicas.read_through else {
+            return Availability::Here;
+        };
+        let key = self.replicas.seed.hash(filter.as_str().as_bytes());
+        if lookups.done.contains(&key) {
+            return Availability::Here;
+        }
+        if lookups.open.contains_key(&key) || lookups.open.len() >= LOOKUPS_MAX {
+            return Availability::Pending;
+        }
+        let sources = self.sources(filter);
+        let Some(lookups) = self.lookups().filter(|_| !sources.is_empty()) else {
+            return Availability::Here;
+        };
+        let lookup = Lookup {
+            filter: filter.clone(),
+            sources,
+            from: Box::default(),
+            asked: None,
+            has_gap: false,
+        };
+        lookups.open.insert(key, lookup);
+        self.look_up(key, out);
+        Availability::Requested
+    }
+
+    fn lookups(&mut self) -> Option<&mut ReadThrough> {
+        self.replicas.read_through.as_mut()
+    }
+
+    /// Shards of other nodes that are up, as far as they own topics that this one owns.
+    fn counterparts(&self) -> Vec<(Address, Share)> {
+        self.shards_sharing(self.members.up().iter())
+    }
+
+    /// Shards that may have messages for a filter which are not here; last those of the node that is known to answer.
+    fn sources(&self, filter: &TopicFilter) -> Vec<Address> {
+        let replicas = &*self.replicas;
+        let topic = TopicRef::new(filter.as_str()).ok();
+        let slice = topic.map(|topic| slice_of(replicas.position_of(topic)));
+        let owners = self.counterparts().into_iter();
+        let owners = owners.filter(|(_, share)| slice.is_none_or(|slice| share.has(slice)));
+        let sources = owners.map(|(other, _)| other);
+        let mut sources: Vec<Address> = sources.filter(|other| replicas.awaits(*other)).collect();
+        let answering = replicas.anti_entropy.source().map(|other| other.node);
+        sources.sort_by_key(|other| Some(other.node) == answering);
+        sources
+    }
+
+    /// Asks the next question of a lookup, or ends it.
+    fn look_up(&mut self, key: u64, out: &mut Outputs) {
+        let (is_congested, now) = (self.journal.is_congested(), self.now);
+        let Some(lookups) = self.lookups() else {
+            return;
+        };
+        let Some(lookup) = lookups.open.get_mut(&key) else {
+            return;
+        };
+        let Some(to) = lookup.sources.last().copied() else {
+            lookups.open.remove(&key);
+            if lookups.done.len() >= LOOKED_UP_MAX {
+                lookups.done.clear();
+            }
+            lookups.done.insert(key);
+            return;
+        };
+        if is_congested {
+            lookup.asked = None;
+            return;
+        }
+        lookups.number += 1;
+        lookup.asked = Some((lookups.number, now));
+        let letter = Letter::Lookup(link::Lookup {
+            number: lookups.number,
+            filter: lookup.filter.as_str().into(),
+            from: lookup.from.clone(),
+        });
+        self.outbox.send(to, letter, out);
+    }
+
+    /// Goes on with lookups that the store had held up, and past shards that do not answer or have told everything.
+    pub(super) fn tick_read_through(&mut self, out: &mut Outputs) {
+        let (replicas, now) = (&*self.replicas, self.now);
+        let mut stuck = Vec::new();
+        for (key, lookup) in replicas
+            .read_through
+            .iter()
+            .flat_map(|lookups| &lookups.open)
+        {
+            let is_awaited = lookup.sources.last().is_some_and(|to| replicas.awaits(*to));
+            match lookup.asked {
+                Some((_, at)) if is_awaited && now.since(at) < TIMEOUT => {}
+                asked => stuck.push((*key, asked.is_some() || !is_awaited)),
+            }
+        }
+        for (key, is_passed) in stuck {
+            let lookup = self.lookups().and_then(|all| all.open.get_mut(&key));
+            if let Some(lookup) = lookup.filter(|_| is_passed) {
+                lookup.pass(false);
+            }
+            self.look_up(key, out);
+        }
+    }
+
+    /// Everything has come from a shard of another node. Once that holds for all that are up, this one has caught up.
+    pub(super) fn note_repaired(&mut self, other: Address) {
+        let counterparts = self.counterparts();
+        let knows_all = self.members.is_joined() && self.members.has_met_all();
+        self.replicas.read_through.take_if(|lookups| {
+            lookups.compared.insert(other);
+            let mut others = counterparts.iter();
+            knows_all && others.all(|(other, _)| lookups.compared.contains(other))
+        });
+    }
+
+    /// A shard that has not caught up wants the messages of a filter.
+    pub(crate) fn handle_lookup(&mut self, to: Address, lookup: &link::Lookup, out: &mut Outputs) {
+        let (Some(share), Ok(filter)) = (self.share_of(to), FilterRef::new(&lookup.filter)) else {
+            return;
+        };
+        let (replicas, now) = (&*self.replicas, self.now);
+        let (mut cursor, mut messages) = (RetainedCursor::at(&lookup.from), Vec::new());
+        let limit = REPLICAS_PER_LETTER_MAX;
+        let is_last = self
+            .retained
+            .scan(filter, &mut cursor, limit, now, &mut messages);
+        let mut next = (!is_last).then(|| cursor.start());
+        let mut page = Page::default();
+        for message in &messages {
+            let position = replicas.position_of(message.topic());
+            let known = replicas.entries.get(&position);
+            let told = known.filter(|known| share.has(slice_of(position)) && !known.is_refused);
+            if told.is_some_and(|told| !page.add(position, told, now)) {
+                next = Some(message.topic().as_str().into());
+                break;
+            }
+        }
+        let letter = Letter::Matches(Matches {
+            number: lookup.number,
+            replicas: page.into_replicas(),
+            next,
+            is_whole: replicas.read_through.is_none(),
+        });
+        self.outbox.send(to, letter, out);
+    }
+
+    /// A shard has answered a lookup.
+    pub(crate) fn handle_matches(&mut self, from: Address, matches: Matches, out: &mut Outputs) {
+        for replica in &matches.replicas {
+            self.apply(replica);
+        }
+        let mut open = self.lookups().into_iter().flat_map(|all| &mut all.open);
+        let Some((&key, lookup)) = open.find(|(_, lookup)| {
+            let number = lookup.asked.map(|(number, _)| number);
+            number == Some(matches.number) && lookup.sources.last() == Some(&from)
+        }) else {
+            return;
+        };
+        match matches.next {
+            Some(next) => lookup.from = next,
+            None => lookup.pass(matches.is_whole),
+        }
+        self.look_up(key, out);
+    }
+}

@@ -1,0 +1,180 @@
+//! Changes to replicas: local writes, writes of other nodes, recovery and expiry.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use cluster_link::link;
+use store_model::{Operation, Stamp, StoredRetained, UnixMillis};
+use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
+
+use super::{Replica, Replicator, slice_of};
+use crate::engine::subscribe::{Excess, hold_retained};
+
+/// How long a tombstone is kept. A node that was away for longer brings back what was
+/// removed meanwhile.
+const TOMBSTONE_LIFE: Duration = Duration::from_hours(24);
+
+/// When a message that exceeded a limit of this node is looked at again.
+const REFUSAL_LIFE: Duration = Duration::from_mins(10);
+
+impl Replicator<'_> {
+    /// Stores a local write and queues it for the next push. An empty payload removes the message.
+    pub(crate) fn write(&mut self, message: &Arc<Message>) {
+        let stamp = self.replicas.next_stamp(self.clock.at(self.now), message);
+        let position = self.replicas.position_of(message.topic());
+        self.replicas.unpushed.insert(position);
+        let message = if message.payload().is_empty() {
+            tombstone(message.topic(), TOMBSTONE_LIFE, self.now)
+        } else {
+            Arc::clone(message)
+        };
+        self.store(position, message, stamp);
+    }
+
+    /// A retained message has expired; it does on all nodes, and none of them may bring back an older one.
+    pub(crate) fn expire(&mut self, message: &Message) {
+        let (topic, position) = (message.topic(), self.replicas.position_of(message.topic()));
+        let known = self.replicas.entries.get(&position);
+        let known = known.filter(|known| known.message.topic() == topic);
+        match known.map(|known| known.stamp) {
+            Some(stamp) => self.store(position, tombstone(topic, TOMBSTONE_LIFE, self.now), stamp),
+            None => self.drop_stored(topic),
+        }
+    }
+
+    /// Takes what another node knows of a topic, if it is later than what is known here.
+    pub(super) fn apply(&mut self, remote: &link::Replica) {
+        let Ok(topic) = TopicRef::new(&remote.topic) else {
+            return;
+        };
+        let (time, mark) = (remote.time, remote.mark);
+        let (position, stamp) = (self.replicas.position_of(topic), Stamp { time, mark });
+        if !self.replicas.own.has(slice_of(position)) || !self.replicas.is_later(position, stamp) {
+            return;
+        }
+        let life = remote.life_ms.map(Duration::from_millis);
+        if remote.payload.is_empty() && life == Some(Duration::ZERO) {
+            // It is about to be forgotten there, and would come back from here.
+            return;
+        }
+        self.replicas.unpushed.remove(&position);
+        self.counters.messages_retained_nodes += 1;
+        if remote.payload.is_empty() || life == Some(Duration::ZERO) {
+            self.retained.clear(topic);
+            // A message that has expired just now is remembered as long as any.
+            let life = life.filter(|life| !life.is_zero());
+            let life = life.map_or(TOMBSTONE_LIFE, |life| life.min(TOMBSTONE_LIFE));
+            self.store(position, tombstone(topic, life, self.now), stamp);
+            return;
+        }
+        let message = MessageRef {
+            topic,
+            payload: &remote.payload,
+            properties: &remote.properties,
+            qos: Qos::from_bits(remote.qos).unwrap_or(Qos::AtMostOnce),
+            retain: true,
+            expiry: life.map_or(Expiry::NEVER, |life| Expiry::at(self.now + life)),
+            received_at: self.clock.instant(UnixMillis(time >> 16)),
+            publisher: PublisherId(remote.publisher),
+        };
+        let message = Arc::new(message.to_message());
+        match hold_retained(self.retained, self.settings, &message) {
+            Ok(()) => self.store(position, message, stamp),
+            Err(excess) => self.refuse(position, &message, stamp, excess),
+        }
+    }
+
+    /// Takes back what an earlier run knew of a topic.
+    pub(crate) fn restore(&mut self, stored: StoredRetained) {
+        let StoredRetained { message, stamp } = stored;
+        self.replicas.restored_until = self.replicas.restored_until.max(message.received_at());
+        let position = self.replicas.position_of(message.topic());
+        let is_tombstone = message.payload().is_empty();
+        if message.expiry().is_past(self.now) {
+            if is_tombstone {
+                self.drop_stored(message.topic());
+            } else {
+                let tombstone = tombstone(message.topic(), TOMBSTONE_LIFE, self.now);
+                self.store(position, tombstone, stamp);
+            }
+            return;
+        }
+        if !is_tombstone && self.retained.set(Arc::clone(&message)).is_err() {
+            self.refuse(position, &message, stamp, Excess::Full);
+            return;
+        }
+        self.replicas.put(position, Replica::new(stamp, message));
+    }
+
+    /// Drops expired tombstones, within a budget; how many.
+    pub(crate) fn sweep_tombstones(&mut self, budget: usize) -> usize {
+        (0..budget).take_while(|_| self.drop_tombstone()).count()
+    }
+
+    /// Remembers what a topic has, here and on the disk.
+    fn store(&mut self, position: u64, message: Arc<Message>, stamp: Stamp) {
+        if self.journal.is_on() {
+            let message = Arc::clone(&message);
+            let operation = Operation::PutReplica { message, stamp };
+            self.journal.push(operation);
+        }
+        self.replicas.put(position, Replica::new(stamp, message));
+        if self.replicas.tombstones.len() > self.replicas.tombstones_max() {
+            self.replicas.anti_entropy.pause_tombstones(self.now);
+            self.drop_tombstone();
+        }
+    }
+
+    /// A message of another node exceeds a limit of this one, where its topic has none then.
+    fn refuse(&mut self, position: u64, message: &Message, stamp: Stamp, excess: Excess) {
+        excess.count(self.counters);
+        let topic = message.topic();
+        self.retained.clear(topic);
+        self.drop_stored(topic);
+        if excess == Excess::Full {
+            self.replicas.anti_entropy.pause_messages(self.now);
+        }
+        let replica = Replica {
+            stamp,
+            message: tombstone(topic, REFUSAL_LIFE, self.now),
+            is_refused: true,
+        };
+        self.replicas.put(position, replica);
+        if self.replicas.tombstones.len() > self.replicas.tombstones_max() {
+            self.drop_tombstone();
+        }
+    }
+
+    /// Drops a tombstone that has expired, or one of too many; false if there is none.
+    fn drop_tombstone(&mut self) -> bool {
+        let Some(forgotten) = self.replicas.drop_tombstone(self.now) else {
+            return false;
+        };
+        if !forgotten.is_refused {
+            self.drop_stored(forgotten.message.topic());
+        }
+        true
+    }
+
+    fn drop_stored(&mut self, topic: TopicRef<'_>) {
+        if self.journal.is_on() {
+            let topic = topic.to_owned();
+            self.journal.push(Operation::DropRetained(topic));
+        }
+    }
+}
+
+/// A tombstone that expires after `life`.
+fn tombstone(topic: TopicRef<'_>, life: Duration, now: Instant) -> Arc<Message> {
+    let message = MessageRef {
+        topic,
+        payload: &[],
+        properties: &[],
+        qos: Qos::AtMostOnce,
+        retain: true,
+        expiry: Expiry::at(now + life),
+        received_at: now,
+        publisher: PublisherId::BROKER,
+    };
+    Arc::new(message.to_message())
+}

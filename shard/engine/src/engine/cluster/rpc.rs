@@ -1,0 +1,147 @@
+//! RPCs between shards, of one node or of two: sending and dispatch.
+
+use cluster_link::Peer;
+use cluster_link::link::{Content, Letter};
+use shard_topics::node_shard;
+use wire_message::{Instant, ShardId};
+
+use super::members::Members;
+use crate::engine::Engine;
+use crate::interface::{Address, InterestUpdate, Outputs, RingMessage, RpcEnvelope};
+use crate::key::InboundLinkKey;
+use crate::routing::Rings;
+
+/// Lets a component send to other shards. It never handles an RPC itself, so it is not re-entrant.
+pub(crate) struct Outbox<'a> {
+    members: &'a Members,
+    rings: &'a mut Rings,
+}
+
+impl<'a> Outbox<'a> {
+    pub(super) const fn new(members: &'a Members, rings: &'a mut Rings) -> Self {
+        Self { members, rings }
+    }
+
+    /// Whether the ring towards a shard has a free slot.
+    pub(super) fn has_room(&self, to: Address) -> bool {
+        self.rings.has_room(self.ring(to))
+    }
+
+    /// Sends an RPC to another shard than this one.
+    pub(super) fn send(&mut self, to: Address, letter: Letter, out: &mut Outputs) {
+        // The envelope names the receiver on a link, and the sender on a ring.
+        let address = to.node.map_or(self.members.own_address(), |_| to);
+        let envelope = Box::new(RpcEnvelope { address, letter });
+        let ring = self.ring(to);
+        self.rings.push(ring, RingMessage::Letter(envelope), out);
+    }
+
+    /// Sends an interest update to a shard of another node, if there is a link with that.
+    pub(super) fn send_interest(
+        &mut self,
+        peer: Peer,
+        shard: ShardId,
+        content: Content,
+        out: &mut Outputs,
+    ) {
+        if let Some(partner) = self.members.incarnation(peer) {
+            let update = Box::new(InterestUpdate {
+                partner,
+                shard,
+                content,
+            });
+            let ring = node_shard(peer, self.members.own_shards());
+            self.rings
+                .push(ring, RingMessage::NodeInterest(update), out);
+        }
+    }
+
+    fn ring(&self, to: Address) -> ShardId {
+        let shards = self.members.own_shards();
+        to.node.map_or(to.shard, |peer| node_shard(peer, shards))
+    }
+}
+
+impl Engine {
+    pub(super) const fn own_address(&self) -> Address {
+        self.cluster.members.own_address()
+    }
+
+    /// Sends an RPC, behind everything that went the same way before. It may be lost if the node is out of reach.
+    /// One to this shard itself is handled before the call returns.
+    pub(super) fn send_rpc(
+        &mut self,
+        to: Address,
+        letter: Letter,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        if to == self.own_address() {
+            self.handle_rpc(to, letter, now, out);
+        } else {
+            Outbox::new(&self.cluster.members, &mut self.rings).send(to, letter, out);
+        }
+    }
+
+    /// An RPC has come from another node, for this shard or another one.
+    pub(super) fn route_rpc(
+        &mut self,
+        from: InboundLinkKey,
+        to: ShardId,
+        letter: Letter,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let address = Address {
+            node: Some(from.peer),
+            shard: from.shard,
+        };
+        if to == self.place.shard {
+            self.handle_rpc(address, letter, now, out);
+        } else {
+            let envelope = Box::new(RpcEnvelope { address, letter });
+            self.rings.push(to, RingMessage::Letter(envelope), out);
+        }
+    }
+
+    /// Does what an RPC asks for.
+    pub(crate) fn handle_rpc(
+        &mut self,
+        from: Address,
+        letter: Letter,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        match letter {
+            Letter::Claim(claim) => self.handle_claim(from, &claim, now, out),
+            Letter::Count(count) => self.handle_count(from, &count, now, out),
+            Letter::Counted(counted) => self.handle_counted(from, &counted),
+            Letter::Delayed(delayed) => self.handle_delayed_ack(from, &delayed, now),
+            Letter::Delays(delays) => self.import_delayed_batch(from, delays, now, out),
+            Letter::Differing(body) => {
+                self.replicate(now, |it| it.handle_differing(from, body, out));
+            }
+            Letter::Fence(barrier) => self.answer_barrier(from, barrier.number, now, out),
+            Letter::Fenced(answer) => {
+                if self.cluster.barriers.acknowledge(from, answer.number) {
+                    self.end_barrier(now, out);
+                }
+            }
+            Letter::Fetch(fetch) => self.handle_fetch(from, fetch, now, out),
+            Letter::Lookup(body) => self.replicate(now, |it| it.handle_lookup(from, &body, out)),
+            Letter::Matches(body) => self.replicate(now, |it| it.handle_matches(from, body, out)),
+            Letter::Missing(body) => self.replicate(now, |it| it.handle_missing(from, &body, out)),
+            Letter::Offer(offer) => self.handle_offer(from, &offer, now, out),
+            Letter::Older(older) => self.handle_older(from, &older, now, out),
+            Letter::Piece(piece) => self.handle_piece(from, piece, now, out),
+            Letter::Release(release) => self.handle_release(from, &release),
+            Letter::Replicas(replicas) => self.handle_replicas(from, &replicas, now, out),
+            Letter::Report(report) => self.handle_report(from, &report, now, out),
+            Letter::Search(search) => self.handle_dedup_lookup(from, search, now, out),
+            Letter::Sums(body) => self.replicate(now, |it| it.handle_digests(from, body, out)),
+            Letter::Unaware(unaware) => self.handle_unaware(&unaware, now),
+            Letter::Verdict(verdict) => self.handle_verdict(&verdict, now, out),
+            Letter::Witnesses(answer) => self.handle_evidence(from, answer, now, out),
+        }
+    }
+}

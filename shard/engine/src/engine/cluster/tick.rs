@@ -1,0 +1,109 @@
+//! Membership changes, and the periodic tick that drives all cluster work in progress.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use cluster_link::NodeId;
+use wire_message::Instant;
+
+use super::Cluster;
+use super::barrier::BarrierContext;
+use super::members::MemberSet;
+use super::retained::Replicas;
+use crate::clients::{TimerId, Wait};
+use crate::engine::Engine;
+use crate::interface::Outputs;
+
+/// The interval of the tick while work is in progress.
+const TICK: Duration = Duration::from_millis(20);
+
+impl Cluster {
+    /// Whether another tick is needed.
+    fn is_busy(&self) -> bool {
+        self.ownership.is_busy()
+            || self.barriers.is_busy()
+            || self
+                .migrations
+                .is_busy(self.members.up(), self.barriers.missed())
+            || !self.suspended.is_empty()
+            || self.evacuation.is_busy()
+            || self.dedup_lookups.is_busy()
+            || self.replicas.as_deref().is_some_and(Replicas::is_busy)
+    }
+}
+
+impl Engine {
+    /// This process is about to become a node: nobody is served before [`Self::set_members`] was called. What is published
+    /// without a word of other nodes would not reach them.
+    pub fn await_members(&mut self) {
+        self.cluster.members.begin_joining();
+    }
+
+    /// Nodes came or went. From the first call on this shard belongs to a cluster.
+    pub fn set_members(&mut self, members: Arc<MemberSet>, now: Instant, out: &mut Outputs) {
+        self.clients.stays.own = self.hash_of_node(members.own);
+        if !self.cluster.members.up().without(members.up).is_empty() {
+            // Of what was retained last on a node that is down, only some may have heard.
+            for peer in members.up.iter() {
+                self.compare_replicas(Some(peer));
+            }
+        }
+        for key in self.cluster.members.update(members, now) {
+            self.resume(key, Wait::Claimed, out);
+        }
+        self.resume_relays(now);
+        self.report_anew(now);
+        let context = BarrierContext::new(&self.cluster.members, &self.place.epochs, now);
+        if self.cluster.barriers.skip_absent(context) {
+            self.end_barrier(now, out);
+        }
+    }
+
+    /// How residencies and delivery evidence name a node.
+    pub(super) fn hash_of_node(&self, node: NodeId) -> u64 {
+        self.place.seed.hash(&node.0)
+    }
+
+    /// Has [`Self::tick_cluster`] called, again and again while something is under way.
+    pub(super) fn tick_soon(&mut self, now: Instant) {
+        let cluster = &mut self.cluster;
+        if cluster.members.is_joined() && !core::mem::replace(&mut cluster.is_ticking, true) {
+            let wheel = &mut self.clients.wheel;
+            wheel.schedule(now + TICK, TimerId::Cluster.to_bits());
+        }
+    }
+
+    /// Goes on with what is done piece by piece, and asks again where no answer came.
+    pub(crate) fn tick_cluster(&mut self, now: Instant, out: &mut Outputs) {
+        self.cluster.is_ticking = false;
+        self.cluster.ownership.sweep(&self.cluster.members);
+        self.release_progress();
+        self.replicate(now, |it| it.tick(out));
+        self.report_more(now, out);
+        self.tick_barriers(now, out);
+        self.tick_dedup_lookups(now, out);
+        self.tick_migrations(now, out);
+        self.tick_merges(now, out);
+        self.expire_dedup(now);
+        self.tick_suspended_groups(now, out);
+        self.tick_relays(now, out);
+        self.look_for_members(now);
+        self.tick_evacuation(now, out);
+        self.export_delayed(now, out);
+        self.acknowledge_delayed(now, out);
+        let is_settling_in = self.is_settling_in(now);
+        if !is_settling_in && self.cluster.members.resume() {
+            self.unblock_backlog();
+        }
+        if is_settling_in || self.cluster.is_busy() {
+            self.tick_soon(now);
+        }
+    }
+
+    /// Whether this node has just started, and does not know yet what others want that are there. Neither clients nor it
+    /// itself publish anything then: it would not reach them.
+    pub(crate) fn is_settling_in(&self, now: Instant) -> bool {
+        let has_interest = self.cluster.asked.is_empty();
+        self.cluster.members.is_settling_in(has_interest, now)
+    }
+}
