@@ -10,7 +10,7 @@ use std::hint::black_box;
 use std::time::Instant;
 
 use broker_access::{Effect, RuleSet, parse_rules};
-use shard_engine::{Intent, Who};
+use shard_engine::{AclAction, Principal};
 use wire_message::Qos;
 
 const ROUNDS: u32 = 51;
@@ -37,7 +37,7 @@ fn rules(count: usize, kind: &str) -> RuleSet {
 }
 
 /// Nanoseconds of a decision, the middle of many rounds.
-fn measure(rules: &RuleSet, who: &Who<'_>, intent: &Intent<'_>) -> f64 {
+fn measure(rules: &RuleSet, who: &Principal<'_>, intent: &AclAction<'_>) -> f64 {
     let mut rounds: Vec<f64> = (0..ROUNDS)
         .map(|_| {
             let start = Instant::now();
@@ -53,7 +53,7 @@ fn measure(rules: &RuleSet, who: &Who<'_>, intent: &Intent<'_>) -> f64 {
 }
 
 fn main() {
-    let who = Who {
+    let who = Principal {
         client: "device-4711",
         username: Some("u-4711"),
         is_user: true,
@@ -62,7 +62,7 @@ fn main() {
         zone: "",
         grant: None,
     };
-    let intent = Intent::Publish {
+    let intent = AclAction::Publish {
         topic: "fleet/device-4711/engine/temperature",
         qos: Qos::AtMostOnce,
         retain: false,

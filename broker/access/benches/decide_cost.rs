@@ -12,7 +12,7 @@ use std::fmt::Write as _;
 use std::hint::black_box;
 
 use broker_access::{Policy, PolicySettings, RuleSet, Source, parse_rules};
-use shard_engine::{Intent, Permission, Rules as _, Who};
+use shard_engine::{AclAction, Permission, AclRules as _, Principal};
 use wire_message::Qos;
 
 const USAGE: &str = "`--rules N --decisions N`";
@@ -48,7 +48,7 @@ fn main() {
         }
     }
     let policy = policy(rules);
-    let who = Who {
+    let who = Principal {
         client: "device-4711",
         username: Some("u-4711"),
         is_user: true,
@@ -57,7 +57,7 @@ fn main() {
         zone: "",
         grant: None,
     };
-    let intent = Intent::Publish {
+    let intent = AclAction::Publish {
         topic: "fleet/device-4711/engine/temperature",
         qos: Qos::AtMostOnce,
         retain: false,

@@ -9,7 +9,7 @@ use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use broker_access::{DynamicAcl, DynamicRule, RuleScope, parse_rules};
-use shard_engine::{Intent, Who};
+use shard_engine::{AclAction, Principal};
 use wire_message::Qos;
 
 const ROUNDS: u32 = 1000;
@@ -43,12 +43,12 @@ fn main() {
     let list = rules(
         "allow all publish fleet/${clientid}/#\nallow all subscribe orders/${clientid}\ndeny all subscribe fleet/#",
     );
-    let intent = Intent::Publish {
+    let intent = AclAction::Publish {
         topic: "fleet/device-7/engine/temperature",
         qos: Qos::AtMostOnce,
         retain: false,
     };
-    let who = Who {
+    let who = Principal {
         client: "device-7",
         username: Some("u-7"),
         is_user: true,

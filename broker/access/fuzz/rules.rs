@@ -2,7 +2,7 @@
 //! read it line by line. What is asked stands in the file, too, so that the fuzzer finds what fits.
 
 use broker_access::{Bans, RuleSet, parse_rules};
-use shard_engine::{Intent, Who};
+use shard_engine::{AclAction, Principal};
 use wire_message::{Qos, Seed};
 
 /// Names and topics that are tried at the most.
@@ -25,7 +25,7 @@ pub fn rules(data: &[u8]) {
         .collect();
     for (at, topic) in words.iter().enumerate() {
         let other = words[(at * 7 + 3) % words.len()];
-        let who = Who {
+        let who = Principal {
             client: other,
             username: (at % 3 > 0).then_some(words[(at * 5 + 1) % words.len()]),
             is_user: true,
@@ -38,10 +38,10 @@ pub fn rules(data: &[u8]) {
         let retain = at % 2 == 0;
         // Topics have no wildcards.
         let publish =
-            (!topic.contains(['+', '#'])).then_some(Intent::Publish { topic, qos, retain });
+            (!topic.contains(['+', '#'])).then_some(AclAction::Publish { topic, qos, retain });
         for intent in publish
             .into_iter()
-            .chain([Intent::Subscribe { filter: topic, qos }])
+            .chain([AclAction::Subscribe { filter: topic, qos }])
         {
             let naive = set.rules().iter().position(|rule| rule.fits(&who, &intent));
             let found = set.decide(&who, &intent).map(|(place, _)| place);

@@ -9,7 +9,7 @@ use broker_access::{
 };
 use ring::hmac;
 use serde_json::Value;
-use shard_engine::{Intent, Permission, Who};
+use shard_engine::{AclAction, Permission, Principal};
 use store_model::UnixMillis;
 use wire_message::Qos;
 
@@ -50,7 +50,7 @@ pub fn tokens(claims: &[u8]) {
     assert!(grant.expires_at.is_none_or(|at| at > NOW));
     assert_eq!(grant.rules.is_some(), !said["acl"].is_null());
     let Some(rules) = &grant.rules else { return };
-    let who = Who {
+    let who = Principal {
         client: "c",
         username: Some("alice"),
         is_user: true,
@@ -64,12 +64,12 @@ pub fn tokens(claims: &[u8]) {
     let qos = Qos::AtMostOnce;
     let is_wide = claims.contains(&b'#') || claims.contains(&b'+') || claims.contains(&b'\\');
     for intent in [
-        Intent::Publish {
+        AclAction::Publish {
             topic,
             qos,
             retain: false,
         },
-        Intent::Subscribe { filter: topic, qos },
+        AclAction::Subscribe { filter: topic, qos },
     ] {
         let permission = rules.permit(&who, &intent);
         assert!(permission == Permission::Undecided || is_wide);

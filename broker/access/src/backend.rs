@@ -15,7 +15,7 @@ mod scram;
 mod sql;
 mod template;
 
-use shard_engine::{Asker, Grant, Wish};
+use shard_engine::{OwnedPrincipal, Grant, AclRequest};
 
 use crate::acl::Effect;
 use crate::credentials::{AuthContext, AuthRequest, Outcome, Password, Refusal};
@@ -135,8 +135,8 @@ impl BackendQuery {
     /// nothing.
     pub(crate) fn question_about(
         &self,
-        asker: &Asker,
-        wish: &Wish,
+        asker: &OwnedPrincipal,
+        wish: &AclRequest,
     ) -> Result<Request, Option<Effect>> {
         let who = asker.who();
         let facts = Facts {
@@ -161,8 +161,8 @@ impl BackendQuery {
     pub(crate) fn effect(
         &self,
         answer: Option<&Answer>,
-        asker: &Asker,
-        wish: &Wish,
+        asker: &OwnedPrincipal,
+        wish: &AclRequest,
     ) -> Option<Effect> {
         match answer {
             Some(Answer::Allow(_)) => Some(Effect::Allow),

@@ -10,7 +10,7 @@ mod version;
 use std::sync::Arc;
 
 use shard_engine::limits::DECISIONS_PER_CLIENT_MAX;
-use shard_engine::{Access, Asker, Intent, Permission, Proof, Rules, Welcome, Who, Wish};
+use shard_engine::{Access, OwnedPrincipal, AclAction, Permission, CredentialKind, AclRules, AuthDecision, Principal, AclRequest};
 use store_model::UnixMillis;
 use wire_mqtt::ReasonCode;
 
@@ -150,7 +150,7 @@ impl Policy {
         self
     }
 
-    fn lets_in_unknown(&self, who: &Who<'_>) -> bool {
+    fn lets_in_unknown(&self, who: &Principal<'_>) -> bool {
         match self.settings.anonymous {
             Anonymous::Anywhere => true,
             Anonymous::Loopback => who.address.is_loopback(),
@@ -160,7 +160,7 @@ impl Policy {
 
     /// Goes on with what a client wants where its shard has left off, until that is clear or a backend has to be
     /// asked.
-    pub fn go_on(&self, asker: &Asker, wish: &Wish, progress: &mut Progress) -> AuthzStep {
+    pub fn go_on(&self, asker: &OwnedPrincipal, wish: &AclRequest, progress: &mut Progress) -> AuthzStep {
         let (who, intent) = (asker.who(), wish.intent());
         while let Some(source) = self.settings.sources.get(progress.place) {
             let effect = match source {
@@ -201,7 +201,7 @@ impl Policy {
 
     /// Why a client may not do what it wants. For people: decisions are made elsewhere.
     #[must_use]
-    pub fn reason(&self, who: &Who<'_>, intent: &Intent<'_>) -> DecisionReason<'_> {
+    pub fn reason(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> DecisionReason<'_> {
         let own = who.grant.and_then(|grant| grant.rules.as_ref());
         let own = own.map(|rules| rules.permit(who, intent));
         if own.is_some_and(|own| own != Permission::Undecided) {
@@ -243,7 +243,7 @@ impl Policy {
     }
 
     /// What the sources say, as far as that is known here, and whether one of them has said it.
-    fn effect(&self, who: &Who<'_>, intent: &Intent<'_>) -> Option<(Effect, bool)> {
+    fn effect(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Option<(Effect, bool)> {
         for source in &self.settings.sources {
             if matches!(source, Source::Backend(_)) {
                 return None;
@@ -257,7 +257,7 @@ impl Policy {
 
     /// What a source says that is here; `None`: nothing, or it is elsewhere.
     #[inline]
-    fn say(&self, source: &Source, who: &Who<'_>, intent: &Intent<'_>) -> Option<Effect> {
+    fn say(&self, source: &Source, who: &Principal<'_>, intent: &AclAction<'_>) -> Option<Effect> {
         match source {
             Source::Backend(_) => None,
             Source::Dynamic => Some(self.dynamic_acl.decide(who, intent)?.1.effect),
@@ -283,12 +283,12 @@ impl Policy {
     }
 }
 
-impl Rules for Policy {
-    fn permit(&self, who: &Who<'_>, intent: &Intent<'_>) -> Permission {
+impl AclRules for Policy {
+    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
         self.judge(who, intent).0
     }
 
-    fn judge(&self, who: &Who<'_>, intent: &Intent<'_>) -> (Permission, bool) {
+    fn judge(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> (Permission, bool) {
         let own = match who.grant {
             Some(grant) if grant.superuser => return (Permission::Allow, true),
             Some(grant) => grant.rules.as_ref(),
@@ -311,14 +311,14 @@ impl Rules for Policy {
 }
 
 impl Access for Policy {
-    fn welcome(&self, who: &Who<'_>, proof: Proof, now: UnixMillis) -> Welcome {
+    fn welcome(&self, who: &Principal<'_>, proof: CredentialKind, now: UnixMillis) -> AuthDecision {
         match self.first_word(who, proof, now) {
-            Welcome::Accept if self.asks_about_all(who) => Welcome::Ask,
-            word @ (Welcome::Accept | Welcome::Ask | Welcome::Refuse(_)) => word,
+            AuthDecision::Accept if self.asks_about_all(who) => AuthDecision::Ask,
+            word @ (AuthDecision::Accept | AuthDecision::Ask | AuthDecision::Refuse(_)) => word,
         }
     }
 
-    fn expels(&self, who: &Who<'_>, now: UnixMillis) -> Option<ReasonCode> {
+    fn expels(&self, who: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
         self.settings
             .bans
             .include(who, now)
@@ -342,11 +342,11 @@ impl Access for Policy {
         max.unwrap_or(DECISIONS_PER_CLIENT_MAX)
     }
 
-    fn keeps(&self, edition: u64, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+    fn keeps(&self, edition: u64, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
         self.agrees_with(edition, who, intent)
     }
 
-    fn rests_on(&self, rule: &str, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+    fn rests_on(&self, rule: &str, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
         self.is_asked(who) && self.reason(who, intent).is_called(rule, who)
     }
 }
@@ -354,11 +354,11 @@ impl Access for Policy {
 impl Policy {
     /// Whether a client may connect by what its transport has proved, unless something about it forbids it.
     #[must_use]
-    pub fn knows(&self, who: &Who<'_>, proof: Proof, now: UnixMillis) -> bool {
-        self.asks_about_all(who) && self.first_word(who, proof, now) == Welcome::Accept
+    pub fn knows(&self, who: &Principal<'_>, proof: CredentialKind, now: UnixMillis) -> bool {
+        self.asks_about_all(who) && self.first_word(who, proof, now) == AuthDecision::Accept
     }
 
-    fn asks_about_all(&self, who: &Who<'_>) -> bool {
+    fn asks_about_all(&self, who: &Principal<'_>) -> bool {
         let settings = &self.settings;
         settings.has_attributes || settings.asks_unproved && !self.is_open(who.listener)
     }
@@ -370,16 +370,16 @@ impl Policy {
         open.any(|name| **name == *listener)
     }
 
-    fn first_word(&self, who: &Who<'_>, proof: Proof, now: UnixMillis) -> Welcome {
+    fn first_word(&self, who: &Principal<'_>, proof: CredentialKind, now: UnixMillis) -> AuthDecision {
         let (word, bans) = (self.word_without_bans(who, proof), &self.settings.bans);
-        let is_banned = if word == Welcome::Ask {
+        let is_banned = if word == AuthDecision::Ask {
             // Whether it is anonymous shows later, and then it is looked at again.
             bans.include_named(who, now)
         } else {
             bans.include(who, now)
         };
         if is_banned {
-            Welcome::Refuse(ReasonCode::Banned)
+            AuthDecision::Refuse(ReasonCode::Banned)
         } else {
             word
         }

@@ -10,7 +10,7 @@ use broker_access::{
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
-use shard_engine::{Certificate, Grant, Intent, Who, Wish};
+use shard_engine::{Certificate, Grant, AclAction, Principal, AclRequest};
 use wire_message::Qos;
 
 #[test]
@@ -24,12 +24,12 @@ fn no_name_and_no_filter_widens_a_rule() {
         };
         let qos = Qos::AtMostOnce;
         let intent = match action {
-            "publish" => Intent::Publish {
+            "publish" => AclAction::Publish {
                 topic,
                 qos,
                 retain: false,
             },
-            _ => Intent::Subscribe { filter: topic, qos },
+            _ => AclAction::Subscribe { filter: topic, qos },
         };
         let name = (username != "-").then_some(username);
         let certificate = name.map(|name| Certificate {
@@ -41,7 +41,7 @@ fn no_name_and_no_filter_widens_a_rule() {
             certificate: certificate.map(Arc::new),
             ..Grant::default()
         };
-        let who = Who {
+        let who = Principal {
             client,
             username: name,
             is_user: true,
@@ -75,7 +75,7 @@ fn no_name_and_no_filter_widens_a_rule() {
 }
 
 /// A client that calls itself so, its password, and what it wants to publish to.
-fn facts<'a>(name: &'a str, wish: Option<&'a Wish>) -> Facts<'a> {
+fn facts<'a>(name: &'a str, wish: Option<&'a AclRequest>) -> Facts<'a> {
     Facts {
         client: name,
         username: Some(name),
@@ -158,8 +158,8 @@ fn no_name_is_a_part_of_a_statement() {
     }
 }
 
-fn publish(topic: &str) -> Wish {
-    Wish::Publish {
+fn publish(topic: &str) -> AclRequest {
+    AclRequest::Publish {
         topic: topic.into(),
         qos: Qos::AtMostOnce,
         retain: false,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker_access::{AclRule, Actions, Condition, Effect, Names, Pattern, RuleSet};
 use proptest::prelude::*;
-use shard_engine::{Certificate, Grant, Intent, Who};
+use shard_engine::{Certificate, Grant, AclAction, Principal};
 use wire_message::{FilterRef, Qos, TopicRef};
 
 fn rule(effect: Effect, who: Vec<Condition>, actions: Actions, topics: Vec<Pattern>) -> AclRule {
@@ -17,8 +17,8 @@ fn rule(effect: Effect, who: Vec<Condition>, actions: Actions, topics: Vec<Patte
     }
 }
 
-fn who<'a>(client: &'a str, username: Option<&'a str>) -> Who<'a> {
-    Who {
+fn who<'a>(client: &'a str, username: Option<&'a str>) -> Principal<'a> {
+    Principal {
         client,
         username,
         is_user: true,
@@ -139,7 +139,7 @@ proptest! {
         let received = || topics.iter().filter(|topic| f.matches(**topic));
         let whole = received().all(|topic| p.matches(*topic));
         let part = received().any(|topic| p.matches(*topic));
-        let intent = Intent::Subscribe { filter: &wanted, qos: Qos::AtMostOnce };
+        let intent = AclAction::Subscribe { filter: &wanted, qos: Qos::AtMostOnce };
         for (effect, expected) in [(Effect::Allow, whole), (Effect::Deny, part)] {
             let topic = Pattern::parse(&ruled).expect("valid");
             let rule = rule(effect, Vec::new(), Actions::ALL, vec![topic]);
@@ -169,12 +169,12 @@ proptest! {
             let (common_name, subject) = (name.into(), name.into());
             Arc::new(Certificate { common_name, subject, ..Certificate::default() })
         });
-        let who = Who { is_user, zone, grant: Some(&grant), ..who(client, username) };
+        let who = Principal { is_user, zone, grant: Some(&grant), ..who(client, username) };
         let qos = Qos::from_bits(qos).expect("valid");
         let intents = [
-            Intent::Publish { topic: &topic, qos, retain },
-            Intent::Subscribe { filter: &topic, qos },
-            Intent::Subscribe { filter: &wanted, qos },
+            AclAction::Publish { topic: &topic, qos, retain },
+            AclAction::Subscribe { filter: &topic, qos },
+            AclAction::Subscribe { filter: &wanted, qos },
         ];
         let set = RuleSet::new(rules.clone());
         for intent in intents {
@@ -212,7 +212,7 @@ fn topics_name_what_is_known_of_a_client() {
         ("zone", "field", None, Some("field")),
         ("zone", "", None, None),
     ] {
-        let who = Who {
+        let who = Principal {
             zone,
             grant,
             ..who("c", None)
@@ -225,7 +225,7 @@ fn topics_name_what_is_known_of_a_client() {
         let said = |effect, name: &str| {
             let topic = format!("up/{name}/x");
             let (qos, retain) = (Qos::AtMostOnce, false);
-            let intent = Intent::Publish {
+            let intent = AclAction::Publish {
                 topic: &topic,
                 qos,
                 retain,
@@ -266,7 +266,7 @@ fn a_decision_allocates_nothing() {
     let qos = Qos::AtLeastOnce;
     let intents = [
         (
-            Intent::Publish {
+            AclAction::Publish {
                 topic: "a/c/x",
                 qos,
                 retain: true,
@@ -274,7 +274,7 @@ fn a_decision_allocates_nothing() {
             Effect::Allow,
         ),
         (
-            Intent::Publish {
+            AclAction::Publish {
                 topic: "a/d/x",
                 qos,
                 retain: true,
@@ -282,20 +282,20 @@ fn a_decision_allocates_nothing() {
             Effect::Deny,
         ),
         (
-            Intent::Subscribe {
+            AclAction::Subscribe {
                 filter: "a/b/c",
                 qos,
             },
             Effect::Allow,
         ),
         (
-            Intent::Subscribe {
+            AclAction::Subscribe {
                 filter: "a/+/c",
                 qos,
             },
             Effect::Allow,
         ),
-        (Intent::Subscribe { filter: "a/#", qos }, Effect::Deny),
+        (AclAction::Subscribe { filter: "a/#", qos }, Effect::Deny),
     ];
     let who = who("c", Some("bob"));
     // An expression makes its scratch memory when it is used first.

@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use axum::Router;
 use broker_access::Policy;
 use broker_config::Effective;
-use shard_engine::{Inquiry, SlowSettings};
+use shard_engine::{AdminQuery, SlowSettings};
 use shard_runtime::{BoundListener, ClusterPorts, SharedTls, StoreWatch};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -215,7 +215,7 @@ impl Control {
     pub async fn keep_slow(&self, settings: Option<SlowSettings>) {
         let broker = self.broker();
         for shard in broker.shards() {
-            let wish = Inquiry::KeepSlow(settings.clone());
+            let wish = AdminQuery::KeepSlow(settings.clone());
             // Whatever it answers, it does so.
             _ = broker.inquire(shard, wish).await;
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use broker_access::BannedBy;
 use broker_control::{Ban, BrokerHandle, Control, ControlSettings, Mailboxes};
-use shard_engine::{ControlInput, Who};
+use shard_engine::{ControlInput, Principal};
 use store_model::UnixMillis;
 use tokio::sync::mpsc;
 
@@ -61,7 +61,7 @@ async fn a_ban_holds_although_whoever_wanted_it_has_gone() {
             (_, other) => assert!(matches!(other, ControlInput::Report(_)), "{other:?}"),
         }
     };
-    let who = Who {
+    let who = Principal {
         client: "c",
         username: None,
         is_user: false,

@@ -14,7 +14,7 @@ use broker_control::{
     AuthStats, LoopMetrics, Node, ProcessMetrics, ShardMetrics, Snapshot, metrics, status,
     sys_topics,
 };
-use shard_engine::{Counters, Delays, Gauges};
+use shard_engine::{Counters, Latencies, Gauges};
 use shard_runtime::{BoundListener, GroupLatency, ListenAddress, StoreFigures, StoreSpace};
 use store_model::StoreState;
 
@@ -52,7 +52,7 @@ fn snapshot() -> Snapshot {
                 subscriptions_shared: 1,
                 ..Gauges::default()
             },
-            delays: Delays::default(),
+            delays: Latencies::default(),
         })
     };
     let started = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);

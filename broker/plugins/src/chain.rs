@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use broker_control::{AccessHooks, Decision, HookOutcome};
-use shard_engine::{Asker, Credentials, Wish};
+use shard_engine::{OwnedPrincipal, Credentials, AclRequest};
 use shard_plugins::{Access, Login, Plugin, Request};
 use shard_rules::{Client, HookContext};
 use tokio::time::Instant;
@@ -93,13 +93,13 @@ impl AccessHooks for Chain {
         self.authentication.decide(ask, request, is_allowed).await
     }
 
-    async fn authorize(&self, asker: Asker, wish: Wish, is_allowed: bool) -> Option<Decision> {
+    async fn authorize(&self, asker: OwnedPrincipal, wish: AclRequest, is_allowed: bool) -> Option<Decision> {
         let port = self.ports.get(&*asker.listener).copied();
         let request = exhook::authorization(&self.authorization.node, (&asker, port), &wish);
         let ask = move |plugin: &Plugin, cx: &mut HookContext| {
             let (action, topic, qos, retain) = match &wish {
-                Wish::Publish { topic, qos, retain } => ("publish", topic, *qos, *retain),
-                Wish::Subscribe { filter, qos } => ("subscribe", filter, *qos, false),
+                AclRequest::Publish { topic, qos, retain } => ("publish", topic, *qos, *retain),
+                AclRequest::Subscribe { filter, qos } => ("subscribe", filter, *qos, false),
             };
             let request = Request {
                 client: Client {

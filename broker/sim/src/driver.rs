@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shard_engine::{
-    ConnectionKey, ControlOutput, Engine, Entry, Input, ListenerId, ListenerSettings, Outputs,
-    Place, RequestId,
+    ConnectionKey, ControlOutput, Engine, RingMessage, Input, ListenerId, ListenerSettings, Outputs,
+    ShardInfo, RequestId,
 };
 use shard_topics::Epochs;
 use store_memory::Opened;
@@ -80,7 +80,7 @@ impl Driver {
         let settings = Arc::new(outside.plan.settings.clone());
         let shards = outside.plan.shards;
         let seed = opened.map_or(Seed(outside.plan.seed), |opened| opened.seed);
-        let place = Place {
+        let place = ShardInfo {
             shard,
             shards,
             seed,
@@ -234,7 +234,7 @@ impl Driver {
         outside: &mut Outside,
     ) -> Checked {
         match (entry, cargo) {
-            (Entry::Adopt(adoption), Some(cargo)) => {
+            (RingMessage::Adopt(adoption), Some(cargo)) => {
                 let key = self.engine.adopted(&adoption, outside.time());
                 let mut connection = Connection::new(cargo.link);
                 connection.rest = cargo.rest;

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use shard_engine::limits::RING_RESERVE;
-use shard_engine::{Durability, Outside, OverloadSettings, Settings};
+use shard_engine::{Durability, ExternalAccess, OverloadSettings, Settings};
 use shard_session::{Overflow, QueueLimits, Rate};
 use shard_topics::Strategy;
 use store_memory::{FaultPlan, Rng};
@@ -310,7 +310,7 @@ fn settings(rng: &mut Rng) -> Settings {
         Strategy::RoundRobin,
         Strategy::Sticky,
     ]);
-    settings.access = Arc::new(Outside {
+    settings.access = Arc::new(ExternalAccess {
         connecting: rng.chance(200),
         acting: rng.chance(200),
     });

@@ -3,13 +3,13 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use shard_engine::{Answer, Entry};
+use shard_engine::{RingReply, RingMessage};
 use store_memory::Rng;
 use wire_message::{Instant, ShardId};
 
 use crate::links::LinkId;
 
-/// What travels with [`Entry::Adopt`] and only drivers know.
+/// What travels with [`RingMessage::Adopt`] and only drivers know.
 #[derive(Debug)]
 pub(crate) struct Cargo {
     /// The transport.
@@ -22,13 +22,13 @@ pub(crate) struct Cargo {
 #[derive(Debug)]
 pub(crate) enum Told {
     /// An answer.
-    Answer(Answer),
+    Answer(RingReply),
     /// Everything that entries up to this one had written is durable.
     Durable(u64),
 }
 
 /// An entry with its cargo, if it has any.
-pub(crate) type Slot = (Entry, Option<Box<Cargo>>);
+pub(crate) type Slot = (RingMessage, Option<Box<Cargo>>);
 
 /// Something on its way, and when it arrives.
 type Moving<T> = VecDeque<(Instant, T)>;
@@ -87,7 +87,7 @@ impl Rings {
         &mut self,
         from: ShardId,
         to: ShardId,
-        answer: Answer,
+        answer: RingReply,
         now: Instant,
         rng: &mut Rng,
     ) -> usize {
@@ -133,7 +133,7 @@ impl Rings {
         &mut self,
         from: ShardId,
         to: ShardId,
-        fit: impl Fn(&Entry) -> bool,
+        fit: impl Fn(&RingMessage) -> bool,
     ) -> bool {
         let pair = self.pair(from, to);
         let ring = &mut self.entries[pair];

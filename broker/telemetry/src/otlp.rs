@@ -12,7 +12,7 @@ use std::time::SystemTime;
 use broker_backends::{Trust, agent};
 use broker_control::{BrokerHandle, TraceEvents};
 use serde_json::{Value, json};
-use shard_engine::{Sight, Watched};
+use shard_engine::{TraceEvent, TraceTarget};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 use ureq::Agent;
@@ -101,7 +101,7 @@ impl Collector {
             let mut reach = Reach::new(self.endpoint.clone());
             let mut spans = Spans::default();
             loop {
-                if let Some(mut events) = broker.watch(Watched::Topic(topics.clone())).await {
+                if let Some(mut events) = broker.watch(TraceTarget::Topic(topics.clone())).await {
                     while let Some(sight) = events.recv().await {
                         let seen = fill(&mut spans, &sight, &mut events).await;
                         if !seen.is_empty() {
@@ -143,7 +143,7 @@ impl Collector {
 }
 
 /// Spans for a request, until it is full or time is up.
-async fn fill(spans: &mut Spans, first: &Sight, events: &mut TraceEvents) -> Vec<Value> {
+async fn fill(spans: &mut Spans, first: &TraceEvent, events: &mut TraceEvents) -> Vec<Value> {
     let until = Instant::now() + FILLING;
     let mut seen = Vec::from_iter(spans.see(first));
     while seen.len() < REQUEST_MAX

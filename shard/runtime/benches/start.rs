@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use nix::time::{ClockId, clock_gettime};
 use shard_engine::{
-    Bookmark, ClientFilter, ControlInput, ControlOutput, Finding, Inquiry, QuestionId, Wanted,
+    ListCursor, ClientFilter, ControlInput, ControlOutput, AdminReply, AdminQuery, QuestionId, PageRequest,
 };
 use shard_runtime::{Shards, ShardsSettings, StoreSettings, TransportSettings, available_cores};
 use shard_uring::{DriverSettings, ListenerSettings};
@@ -94,14 +94,14 @@ fn search(shards: &mut Shards) {
     let searched = time("search all sessions", || {
         for mut mailbox in shards.take_mailboxes() {
             let before = mailbox.turns().times();
-            let mut from = Some(Bookmark::default());
+            let mut from = Some(ListCursor::default());
             while let Some(place) = from {
                 mailbox.send(Box::new(question(place))).unwrap();
                 parts += 1;
                 from = loop {
                     let told = mailbox.receive().map(|told| *told);
                     if let Some(ControlOutput::Found { finding, .. }) = told {
-                        let Finding::Clients(part) = finding else {
+                        let AdminReply::Clients(part) = finding else {
                             unreachable!("clients were asked for")
                         };
                         break part.next;
@@ -120,14 +120,14 @@ fn search(shards: &mut Shards) {
     println!("{searched:.1?} in {parts} parts; {long} turns took longer than 1 ms");
 }
 
-fn question(from: Bookmark) -> ControlInput {
+fn question(from: ListCursor) -> ControlInput {
     let filter = ClientFilter {
         client_part: Some("nobody has this".into()),
         ..ClientFilter::default()
     };
     ControlInput::Inquire {
         question: QuestionId(1),
-        inquiry: Inquiry::Clients(Wanted {
+        inquiry: AdminQuery::Clients(PageRequest {
             from,
             skip: 0,
             rows_max: 100,

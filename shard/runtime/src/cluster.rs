@@ -11,7 +11,7 @@ mod stream;
 mod wire;
 
 use cluster_link::{NodeId, Peer};
-use shard_engine::{InletKey, Origin};
+use shard_engine::{InboundLinkKey, Origin};
 use wire_message::{Instant, Seed, ShardId};
 
 pub use self::figures::ClusterFigures;
@@ -53,7 +53,7 @@ pub(crate) struct Cluster {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wiring {
     /// From a shard of another node.
-    Inlet(InletKey),
+    Inlet(InboundLinkKey),
     /// To another node.
     Outlet(Peer),
 }
@@ -62,7 +62,7 @@ impl Wiring {
     /// The link as a number below 2^24.
     pub(crate) fn to_bits(self) -> u64 {
         match self {
-            Self::Inlet(InletKey { peer, shard }) => {
+            Self::Inlet(InboundLinkKey { peer, shard }) => {
                 1 << 16 | u64::from(peer.0) << 8 | u64::from(shard.0)
             }
             Self::Outlet(peer) => u64::from(peer.0) << 8,
@@ -76,7 +76,7 @@ impl Wiring {
         if is_inlet == 0 {
             Self::Outlet(peer)
         } else {
-            Self::Inlet(InletKey { peer, shard })
+            Self::Inlet(InboundLinkKey { peer, shard })
         }
     }
 }
@@ -120,7 +120,7 @@ impl Cluster {
         };
         let compresses = self.settings.compresses;
         let new = || {
-            let mut link = shard_engine::Outlet::new(origin, peer, now);
+            let mut link = shard_engine::OutboundLink::new(origin, peer, now);
             if compresses {
                 link.compress();
             }
@@ -130,7 +130,7 @@ impl Cluster {
     }
 
     /// The link from a shard of a node.
-    pub(crate) fn inlet(&mut self, key: InletKey) -> Option<&mut Inlet> {
+    pub(crate) fn inlet(&mut self, key: InboundLinkKey) -> Option<&mut Inlet> {
         self.inlets.iter_mut().find(|inlet| inlet.key == key)
     }
 
@@ -152,11 +152,11 @@ mod tests {
 
     #[test]
     fn a_link_is_found_by_its_number() {
-        let key = InletKey {
+        let key = InboundLinkKey {
             peer: Peer(127),
             shard: ShardId(255),
         };
-        let first = InletKey {
+        let first = InboundLinkKey {
             peer: Peer(0),
             shard: ShardId(0),
         };

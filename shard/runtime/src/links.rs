@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rtrb::{Consumer, Producer, RingBuffer};
 use shard_engine::limits::RING_ENTRIES;
-use shard_engine::{Adoption, Answer, Entry};
+use shard_engine::{Handover, RingReply, RingMessage};
 use shard_uring::PeerId;
 use wire_message::ShardId;
 
@@ -20,13 +20,13 @@ pub(crate) enum Carried {
     /// A connection on its way to its home, with its transport.
     Adopt(Box<Transfer>),
     /// What the engines tell each other.
-    Entry(Entry),
+    Entry(RingMessage),
 }
 
 /// A connection between two shards.
 #[derive(Debug)]
 pub(crate) struct Transfer {
-    pub(crate) adoption: Adoption,
+    pub(crate) adoption: Handover,
     pub(crate) socket: OwnedFd,
     /// What stands between the socket and MQTT, if anything does.
     pub(crate) transport: Option<Box<Transport>>,
@@ -74,7 +74,7 @@ impl Link {
         self.crossings.push(crossing)
     }
 
-    pub(crate) fn answer(&mut self, answer: Answer) {
+    pub(crate) fn answer(&mut self, answer: RingReply) {
         self.teller.answer(answer);
         self.stirred = true;
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use shard_engine::{Door, ListenerId, ListenerSettings};
+use shard_engine::{ConnectionLimiter, ListenerId, ListenerSettings};
 
 use crate::clock::Clock;
 use crate::listening::{ListenAddress, Opened, Site, SocketSettings};
@@ -43,7 +43,7 @@ pub struct BoundListener {
     /// Where it listens, with the port that it got.
     pub address: ListenAddress,
     /// What counts its connections.
-    pub door: Arc<Door>,
+    pub door: Arc<ConnectionLimiter>,
 }
 
 /// Why a change was refused.
@@ -82,7 +82,7 @@ pub struct Listeners {
 #[derive(Debug)]
 struct Place {
     name: Box<str>,
-    door: Arc<Door>,
+    door: Arc<ConnectionLimiter>,
     open: Option<Open>,
 }
 

@@ -21,7 +21,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use shard_engine::{ConnectionKey, ControlInput, Engine, Input, Inquiry, Output, Outputs};
+use shard_engine::{ConnectionKey, ControlInput, Engine, Input, AdminQuery, Output, Outputs};
 use shard_uring::{Driver, Event};
 use store_model::WallClock;
 use tracing::error;
@@ -276,7 +276,7 @@ impl Shard {
             let is_inquiry = matches!(*input, ControlInput::Inquire { .. });
             if let ControlInput::Inquire {
                 question,
-                inquiry: Inquiry::Gateway { clients, command },
+                inquiry: AdminQuery::Gateway { clients, command },
             } = &*input
             {
                 return self.inquire_translators(*question, clients, command.as_ref());

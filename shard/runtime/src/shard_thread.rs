@@ -178,7 +178,7 @@ fn grow(
         cluster,
     } = surroundings;
     if cluster.is_some() {
-        engine.await_roster();
+        engine.await_members();
     }
     let mut listening = Listening::new(&transports);
     for (listener, socket) in share.sockets {

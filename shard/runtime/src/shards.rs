@@ -7,7 +7,7 @@ use std::sync::{Arc, PoisonError, RwLock, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use shard_engine::{Engine, Place, Settings};
+use shard_engine::{Engine, ShardInfo, Settings};
 use shard_topics::Epochs;
 use shard_uring::{DriverSettings, IoBackend, OpenFiles, ProbeError, Waker, raise_open_files};
 use store_model::StoreState;
@@ -281,7 +281,7 @@ fn engines(
     });
     let mut engines = Vec::new();
     for shard in ids(count) {
-        let place = Place {
+        let place = ShardInfo {
             shard,
             shards: count,
             seed,

@@ -1,14 +1,14 @@
 //! What one shard tells another: answers, and how far it is durable what the other sent.
 
 use rtrb::{Consumer, Producer, RingBuffer};
-use shard_engine::Answer;
+use shard_engine::RingReply;
 use shard_engine::limits::REQUESTS_PER_PEER_MAX;
 
 /// What goes through the ring.
 #[derive(Debug)]
 pub(crate) enum Told {
     /// To a question of the receiver's.
-    Answer(Answer),
+    Answer(RingReply),
     /// What the receiver's entries up to this one had the sender write is durable.
     Durable(u64),
 }
@@ -33,7 +33,7 @@ pub(crate) fn ring() -> (Teller, Consumer<Told>) {
 }
 
 impl Teller {
-    pub(crate) fn answer(&mut self, answer: Answer) {
+    pub(crate) fn answer(&mut self, answer: RingReply) {
         assert!(
             self.ring.push(Told::Answer(answer)).is_ok(),
             "a shard asks no more than fits"
@@ -72,8 +72,8 @@ mod tests {
 
     use super::*;
 
-    fn answer(id: u32) -> Answer {
-        Answer::Known(RequestId(id))
+    fn answer(id: u32) -> RingReply {
+        RingReply::Known(RequestId(id))
     }
 
     #[test]

@@ -7,7 +7,7 @@ mod settings;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use shard_engine::Introduction;
+use shard_engine::TransportInfo;
 use shard_tls::{Progress, TlsConnection, TlsError};
 use wire_framing::{FrameError, ProxyHeader, WebSocket, WebSocketError};
 
@@ -36,7 +36,7 @@ pub(crate) struct Transport {
     /// The translator, on a gateway's listener. The layers above carry its protocol then.
     pub(crate) gateway: Option<Box<Stream>>,
     /// Who the client is as far as is known; none once the engine was told.
-    introduction: Option<Box<Introduction>>,
+    introduction: Option<Box<TransportInfo>>,
     /// Whether the socket's peer may say whom it speaks for.
     trusted: bool,
     /// Whether the client's address, as far as it is known, may connect.
@@ -129,7 +129,7 @@ impl Transport {
     }
 
     /// Says what is known of the client before it has sent a byte.
-    pub(crate) fn begin(&mut self, introduction: Introduction) {
+    pub(crate) fn begin(&mut self, introduction: TransportInfo) {
         self.introduction = Some(Box::new(introduction));
     }
 

@@ -14,7 +14,7 @@ use core::net::IpAddr;
 use std::sync::Arc;
 
 use ipnet::IpNet;
-use shard_engine::{Access, Intent, Permission, Proof, Rules, Welcome, Who};
+use shard_engine::{Access, AclAction, Permission, CredentialKind, AclRules, AuthDecision, Principal};
 use store_model::UnixMillis;
 use wire_message::{Map, Seed};
 use wire_mqtt::ReasonCode;
@@ -141,18 +141,18 @@ impl Bans {
 
     /// Whether the client is banned.
     #[must_use]
-    pub fn include(&self, who: &Who<'_>, now: UnixMillis) -> bool {
+    pub fn include(&self, who: &Principal<'_>, now: UnixMillis) -> bool {
         self.find(who, now).is_some()
     }
 
     /// The same for one that may prove yet who it is: no ban of anonymous clients is for it.
-    pub(crate) fn include_named(&self, who: &Who<'_>, now: UnixMillis) -> bool {
+    pub(crate) fn include_named(&self, who: &Principal<'_>, now: UnixMillis) -> bool {
         self.search(who, false, now).is_some()
     }
 
     /// By what the client is banned, as it is written.
     #[must_use]
-    pub fn find(&self, who: &Who<'_>, now: UnixMillis) -> Option<&str> {
+    pub fn find(&self, who: &Principal<'_>, now: UnixMillis) -> Option<&str> {
         self.search(who, Condition::Anonymous.holds(who), now)
     }
 
@@ -161,12 +161,12 @@ impl Bans {
         self.all.iter_mut().flat_map(|ban| &mut ban.who)
     }
 
-    fn search(&self, who: &Who<'_>, is_anonymous: bool, now: UnixMillis) -> Option<&str> {
+    fn search(&self, who: &Principal<'_>, is_anonymous: bool, now: UnixMillis) -> Option<&str> {
         if self.all.is_empty() {
             return None;
         }
         // Whoever calls himself by a banned name is not let in for want of proof.
-        let who = &Who {
+        let who = &Principal {
             is_user: true,
             ..*who
         };
@@ -215,25 +215,25 @@ pub struct BanFilter {
     pub rest: Arc<dyn Access>,
 }
 
-impl Rules for BanFilter {
-    fn permit(&self, who: &Who<'_>, intent: &Intent<'_>) -> Permission {
+impl AclRules for BanFilter {
+    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
         self.rest.permit(who, intent)
     }
 
-    fn judge(&self, who: &Who<'_>, intent: &Intent<'_>) -> (Permission, bool) {
+    fn judge(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> (Permission, bool) {
         self.rest.judge(who, intent)
     }
 }
 
 impl Access for BanFilter {
-    fn welcome(&self, who: &Who<'_>, proof: Proof, now: UnixMillis) -> Welcome {
+    fn welcome(&self, who: &Principal<'_>, proof: CredentialKind, now: UnixMillis) -> AuthDecision {
         if self.bans.include(who, now) {
-            return Welcome::Refuse(ReasonCode::Banned);
+            return AuthDecision::Refuse(ReasonCode::Banned);
         }
         self.rest.welcome(who, proof, now)
     }
 
-    fn expels(&self, who: &Who<'_>, now: UnixMillis) -> Option<ReasonCode> {
+    fn expels(&self, who: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
         let is_banned = self.bans.include(who, now);
         let banned = is_banned.then_some(ReasonCode::Banned);
         banned.or_else(|| self.rest.expels(who, now))
@@ -247,7 +247,7 @@ impl Access for BanFilter {
         self.rest.proves_names()
     }
 
-    fn rests_on(&self, rule: &str, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+    fn rests_on(&self, rule: &str, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
         self.rest.rests_on(rule, who, intent)
     }
 
@@ -259,7 +259,7 @@ impl Access for BanFilter {
         self.rest.decisions_max()
     }
 
-    fn keeps(&self, edition: u64, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+    fn keeps(&self, edition: u64, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
         self.rest.keeps(edition, who, intent)
     }
 }

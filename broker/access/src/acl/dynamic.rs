@@ -9,7 +9,7 @@ mod rule;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use shard_engine::{Intent, Who};
+use shard_engine::{AclAction, Principal};
 
 use content::Content;
 
@@ -117,7 +117,7 @@ impl DynamicAcl {
 
     /// The first rule that fits, and whose it is.
     #[must_use]
-    pub fn decide(&self, who: &Who<'_>, intent: &Intent<'_>) -> Option<(RuleScope, &DynamicRule)> {
+    pub fn decide(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Option<(RuleScope, &DynamicRule)> {
         self.content.decide(who, intent)
     }
 
@@ -144,7 +144,7 @@ impl DynamicAcl {
     }
 
     /// Whether it says the same about this as that edition did.
-    pub(crate) fn agrees_with(&self, edition: u32, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+    pub(crate) fn agrees_with(&self, edition: u32, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
         if edition == self.edition {
             return true;
         }

@@ -9,7 +9,7 @@ mod search;
 use core::hash::{BuildHasher as _, Hasher as _};
 use std::collections::BTreeMap;
 
-use shard_engine::Who;
+use shard_engine::Principal;
 use wire_message::{Seed, Table};
 
 use super::pattern::{Level, Pattern, Placeholder};
@@ -326,7 +326,7 @@ impl Leaf {
 
 impl Filled {
     /// Whether `level`, one of a topic, is what the client makes of it.
-    fn fits(&self, level: &[u8], who: &Who<'_>) -> bool {
+    fn fits(&self, level: &[u8], who: &Principal<'_>) -> bool {
         self.placeholder
             .fills(level, &self.before, &self.after, who)
     }

@@ -4,7 +4,7 @@ use core::fmt;
 use core::net::IpAddr;
 use std::io::Write as _;
 
-use shard_engine::{ClientAttributes, Who};
+use shard_engine::{ClientAttributes, Principal};
 use wire_message::TopicRef;
 
 /// Something about the client that stands for itself in a topic.
@@ -52,14 +52,14 @@ impl Placeholder {
 
     /// Whether it stands for something that can be a part of one level. A name with a wildcard or a slash would
     /// mean more than itself, and one that begins with a dollar sign would be the broker's own.
-    pub(crate) fn has_value(&self, who: &Who<'_>) -> bool {
+    pub(crate) fn has_value(&self, who: &Principal<'_>) -> bool {
         self.is_name(who, |name| {
             TopicRef::new(name).is_ok() && !name.contains('/')
         })
     }
 
     /// Whether its value between `before` and `after` is `level`, one of a topic.
-    pub(crate) fn fills(&self, level: &[u8], before: &str, after: &str, who: &Who<'_>) -> bool {
+    pub(crate) fn fills(&self, level: &[u8], before: &str, after: &str, who: &Principal<'_>) -> bool {
         // No look for wildcards and slashes: a level has none, so neither has a part of it.
         self.is_name(who, |name| {
             !name.is_empty() && is_filled(level, before, name, after)
@@ -68,7 +68,7 @@ impl Placeholder {
 
     /// Whether that is true of what it stands for, which does not begin with a dollar sign.
     #[inline]
-    fn is_name(&self, who: &Who<'_>, is_true: impl Fn(&str) -> bool) -> bool {
+    fn is_name(&self, who: &Principal<'_>, is_true: impl Fn(&str) -> bool) -> bool {
         let name = match self {
             Self::Attribute(name) => who.attribute(name),
             Self::CertificateName => who.certificate().map(|it| &*it.common_name),

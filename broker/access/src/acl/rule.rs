@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ipnet::{IpNet, Ipv4Net};
-use shard_engine::{Intent, Who};
+use shard_engine::{AclAction, Principal};
 use wire_message::Qos;
 
 use super::names::Names;
@@ -115,14 +115,14 @@ impl Actions {
 
     /// Whether they are about what the client wants, whatever the topic.
     #[must_use]
-    pub fn include(&self, intent: &Intent<'_>) -> bool {
+    pub fn include(&self, intent: &AclAction<'_>) -> bool {
         let has = |qos: Qos| self.qos >> qos.bits() & 1 == 1;
         match intent {
-            Intent::Publish { qos, retain, .. } => {
+            AclAction::Publish { qos, retain, .. } => {
                 self.publish && has(*qos) && self.retain.is_none_or(|wanted| wanted == *retain)
             }
             // Who subscribes retains nothing: a rule for retained messages is none for him.
-            Intent::Subscribe { qos, .. } => self.subscribe && has(*qos) && self.retain.is_none(),
+            AclAction::Subscribe { qos, .. } => self.subscribe && has(*qos) && self.retain.is_none(),
         }
     }
 }
@@ -161,7 +161,7 @@ impl Condition {
 
     /// Whether it holds.
     #[must_use]
-    pub fn holds(&self, who: &Who<'_>) -> bool {
+    pub fn holds(&self, who: &Principal<'_>) -> bool {
         match self {
             Self::Address(networks) => {
                 let mut networks = networks.iter();
@@ -188,17 +188,17 @@ impl AclRule {
     /// A subscription stands for every topic that it matches. So an allowing rule fits one that lies
     /// wholly within the rule's topics, a denying rule one that would receive any of them.
     #[must_use]
-    pub fn fits(&self, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+    pub fn fits(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
         self.actions.include(intent) && self.is_for(who) && self.covers(who, intent)
     }
 
     /// Whether it is for the client.
-    pub(crate) fn is_for(&self, who: &Who<'_>) -> bool {
+    pub(crate) fn is_for(&self, who: &Principal<'_>) -> bool {
         self.who.iter().all(|condition| condition.holds(who))
     }
 
     /// Whether it is about the topics of the intent.
-    pub(crate) fn covers(&self, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+    pub(crate) fn covers(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
         let mut topics = self.topics.iter();
         self.topics.is_empty() || topics.any(|topic| topic.fits(self.effect, who, intent))
     }
@@ -206,8 +206,8 @@ impl AclRule {
 
 impl Pattern {
     /// Whether a rule with this effect is about the topics of the intent.
-    pub(crate) fn fits(&self, effect: Effect, who: &Who<'_>, intent: &Intent<'_>) -> bool {
-        let (Intent::Publish { topic: text, .. } | Intent::Subscribe { filter: text, .. }) =
+    pub(crate) fn fits(&self, effect: Effect, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
+        let (AclAction::Publish { topic: text, .. } | AclAction::Subscribe { filter: text, .. }) =
             *intent;
         let levels = match self {
             Self::Exactly(exactly) => return **exactly == *text,
@@ -232,7 +232,7 @@ enum Reach {
 
 impl Reach {
     /// Compares level by level; a topic without wildcards reaches the same either way.
-    fn fits(self, levels: &[Level], text: &str, who: &Who<'_>) -> bool {
+    fn fits(self, levels: &[Level], text: &str, who: &Principal<'_>) -> bool {
         if text == "#" && matches!(levels, [Level::One, Level::Rest]) {
             return true;
         }

@@ -1,6 +1,6 @@
 //! Rules in order, ready to be asked.
 
-use shard_engine::{Intent, Permission, Rules, Who};
+use shard_engine::{AclAction, Permission, AclRules, Principal};
 
 use super::index::Index;
 use super::rule::{AclRule, Effect};
@@ -24,7 +24,7 @@ impl RuleSet {
 
     /// The place of the rule that decides, and what it says; `None` if none fits.
     #[must_use]
-    pub fn decide(&self, who: &Who<'_>, intent: &Intent<'_>) -> Option<(usize, Effect)> {
+    pub fn decide(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Option<(usize, Effect)> {
         let place = self.index.first(&self.rules, who, intent)?;
         Some((place, self.rules[place].effect))
     }
@@ -37,8 +37,8 @@ impl RuleSet {
 }
 
 /// What no rule speaks of is left to others.
-impl Rules for RuleSet {
-    fn permit(&self, who: &Who<'_>, intent: &Intent<'_>) -> Permission {
+impl AclRules for RuleSet {
+    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
         match self.decide(who, intent) {
             Some((_, Effect::Allow)) => Permission::Allow,
             Some((_, Effect::Deny)) => Permission::Deny,

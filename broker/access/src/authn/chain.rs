@@ -8,7 +8,7 @@ mod scram_server;
 
 use std::borrow::Cow;
 
-use shard_engine::{Grant, Memory};
+use shard_engine::{Grant, AuthState};
 
 use super::expression::Expression;
 use super::scram::{self, Conversation};
@@ -59,7 +59,7 @@ pub enum Step {
     /// A backend has to be asked; then it goes on with [`Progress::hear`].
     Ask(BackendId, Request),
     /// The client has to say more: what it is told, and what has to come with its next step.
-    Challenge(Box<[u8]>, Memory),
+    Challenge(Box<[u8]>, AuthState),
     /// The client may connect, or why not.
     Done(Result<Grant, Refusal>),
 }

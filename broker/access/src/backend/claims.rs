@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
-use shard_engine::{ClientAttributes, Rules};
+use shard_engine::{ClientAttributes, AclRules};
 use store_model::UnixMillis;
 use wire_message::check_text;
 
@@ -93,13 +93,13 @@ impl<'a> Claims<'a> {
     }
 
     /// The client's own rules.
-    pub(crate) fn rules(self, name: &str) -> Result<Option<Arc<dyn Rules>>, &str> {
+    pub(crate) fn rules(self, name: &str) -> Result<Option<Arc<dyn AclRules>>, &str> {
         self.read(name, |value| {
             let rules = match value.as_array() {
                 Some(records) => by_record(records)?,
                 None => by_action(value.as_object()?)?,
             };
-            Some(Arc::new(RuleSet::new(rules)) as Arc<dyn Rules>)
+            Some(Arc::new(RuleSet::new(rules)) as Arc<dyn AclRules>)
         })
     }
 }

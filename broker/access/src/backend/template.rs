@@ -2,7 +2,7 @@
 
 use core::net::SocketAddr;
 
-use shard_engine::{Certificate, ClientAttributes, Wish};
+use shard_engine::{Certificate, ClientAttributes, AclRequest};
 
 /// What is known of a client that somebody is asked about.
 #[derive(Clone, Copy)]
@@ -16,7 +16,7 @@ pub struct Facts<'a> {
     /// The far end.
     pub peer: SocketAddr,
     /// What it wants to do, if it is connected.
-    pub wish: Option<&'a Wish>,
+    pub wish: Option<&'a AclRequest>,
     /// What else is known of it, if anything.
     pub attributes: Option<&'a ClientAttributes>,
     /// What its certificate says, if it has shown one.
@@ -134,11 +134,11 @@ impl Fact {
     fn write(&self, facts: &Facts<'_>, write: &mut dyn FnMut(&str)) {
         let (action, topic, qos, retain) = match facts.wish {
             None => ("", "", "", ""),
-            Some(Wish::Publish { topic, qos, retain }) => {
+            Some(AclRequest::Publish { topic, qos, retain }) => {
                 let retain = if *retain { "true" } else { "false" };
                 ("publish", &**topic, digit(qos.bits()), retain)
             }
-            Some(Wish::Subscribe { filter, qos }) => {
+            Some(AclRequest::Subscribe { filter, qos }) => {
                 ("subscribe", &**filter, digit(qos.bits()), "")
             }
         };
@@ -171,7 +171,7 @@ impl Fact {
             Self::Password => facts.password.is_some(),
             Self::Username => facts.username.is_some(),
             Self::Action | Self::Qos | Self::Topic => facts.wish.is_some(),
-            Self::Retain => matches!(facts.wish, Some(Wish::Publish { .. })),
+            Self::Retain => matches!(facts.wish, Some(AclRequest::Publish { .. })),
             Self::Zone => !facts.zone.is_empty(),
             Self::ClientId | Self::Listener | Self::PeerHost | Self::PeerPort => true,
         };

@@ -1,6 +1,6 @@
 //! What rules are called by those who want to know what they decide.
 
-use shard_engine::Who;
+use shard_engine::Principal;
 
 use super::{DecisionReason, Policy};
 use crate::acl::RuleScope;
@@ -10,7 +10,7 @@ const NO_MATCH: &str = "no_match";
 
 impl DecisionReason<'_> {
     /// Whether this is what somebody means who names a rule: by its text, by `FILE:LINE`, or by `no_match` where none fits.
-    pub(super) fn is_called(&self, name: &str, who: &Who<'_>) -> bool {
+    pub(super) fn is_called(&self, name: &str, who: &Principal<'_>) -> bool {
         let is_text = |text: &str| text.split_whitespace().eq(name.split_whitespace());
         match self {
             DecisionReason::Backend(_) | DecisionReason::Own => false,
@@ -36,7 +36,7 @@ impl DecisionReason<'_> {
 
 impl Policy {
     /// Whether rules decide about what a client does.
-    pub(super) fn is_asked(&self, who: &Who<'_>) -> bool {
+    pub(super) fn is_asked(&self, who: &Principal<'_>) -> bool {
         let is_superuser = who.grant.is_some_and(|grant| grant.superuser);
         !is_superuser && !self.settings.sources.is_empty()
     }

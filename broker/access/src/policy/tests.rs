@@ -29,8 +29,8 @@ fn settings() -> PolicySettings {
     }
 }
 
-fn who<'a>(address: &str, username: Option<&'a str>) -> Who<'a> {
-    Who {
+fn who<'a>(address: &str, username: Option<&'a str>) -> Principal<'a> {
+    Principal {
         client: "c",
         username,
         is_user: true,
@@ -68,10 +68,10 @@ const WELCOMES: &str = "
 fn who_proves_nothing_comes_in_from_where_the_settings_say() {
     let settled = [Anonymous::Anywhere, Anonymous::Loopback, Anonymous::Nowhere];
     let proofs = [
-        Proof::Both,
-        Proof::Nothing,
-        Proof::Password,
-        Proof::Transport,
+        CredentialKind::Both,
+        CredentialKind::Nothing,
+        CredentialKind::Password,
+        CredentialKind::Transport,
     ];
     for line in WELCOMES.lines().filter(|line| !line.is_empty()) {
         let words: Vec<_> = line.split_whitespace().collect();
@@ -101,8 +101,8 @@ fn bans_come_first() {
         ..settings()
     });
     let who = who("127.0.0.1", Some("u"));
-    let banned = Welcome::Refuse(ReasonCode::Banned);
-    assert_eq!(policy.welcome(&who, Proof::Transport, T0), banned);
+    let banned = AuthDecision::Refuse(ReasonCode::Banned);
+    assert_eq!(policy.welcome(&who, CredentialKind::Transport, T0), banned);
     assert_eq!(policy.expels(&who, T0), Some(ReasonCode::Banned));
 }
 
@@ -114,14 +114,14 @@ fn a_ban_of_anonymous_clients_waits_until_it_shows_who_is_one() {
         bans: Bans::parse("anonymous from 192.0.2.0/24", Seed(1)).expect("valid"),
         ..settings()
     });
-    let banned = Welcome::Refuse(ReasonCode::Banned);
+    let banned = AuthDecision::Refuse(ReasonCode::Banned);
     for (username, proof, word) in [
-        (Some("u"), Proof::Password, Welcome::Ask),
-        (None, Proof::Password, Welcome::Ask),
-        (None, Proof::Nothing, banned),
+        (Some("u"), CredentialKind::Password, AuthDecision::Ask),
+        (None, CredentialKind::Password, AuthDecision::Ask),
+        (None, CredentialKind::Nothing, banned),
     ] {
         for (is_user, is_banned) in [(false, true), (true, username.is_none())] {
-            let who = Who {
+            let who = Principal {
                 is_user,
                 ..who("192.0.2.1", username)
             };
@@ -159,11 +159,11 @@ fn while_one_policy_follows_another_nobody_comes_in_by_either_alone() {
     };
     let open = policy(Anonymous::Anywhere, false);
     let closed = policy(Anonymous::Nowhere, true);
-    let refused = Welcome::Refuse(ReasonCode::NotAuthorized);
+    let refused = AuthDecision::Refuse(ReasonCode::NotAuthorized);
     for (username, proof, expected) in [
-        (None, Proof::Nothing, refused),
-        (Some("u"), Proof::Password, Welcome::Ask),
-        (None, Proof::Transport, Welcome::Accept),
+        (None, CredentialKind::Nothing, refused),
+        (Some("u"), CredentialKind::Password, AuthDecision::Ask),
+        (None, CredentialKind::Transport, AuthDecision::Accept),
     ] {
         let who = who("192.0.2.1", username);
         for (before, after) in [(&open, &closed), (&closed, &open)] {
@@ -207,11 +207,11 @@ fn own_rules_come_before_those_of_the_broker_and_superusers_before_both() {
             sources: rules.map(set).map(Source::Rules).into_iter().collect(),
             ..settings()
         });
-        let who = Who {
+        let who = Principal {
             grant: grant.as_ref(),
             ..who("127.0.0.1", None)
         };
-        let intent = Intent::Publish {
+        let intent = AclAction::Publish {
             topic: "t",
             qos: Qos::AtMostOnce,
             retain: false,
@@ -233,7 +233,7 @@ fn a_rule_is_called_by_its_text_or_its_place() {
         ..settings()
     });
     let rests_on = |name: &str, username: &str, topic: &str| {
-        let intent = Intent::Publish {
+        let intent = AclAction::Publish {
             topic,
             qos: Qos::AtMostOnce,
             retain: false,
@@ -251,11 +251,11 @@ fn a_rule_is_called_by_its_text_or_its_place() {
         superuser: true,
         ..Grant::default()
     };
-    let superuser = Who {
+    let superuser = Principal {
         grant: Some(&grant),
         ..who("::1", Some("bob"))
     };
-    let intent = Intent::Subscribe {
+    let intent = AclAction::Subscribe {
         filter: "b",
         qos: Qos::AtMostOnce,
     };
@@ -269,7 +269,7 @@ fn what_is_denied_can_cost_the_connection() {
         deny_disconnects: true,
         ..settings()
     });
-    let intent = Intent::Subscribe {
+    let intent = AclAction::Subscribe {
         filter: "t",
         qos: Qos::AtMostOnce,
     };
@@ -286,7 +286,7 @@ fn whether_any_rule_was_about_something_is_told() {
     });
     let judge = |topic| {
         let (qos, retain) = (Qos::AtMostOnce, false);
-        let intent = Intent::Publish { topic, qos, retain };
+        let intent = AclAction::Publish { topic, qos, retain };
         policy.judge(&who("::1", None), &intent)
     };
     assert_eq!(judge("a"), (Permission::Allow, true));
@@ -303,12 +303,12 @@ fn a_name_without_proof_is_nobody_to_a_rule() {
         ..settings()
     });
     for (is_user, expected) in [(true, Permission::Allow), (false, Permission::Deny)] {
-        let who = Who {
+        let who = Principal {
             is_user,
             ..who("127.0.0.1", Some("u"))
         };
         for topic in ["t", "u/x"] {
-            let intent = Intent::Publish {
+            let intent = AclAction::Publish {
                 topic,
                 qos: Qos::AtMostOnce,
                 retain: false,
@@ -354,13 +354,13 @@ fn whoever_comes_in_is_described_by_the_control_side_first() {
         ..settings()
     });
     for (address, proof, word, is_known) in [
-        ("::1", Proof::Nothing, Welcome::Ask, true),
-        ("192.0.2.1", Proof::Transport, Welcome::Ask, true),
-        ("::1", Proof::Password, Welcome::Ask, false),
+        ("::1", CredentialKind::Nothing, AuthDecision::Ask, true),
+        ("192.0.2.1", CredentialKind::Transport, AuthDecision::Ask, true),
+        ("::1", CredentialKind::Password, AuthDecision::Ask, false),
         (
             "192.0.2.1",
-            Proof::Nothing,
-            Welcome::Refuse(ReasonCode::NotAuthorized),
+            CredentialKind::Nothing,
+            AuthDecision::Refuse(ReasonCode::NotAuthorized),
             false,
         ),
     ] {
@@ -398,7 +398,7 @@ fn what_a_backend_said_holds_where_no_changed_rule_is_about_it() {
     let who = who("::1", Some("alice"));
     let keeps = |policy: &Policy, edition, topic| {
         let (qos, retain) = (Qos::AtMostOnce, false);
-        policy.keeps(edition, &who, &Intent::Publish { topic, qos, retain })
+        policy.keeps(edition, &who, &AclAction::Publish { topic, qos, retain })
     };
     let first = policy("deny all publish a\nallow all publish b", Effect::Deny);
     // One rule is another, for others only; and one is new.
@@ -449,7 +449,7 @@ fn a_listener_that_has_left_a_zone_makes_other_rules_of_those_for_the_zone() {
     };
     let first = policy(&["tcp:one", "tcp:default"]);
     let (same, other) = (policy(&["tcp:one", "tcp:default"]), policy(&["tcp:one"]));
-    let intent = Intent::Publish {
+    let intent = AclAction::Publish {
         topic: "a",
         qos: Qos::AtMostOnce,
         retain: false,
@@ -467,7 +467,7 @@ fn a_listener_that_has_left_a_zone_makes_other_rules_of_those_for_the_zone() {
 fn a_backend_stands_in_line_with_rules() {
     let (allow, deny) = (Permission::Allow, Permission::Deny);
     let known = Some(Answer::Allow(Grant::default()));
-    let asker = Asker {
+    let asker = OwnedPrincipal {
         client: ClientId::new("c"),
         username: None,
         is_user: false,
@@ -488,7 +488,7 @@ fn a_backend_stands_in_line_with_rules() {
         (OnTimeout::Ignore, "x", None, deny),
     ] {
         let policy = with_backend(on_timeout, false);
-        let wish = Wish::Publish {
+        let wish = AclRequest::Publish {
             topic: topic.into(),
             qos: Qos::AtMostOnce,
             retain: false,
@@ -509,11 +509,11 @@ fn a_backend_stands_in_line_with_rules() {
     let policy = with_backend(OnTimeout::Deny, true);
     for (topic, expected) in [("first", allow), ("never", Permission::Disconnect)] {
         let (qos, retain) = (Qos::AtMostOnce, false);
-        let intent = Intent::Publish { topic, qos, retain };
+        let intent = AclAction::Publish { topic, qos, retain };
         assert_eq!(policy.permit(&asker.who(), &intent), expected, "before it");
     }
     let mut progress = Progress::default();
-    let wish = Wish::Subscribe {
+    let wish = AclRequest::Subscribe {
         filter: "#".into(),
         qos: Qos::AtMostOnce,
     };
@@ -522,7 +522,7 @@ fn a_backend_stands_in_line_with_rules() {
     let right = policy.go_on(&asker, &wish, &mut progress);
     assert!(matches!(right, AuthzStep::Known(Permission::Disconnect)));
     // Whoever wants to be asked about elsewhere is not.
-    let wish = Wish::Subscribe {
+    let wish = AclRequest::Subscribe {
         filter: "..".into(),
         qos: Qos::AtMostOnce,
     };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shard_engine::{Access, Intent, Permission, Proof, Rules, Welcome, Who};
+use shard_engine::{Access, AclAction, Permission, CredentialKind, AclRules, AuthDecision, Principal};
 use store_model::UnixMillis;
 use wire_mqtt::ReasonCode;
 
@@ -19,27 +19,27 @@ pub struct PolicyTransition {
     pub after: Arc<Policy>,
 }
 
-impl Rules for PolicyTransition {
-    fn permit(&self, who: &Who<'_>, intent: &Intent<'_>) -> Permission {
+impl AclRules for PolicyTransition {
+    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
         self.after.permit(who, intent)
     }
 
-    fn judge(&self, who: &Who<'_>, intent: &Intent<'_>) -> (Permission, bool) {
+    fn judge(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> (Permission, bool) {
         self.after.judge(who, intent)
     }
 }
 
 impl Access for PolicyTransition {
-    fn welcome(&self, who: &Who<'_>, proof: Proof, now: UnixMillis) -> Welcome {
+    fn welcome(&self, who: &Principal<'_>, proof: CredentialKind, now: UnixMillis) -> AuthDecision {
         let [before, after] = [&self.before, &self.after].map(|p| p.welcome(who, proof, now));
         match (before, after) {
-            (refused @ Welcome::Refuse(_), _) | (_, refused @ Welcome::Refuse(_)) => refused,
-            (Welcome::Ask, _) | (_, Welcome::Ask) => Welcome::Ask,
-            (Welcome::Accept, Welcome::Accept) => Welcome::Accept,
+            (refused @ AuthDecision::Refuse(_), _) | (_, refused @ AuthDecision::Refuse(_)) => refused,
+            (AuthDecision::Ask, _) | (_, AuthDecision::Ask) => AuthDecision::Ask,
+            (AuthDecision::Accept, AuthDecision::Accept) => AuthDecision::Accept,
         }
     }
 
-    fn expels(&self, who: &Who<'_>, now: UnixMillis) -> Option<ReasonCode> {
+    fn expels(&self, who: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
         self.after.expels(who, now)
     }
 
@@ -59,11 +59,11 @@ impl Access for PolicyTransition {
         self.after.decisions_max()
     }
 
-    fn keeps(&self, edition: u64, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+    fn keeps(&self, edition: u64, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
         self.after.keeps(edition, who, intent)
     }
 
-    fn rests_on(&self, rule: &str, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+    fn rests_on(&self, rule: &str, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
         self.after.rests_on(rule, who, intent)
     }
 }

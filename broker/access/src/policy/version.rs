@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shard_engine::{Intent, Who};
+use shard_engine::{AclAction, Principal};
 
 use super::{Policy, Source};
 use crate::acl::{DynamicAcl, RuleSet};
@@ -33,7 +33,7 @@ impl Policy {
     }
 
     /// Whether what others said about this under an earlier number holds still.
-    pub(super) fn agrees_with(&self, number: u64, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+    pub(super) fn agrees_with(&self, number: u64, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
         let (edition, acl) = (number >> 32, number & u64::from(u32::MAX));
         let age = self.edition.checked_sub(edition);
         let age = age.and_then(|age| usize::try_from(age).ok());

@@ -7,7 +7,7 @@ use core::str::FromStr;
 
 use broker_control::BrokerHandle;
 use serde::Serialize;
-use shard_engine::{Bookmark, Finding, Inquiry, Part, Wanted};
+use shard_engine::{ListCursor, AdminReply, AdminQuery, ListPage, PageRequest};
 use utoipa::ToSchema;
 use wire_message::ShardId;
 
@@ -28,20 +28,20 @@ const SCAN_ROWS: usize = 1000;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cursor {
     pub(crate) shard: ShardId,
-    pub(crate) bookmark: Bookmark,
+    pub(crate) bookmark: ListCursor,
 }
 
 impl Cursor {
     /// Where a shard's part begins.
     pub(crate) fn of(shard: ShardId) -> Self {
-        let bookmark = Bookmark::default();
+        let bookmark = ListCursor::default();
         Self { shard, bookmark }
     }
 }
 
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Bookmark {
+        let ListCursor {
             session,
             subscription,
         } = self.bookmark;
@@ -57,7 +57,7 @@ impl FromStr for Cursor {
             let mut fields = text.splitn(3, '-');
             Some(Self {
                 shard: ShardId(fields.next()?.parse().ok()?),
-                bookmark: Bookmark {
+                bookmark: ListCursor {
                     session: fields.next()?.parse().ok()?,
                     subscription: fields.next()?.parse().ok()?,
                 },
@@ -173,8 +173,8 @@ pub(crate) async fn gather<F: Clone, T>(
     broker: &BrokerHandle,
     span: Span,
     filter: F,
-    ask: fn(Wanted<F>) -> Inquiry,
-    answer: fn(Finding) -> Option<Part<T>>,
+    ask: fn(PageRequest<F>) -> AdminQuery,
+    answer: fn(AdminReply) -> Option<ListPage<T>>,
 ) -> Result<(Vec<T>, PageMeta), Problem> {
     let mut rows = Vec::new();
     let (mut skip, mut next) = (span.skip, None);
@@ -183,7 +183,7 @@ pub(crate) async fn gather<F: Clone, T>(
         let mut place = Some(if shard == span.from.shard {
             span.from.bookmark
         } else {
-            Bookmark::default()
+            ListCursor::default()
         });
         while let Some(from) = place {
             if rows.len() >= span.limit {
@@ -193,7 +193,7 @@ pub(crate) async fn gather<F: Clone, T>(
                 });
                 break 'shards;
             }
-            let wanted = Wanted {
+            let wanted = PageRequest {
                 from,
                 skip,
                 rows_max: span.limit - rows.len(),
@@ -214,8 +214,8 @@ pub(crate) async fn gather_if<F: Clone, T>(
     broker: &BrokerHandle,
     span: Span,
     (filter, keep): (F, impl Fn(&T) -> bool),
-    ask: fn(Wanted<F>) -> Inquiry,
-    answer: fn(Finding) -> Option<Part<T>>,
+    ask: fn(PageRequest<F>) -> AdminQuery,
+    answer: fn(AdminReply) -> Option<ListPage<T>>,
 ) -> Result<(Vec<T>, PageMeta), Problem> {
     if span.page.is_none() {
         return Err(Problem::bad_request(
@@ -251,11 +251,11 @@ pub(crate) async fn gather_if<F: Clone, T>(
 /// Has the shards do something, one after the other, until one of them says that it had to; whether one did.
 pub(crate) async fn done(
     broker: &BrokerHandle,
-    want: impl Fn() -> Inquiry,
+    want: impl Fn() -> AdminQuery,
 ) -> Result<bool, Problem> {
     for shard in broker.shards() {
         match broker.inquire(shard, want()).await {
-            Some(Finding::Done(true)) => return Ok(true),
+            Some(AdminReply::Done(true)) => return Ok(true),
             Some(_) => {}
             None => return Err(Problem::silent_shard()),
         }
@@ -271,7 +271,7 @@ mod tests {
     fn a_cursor_reads_back() {
         let cursor = Cursor {
             shard: ShardId(3),
-            bookmark: Bookmark {
+            bookmark: ListCursor {
                 session: 17,
                 subscription: u32::MAX,
             },

@@ -17,7 +17,7 @@ use broker_control::BrokerHandle;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use shard_engine::{
-    ClientFilter, ClientView, Finding, Inquiry, Part, SubscriptionFilter, TlsSuite,
+    ClientFilter, ClientView, AdminReply, AdminQuery, ListPage, SubscriptionFilter, TlsSuite,
 };
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::Schema;
@@ -236,8 +236,8 @@ pub(crate) async fn list_clients_v2(
     list_clients(broker, query).await
 }
 
-pub(crate) fn clients(finding: Finding) -> Option<Part<ClientView>> {
-    if let Finding::Clients(part) = finding {
+pub(crate) fn clients(finding: AdminReply) -> Option<ListPage<ClientView>> {
+    if let AdminReply::Clients(part) = finding {
         Some(part)
     } else {
         None
@@ -261,7 +261,7 @@ pub(crate) async fn find(broker: &BrokerHandle, client: &str) -> Result<ClientVi
         ..ClientFilter::default()
     };
     let span = Span::new(None, None, Some(1))?;
-    let (views, _) = gather(broker, span, filter, Inquiry::Clients, clients).await?;
+    let (views, _) = gather(broker, span, filter, AdminQuery::Clients, clients).await?;
     views.into_iter().next().ok_or_else(no_client)
 }
 
@@ -278,7 +278,7 @@ pub(crate) async fn kick_client(
     broker: BrokerHandle,
     Named(client): Named,
 ) -> Result<StatusCode, Problem> {
-    let has_ended = done(&broker, || Inquiry::End(client.as_str().into())).await?;
+    let has_ended = done(&broker, || AdminQuery::End(client.as_str().into())).await?;
     has_ended
         .then_some(StatusCode::NO_CONTENT)
         .ok_or_else(no_client)
@@ -293,7 +293,7 @@ pub(crate) async fn kick_clients(
     Body(clients): Body<Vec<String>>,
 ) -> Result<StatusCode, Problem> {
     for client in clients {
-        done(&broker, || Inquiry::End(client.as_str().into())).await?;
+        done(&broker, || AdminQuery::End(client.as_str().into())).await?;
     }
     Ok(StatusCode::NO_CONTENT)
 }
@@ -318,7 +318,7 @@ pub(crate) async fn forget_rights_of(
 ) -> Result<StatusCode, Problem> {
     // What servers have said is not kept by clients.
     broker.forget_rights();
-    let forget = || Inquiry::ForgetRights(Some(client.as_str().into()));
+    let forget = || AdminQuery::ForgetRights(Some(client.as_str().into()));
     let is_here = done(&broker, forget).await?;
     is_here
         .then_some(StatusCode::NO_CONTENT)

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 use broker_control::Mailboxes;
-use shard_engine::{Engine, Entry, Input, ListenerId, Output, Outputs, Place, Settings};
+use shard_engine::{Engine, RingMessage, Input, ListenerId, Output, Outputs, ShardInfo, Settings};
 use shard_topics::Epochs;
 use store_model::{UnixMillis, WallClock};
 use tokio::sync::mpsc;
@@ -30,7 +30,7 @@ impl Shards {
         let epochs = Arc::new(Epochs::new(count));
         let shards = (0..=u8::MAX).take(count).map(ShardId);
         let engine = |shard: ShardId| {
-            let place = Place {
+            let place = ShardInfo {
                 shard,
                 shards: count,
                 seed: SEED,
@@ -119,7 +119,7 @@ impl Shards {
                 let (to, input) = match action {
                     Output::Answer { to, answer } => (to, Input::Answer { from, answer }),
                     Output::Push { to, entry } => {
-                        assert!(!matches!(entry, Entry::Adopt(_)), "clients come home");
+                        assert!(!matches!(entry, RingMessage::Adopt(_)), "clients come home");
                         (to, Input::Entry { from, entry })
                     }
                     Output::Control(output) => {

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use broker_access::{AuthzStep, Progress};
 use broker_backends::Question;
-use shard_engine::{Asker, ConnectionKey, ControlInput, Occasion, Permission, Rules as _, Wish};
+use shard_engine::{OwnedPrincipal, ConnectionKey, ControlInput, AclTrigger, Permission, AclRules as _, AclRequest};
 use shard_rules::PendingVerdict;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -25,10 +25,10 @@ pub(crate) struct ExternalAuthorizer {
 /// What a client wants.
 #[derive(Clone, Debug)]
 pub(crate) struct AuthzJob {
-    pub(crate) asker: Asker,
-    pub(crate) wishes: Vec<Wish>,
+    pub(crate) asker: OwnedPrincipal,
+    pub(crate) wishes: Vec<AclRequest>,
     /// Why it is asked. What it has already it must not lose because somebody is silent.
-    pub(crate) occasion: Occasion,
+    pub(crate) occasion: AclTrigger,
 }
 
 impl ExternalAuthorizer {
@@ -84,17 +84,17 @@ impl ExternalAuthorizer {
                 lasts = lasts.min(access.lasts(&asker, wish));
                 let is_open = !is_sure
                     && match occasion {
-                        Occasion::Packet => false,
-                        Occasion::Return => verdict != Permission::Allow,
+                        AclTrigger::Packet => false,
+                        AclTrigger::Return => verdict != Permission::Allow,
                         // Nobody would ask again about what counts as allowed.
-                        Occasion::Review => true,
+                        AclTrigger::Review => true,
                     };
                 verdicts.push(if is_open {
                     Permission::Undecided
                 } else {
                     verdict
                 });
-                if occasion == Occasion::Review {
+                if occasion == AclTrigger::Review {
                     // Nobody waits for it, and there may be much to ask about. Whoever is silent is asked about the rest later.
                     if is_open {
                         break;
@@ -120,8 +120,8 @@ impl ExternalAuthorizer {
 /// `left`, also the time for which others stand before it: who finds no place in time has no answer.
 async fn verdict(
     access: &AccessChain,
-    asker: &Asker,
-    wish: &Wish,
+    asker: &OwnedPrincipal,
+    wish: &AclRequest,
     left: &mut Duration,
 ) -> (Permission, bool) {
     let (mut progress, policy) = (Progress::default(), &access.policy);
@@ -165,7 +165,7 @@ async fn verdict(
 /// What the hooks make of the verdict on a wish that no rule matches.
 async fn ask_hooks(
     access: &AccessChain,
-    (asker, wish): (&Asker, &Wish),
+    (asker, wish): (&OwnedPrincipal, &AclRequest),
     (permission, is_sure): (Permission, bool),
 ) -> (Permission, bool) {
     let Some(hooks) = access.hooks.as_ref().filter(|hooks| hooks.authorizes()) else {
@@ -246,8 +246,8 @@ mod tests {
         Arc::new(Backends((0..COUNT).map(open).collect()))
     }
 
-    fn job(occasion: Occasion) -> AuthzJob {
-        let asker = Asker {
+    fn job(occasion: AclTrigger) -> AuthzJob {
+        let asker = OwnedPrincipal {
             client: ClientId::new("c"),
             username: None,
             is_user: false,
@@ -256,7 +256,7 @@ mod tests {
             zone: "".into(),
             grant: None,
         };
-        let wish = Wish::Subscribe {
+        let wish = AclRequest::Subscribe {
             filter: "a".into(),
             qos: Qos::AtMostOnce,
         };
@@ -285,10 +285,10 @@ mod tests {
         let (open, no) = (Permission::Undecided, Permission::Disconnect);
         let (zero, minute) = (Duration::ZERO, Duration::from_mins(1));
         for (occasion, expected, lasting) in [
-            (Occasion::Return, vec![open; 2], zero),
-            (Occasion::Packet, vec![no; 2], zero),
+            (AclTrigger::Return, vec![open; 2], zero),
+            (AclTrigger::Packet, vec![no; 2], zero),
             // What is known holds, and nobody is asked about the rest.
-            (Occasion::Review, vec![open], minute),
+            (AclTrigger::Review, vec![open], minute),
         ] {
             let scope = (ShardId(0), ConnectionKey::from_bits(1));
             authorizer.judge(access.clone(), scope, job(occasion));
@@ -324,7 +324,7 @@ mod tests {
         assert!(!places.is_empty());
         let (answers, mut answered) = mpsc::channel(1);
         let scope = (ShardId(0), ConnectionKey::from_bits(1));
-        ExternalAuthorizer::new(answers, second).judge(access, scope, job(Occasion::Packet));
+        ExternalAuthorizer::new(answers, second).judge(access, scope, job(AclTrigger::Packet));
         let told = answered.recv().await;
         let Some((_, ControlInput::Authorized { verdicts, .. })) = told else {
             panic!("{told:?}");
@@ -345,9 +345,9 @@ mod tests {
             })),
             ..AccessChain::default()
         };
-        let asker = job(Occasion::Packet).asker;
+        let asker = job(AclTrigger::Packet).asker;
         for (filter, is_kept) in [("a", true), ("pay/x", false), ("#", false), ("+", false)] {
-            let wish = Wish::Subscribe {
+            let wish = AclRequest::Subscribe {
                 filter: filter.into(),
                 qos: Qos::AtMostOnce,
             };
@@ -375,7 +375,7 @@ mod tests {
         let authorizer = ExternalAuthorizer::new(answers, Duration::from_mins(5));
         let ask = |access: &AccessChain, number| {
             let scope = (ShardId(0), ConnectionKey::from_bits(number));
-            authorizer.judge(access.clone(), scope, job(Occasion::Packet));
+            authorizer.judge(access.clone(), scope, job(AclTrigger::Packet));
         };
         let (silent, kind) = (access(0, server(false)), access(1, server(true)));
         (0..5000).for_each(|number| ask(&silent, number));

@@ -7,7 +7,7 @@ use broker_access::{
     AclRule, AttributeRules, AuthRequest, BackendId, Chain, HashForm, Policy, Progress,
 };
 use broker_backends::Backends;
-use shard_engine::{Asker, ClientAttributes, Credentials, Grant, Permission, Who, Wish};
+use shard_engine::{OwnedPrincipal, ClientAttributes, Credentials, Grant, Permission, Principal, AclRequest};
 use wire_mqtt::ReasonCode;
 
 use super::dynamic::DynamicAccess;
@@ -90,7 +90,7 @@ impl AccessChain {
     }
 
     /// For how long the answer to a client's wish holds.
-    pub(crate) fn lasts(&self, asker: &Asker, wish: &Wish) -> Duration {
+    pub(crate) fn lasts(&self, asker: &OwnedPrincipal, wish: &AclRequest) -> Duration {
         let is_excluded = |rule: &Arc<AclRule>| rule.fits(&asker.who(), &wish.intent());
         if self.asked_each_time.as_ref().is_some_and(is_excluded) {
             Duration::ZERO
@@ -140,8 +140,8 @@ impl AccessChain {
 }
 
 /// A client that has proved nothing yet, as the policy sees it.
-pub(crate) fn unauthenticated(credentials: &Credentials) -> Who<'_> {
-    Who {
+pub(crate) fn unauthenticated(credentials: &Credentials) -> Principal<'_> {
+    Principal {
         client: credentials.client.as_str(),
         username: credentials.username.as_deref(),
         is_user: credentials.is_named,

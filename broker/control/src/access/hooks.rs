@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use broker_access::{DecisionReason, Policy};
 use shard_engine::{
-    Access, Asker, Credentials, Intent, Permission, Proof, Rules, Welcome, Who, Wish,
+    Access, OwnedPrincipal, Credentials, AclAction, Permission, CredentialKind, AclRules, AuthDecision, Principal, AclRequest,
 };
 use store_model::UnixMillis;
 use wire_mqtt::ReasonCode;
@@ -27,7 +27,7 @@ pub trait AccessHooks: Debug + Send + Sync {
     async fn authenticate(&self, credentials: Credentials, is_allowed: bool) -> Option<Decision>;
 
     /// Decides about a request that no ACL rule matches. Without a decision it is granted if `is_allowed`.
-    async fn authorize(&self, asker: Asker, wish: Wish, is_allowed: bool) -> Option<Decision>;
+    async fn authorize(&self, asker: OwnedPrincipal, wish: AclRequest, is_allowed: bool) -> Option<Decision>;
 }
 
 /// What a hook has decided.
@@ -80,7 +80,7 @@ impl AccessChain {
 }
 
 /// Whether no rule of `policy` matches, and no backend is left to ask.
-pub(crate) fn is_unmatched(policy: &Policy, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+pub(crate) fn is_unmatched(policy: &Policy, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
     let is_superuser = who.grant.is_some_and(|grant| grant.superuser);
     !is_superuser && matches!(policy.reason(who, intent), DecisionReason::NoMatch)
 }
@@ -93,12 +93,12 @@ struct Hooked {
     authorizes: bool,
 }
 
-impl Rules for Hooked {
-    fn permit(&self, who: &Who<'_>, intent: &Intent<'_>) -> Permission {
+impl AclRules for Hooked {
+    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
         self.judge(who, intent).0
     }
 
-    fn judge(&self, who: &Who<'_>, intent: &Intent<'_>) -> (Permission, bool) {
+    fn judge(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> (Permission, bool) {
         if self.authorizes && is_unmatched(&self.policy, who, intent) {
             return (Permission::Undecided, true);
         }
@@ -107,15 +107,15 @@ impl Rules for Hooked {
 }
 
 impl Access for Hooked {
-    fn welcome(&self, who: &Who<'_>, proof: Proof, now: UnixMillis) -> Welcome {
+    fn welcome(&self, who: &Principal<'_>, proof: CredentialKind, now: UnixMillis) -> AuthDecision {
         let word = self.rest.welcome(who, proof, now);
-        let is_final = word == Welcome::Refuse(ReasonCode::Banned)
+        let is_final = word == AuthDecision::Refuse(ReasonCode::Banned)
             || !self.authenticates
             || self.policy.is_open(who.listener);
-        if is_final { word } else { Welcome::Ask }
+        if is_final { word } else { AuthDecision::Ask }
     }
 
-    fn expels(&self, who: &Who<'_>, now: UnixMillis) -> Option<ReasonCode> {
+    fn expels(&self, who: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
         self.rest.expels(who, now)
     }
 
@@ -135,11 +135,11 @@ impl Access for Hooked {
         self.rest.decisions_max()
     }
 
-    fn keeps(&self, edition: u64, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+    fn keeps(&self, edition: u64, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
         self.rest.keeps(edition, who, intent)
     }
 
-    fn rests_on(&self, rule: &str, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+    fn rests_on(&self, rule: &str, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
         self.rest.rests_on(rule, who, intent)
     }
 }

@@ -19,7 +19,7 @@ use broker_access::{BannedBy, HashForm, Purpose};
 use broker_backends::BackendFigures;
 use broker_config::Effective;
 use broker_history::{Sample, Stretch};
-use shard_engine::{Finding, Inquiry, Watched};
+use shard_engine::{AdminReply, AdminQuery, TraceTarget};
 use store_model::UnixMillis;
 use tokio::sync::broadcast;
 use wire_message::{ShardId, TopicFilter};
@@ -239,7 +239,7 @@ impl BrokerHandle {
     }
 
     /// What one shard finds; `None` if it was silent for a second. What it was to do it may do later.
-    pub async fn inquire(&self, shard: ShardId, inquiry: Inquiry) -> Option<Finding> {
+    pub async fn inquire(&self, shard: ShardId, inquiry: AdminQuery) -> Option<AdminReply> {
         self.0.dispatcher.inquire(shard, inquiry).await
     }
 
@@ -351,11 +351,11 @@ impl BrokerHandle {
 
     /// What goes between the broker and a client from now on, until the receiver is dropped; `None`: as many are
     /// watched as can be.
-    pub async fn watch(&self, watched: Watched) -> Option<TraceEvents> {
+    pub async fn watch(&self, watched: TraceTarget) -> Option<TraceEvents> {
         self.0.dispatcher.watch(watched).await
     }
 
-    /// Has messages of these topics be counted from now on, and of no others; see [`Inquiry::TopicCounts`].
+    /// Has messages of these topics be counted from now on, and of no others; see [`AdminQuery::TopicCounts`].
     pub async fn count_topics(&self, topics: Vec<TopicFilter>) {
         self.0.dispatcher.count_topics(topics).await;
     }

@@ -20,7 +20,7 @@ use cluster_link::link::{End, Exchange, Greeting, Introduction, SealedStream};
 use cluster_link::membership::ClusterKey;
 use ring::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral};
 use ring::rand::SystemRandom;
-use shard_engine::Partner;
+use shard_engine::PeerIncarnation;
 use shard_runtime::{NodeConnection, NodeStream};
 use shard_tls::Side;
 use socket2::{SockRef, TcpKeepalive};
@@ -118,7 +118,7 @@ impl PeerConnection {
     }
 
     /// The connection for a shard. The other end is `partner`.
-    pub(super) fn into_connection(self, partner: Partner) -> io::Result<NodeConnection> {
+    pub(super) fn into_connection(self, partner: PeerIncarnation) -> io::Result<NodeConnection> {
         let socket = self.socket.into_std()?;
         socket.set_nonblocking(false)?;
         Ok(NodeConnection {

@@ -13,7 +13,7 @@ use std::time::Instant;
 use cluster_link::link::Greeting;
 use cluster_link::membership::{Member, Profile};
 use cluster_link::{NodeId, PEERS_MAX, Peer};
-use shard_engine::{Partner, Roster, Voter};
+use shard_engine::{PeerIncarnation, MemberSet, MemberInfo};
 use shard_runtime::{ClusterFigures, ClusterOrder};
 use tokio::sync::{Notify, mpsc, watch};
 use tracing::{error, info, warn};
@@ -171,8 +171,8 @@ impl Nodes {
 
     /// The node that greets, as shards know it; `None` if it is this one, or there are too many. Only gossip, which tells
     /// where it is, gives it a number that another one had.
-    pub(super) fn partner(self: &Arc<Self>, greeting: &Greeting) -> Option<Partner> {
-        Some(Partner {
+    pub(super) fn partner(self: &Arc<Self>, greeting: &Greeting) -> Option<PeerIncarnation> {
+        Some(PeerIncarnation {
             peer: self.number(greeting.node, false)?,
             run: greeting.run,
             shards: greeting.shards,
@@ -259,13 +259,13 @@ impl Nodes {
 
     /// Tells all shards which nodes there are.
     fn tell_roster(&self, table: &Table) {
-        let own = Voter {
+        let own = MemberInfo {
             node: self.own.node,
             run: self.own.run,
             weight: table.weight,
         };
         let others = table.nodes.iter().map(|node| {
-            let voter = Voter {
+            let voter = MemberInfo {
                 node: node.id,
                 run: node.run,
                 weight: node.weight,
@@ -273,8 +273,8 @@ impl Nodes {
             (voter, node.state == MemberState::Up)
         });
         let others: Vec<_> = others.collect();
-        let source = Arc::new(Roster::new(own, &others, self.own.session_wait));
-        self.order_all(|| ClusterOrder::Roster(Arc::clone(&source)));
+        let source = Arc::new(MemberSet::new(own, &others, self.own.session_wait));
+        self.order_all(|| ClusterOrder::MemberSet(Arc::clone(&source)));
         self.publish_known_peers(table);
     }
 

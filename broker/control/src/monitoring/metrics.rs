@@ -13,7 +13,7 @@ mod gateways;
 mod protobuf;
 mod store;
 
-use shard_engine::Times;
+use shard_engine::Durations;
 
 use super::alarms::Alarm;
 use crate::shards::{LoopMetrics, Snapshot};
@@ -119,7 +119,7 @@ fn delays(snapshot: &Snapshot, all: &mut Families) {
     }
 }
 
-fn spread(name: &str, about: &str, times: &Times, all: &mut Families) {
+fn spread(name: &str, about: &str, times: &Durations, all: &mut Families) {
     all.family(name, Kind::Histogram, about);
     let spread = Distribution::of(&times.up_to(), times.total(), times.sum(), times.steps());
     all.sample(&[], SampleValue::Distribution(spread));

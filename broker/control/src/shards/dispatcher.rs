@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use shard_engine::{
-    Access, ControlInput, ControlOutput, Finding, Inquiry, MemoryPressure, QuestionId, RuleEffects,
-    RuleReport, RuleSet, Watched,
+    Access, ControlInput, ControlOutput, AdminReply, AdminQuery, MemoryPressure, QuestionId, RuleEffects,
+    RuleReport, RuleSet, TraceTarget,
 };
 use store_model::Release;
 use tokio::sync::{mpsc, oneshot};
@@ -35,14 +35,14 @@ const REQUESTS_MAX: usize = 64;
 enum Request {
     Access(Arc<dyn Access>, AccessChain),
     Count(Vec<TopicFilter>),
-    Effects(ShardId, RuleEffects, oneshot::Sender<Finding>),
-    Inquire(ShardId, Inquiry, oneshot::Sender<Finding>),
+    Effects(ShardId, RuleEffects, oneshot::Sender<AdminReply>),
+    Inquire(ShardId, AdminQuery, oneshot::Sender<AdminReply>),
     MemoryPressure(MemoryPressure),
     Publish(Arc<Message>),
     Release(Box<Release>),
     Rules(Arc<RuleSet>),
     Report(oneshot::Sender<Arc<Reports>>),
-    Watch(Watched, oneshot::Sender<Option<TraceEvents>>),
+    Watch(TraceTarget, oneshot::Sender<Option<TraceEvents>>),
 }
 
 /// A way to the dispatcher.
@@ -80,7 +80,7 @@ impl DispatcherHandle {
     }
 
     /// What one shard finds; `None` if it did not answer in time. What it was to do it may do later.
-    pub(crate) async fn inquire(&self, shard: ShardId, inquiry: Inquiry) -> Option<Finding> {
+    pub(crate) async fn inquire(&self, shard: ShardId, inquiry: AdminQuery) -> Option<AdminReply> {
         let asked = self.ask(|answer| Request::Inquire(shard, inquiry, answer));
         tokio::time::timeout(ANSWER_TIMEOUT, asked).await.ok()?
     }
@@ -111,7 +111,7 @@ impl DispatcherHandle {
     }
 
     /// What goes between the broker and a client, until the receiver is dropped; `None` if too many are watched.
-    pub(crate) async fn watch(&self, watched: Watched) -> Option<TraceEvents> {
+    pub(crate) async fn watch(&self, watched: TraceTarget) -> Option<TraceEvents> {
         self.ask(|answer| Request::Watch(watched, answer)).await?
     }
 
@@ -176,7 +176,7 @@ struct Dispatcher {
     inquiry: QuestionId,
     /// Who waits for which. As many as there are operators' requests under way: who went away is forgotten
     /// when the next one comes.
-    inquiries: BTreeMap<QuestionId, oneshot::Sender<Finding>>,
+    inquiries: BTreeMap<QuestionId, oneshot::Sender<AdminReply>>,
     subscribers: TraceSubscribers,
     rule_reports: mpsc::UnboundedSender<RuleReport>,
 }
@@ -271,7 +271,7 @@ impl Dispatcher {
         }
     }
 
-    fn expect_answer(&mut self, asker: oneshot::Sender<Finding>) -> QuestionId {
+    fn expect_answer(&mut self, asker: oneshot::Sender<AdminReply>) -> QuestionId {
         self.inquiries.retain(|_, asker| !asker.is_closed());
         self.inquiry.0 += 1;
         self.inquiries.insert(self.inquiry, asker);

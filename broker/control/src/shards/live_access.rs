@@ -5,7 +5,7 @@ use std::sync::{Arc, RwLock};
 
 use broker_access::{HashForm, Policy, PolicyTransition};
 use broker_backends::{Backend, BackendFigures, Backends};
-use shard_engine::{Access, Inquiry};
+use shard_engine::{Access, AdminQuery};
 use tokio::sync::{Mutex, watch};
 use wire_message::ShardId;
 
@@ -163,7 +163,7 @@ impl LiveAccess {
         for shard in (0..=u8::MAX).take(self.shards).map(ShardId) {
             let answer = self
                 .dispatcher
-                .inquire(shard, Inquiry::ForgetRights(None))
+                .inquire(shard, AdminQuery::ForgetRights(None))
                 .await;
             have_answered &= answer.is_some();
         }

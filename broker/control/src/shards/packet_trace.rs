@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use shard_engine::{Sight, Watched};
+use shard_engine::{TraceEvent, TraceTarget};
 use tokio::sync::mpsc;
 use wire_message::TopicFilter;
 
@@ -19,7 +19,7 @@ const EVENTS_BYTES_MAX: usize = 4 << 20;
 /// What is seen of a client, as it happens.
 #[derive(Debug)]
 pub struct TraceEvents {
-    seen: mpsc::Receiver<Arc<Sight>>,
+    seen: mpsc::Receiver<Arc<TraceEvent>>,
     /// Bytes of packets that wait.
     waiting: Arc<AtomicUsize>,
 }
@@ -27,7 +27,7 @@ pub struct TraceEvents {
 /// What shows it.
 #[derive(Debug)]
 pub struct TraceSender {
-    seen: mpsc::Sender<Arc<Sight>>,
+    seen: mpsc::Sender<Arc<TraceEvent>>,
     waiting: Arc<AtomicUsize>,
 }
 
@@ -45,7 +45,7 @@ impl TraceEvents {
     }
 
     /// The next one; `None`: nobody shows anything any more.
-    pub async fn recv(&mut self) -> Option<Arc<Sight>> {
+    pub async fn recv(&mut self) -> Option<Arc<TraceEvent>> {
         let sight = self.seen.recv().await?;
         self.waiting
             .fetch_sub(sight.packets.len(), Ordering::Relaxed);
@@ -62,7 +62,7 @@ impl TraceEvents {
 impl TraceSender {
     /// Shows something; false: too much waits already, and it is missed.
     #[must_use]
-    pub fn show(&self, sight: &Arc<Sight>) -> bool {
+    pub fn show(&self, sight: &Arc<TraceEvent>) -> bool {
         let bytes = sight.packets.len();
         let waiting = self.waiting.fetch_add(bytes, Ordering::Relaxed);
         let is_shown = waiting < EVENTS_BYTES_MAX && self.seen.try_send(Arc::clone(sight)).is_ok();
@@ -82,16 +82,16 @@ impl TraceSender {
 /// All who watch. Those who have gone are forgotten when something is seen or asked.
 #[derive(Debug, Default)]
 pub(crate) struct TraceSubscribers {
-    all: Vec<(Watched, TraceSender)>,
+    all: Vec<(TraceTarget, TraceSender)>,
     /// Topics whose messages are counted.
     counted: Vec<TopicFilter>,
     /// What the shards were told last.
-    told: Arc<[Watched]>,
+    told: Arc<[TraceTarget]>,
 }
 
 impl TraceSubscribers {
     /// Takes in another one, if there is a place.
-    pub(crate) fn add(&mut self, whom: Watched) -> Option<TraceEvents> {
+    pub(crate) fn add(&mut self, whom: TraceTarget) -> Option<TraceEvents> {
         self.all.retain(|(_, sender)| !sender.is_closed());
         if self.all.len() >= SUBSCRIBERS_MAX {
             return None;
@@ -107,7 +107,7 @@ impl TraceSubscribers {
     }
 
     /// Shows something to everybody who wants to see it.
-    pub(crate) fn show(&self, sight: &Arc<Sight>) {
+    pub(crate) fn show(&self, sight: &Arc<TraceEvent>) {
         for (whom, sender) in &self.all {
             if whom.wants(sight) {
                 // Who is too slow misses it.
@@ -117,9 +117,9 @@ impl TraceSubscribers {
     }
 
     /// Whom the shards are to watch from now on, if that is not what they were told last.
-    pub(crate) fn changed(&mut self) -> Option<Arc<[Watched]>> {
+    pub(crate) fn changed(&mut self) -> Option<Arc<[TraceTarget]>> {
         self.all.retain(|(_, sender)| !sender.is_closed());
-        let counted = self.counted.iter().cloned().map(Watched::Counted);
+        let counted = self.counted.iter().cloned().map(TraceTarget::Counted);
         let wanted = self.all.iter().map(|(whom, _)| whom.clone());
         let wanted: Arc<[_]> = wanted.chain(counted).collect();
         if wanted == self.told {
@@ -140,7 +140,7 @@ mod tests {
     #[tokio::test]
     async fn large_packets_that_wait_for_a_slow_watcher_are_few() {
         let (sender, mut events) = TraceEvents::channel();
-        let sight = Arc::new(Sight {
+        let sight = Arc::new(TraceEvent {
             client: "c".into(),
             peer: "10.0.0.7:4000".parse().expect("valid"),
             version: Version::V5,
@@ -160,7 +160,7 @@ mod tests {
     #[test]
     fn places_are_free_again_when_their_watchers_have_gone() {
         let mut subscribers = TraceSubscribers::default();
-        let client = |number: usize| Watched::Client(number.to_string().into());
+        let client = |number: usize| TraceTarget::Client(number.to_string().into());
         assert!(subscribers.changed().is_none());
         let events: Vec<_> = (0..SUBSCRIBERS_MAX)
             .map(|number| subscribers.add(client(number)))

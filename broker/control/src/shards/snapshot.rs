@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use broker_backends::BackendFigures;
-use shard_engine::{Counters, Delays, Gauges};
+use shard_engine::{Counters, Latencies, Gauges};
 use shard_runtime::{
     BoundListener, GatewayFigures, IoBackend, QuicFigures, StoreFigures, TurnTimes, Turns,
 };
@@ -42,7 +42,7 @@ pub struct ShardMetrics {
     /// Gauges of its engine.
     pub gauges: Gauges,
     /// How long its clients and messages waited.
-    pub delays: Delays,
+    pub delays: Latencies,
 }
 
 /// What the loop of one shard counts.
@@ -144,8 +144,8 @@ impl Snapshot {
 
     /// How long clients and messages of all shards waited.
     #[must_use]
-    pub fn delays(&self) -> Delays {
-        let mut sum = Delays::default();
+    pub fn delays(&self) -> Latencies {
+        let mut sum = Latencies::default();
         for (_, shard) in self.known() {
             sum.add(&shard.delays);
         }

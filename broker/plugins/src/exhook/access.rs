@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_control::{Decision, HookOutcome};
-use shard_engine::{Asker, Certificate, Credentials, Wish};
+use shard_engine::{OwnedPrincipal, Certificate, Credentials, AclRequest};
 use shard_rules::Client;
 
 use super::proto::{Fields, client_info, first};
@@ -54,8 +54,8 @@ pub(crate) fn authentication(
 
 pub(crate) fn authorization(
     node: &Node,
-    (asker, port): (&Asker, Option<u16>),
-    wish: &Wish,
+    (asker, port): (&OwnedPrincipal, Option<u16>),
+    wish: &AclRequest,
 ) -> AccessRequest {
     let client = Client {
         id: asker.client.as_str(),
@@ -64,7 +64,7 @@ pub(crate) fn authorization(
         attributes: &[],
     };
     let fields = first(info(node, &client, port, asker.who().certificate()))
-        .integer(2, matches!(wish, Wish::Subscribe { .. }))
+        .integer(2, matches!(wish, AclRequest::Subscribe { .. }))
         .bytes(3, wish.intent().topic());
     AccessRequest {
         point: Point::Authorize,

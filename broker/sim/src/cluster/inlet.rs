@@ -1,7 +1,7 @@
 //! The end of a link at which frames arrive: a small model of the driver's.
 
 use cluster_link::link::{Hello, LinkError, Receiver};
-use shard_engine::{InletKey, Partner};
+use shard_engine::{InboundLinkKey, PeerIncarnation};
 use wire_message::{Instant, ShardId};
 
 use super::machine::Machine;
@@ -33,13 +33,13 @@ impl Inlet {
     pub(super) fn take(
         &mut self,
         bytes: &[u8],
-        (partner, sender): (Partner, ShardId),
+        (partner, sender): (PeerIncarnation, ShardId),
         (machine, shard): (&mut Machine, ShardId),
         now: Instant,
         mut loses: impl FnMut(&[u8]) -> bool,
     ) -> Result<(), LinkError> {
         let peer = partner.peer;
-        let key = InletKey {
+        let key = InboundLinkKey {
             peer,
             shard: sender,
         };
@@ -84,7 +84,7 @@ impl Inlet {
     }
 
     /// What the sender is told of how far this end is.
-    pub(super) fn answer(&mut self, machine: &Machine, shard: ShardId, key: InletKey) -> Vec<u8> {
+    pub(super) fn answer(&mut self, machine: &Machine, shard: ShardId, key: InboundLinkKey) -> Vec<u8> {
         if let Some(receiver) = self.receiver.as_mut().filter(|_| self.is_open) {
             let done = machine.engines[shard.index()].settled_frames(key);
             while self.settled < done {

@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use shard_engine::{InletKey, Outlet, Partner};
+use shard_engine::{InboundLinkKey, OutboundLink, PeerIncarnation};
 use wire_message::{Instant, ShardId};
 
 use super::inlet::Inlet;
@@ -57,14 +57,14 @@ struct Stream {
 /// What a shard of one node sends to another one.
 #[derive(Debug)]
 pub(super) struct Link {
-    pub(super) outlet: Outlet,
+    pub(super) outlet: OutboundLink,
     pub(super) inlet: Inlet,
     stream: Option<Stream>,
     dial_at: Instant,
 }
 
 impl Link {
-    pub(super) fn new(outlet: Outlet, inlet: Inlet, now: Instant) -> Self {
+    pub(super) fn new(outlet: OutboundLink, inlet: Inlet, now: Instant) -> Self {
         Self {
             outlet,
             inlet,
@@ -131,7 +131,7 @@ impl World {
             return;
         };
         let peer = node.number(to, now);
-        let partner = Partner { peer, ..partner };
+        let partner = PeerIncarnation { peer, ..partner };
         let mut greeting = Vec::new();
         link.outlet.connect(&mut greeting);
         let mut stream = Stream::default();
@@ -162,7 +162,7 @@ impl World {
             return false;
         };
         let peer = node.number(from, now);
-        let partner = Partner { peer, ..partner };
+        let partner = PeerIncarnation { peer, ..partner };
         let shards = node.machine.engines.len();
         let receiver = u8::try_from(shard.index() % shards).expect("few shards");
         let receiver = ShardId(receiver);
@@ -180,7 +180,7 @@ impl World {
                 return false;
             }
         }
-        let key = InletKey { peer, shard };
+        let key = InboundLinkKey { peer, shard };
         let answer = link.inlet.answer(&node.machine, receiver, key);
         if !answer.is_empty() {
             let arrival = self.network.arrival(now, &mut self.rng);

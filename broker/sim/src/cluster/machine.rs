@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use cluster_link::Peer;
 use shard_engine::{
-    Adoption, Answer, ConnectionKey, Engine, Entry, Input, ListenerId, Next, Outputs, Place,
+    Handover, RingReply, ConnectionKey, Engine, RingMessage, Input, ListenerId, Next, Outputs, ShardInfo,
     Settings,
 };
 use shard_topics::Epochs;
@@ -38,17 +38,17 @@ pub(super) struct Machine {
     keys: BTreeMap<(ShardId, ConnectionKey), LineId>,
     lines: BTreeMap<LineId, Line>,
     /// What shards have for other nodes.
-    posted: Vec<(ShardId, Peer, Entry)>,
+    posted: Vec<(ShardId, Peer, RingMessage)>,
     /// What clients have taken, of which shards hear when all is done that they have said.
     taken: Vec<(ShardId, Input)>,
 }
 
 #[derive(Debug)]
 enum Item {
-    Adopt(Box<Adoption>, LineId),
-    Answer(Answer),
+    Adopt(Box<Handover>, LineId),
+    Answer(RingReply),
     Durable(u64),
-    Entry(Entry),
+    Entry(RingMessage),
 }
 
 /// The broker's end of a connection.
@@ -83,7 +83,7 @@ impl Machine {
         let (store, opened) = opened.expect("the disk is sound");
         let (settings, epochs) = (Arc::new(settings), Arc::new(Epochs::in_cluster(shards)));
         let engine = |shard: ShardId| {
-            let place = Place {
+            let place = ShardInfo {
                 shard,
                 shards,
                 seed: opened.seed,
@@ -178,7 +178,7 @@ impl Machine {
     }
 
     /// What shards have for other nodes since the last call.
-    pub(super) fn take_posted(&mut self) -> Vec<(ShardId, Peer, Entry)> {
+    pub(super) fn take_posted(&mut self) -> Vec<(ShardId, Peer, RingMessage)> {
         core::mem::take(&mut self.posted)
     }
 

@@ -8,7 +8,7 @@ use cluster_link::membership::{
     ClusterKey, Event, Keyring, Membership, Outputs, Profile, Settings,
 };
 use cluster_link::{NodeId, Peer};
-use shard_engine::{Partner, Roster, Voter};
+use shard_engine::{PeerIncarnation, MemberSet, MemberInfo};
 use store_memory::Rng;
 use wire_message::{Instant, ShardId};
 
@@ -113,8 +113,8 @@ impl Node {
     }
 
     /// The node as others see it, but for its number.
-    pub(super) fn as_partner(&self) -> Partner {
-        Partner {
+    pub(super) fn as_partner(&self) -> PeerIncarnation {
+        PeerIncarnation {
             peer: Peer(0),
             run: self.run,
             shards: u16::try_from(self.machine.engines.len()).expect("few shards"),
@@ -165,13 +165,13 @@ impl Node {
     }
 
     fn tell_roster(&mut self, now: Instant) {
-        let own = Voter {
+        let own = MemberInfo {
             node: id(self.place),
             run: self.run,
             weight: self.weight,
         };
         let others = self.known.iter().map(|known| {
-            let voter = Voter {
+            let voter = MemberInfo {
                 node: id(known.place),
                 run: known.run,
                 weight: known.weight,
@@ -179,11 +179,11 @@ impl Node {
             (voter, known.is_up)
         });
         let others: Vec<_> = others.collect();
-        let roster = Arc::new(Roster::new(own, &others, SESSION_WAIT));
+        let roster = Arc::new(MemberSet::new(own, &others, SESSION_WAIT));
         for shard in self.machine.shards() {
             let roster = Arc::clone(&roster);
             self.machine.call(shard, now, |engine, now, out| {
-                engine.set_roster(roster, now, out);
+                engine.set_members(roster, now, out);
             });
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_link::Peer;
-use shard_engine::{Counters, Entry, Origin, Outlet, Placed, RuleSet, Settings};
+use shard_engine::{Counters, RingMessage, Origin, OutboundLink, Placed, RuleSet, Settings};
 use store_memory::{Disk, Rng};
 use store_model::{UnixMillis, WallClock};
 use wire_message::{Instant, Qos, ShardId};
@@ -292,7 +292,7 @@ impl World {
             };
             let link = || {
                 Box::new(Link::new(
-                    Outlet::new(origin, peer, now),
+                    OutboundLink::new(origin, peer, now),
                     Inlet::default(),
                     now,
                 ))
@@ -313,7 +313,7 @@ impl World {
         }
     }
 
-    fn pass(&mut self, here: usize, (shard, peer): (ShardId, Peer), entry: Entry) {
+    fn pass(&mut self, here: usize, (shard, peer): (ShardId, Peer), entry: RingMessage) {
         let now = self.now;
         let there = self.nodes[here]
             .as_ref()

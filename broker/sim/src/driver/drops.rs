@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use shard_engine::{Cause, ControlInput, ControlOutput, Finding, Input, Inquiry, QuestionId};
+use shard_engine::{Cause, ControlInput, ControlOutput, AdminReply, Input, AdminQuery, QuestionId};
 
 use super::Driver;
 use crate::history::ClientNumber;
@@ -40,13 +40,13 @@ impl Driver {
     fn drops_of(&mut self, client: ClientNumber, outside: &mut Outside) -> Result<u64, Violation> {
         let request = ControlInput::Inquire {
             question: QUESTION,
-            inquiry: Inquiry::Troubles(client.id().into()),
+            inquiry: AdminQuery::Troubles(client.id().into()),
         };
         self.input(Input::Control(Box::new(request)), outside)?;
         let is_answer = |report: &ControlOutput| matches!(report, ControlOutput::Found { question, .. } if *question == QUESTION);
         let answer = self.reports.iter().position(is_answer);
         let Some(ControlOutput::Found {
-            finding: Finding::Troubles(troubles),
+            finding: AdminReply::Troubles(troubles),
             ..
         }) = answer.map(|place| self.reports.remove(place))
         else {

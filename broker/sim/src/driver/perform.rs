@@ -3,7 +3,7 @@
 use core::ops::Range;
 
 use shard_engine::limits::REQUESTS_PER_PEER_MAX;
-use shard_engine::{Answer, ConnectionKey, Entry, Output};
+use shard_engine::{RingReply, ConnectionKey, RingMessage, Output};
 use wire_message::ShardId;
 use wire_mqtt::PacketId;
 
@@ -51,7 +51,7 @@ impl Driver {
                         link: gone.link,
                         rest: gone.rest,
                     };
-                    let entry = Entry::Adopt(adoption);
+                    let entry = RingMessage::Adopt(adoption);
                     self.push(to, entry, Some(Box::new(cargo)), outside)?;
                 }
                 Output::Push { to, entry } => self.push_or_spoil(to, entry, outside)?,
@@ -90,7 +90,7 @@ impl Driver {
             .ok_or_else(|| Violation::new("contract", format!("{key:?} is void and was named")))
     }
 
-    fn answer(&mut self, to: ShardId, answer: Answer, outside: &mut Outside) -> Checked {
+    fn answer(&mut self, to: ShardId, answer: RingReply, outside: &mut Outside) -> Checked {
         let (now, rng) = (outside.now, &mut outside.rng);
         let held = outside.rings.answer(self.shard, to, answer, now, rng);
         ensure(held <= REQUESTS_PER_PEER_MAX, "bounds", || {
@@ -129,18 +129,18 @@ impl Driver {
     pub(super) fn push(
         &mut self,
         to: ShardId,
-        entry: Entry,
+        entry: RingMessage,
         cargo: Option<Box<Cargo>>,
         outside: &mut Outside,
     ) -> Checked {
         match &entry {
-            Entry::Packets(packets) => {
+            RingMessage::Packets(packets) => {
                 for message in packets.messages() {
                     outside.stats.entries += 1;
                     outside.watches.entry(self.shard, to, message.payload);
                 }
             }
-            Entry::Publish(publish) => {
+            RingMessage::Publish(publish) => {
                 outside.stats.entries += 1;
                 // Messages to groups go again when a member leaves.
                 if publish.picks.is_none() {
@@ -149,23 +149,23 @@ impl Driver {
                         .entry(self.shard, to, publish.message.payload());
                 }
             }
-            Entry::Adopt(_)
-            | Entry::ExclusiveClaim(..)
-            | Entry::ExclusiveRelease(..)
-            | Entry::InterestAdd(..)
-            | Entry::Fence(_)
-            | Entry::GroupBacklog(..)
-            | Entry::InterestRemove(_)
-            | Entry::Kept(_)
-            | Entry::Letter(_)
-            | Entry::NodeBack(_)
-            | Entry::NodeInterest(_)
-            | Entry::Presence(_)
-            | Entry::RetainedQuery(..)
-            | Entry::RetainedStore(..)
-            | Entry::RouteQuery(..)
-            | Entry::Backpressure(_)
-            | Entry::StoreBehind(_) => {}
+            RingMessage::Adopt(_)
+            | RingMessage::ExclusiveClaim(..)
+            | RingMessage::ExclusiveRelease(..)
+            | RingMessage::InterestAdd(..)
+            | RingMessage::Fence(_)
+            | RingMessage::GroupBacklog(..)
+            | RingMessage::InterestRemove(_)
+            | RingMessage::Kept(_)
+            | RingMessage::Letter(_)
+            | RingMessage::NodeBack(_)
+            | RingMessage::NodeInterest(_)
+            | RingMessage::Presence(_)
+            | RingMessage::RetainedQuery(..)
+            | RingMessage::RetainedStore(..)
+            | RingMessage::RouteQuery(..)
+            | RingMessage::Backpressure(_)
+            | RingMessage::StoreBehind(_) => {}
         }
         ensure(to != self.shard, "contract", || "an entry to itself".into())?;
         let (now, rng) = (outside.now, &mut outside.rng);

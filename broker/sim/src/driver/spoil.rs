@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shard_engine::{Answer, Entry, Input, Packets, Publish, RequestId};
+use shard_engine::{RingReply, RingMessage, Input, PublishBatch, Publish, RequestId};
 use wire_message::ShardId;
 
 use super::Driver;
@@ -15,15 +15,15 @@ impl Driver {
     pub(super) fn push_or_spoil(
         &mut self,
         to: ShardId,
-        entry: Entry,
+        entry: RingMessage,
         outside: &mut Outside,
     ) -> Checked {
         match entry {
-            Entry::Packets(packets) => self.push_or_spoil_packets(to, packets, outside),
-            Entry::Publish(publish) => self.push_or_spoil_publish(to, publish, outside),
-            Entry::InterestAdd(request, interested) => {
+            RingMessage::Packets(packets) => self.push_or_spoil_packets(to, packets, outside),
+            RingMessage::Publish(publish) => self.push_or_spoil_publish(to, publish, outside),
+            RingMessage::InterestAdd(request, interested) => {
                 let is_early = outside.strikes(Defect::SubackEarly, 1_000);
-                self.push(to, Entry::InterestAdd(request, interested), None, outside)?;
+                self.push(to, RingMessage::InterestAdd(request, interested), None, outside)?;
                 if is_early {
                     outside.stats.harmed += 1;
                     self.forged.push((to, request));
@@ -31,37 +31,37 @@ impl Driver {
                 }
                 Ok(())
             }
-            Entry::RetainedStore(request, message, retaining) => {
+            RingMessage::RetainedStore(request, message, retaining) => {
                 if outside.strikes(Defect::RetainedForgotten, 200) {
                     outside.stats.harmed += 1;
                     self.early.push(Input::Answer {
                         from: to,
-                        answer: Answer::Stored(request, 0),
+                        answer: RingReply::Stored(request, 0),
                     });
                     return Ok(());
                 }
                 self.push(
                     to,
-                    Entry::RetainedStore(request, message, retaining),
+                    RingMessage::RetainedStore(request, message, retaining),
                     None,
                     outside,
                 )
             }
-            other @ (Entry::Adopt(_)
-            | Entry::ExclusiveClaim(..)
-            | Entry::ExclusiveRelease(..)
-            | Entry::Fence(_)
-            | Entry::GroupBacklog(..)
-            | Entry::InterestRemove(_)
-            | Entry::Kept(_)
-            | Entry::Letter(_)
-            | Entry::NodeBack(_)
-            | Entry::NodeInterest(_)
-            | Entry::Presence(_)
-            | Entry::RouteQuery(..)
-            | Entry::RetainedQuery(..)
-            | Entry::Backpressure(_)
-            | Entry::StoreBehind(_)) => self.push(to, other, None, outside),
+            other @ (RingMessage::Adopt(_)
+            | RingMessage::ExclusiveClaim(..)
+            | RingMessage::ExclusiveRelease(..)
+            | RingMessage::Fence(_)
+            | RingMessage::GroupBacklog(..)
+            | RingMessage::InterestRemove(_)
+            | RingMessage::Kept(_)
+            | RingMessage::Letter(_)
+            | RingMessage::NodeBack(_)
+            | RingMessage::NodeInterest(_)
+            | RingMessage::Presence(_)
+            | RingMessage::RouteQuery(..)
+            | RingMessage::RetainedQuery(..)
+            | RingMessage::Backpressure(_)
+            | RingMessage::StoreBehind(_)) => self.push(to, other, None, outside),
         }
     }
 
@@ -83,10 +83,10 @@ impl Driver {
             stored: publish.stored,
             urgent: publish.urgent,
         };
-        self.push(to, Entry::Publish(publish), None, outside)?;
+        self.push(to, RingMessage::Publish(publish), None, outside)?;
         if outside.strikes(Defect::EntryDoubled, 50) {
             outside.stats.harmed += 1;
-            return self.push(to, Entry::Publish(copy), None, outside);
+            return self.push(to, RingMessage::Publish(copy), None, outside);
         }
         if outside.strikes(Defect::EntryPerSubscriber, 50) {
             outside.stats.harmed += 1;
@@ -96,7 +96,7 @@ impl Driver {
                 plain: false,
                 ..copy
             };
-            return self.push(to, Entry::Publish(copy), None, outside);
+            return self.push(to, RingMessage::Publish(copy), None, outside);
         }
         self.swap_or_leave(to, outside);
         Ok(())
@@ -106,7 +106,7 @@ impl Driver {
     fn push_or_spoil_packets(
         &mut self,
         to: ShardId,
-        packets: Box<Packets>,
+        packets: Box<PublishBatch>,
         outside: &mut Outside,
     ) -> Checked {
         if outside.strikes(Defect::EntryDropped, 50) {
@@ -114,10 +114,10 @@ impl Driver {
             return Ok(());
         }
         let copy = packets.clone();
-        self.push(to, Entry::Packets(packets), None, outside)?;
+        self.push(to, RingMessage::Packets(packets), None, outside)?;
         if outside.strikes(Defect::EntryDoubled, 50) {
             outside.stats.harmed += 1;
-            return self.push(to, Entry::Packets(copy), None, outside);
+            return self.push(to, RingMessage::Packets(copy), None, outside);
         }
         if outside.strikes(Defect::EntryPerSubscriber, 50)
             && let Some(message) = copy.messages().next()
@@ -131,7 +131,7 @@ impl Driver {
                 stored: false,
                 urgent: false,
             };
-            return self.push(to, Entry::Publish(copy), None, outside);
+            return self.push(to, RingMessage::Publish(copy), None, outside);
         }
         self.swap_or_leave(to, outside);
         Ok(())
@@ -140,15 +140,15 @@ impl Driver {
     /// Swaps the last two entries with messages, if the defect strikes.
     fn swap_or_leave(&mut self, to: ShardId, outside: &mut Outside) {
         if outside.strikes(Defect::EntriesSwapped, 300) {
-            let is_message = |entry: &Entry| matches!(entry, Entry::Packets(_) | Entry::Publish(_));
+            let is_message = |entry: &RingMessage| matches!(entry, RingMessage::Packets(_) | RingMessage::Publish(_));
             let is_swapped = outside.rings.swap_last(self.shard, to, is_message);
             outside.stats.harmed += u64::from(is_swapped);
         }
     }
 
     /// Whether an answer was given in the owner's place before.
-    pub(super) fn is_forged(&mut self, from: ShardId, answer: &Answer) -> bool {
-        let Answer::Known(request) = answer else {
+    pub(super) fn is_forged(&mut self, from: ShardId, answer: &RingReply) -> bool {
+        let RingReply::Known(request) = answer else {
             return false;
         };
         let place = self
@@ -162,6 +162,6 @@ impl Driver {
 const fn known(from: ShardId, request: RequestId) -> Input {
     Input::Answer {
         from,
-        answer: Answer::Known(request),
+        answer: RingReply::Known(request),
     }
 }

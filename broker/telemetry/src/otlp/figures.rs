@@ -81,7 +81,7 @@ mod tests {
     use core::time::Duration;
 
     use broker_control::metrics::Distribution;
-    use shard_engine::Steps;
+    use shard_engine::Histogram;
 
     use super::*;
 
@@ -101,7 +101,7 @@ mod tests {
             up_to: vec![(0.1, 2), (0.5, 5)],
             count: 6,
             sum: 1.5,
-            steps: Steps::default(),
+            steps: Histogram::default(),
         };
         let empty = Family {
             samples: Vec::new(),

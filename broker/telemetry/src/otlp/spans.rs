@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
 
 use serde_json::{Value, json};
-use shard_engine::Sight;
+use shard_engine::TraceEvent;
 use store_model::UnixMillis;
 use wire_mqtt::{Publish, Side};
 
@@ -51,7 +51,7 @@ impl Parent {
     }
 
     /// That of a PUBLISH.
-    fn of(sight: &Sight) -> Option<Self> {
+    fn of(sight: &TraceEvent) -> Option<Self> {
         let reader = if sight.is_from_client {
             Side::Server
         } else {
@@ -76,7 +76,7 @@ pub(super) struct Spans {
 
 impl Spans {
     /// The span of what is seen, if it is part of a trace.
-    pub(super) fn see(&mut self, sight: &Sight) -> Option<Value> {
+    pub(super) fn see(&mut self, sight: &TraceEvent) -> Option<Value> {
         let parent = Parent::of(sight)?;
         let topic = sight.topic.as_ref()?.as_str();
         self.made += 1;
@@ -137,7 +137,7 @@ mod tests {
     const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
     const SPAN: &str = "b7ad6b7169203331";
 
-    fn sight(traceparent: &str, is_from_client: bool, at: u64) -> Sight {
+    fn sight(traceparent: &str, is_from_client: bool, at: u64) -> TraceEvent {
         let topic = TopicRef::new("a/b").expect("it is a topic");
         let pairs = [("other", "x"), ("traceparent", traceparent)];
         let publish = Publish {
@@ -150,7 +150,7 @@ mod tests {
         let mut packets = Vec::new();
         let encoded = Packet::Publish(publish).encode(Version::V5, &mut packets);
         encoded.expect("it is valid");
-        Sight {
+        TraceEvent {
             client: "c".into(),
             peer: "127.0.0.1:1".parse().expect("it is an address"),
             version: Version::V5,

@@ -135,7 +135,7 @@ const fn real(value: u64) -> f64 {
 #[cfg(test)]
 mod tests {
     use broker_control::metrics::Distribution;
-    use shard_engine::Steps;
+    use shard_engine::Histogram;
 
     use super::*;
 
@@ -164,7 +164,7 @@ mod tests {
             up_to: vec![(0.5, received)],
             count: received,
             sum: 0.25,
-            steps: Steps::default(),
+            steps: Histogram::default(),
         };
         [
             family(

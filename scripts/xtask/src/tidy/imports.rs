@@ -14,11 +14,32 @@ const ORDERS: &[(&str, &str)] = &[
         "broker/control",
         "clock files notified process rng sync access shards cluster backup monitoring admin tasks http control",
     ),
+    (
+        "shard/engine",
+        "key limits rng metrics admission access rules settings interface persistence routing clients engine",
+    ),
 ];
 
 pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     for (folder, order) in ORDERS {
         check_crate(tree, folder, order, findings);
+    }
+    check_handlers(tree, findings);
+}
+
+/// Only handlers, which are below `engine/`, may add methods to `Engine`.
+fn check_handlers(tree: &Tree, findings: &mut Vec<Finding>) {
+    for (file, source) in tree.rust() {
+        let path = file.path.strip_prefix("shard/engine/src/");
+        if path.is_none_or(|path| path.split(['/', '.']).next() == Some("engine")) {
+            continue;
+        }
+        for (index, line) in source.code.lines().enumerate() {
+            if line.trim_start().starts_with("impl") && line.split([' ', ':']).any(|word| word == "Engine") {
+                let message = "`impl Engine` belongs below `engine/`";
+                findings.push(Finding::line(&file.path, index + 1, message));
+            }
+        }
     }
 }
 
@@ -167,6 +188,17 @@ mod tests {
                 format!("a/src/{path}:2: `middle` may not import `high`, which comes later");
             assert_eq!(findings(path, code), [expected], "{code}");
         }
+    }
+
+    #[test]
+    fn methods_of_the_engine_are_found_outside_its_folder() {
+        let files = [
+            ("shard/engine/src/engine.rs", "impl Engine {}"),
+            ("shard/engine/src/engine/a.rs", "impl Engine {}"),
+            ("shard/engine/src/clients/a.rs", "\nimpl crate::Engine {}"),
+        ];
+        let expected = "shard/engine/src/clients/a.rs:2: `impl Engine` belongs below `engine/`";
+        assert_eq!(crate::tidy::findings_of(check_handlers, &files), [expected]);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use cluster_link::link::{Hello, Receiver};
 use cluster_link::{NodeId, Peer};
 use shard_engine::{
-    InboundLinkKey, Input, Member, MemberSet, Origin, OutboundLink, PeerIncarnation, Settings,
+    InboundLinkKey, Input, MemberInfo, MemberSet, Origin, OutboundLink, PeerIncarnation, Settings,
 };
 use store_memory::Disk;
 use wire_message::{Instant, ShardId};
@@ -81,7 +81,7 @@ impl Nodes {
     /// Tells all nodes who is there, as the gossip would.
     pub(crate) fn meet(&mut self) {
         for here in 0..self.brokers.len() {
-            let voter = |node: usize| Member {
+            let voter = |node: usize| MemberInfo {
                 node: NodeId([u8::try_from(node + 1).expect("few nodes"); 16]),
                 run: self.runs[node],
                 weight: self.weights[node],

@@ -1,7 +1,7 @@
 //! What a shard receives from one shard of another node.
 
 use cluster_link::link::{Hello, LinkError, Receiver};
-use shard_engine::{Engine, InletKey, Outputs, Partner};
+use shard_engine::{Engine, InboundLinkKey, Outputs, PeerIncarnation};
 use shard_uring::Driver;
 use wire_message::Instant;
 
@@ -11,8 +11,8 @@ use crate::limits::NODE_WINDOW;
 /// The receiving end of a link. It outlives its connections, and so knows what has come.
 #[derive(Debug)]
 pub(crate) struct Inlet {
-    pub(crate) key: InletKey,
-    pub(crate) partner: Partner,
+    pub(crate) key: InboundLinkKey,
+    pub(crate) partner: PeerIncarnation,
     /// Apart while it receives.
     pub(crate) wire: Option<Box<Wire>>,
     receiver: Option<Receiver>,
@@ -26,7 +26,7 @@ pub(crate) struct Inlet {
 }
 
 impl Inlet {
-    pub(crate) const fn new(key: InletKey, partner: Partner) -> Self {
+    pub(crate) const fn new(key: InboundLinkKey, partner: PeerIncarnation) -> Self {
         Self {
             key,
             partner,
@@ -40,7 +40,7 @@ impl Inlet {
     }
 
     /// There is a connection. The one before is over.
-    pub(crate) fn connect(&mut self, partner: Partner, wire: Wire) -> Option<Box<Wire>> {
+    pub(crate) fn connect(&mut self, partner: PeerIncarnation, wire: Wire) -> Option<Box<Wire>> {
         let former = self.disconnect();
         (self.partner, self.wire) = (partner, Some(Box::new(wire)));
         former

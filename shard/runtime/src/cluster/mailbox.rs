@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_link::Peer;
 use rtrb::{Consumer, Producer, RingBuffer};
-use shard_engine::{Evacuation, Partner, Roster};
+use shard_engine::{Evacuation, PeerIncarnation, MemberSet};
 use shard_uring::{ProbeError, Waker};
 use wire_message::ShardId;
 
@@ -19,7 +19,7 @@ use crate::start_error::StartError;
 #[derive(Debug)]
 pub struct NodeConnection {
     /// The other node.
-    pub partner: Partner,
+    pub partner: PeerIncarnation,
     /// Its shard.
     pub shard: ShardId,
     /// The socket, in blocking mode.
@@ -49,7 +49,7 @@ pub enum ClusterOrder {
     /// The node of this number was there before the start, and is away: what it wants is not known.
     Recall(Peer),
     /// These are the nodes by now.
-    Roster(Arc<Roster>),
+    Roster(Arc<MemberSet>),
     /// Give no more clients away.
     Stay,
 }

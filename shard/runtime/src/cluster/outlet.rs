@@ -6,15 +6,15 @@ use wire_message::Instant;
 use super::Wire;
 use crate::limits::{NODE_SEND_BYTES, NODE_UNSENT_MAX};
 
-/// The sending end of a link. What it does while there is no connection, [`shard_engine::Outlet`] says.
+/// The sending end of a link. What it does while there is no connection, [`shard_engine::OutboundLink`] says.
 #[derive(Debug)]
 pub(crate) struct Outlet {
-    pub(crate) link: shard_engine::Outlet,
+    pub(crate) link: shard_engine::OutboundLink,
     pub(crate) wire: Option<Wire>,
 }
 
 impl Outlet {
-    pub(crate) const fn new(link: shard_engine::Outlet) -> Self {
+    pub(crate) const fn new(link: shard_engine::OutboundLink) -> Self {
         Self { link, wire: None }
     }
 

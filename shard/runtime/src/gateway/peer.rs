@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use shard_engine::{Adoption, ConnectionKey, Introduction, ListenerId};
+use shard_engine::{Handover, ConnectionKey, TransportInfo, ListenerId};
 use shard_table::Key;
 use shard_tls::DtlsSession;
 use wire_message::{Instant, ShardId};
@@ -40,7 +40,7 @@ pub(crate) struct Remote {
     /// On a DTLS listener, the session unless it is closed.
     pub(crate) dtls: Option<Box<DtlsSession>>,
     /// Who DTLS has proved the client to be.
-    pub(crate) identity: Option<Box<Introduction>>,
+    pub(crate) identity: Option<Box<TransportInfo>>,
     /// Bytes that may be sent; `usize::MAX` once the address is proven.
     pub(crate) credit: usize,
 }
@@ -63,7 +63,7 @@ pub(crate) struct Peer {
 pub(crate) enum PeerMessage {
     /// A connection on its way to its home shard, with unconsumed MQTT. It has no peer if the
     /// translator has ended it already.
-    Adopt(Adoption, Option<Box<Peer>>, Vec<u8>),
+    Adopt(Handover, Option<Box<Peer>>, Vec<u8>),
     /// A datagram from the origin.
     Datagram(Sender, Vec<u8>),
     /// To the origin: the peer has left the sending shard.

@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 
 use rtrb::{Consumer, Producer, RingBuffer};
-use shard_engine::Adoption;
+use shard_engine::Handover;
 use shard_quic::{Departed, EndpointMessage};
 
 use super::QuicClient;
@@ -24,7 +24,7 @@ pub(crate) enum Crossing {
 
 /// A QUIC client between two shards.
 pub(crate) struct QuicTransfer {
-    pub(crate) adoption: Adoption,
+    pub(crate) adoption: Handover,
     pub(crate) client: QuicClient,
     /// Its connection, unless that has ended.
     pub(crate) departed: Option<Departed>,

@@ -1,6 +1,6 @@
 //! The streams of a client that has opened more than one.
 
-use shard_engine::Division;
+use shard_engine::StreamInfo;
 use shard_quic::{Endpoint, QuicKey, StreamId};
 use shard_streams::{Aside, Refused, Stream, Streams, Wish};
 use wire_message::Instant;
@@ -84,12 +84,12 @@ impl Lanes {
     /// The client is connected: takes over what the first stream has, of `partial` a part of a packet.
     pub(crate) fn open(
         &mut self,
-        division: Division,
+        division: StreamInfo,
         (partial, outgoing): (Vec<u8>, Outgoing),
         (endpoint, quic): (&mut Endpoint, QuicKey),
     ) {
         endpoint.prioritise(quic, self.all[0].id, FIRST_STREAM_PRIORITY);
-        let Division {
+        let StreamInfo {
             version,
             topic_alias_max,
             aside,

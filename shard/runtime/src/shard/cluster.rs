@@ -1,6 +1,6 @@
 //! What a turn has to do with other nodes.
 
-use shard_engine::{Entry, InletKey};
+use shard_engine::{RingMessage, InboundLinkKey};
 use shard_uring::SocketKey;
 use tracing::{debug, warn};
 use wire_message::ShardId;
@@ -49,7 +49,7 @@ impl Shard {
 
     /// Takes an entry for another node.
     #[cold]
-    pub(super) fn push_to_node(&mut self, to: ShardId, entry: Entry) {
+    pub(super) fn push_to_node(&mut self, to: ShardId, entry: RingMessage) {
         let place = to.index() - self.links.len() - 1;
         let Some(cluster) = &mut self.cluster else {
             return;
@@ -103,7 +103,7 @@ impl Shard {
                 }
                 ClusterOrder::Roster(roster) => {
                     let (now, out) = (self.state.now, &mut self.state.out);
-                    self.engine.set_roster(roster, now, out);
+                    self.engine.set_members(roster, now, out);
                     self.perform();
                 }
                 ClusterOrder::Stay => self.engine.stay(),
@@ -165,7 +165,7 @@ impl Shard {
 
     fn open_inlet(&mut self, connection: NodeConnection) {
         let partner = connection.partner;
-        let key = InletKey {
+        let key = InboundLinkKey {
             peer: partner.peer,
             shard: connection.shard,
         };

@@ -11,7 +11,7 @@ mod sink;
 mod streams;
 
 use serde_json::{Map, Value};
-use shard_engine::{ConnectionKey, ControlOutput, Finding, QuestionId};
+use shard_engine::{ConnectionKey, ControlOutput, AdminReply, QuestionId};
 use shard_gateway::{Context, Counter, Effects, Translator};
 
 use super::Shard;
@@ -30,7 +30,7 @@ impl Shard {
         }
     }
 
-    /// Answers [`shard_engine::Inquiry::Gateway`].
+    /// Answers [`shard_engine::AdminQuery::Gateway`].
     #[inline(never)]
     pub(super) fn inquire_translators(
         &mut self,
@@ -61,7 +61,7 @@ impl Shard {
             self.seal(connection);
             answers.extend(answer.map(|answer| (client.clone(), answer)));
         }
-        let finding = Finding::Gateway(answers);
+        let finding = AdminReply::Gateway(answers);
         let found = ControlOutput::Found { question, finding };
         self.mailbox.send(Box::new(found));
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shard_engine::{Adoption, ConnectionKey, ControlOutput, Entry, Output};
+use shard_engine::{Handover, ConnectionKey, ControlOutput, RingMessage, Output};
 use shard_uring::{SharedBytes, SocketKey};
 use tracing::{debug, error};
 use wire_message::{Message, ShardId, append};
@@ -62,7 +62,7 @@ impl Shard {
     }
 
     /// Puts an entry into the ring to a shard, or among what goes to another node.
-    fn push(&mut self, to: ShardId, entry: Entry) {
+    fn push(&mut self, to: ShardId, entry: RingMessage) {
         assert!(to != self.id, "a shard has no ring to itself");
         let place = self.place_of(to);
         match self.links.get_mut(place) {
@@ -138,7 +138,7 @@ impl Shard {
         }
     }
 
-    fn hand_over(&mut self, connection: ConnectionKey, to: ShardId, adoption: Adoption) {
+    fn hand_over(&mut self, connection: ConnectionKey, to: ShardId, adoption: Handover) {
         let Some(io) = self.state.connections.remove(connection) else {
             return self.link(to).forgo_slot();
         };

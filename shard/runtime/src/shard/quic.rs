@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use shard_engine::{ConnectionKey, Input, Introduction};
+use shard_engine::{ConnectionKey, Input, TransportInfo};
 use shard_quic::{LossReason, Output, QuicKey, QuicPeer, StreamId};
 use shard_tls::ClientCertificate;
 use tracing::debug;
@@ -292,7 +292,7 @@ impl Shard {
                 listener.endpoint.retag(quic, client_tag(connection));
                 if let Some(certificate) = &peer.certificate {
                     let certificate = ClientCertificate::new(certificate);
-                    let introduction: Introduction = listener.transport.introduce(&certificate);
+                    let introduction: TransportInfo = listener.transport.introduce(&certificate);
                     self.engine.introduce(connection, introduction);
                 }
                 let client = QuicClient::new(listener, quic, early);

@@ -1,6 +1,6 @@
 //! QUIC clients: from their streams into the engine, and back.
 
-use shard_engine::{Adoption, ConnectionKey, Input};
+use shard_engine::{Handover, ConnectionKey, Input};
 use shard_quic::{ReadError, StreamId};
 use shard_streams::PATIENCE;
 use shard_uring::SocketKey;
@@ -199,7 +199,7 @@ impl Shard {
         connection: ConnectionKey,
         io: Io,
         to: ShardId,
-        adoption: Adoption,
+        adoption: Handover,
     ) {
         let Some(mut client) = self.state.clients.remove(connection) else {
             return self.hand_over_peer(connection, io, to, adoption);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use shard_engine::Steps;
+use shard_engine::Histogram;
 use store_model::{Family, StoreState};
 use store_rocks::{Space, Stats};
 
@@ -75,7 +75,7 @@ pub struct GroupLatency {
     /// What they took together, to two digits.
     pub sum: Duration,
     /// How many took how long, told apart more finely.
-    pub steps: Steps,
+    pub steps: Histogram,
 }
 
 /// The times that are told apart, microseconds.
@@ -126,7 +126,7 @@ fn latency(stats: &Stats) -> GroupLatency {
         .map(|bound| (Duration::from_micros(bound), 0))
         .into();
     let (mut count, mut sum) = (0, Duration::ZERO);
-    let mut steps = Steps::default();
+    let mut steps = Histogram::default();
     for step in stats.group_latency_us.iter_recorded() {
         let groups = step.count_since_last_iteration();
         let took = Duration::from_micros(step.value_iterated_to());

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use shard_engine::{Certificate, Introduction, TlsSuite};
+use shard_engine::{Certificate, TransportInfo, TlsSuite};
 use shard_tls::{ClientCertificate, Peer};
 use wire_framing::{ProxyAddresses, ProxyHeader, Upgrade};
 
@@ -15,7 +15,7 @@ const NAME_BYTES_MAX: usize = 65_535;
 
 impl Transport {
     /// Who the client is, once: as soon as its first MQTT comes, nothing more will be found out.
-    pub(crate) fn take_introduction(&mut self) -> Option<Introduction> {
+    pub(crate) fn take_introduction(&mut self) -> Option<TransportInfo> {
         self.introduction.take().map(|introduction| *introduction)
     }
 
@@ -59,7 +59,7 @@ impl Transport {
     }
 
     /// Takes what a certificate says, and the names that the listener wants from there.
-    fn introduce_named(&mut self, named: Introduction) {
+    fn introduce_named(&mut self, named: TransportInfo) {
         self.note(|introduction| {
             introduction.username = named.username.or(introduction.username.take());
             introduction.client_id = named.client_id.or(introduction.client_id.take());
@@ -67,7 +67,7 @@ impl Transport {
         });
     }
 
-    fn note(&mut self, change: impl FnOnce(&mut Introduction)) {
+    fn note(&mut self, change: impl FnOnce(&mut TransportInfo)) {
         if let Some(introduction) = &mut self.introduction {
             change(introduction);
         }
@@ -76,13 +76,13 @@ impl Transport {
 
 impl TransportSettings {
     /// Who a client is by the identity of its pre-shared key.
-    pub(crate) fn introduce_identity(&self, identity: &str) -> Introduction {
+    pub(crate) fn introduce_identity(&self, identity: &str) -> TransportInfo {
         let name = |wanted| (wanted == CertificateName::CommonName).then(|| identity.to_owned());
         self.introduction(name, Vec::new())
     }
 
     /// Who a client is by its certificate.
-    pub(crate) fn introduce(&self, certificate: &ClientCertificate) -> Introduction {
+    pub(crate) fn introduce(&self, certificate: &ClientCertificate) -> TransportInfo {
         let others = certificate.alternative_names();
         self.introduction(|wanted| read(certificate, wanted), others)
     }
@@ -91,13 +91,13 @@ impl TransportSettings {
         &self,
         read_all: impl Fn(CertificateName) -> Option<String>,
         alternative_names: Vec<String>,
-    ) -> Introduction {
+    ) -> TransportInfo {
         let read = |wanted: Option<CertificateName>| {
             let name = wanted.and_then(&read_all)?;
             is_valid(&name).then(|| name.into_boxed_str())
         };
         let shown = |wanted| read_all(wanted).unwrap_or_default().into_boxed_str();
-        Introduction {
+        TransportInfo {
             username: read(self.username),
             client_id: read(self.client_id),
             certificate: Some(Arc::new(Certificate {
@@ -106,7 +106,7 @@ impl TransportSettings {
                 alternative_names: usable(alternative_names),
                 fingerprint: shown(CertificateName::Fingerprint),
             })),
-            ..Introduction::default()
+            ..TransportInfo::default()
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use ipnet::IpNet;
-use shard_engine::{Introduction, PeerProcess};
+use shard_engine::{TransportInfo, PeerProcess};
 use shard_tls::{TlsAcceptor, TlsConnection};
 use wire_framing::WebSocketSettings;
 
@@ -78,13 +78,13 @@ impl TransportSettings {
     }
 
     /// What is known of a client on this machine.
-    pub(crate) fn introduce_process(&self, process: PeerProcess) -> Introduction {
-        Introduction {
+    pub(crate) fn introduce_process(&self, process: PeerProcess) -> TransportInfo {
+        TransportInfo {
             username: self
                 .uid_as_username
                 .then(|| process.uid.to_string().into_boxed_str()),
             process: Some(process),
-            ..Introduction::default()
+            ..TransportInfo::default()
         }
     }
 

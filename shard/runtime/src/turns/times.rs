@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use shard_engine::Steps;
+use shard_engine::Histogram;
 
 use super::add;
 
@@ -20,7 +20,7 @@ pub struct TurnTimes {
     /// What they took together.
     pub sum: Duration,
     /// How many took how long, told apart more finely.
-    pub steps: Steps,
+    pub steps: Histogram,
 }
 
 /// The same as it is counted: each turn once, the last place is for those above all bounds.
@@ -31,12 +31,12 @@ pub(super) struct Tallies {
     steps: StepTallies,
 }
 
-/// By the places of [`Steps`].
+/// By the places of [`Histogram`].
 #[derive(Debug)]
 struct StepTallies(Box<[AtomicU64]>);
 
 impl StepTallies {
-    fn read(&self) -> Steps {
+    fn read(&self) -> Histogram {
         let tallies = self.0.iter();
         tallies.map(|tally| tally.load(Ordering::Relaxed)).collect()
     }
@@ -44,7 +44,7 @@ impl StepTallies {
 
 impl Default for StepTallies {
     fn default() -> Self {
-        let places = 0..Steps::PLACES;
+        let places = 0..Histogram::PLACES;
         Self(places.map(|_| AtomicU64::new(0)).collect())
     }
 }
@@ -56,7 +56,7 @@ impl Tallies {
         add(&self.counts[place.unwrap_or(BOUNDS_MS.len())], 1);
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         add(&self.sum_ns, nanos);
-        add(&self.steps.0[Steps::place(took)], 1);
+        add(&self.steps.0[Histogram::place(took)], 1);
     }
 
     pub(super) fn read(&self) -> TurnTimes {

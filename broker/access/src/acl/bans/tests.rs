@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn who<'a>(client: &'a str, username: Option<&'a str>, address: &str) -> Who<'a> {
-    Who {
+fn who<'a>(client: &'a str, username: Option<&'a str>, address: &str) -> Principal<'a> {
+    Principal {
         client,
         username,
         is_user: true,
@@ -51,7 +51,7 @@ fn a_name_without_proof_helps_nobody_past_a_ban_of_anonymous_clients() {
         (Some("bob"), false, "192.0.2.1", false),
         (Some("eve"), false, "192.0.2.1", true),
     ] {
-        let who = Who {
+        let who = Principal {
             is_user,
             ..who("c", username, address)
         };

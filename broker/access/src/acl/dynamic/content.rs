@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shard_engine::{Intent, Who};
+use shard_engine::{AclAction, Principal};
 use wire_message::{Seed, Table};
 
 use super::{DynamicRule, RuleScope};
@@ -72,8 +72,8 @@ impl Content {
 
     pub(super) fn decide(
         &self,
-        who: &Who<'_>,
-        intent: &Intent<'_>,
+        who: &Principal<'_>,
+        intent: &AclAction<'_>,
     ) -> Option<(RuleScope, &DynamicRule)> {
         let names = [
             (RuleScope::Client, Some(who.client)),

@@ -4,7 +4,7 @@ use core::fmt::Write as _;
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use shard_engine::{Intent, Who};
+use shard_engine::{AclAction, Principal};
 
 use super::{RuleList, RuleScope};
 use crate::acl::import::{quote, quote_pattern};
@@ -171,7 +171,7 @@ impl DynamicRule {
     }
 
     /// Whether it decides about what one of those wants for whom it is: see [`AclRule::fits`].
-    pub(super) fn fits(&self, who: &Who<'_>, intent: &Intent<'_>) -> bool {
+    pub(super) fn fits(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
         self.actions.include(intent)
             && self.topic.fits(self.effect, who, intent)
             && self.who.iter().all(|condition| condition.holds(who))

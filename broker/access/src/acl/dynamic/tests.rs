@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use serde_json::json;
-use shard_engine::{Access, Permission, Rules as _};
+use shard_engine::{Access, Permission, AclRules as _};
 use wire_message::Qos;
 
 use super::*;
@@ -28,8 +28,8 @@ fn changed(acl: &DynamicAcl, lines: &str) -> DynamicAcl {
     acl.changed(all).expect("there is room")
 }
 
-fn who<'a>(client: &'a str, username: Option<&'a str>, is_user: bool) -> Who<'a> {
-    Who {
+fn who<'a>(client: &'a str, username: Option<&'a str>, is_user: bool) -> Principal<'a> {
+    Principal {
         client,
         username,
         is_user,
@@ -40,8 +40,8 @@ fn who<'a>(client: &'a str, username: Option<&'a str>, is_user: bool) -> Who<'a>
     }
 }
 
-const fn publish(topic: &str) -> Intent<'_> {
-    Intent::Publish {
+const fn publish(topic: &str) -> AclAction<'_> {
+    AclAction::Publish {
         topic,
         qos: Qos::AtMostOnce,
         retain: false,

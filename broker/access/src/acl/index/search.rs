@@ -1,6 +1,6 @@
 //! How the index is asked.
 
-use shard_engine::{Intent, Who};
+use shard_engine::{AclAction, Principal};
 use wire_message::TopicRef;
 
 use super::{ALL, EVERYWHERE, Entry, Index, Kind, NONE, mark};
@@ -14,10 +14,10 @@ impl Index {
     pub(crate) fn first(
         &self,
         rules: &[AclRule],
-        who: &Who<'_>,
-        intent: &Intent<'_>,
+        who: &Principal<'_>,
+        intent: &AclAction<'_>,
     ) -> Option<usize> {
-        let (Intent::Publish { topic: text, .. } | Intent::Subscribe { filter: text, .. }) =
+        let (AclAction::Publish { topic: text, .. } | AclAction::Subscribe { filter: text, .. }) =
             *intent;
         let mut search = Search {
             index: self,
@@ -41,8 +41,8 @@ impl Index {
 struct Search<'a> {
     index: &'a Index,
     rules: &'a [AclRule],
-    who: &'a Who<'a>,
-    intent: &'a Intent<'a>,
+    who: &'a Principal<'a>,
+    intent: &'a AclAction<'a>,
     /// Whether a rule that is found says nothing about topics yet.
     compares: bool,
     /// The first rule that fits, so far.

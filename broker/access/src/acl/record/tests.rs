@@ -1,13 +1,13 @@
 //! What fields of records ask of clients, and records that are none.
 
 use serde_json::json;
-use shard_engine::Who;
+use shard_engine::Principal;
 
 use super::*;
 use crate::backend::claims::own_rules;
 
-fn who<'a>(client: &'a str, username: &'a str, listener: &'a str, zone: &'a str) -> Who<'a> {
-    Who {
+fn who<'a>(client: &'a str, username: &'a str, listener: &'a str, zone: &'a str) -> Principal<'a> {
+    Principal {
         client,
         username: Some(username),
         is_user: username != "liar",

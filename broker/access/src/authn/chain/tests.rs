@@ -185,7 +185,7 @@ fn a_backend_that_wants_a_password_is_not_asked_without_one() {
 }
 
 /// What the chain says to one step of a client `c`.
-fn say(chain: &Chain, method: &str, data: &[u8], memory: Option<Memory>) -> Step {
+fn say(chain: &Chain, method: &str, data: &[u8], memory: Option<AuthState>) -> Step {
     say_in(&mut Progress::default(), chain, method, data, memory)
 }
 
@@ -195,7 +195,7 @@ fn say_in(
     chain: &Chain,
     method: &str,
     data: &[u8],
-    memory: Option<Memory>,
+    memory: Option<AuthState>,
 ) -> Step {
     let step = AuthenticationStep {
         method: method.into(),
@@ -248,7 +248,7 @@ fn a_last_message_without_a_first_one_proves_nothing() {
     let users = Passwords::of(UserKey::Username, users(&text));
     let chain = Chain::from_iter([Authenticator::Passwords(users)]);
     let last = b"c=biws,r=xours,p=AAAA";
-    for memory in [None, Some(Memory(Arc::new(7)))] {
+    for memory in [None, Some(AuthState(Arc::new(7)))] {
         let step = say(&chain, "SCRAM-SHA-256", last, memory);
         assert!(
             matches!(step, Step::Done(Err(Refusal::UNKNOWN))),

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use proptest::prelude::*;
 use ring::hmac;
 use serde_json::json;
-use shard_engine::{Intent, Permission, Who};
+use shard_engine::{AclAction, Permission, Principal};
 use wire_message::Qos;
 
 use super::*;
@@ -251,7 +251,7 @@ fn a_token_brings_rules_in_either_form() {
         {"permission": "allow", "action": "all", "topic": "own/${clientid}", "retain": "all"},
     ]});
     let lists = json!({"acl": {"pub": ["a/#"], "sub": [], "all": ["own/${clientid}"]}});
-    let publish = |topic, qos, retain| Intent::Publish { topic, qos, retain };
+    let publish = |topic, qos, retain| AclAction::Publish { topic, qos, retain };
     let (allow, deny, open) = (Permission::Allow, Permission::Deny, Permission::Undecided);
     let (qos0, qos2) = (Qos::AtMostOnce, Qos::ExactlyOnce);
     let table = [
@@ -261,7 +261,7 @@ fn a_token_brings_rules_in_either_form() {
         (publish("own/c", qos2, false), allow, allow),
         (publish("own/d", qos2, false), open, open),
         (
-            Intent::Subscribe {
+            AclAction::Subscribe {
                 filter: "own/c",
                 qos: qos2,
             },
@@ -269,7 +269,7 @@ fn a_token_brings_rules_in_either_form() {
             allow,
         ),
         (
-            Intent::Subscribe {
+            AclAction::Subscribe {
                 filter: "a/#",
                 qos: qos0,
             },
@@ -281,7 +281,7 @@ fn a_token_brings_rules_in_either_form() {
         let Outcome::Allow(grant) = with(&claims) else {
             panic!("{claims} is fine");
         };
-        let who = Who {
+        let who = Principal {
             client: "c",
             username: None,
             is_user: true,
@@ -309,7 +309,7 @@ fn rules_of_a_token_can_be_for_a_network() {
         let Outcome::Allow(grant) = with(&json!({"acl": [rule]})) else {
             panic!("{network} is fine");
         };
-        let who = Who {
+        let who = Principal {
             client: "c",
             username: None,
             is_user: false,
@@ -318,7 +318,7 @@ fn rules_of_a_token_can_be_for_a_network() {
             zone: "",
             grant: None,
         };
-        let intent = Intent::Publish {
+        let intent = AclAction::Publish {
             topic: "a",
             qos: Qos::AtMostOnce,
             retain: false,

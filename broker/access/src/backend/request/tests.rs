@@ -1,6 +1,6 @@
 //! What is sent about a client, whatever it calls itself.
 
-use shard_engine::{Certificate, Wish};
+use shard_engine::{Certificate, AclRequest};
 use wire_message::Qos;
 
 use super::*;
@@ -153,12 +153,12 @@ fn what_a_client_wants_can_be_asked() {
         ..RequestForm::default()
     };
     let template = RequestTemplate::new(&form, Purpose::Authorization).expect("valid");
-    let publish = Wish::Publish {
+    let publish = AclRequest::Publish {
         topic: "a/b".into(),
         qos: Qos::AtLeastOnce,
         retain: true,
     };
-    let subscribe = Wish::Subscribe {
+    let subscribe = AclRequest::Subscribe {
         filter: "a/#".into(),
         qos: Qos::ExactlyOnce,
     };

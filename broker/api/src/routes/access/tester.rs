@@ -5,7 +5,7 @@ use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use axum::Json;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
-use shard_engine::{Asker, Permission, Wish};
+use shard_engine::{OwnedPrincipal, Permission, AclRequest};
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{ClientId, FilterRef, TopicRef};
 
@@ -53,21 +53,21 @@ pub(crate) struct AclVerdict {
 }
 
 impl AclQuery {
-    fn wish(&self) -> Result<Wish, Problem> {
+    fn wish(&self) -> Result<AclRequest, Problem> {
         let (topic, qos, retain) = (self.topic.as_str(), quality(self.qos)?, self.retain);
         let invalid = |why: String| Problem::bad_request(format!("`topic`: {why}"));
         match self.action {
             AclAction::Publish => {
                 TopicRef::new(topic).map_err(|error| invalid(error.to_string()))?;
                 let topic = topic.into();
-                Ok(Wish::Publish { topic, qos, retain })
+                Ok(AclRequest::Publish { topic, qos, retain })
             }
             AclAction::Subscribe => {
                 // The ACL sees the filter of a shared subscription without its prefix.
                 let filter = unshared(topic);
                 FilterRef::new(filter).map_err(|error| invalid(error.to_string()))?;
                 let filter = filter.into();
-                Ok(Wish::Subscribe { filter, qos })
+                Ok(AclRequest::Subscribe { filter, qos })
             }
         }
     }
@@ -88,7 +88,7 @@ pub(crate) async fn check_acl(
     });
     let address = address.map_err(|_| Problem::bad_request("`peerhost` is not an IP address"))?;
     let listener = given(query.listener).unwrap_or_else(|| "tcp:default".to_owned());
-    let client = Asker {
+    let client = OwnedPrincipal {
         client: ClientId::new(&query.clientid),
         username: given(query.username).map(Into::into),
         is_user: false,

@@ -3,7 +3,7 @@
 use axum::Json;
 use broker_control::BrokerHandle;
 use serde::Serialize;
-use shard_engine::{Finding, Inquiry, MessageView, MessagesOf};
+use shard_engine::{AdminReply, AdminQuery, MessageView, MessagesOf};
 use utoipa::ToSchema;
 
 use super::no_client;
@@ -50,9 +50,9 @@ async fn read(
 ) -> Result<Json<ClientMessages>, Problem> {
     for shard in broker.shards() {
         let client = client.into();
-        let inquiry = Inquiry::Messages(MessagesOf { client, are_sent });
+        let inquiry = AdminQuery::Messages(MessagesOf { client, are_sent });
         match broker.inquire(shard, inquiry).await {
-            Some(Finding::Messages(Some(messages))) => {
+            Some(AdminReply::Messages(Some(messages))) => {
                 let data = messages.into_iter().map(ClientMessage::from).collect();
                 return Ok(Json(ClientMessages { data }));
             }

@@ -7,7 +7,7 @@ use axum::http::Uri;
 use axum::http::request::Parts;
 use broker_control::BrokerHandle;
 use serde::Deserialize;
-use shard_engine::{ClientFilter, ClientView, Inquiry};
+use shard_engine::{ClientFilter, ClientView, AdminQuery};
 use utoipa::{IntoParams, ToSchema};
 use wire_mqtt::Version;
 
@@ -127,7 +127,7 @@ impl ClientsQuery {
                     broker,
                     Span::everything(),
                     filter,
-                    Inquiry::Clients,
+                    AdminQuery::Clients,
                     clients,
                 )
                 .await?;
@@ -140,13 +140,13 @@ impl ClientsQuery {
                 broker,
                 span,
                 (filter, has_username),
-                Inquiry::Clients,
+                AdminQuery::Clients,
                 clients,
             )
             .await;
         }
         let wants_all = filter == ClientFilter::default();
-        let (views, mut meta) = gather(broker, span, filter, Inquiry::Clients, clients).await?;
+        let (views, mut meta) = gather(broker, span, filter, AdminQuery::Clients, clients).await?;
         if wants_all {
             meta.count = Some(broker.snapshot().await.gauges().sessions);
         }

@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use shard_engine::{Bookmark, Finding, Inquiry, SlowState, SlowView, Wanted};
+use shard_engine::{ListCursor, AdminReply, AdminQuery, SlowState, SlowView, PageRequest};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::request::{Body, PageMeta, Parameters, Problem, page_of, time};
@@ -80,20 +80,20 @@ async fn slowest(
     let mut slow: Vec<SlowView> = Vec::new();
     let now = than.unwrap_or(Duration::from_millis(THRESHOLD_MS));
     for shard in broker.shards() {
-        let Some(Finding::KeptSlow(kept)) = broker.inquire(shard, Inquiry::KeptSlow).await else {
+        let Some(AdminReply::KeptSlow(kept)) = broker.inquire(shard, AdminQuery::KeptSlow).await else {
             return Err(Problem::silent_shard());
         };
         let than = than.unwrap_or_default();
         slow.extend(kept.into_iter().filter(|view| view.waits >= than));
-        let mut place = Some(Bookmark::default());
+        let mut place = Some(ListCursor::default());
         while let Some(from) = place {
-            let asked = Inquiry::Slow(Wanted {
+            let asked = AdminQuery::Slow(PageRequest {
                 from,
                 skip: 0,
                 rows_max: usize::MAX,
                 filter: now,
             });
-            let Some(Finding::Slow(part)) = broker.inquire(shard, asked).await else {
+            let Some(AdminReply::Slow(part)) = broker.inquire(shard, asked).await else {
                 return Err(Problem::silent_shard());
             };
             slow.extend(part.rows);
@@ -145,7 +145,7 @@ pub(crate) async fn list_slow(
 #[utoipa::path(delete, path = "/slow_subscriptions", tag = "Clients", responses((status = 204, description = "Cleared")))]
 pub(crate) async fn forget_slow(broker: BrokerHandle) -> Result<StatusCode, Problem> {
     for shard in broker.shards() {
-        let forgotten = broker.inquire(shard, Inquiry::ForgetSlow).await;
+        let forgotten = broker.inquire(shard, AdminQuery::ForgetSlow).await;
         forgotten.ok_or_else(Problem::silent_shard)?;
     }
     Ok(StatusCode::NO_CONTENT)

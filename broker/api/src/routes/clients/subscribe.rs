@@ -4,7 +4,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
-use shard_engine::{Finding, Inquiry, SubscriptionWish};
+use shard_engine::{AdminReply, AdminQuery, AdminSubscription};
 use shard_topics::{RetainHandling, Subscription};
 use utoipa::ToSchema;
 use wire_mqtt::ReasonCode;
@@ -17,7 +17,7 @@ use crate::request::{Audited, Body, Named, Names, Problem};
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = WantedSubscription)]
-pub(crate) struct AdminSubscription {
+pub(crate) struct SubscribeRequest {
     /// Topic filter, without the listener's mount point
     topic: String,
     /// Requested QoS; in responses, the granted QoS
@@ -38,7 +38,7 @@ pub(crate) struct AdminSubscription {
     rh: u8,
 }
 
-impl Audited for AdminSubscription {
+impl Audited for SubscribeRequest {
     fn name(&self, names: &mut Names) {
         names.add(&self.topic);
     }
@@ -48,22 +48,22 @@ impl Audited for AdminSubscription {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = UnwantedSubscription)]
-pub(crate) struct AdminUnsubscription {
+pub(crate) struct UnsubscribeRequest {
     /// Topic filter, without the listener's mount point
     pub(crate) topic: String,
 }
 
-impl Audited for AdminUnsubscription {
+impl Audited for UnsubscribeRequest {
     fn name(&self, names: &mut Names) {
         names.add(&self.topic);
     }
 }
 
 /// What the client would be told, by whichever shard it lives on.
-async fn told(broker: &BrokerHandle, inquiry: impl Fn() -> Inquiry) -> Result<ReasonCode, Problem> {
+async fn told(broker: &BrokerHandle, inquiry: impl Fn() -> AdminQuery) -> Result<ReasonCode, Problem> {
     for shard in broker.shards() {
         match broker.inquire(shard, inquiry()).await {
-            Some(Finding::Subscribed(Some(code))) => return Ok(code),
+            Some(AdminReply::Subscribed(Some(code))) => return Ok(code),
             Some(_) => {}
             None => return Err(Problem::silent_shard()),
         }
@@ -74,8 +74,8 @@ async fn told(broker: &BrokerHandle, inquiry: impl Fn() -> Inquiry) -> Result<Re
 async fn make(
     broker: &BrokerHandle,
     client: &str,
-    wanted: AdminSubscription,
-) -> Result<AdminSubscription, Problem> {
+    wanted: SubscribeRequest,
+) -> Result<SubscribeRequest, Problem> {
     let flag = |name: &str, value: u8| match value {
         0 => Ok(false),
         1 => Ok(true),
@@ -94,7 +94,7 @@ async fn make(
         ..Subscription::default()
     };
     let inquiry = || {
-        Inquiry::Subscribe(Box::new(SubscriptionWish {
+        AdminQuery::Subscribe(Box::new(AdminSubscription {
             client: client.into(),
             filter: wanted.topic.as_str().into(),
             subscription,
@@ -108,38 +108,38 @@ async fn make(
         return Err(Problem::bad_request(message));
     }
     // What is granted is told by its number.
-    Ok(AdminSubscription {
+    Ok(SubscribeRequest {
         qos: code.byte(),
         ..wanted
     })
 }
 
-async fn end(broker: &BrokerHandle, client: &str, end: AdminUnsubscription) -> Result<(), Problem> {
-    let inquiry = || Inquiry::Unsubscribe(client.into(), end.topic.as_str().into());
+async fn end(broker: &BrokerHandle, client: &str, end: UnsubscribeRequest) -> Result<(), Problem> {
+    let inquiry = || AdminQuery::Unsubscribe(client.into(), end.topic.as_str().into());
     told(broker, inquiry).await.map(drop)
 }
 
 /// Subscribe on behalf of a connected client
 ///
 /// The subscription bypasses the ACL until a relevant rule changes or the client reconnects. The client is not notified.
-#[utoipa::path(post, path = "/clients/{clientid}/subscribe", tag = "Clients", params(("clientid" = String, Path,)), request_body = AdminSubscription, responses((status = 200, body = AdminSubscription)))]
+#[utoipa::path(post, path = "/clients/{clientid}/subscribe", tag = "Clients", params(("clientid" = String, Path,)), request_body = SubscribeRequest, responses((status = 200, body = SubscribeRequest)))]
 pub(crate) async fn subscribe(
     broker: BrokerHandle,
     Named(client): Named,
-    Body(wanted): Body<AdminSubscription>,
-) -> Result<Json<AdminSubscription>, Problem> {
+    Body(wanted): Body<SubscribeRequest>,
+) -> Result<Json<SubscribeRequest>, Problem> {
     make(&broker, &client, wanted).await.map(Json)
 }
 
 /// Make several subscriptions on behalf of a client, in order
 ///
 /// If one fails, those before it remain.
-#[utoipa::path(post, path = "/clients/{clientid}/subscribe/bulk", tag = "Clients", params(("clientid" = String, Path,)), request_body = [AdminSubscription], responses((status = 200, body = [AdminSubscription])))]
+#[utoipa::path(post, path = "/clients/{clientid}/subscribe/bulk", tag = "Clients", params(("clientid" = String, Path,)), request_body = [SubscribeRequest], responses((status = 200, body = [SubscribeRequest])))]
 pub(crate) async fn subscribe_bulk(
     broker: BrokerHandle,
     Named(client): Named,
-    Body(wanted): Body<Vec<AdminSubscription>>,
-) -> Result<Json<Vec<AdminSubscription>>, Problem> {
+    Body(wanted): Body<Vec<SubscribeRequest>>,
+) -> Result<Json<Vec<SubscribeRequest>>, Problem> {
     let mut made = Vec::with_capacity(wanted.len());
     for wanted in wanted {
         made.push(make(&broker, &client, wanted).await?);
@@ -148,24 +148,24 @@ pub(crate) async fn subscribe_bulk(
 }
 
 /// Remove a subscription of a connected or offline client
-#[utoipa::path(post, path = "/clients/{clientid}/unsubscribe", tag = "Clients", params(("clientid" = String, Path,)), request_body = AdminUnsubscription, responses((status = 204, description = "The \
+#[utoipa::path(post, path = "/clients/{clientid}/unsubscribe", tag = "Clients", params(("clientid" = String, Path,)), request_body = UnsubscribeRequest, responses((status = 204, description = "The \
  client no longer has the subscription")))]
 pub(crate) async fn unsubscribe(
     broker: BrokerHandle,
     Named(client): Named,
-    Body(unwanted): Body<AdminUnsubscription>,
+    Body(unwanted): Body<UnsubscribeRequest>,
 ) -> Result<StatusCode, Problem> {
     end(&broker, &client, unwanted).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// Remove several subscriptions of a client
-#[utoipa::path(post, path = "/clients/{clientid}/unsubscribe/bulk", tag = "Clients", params(("clientid" = String, Path,)), request_body = [AdminUnsubscription], responses((status = 204, description = "The \
+#[utoipa::path(post, path = "/clients/{clientid}/unsubscribe/bulk", tag = "Clients", params(("clientid" = String, Path,)), request_body = [UnsubscribeRequest], responses((status = 204, description = "The \
  client no longer has the subscriptions")))]
 pub(crate) async fn unsubscribe_bulk(
     broker: BrokerHandle,
     Named(client): Named,
-    Body(unwanted): Body<Vec<AdminUnsubscription>>,
+    Body(unwanted): Body<Vec<UnsubscribeRequest>>,
 ) -> Result<StatusCode, Problem> {
     for one in unwanted {
         end(&broker, &client, one).await?;

@@ -3,7 +3,7 @@
 use axum::Json;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
-use shard_engine::{Finding, Inquiry, Part, SubscriptionFilter, SubscriptionView};
+use shard_engine::{AdminReply, AdminQuery, ListPage, SubscriptionFilter, SubscriptionView};
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{FilterRef, Qos, TopicRef};
 
@@ -88,7 +88,7 @@ pub(crate) async fn list_subscriptions(
             &broker,
             span,
             (filter, keep),
-            Inquiry::Subscriptions,
+            AdminQuery::Subscriptions,
             subscriptions,
         )
         .await?;
@@ -109,7 +109,7 @@ pub(crate) async fn read(
     span: Span,
     filter: SubscriptionFilter,
 ) -> Result<(Vec<Subscription>, PageMeta), Problem> {
-    let (views, meta) = gather(broker, span, filter, Inquiry::Subscriptions, subscriptions).await?;
+    let (views, meta) = gather(broker, span, filter, AdminQuery::Subscriptions, subscriptions).await?;
     Ok((rows(broker, views), meta))
 }
 
@@ -145,8 +145,8 @@ pub(crate) fn quality(number: u8) -> Result<Qos, Problem> {
     qos.ok_or_else(|| Problem::bad_request("`qos` must be 0, 1 or 2"))
 }
 
-pub(crate) fn subscriptions(finding: Finding) -> Option<Part<SubscriptionView>> {
-    if let Finding::Subscriptions(part) = finding {
+pub(crate) fn subscriptions(finding: AdminReply) -> Option<ListPage<SubscriptionView>> {
+    if let AdminReply::Subscriptions(part) = finding {
         Some(part)
     } else {
         None

@@ -5,7 +5,7 @@ mod present;
 use axum::Json;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
-use shard_engine::{ClientView, Finding, Inquiry, SubscriptionFilter, Trouble};
+use shard_engine::{ClientView, AdminReply, AdminQuery, SubscriptionFilter, Diagnostic};
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{FilterTarget, TopicName, TopicRef};
 
@@ -37,7 +37,7 @@ pub(crate) struct Why {
 
 /// A problem of a client, possibly repeated
 #[derive(Serialize, ToSchema)]
-#[schema(as = Trouble)]
+#[schema(as = Diagnostic)]
 pub(crate) struct DiagnosticView {
     /// Its effect: `delay`, `denial`, `disconnect` or `drop`
     kind: &'static str,
@@ -57,8 +57,8 @@ pub(crate) struct DiagnosticView {
     last_at: String,
 }
 
-impl From<Trouble> for DiagnosticView {
-    fn from(trouble: Trouble) -> Self {
+impl From<Diagnostic> for DiagnosticView {
+    fn from(trouble: Diagnostic) -> Self {
         let about = trouble.cause.about();
         let message = match trouble.reason {
             Some(reason) => format!("{about}: {reason:?}"),
@@ -82,7 +82,7 @@ impl From<Trouble> for DiagnosticView {
 }
 
 /// Whether a trouble may have to do with a topic. Those about a client as a whole have to do with all.
-fn concerns(trouble: &Trouble, topic: TopicRef<'_>) -> bool {
+fn concerns(trouble: &Diagnostic, topic: TopicRef<'_>) -> bool {
     trouble.topic.as_deref().is_none_or(|about| {
         let filter = FilterTarget::parse(about);
         about == topic.as_str() || filter.is_ok_and(|it| it.filter().matches(topic))
@@ -94,11 +94,11 @@ async fn troubles(
     broker: &BrokerHandle,
     client: &str,
     mount: &str,
-) -> Result<Vec<Trouble>, Problem> {
+) -> Result<Vec<Diagnostic>, Problem> {
     let mut all = Vec::new();
     for shard in broker.shards() {
-        let asked = Inquiry::Troubles(client.into());
-        let Some(Finding::Troubles(found)) = broker.inquire(shard, asked).await else {
+        let asked = AdminQuery::Troubles(client.into());
+        let Some(AdminReply::Troubles(found)) = broker.inquire(shard, asked).await else {
             return Err(Problem::silent_shard());
         };
         all.extend(found);
@@ -144,7 +144,7 @@ pub(crate) async fn why(
         &broker,
         everything,
         filter,
-        Inquiry::Subscriptions,
+        AdminQuery::Subscriptions,
         subscriptions,
     );
     let (subscribed, _) = asked.await?;

@@ -13,14 +13,14 @@ use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use shard_engine::limits::INQUIRY_ROWS_MAX;
-use shard_engine::{ClientFilter, ClientView, Finding, Inquiry};
+use shard_engine::{ClientFilter, ClientView, AdminReply, AdminQuery};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::Gateway;
 use crate::request::{Body, Named, PageMeta, Parameters, Problem, Span, gather, time, unread};
-use crate::routes::clients::subscribe::{self, AdminSubscription, AdminUnsubscription};
+use crate::routes::clients::subscribe::{self, SubscribeRequest, UnsubscribeRequest};
 use crate::routes::clients::subscriptions::Subscription;
 use crate::routes::clients::{self, Client, no_client};
 use crate::routes::cluster::nodes;
@@ -106,9 +106,9 @@ impl Gateway {
                 let found = self
                     .context
                     .broker
-                    .inquire(shard, Inquiry::Gateway { clients, command })
+                    .inquire(shard, AdminQuery::Gateway { clients, command })
                     .await;
-                let Some(Finding::Gateway(found)) = found else {
+                let Some(AdminReply::Gateway(found)) = found else {
                     return Err(Problem::silent_shard());
                 };
                 answers.extend(found);
@@ -187,7 +187,7 @@ async fn list_gateway_clients(
         &gateway.context.broker,
         span,
         filter,
-        Inquiry::Clients,
+        AdminQuery::Clients,
         clients::clients,
     )
     .await?;
@@ -235,12 +235,12 @@ async fn list_gateway_subscriptions(
 /// Subscribe for a gateway's client
 ///
 /// Useful for MQTT-SN. The other protocols can deliver only what the device has asked for.
-#[utoipa::path(post, path = "/gateways/{name}/clients/{clientid}/subscriptions", tag = "Gateways", params(("name" = String, Path,), ("clientid" = String, Path,)), request_body = AdminSubscription, responses((status = 201, body = AdminSubscription)))]
+#[utoipa::path(post, path = "/gateways/{name}/clients/{clientid}/subscriptions", tag = "Gateways", params(("name" = String, Path,), ("clientid" = String, Path,)), request_body = SubscribeRequest, responses((status = 201, body = SubscribeRequest)))]
 async fn add_gateway_subscription(
     gateway: Gateway,
     Named((_, client)): Named<(String, String)>,
-    body: Body<AdminSubscription>,
-) -> Result<(StatusCode, Json<AdminSubscription>), Problem> {
+    body: Body<SubscribeRequest>,
+) -> Result<(StatusCode, Json<SubscribeRequest>), Problem> {
     gateway.client(&client).await?;
     let made = subscribe::subscribe(gateway.context.broker, Named(client), body).await?;
     Ok((StatusCode::CREATED, made))
@@ -257,7 +257,7 @@ async fn delete_gateway_subscription(
     subscribe::unsubscribe(
         gateway.context.broker,
         Named(client),
-        Body(AdminUnsubscription { topic }),
+        Body(UnsubscribeRequest { topic }),
     )
     .await
 }

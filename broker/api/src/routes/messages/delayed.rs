@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
 use shard_engine::limits::INQUIRY_ROWS_MAX;
-use shard_engine::{DelayedId, DelayedView, Finding, Inquiry};
+use shard_engine::{DelayedId, DelayedView, AdminReply, AdminQuery};
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{Instant, ShardId};
 
@@ -118,9 +118,9 @@ impl DelayedMessage {
 
 /// The next messages of a shard.
 async fn part(broker: &BrokerHandle, behind: Id) -> Result<Vec<DelayedView>, Problem> {
-    let inquiry = Inquiry::Delayed(behind.message);
+    let inquiry = AdminQuery::Delayed(behind.message);
     match broker.inquire(behind.shard, inquiry).await {
-        Some(Finding::Delayed(views)) => Ok(views),
+        Some(AdminReply::Delayed(views)) => Ok(views),
         Some(_) | None => Err(Problem::silent_shard()),
     }
 }
@@ -206,8 +206,8 @@ pub(crate) async fn cancel_delayed(
     Named((node, text)): Named<(String, String)>,
 ) -> Result<StatusCode, Problem> {
     let id = id(&broker, &node, &text)?;
-    match broker.inquire(id.shard, Inquiry::Cancel(id.message)).await {
-        Some(Finding::Done(true)) => Ok(StatusCode::NO_CONTENT),
+    match broker.inquire(id.shard, AdminQuery::Cancel(id.message)).await {
+        Some(AdminReply::Done(true)) => Ok(StatusCode::NO_CONTENT),
         Some(_) => Err(no_message()),
         None => Err(Problem::silent_shard()),
     }

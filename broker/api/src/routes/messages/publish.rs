@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
-use shard_engine::{Finding, Inquiry, Posting};
+use shard_engine::{AdminReply, AdminQuery, PublishRequest};
 use utoipa::ToSchema;
 use wire_message::{ShardId, TopicName, TopicRef, check_text};
 use wire_mqtt::{PayloadFormat, PublishProperties, UserProperties};
@@ -144,7 +144,7 @@ pub(crate) async fn publish_bulk(
 }
 
 /// Has one shard publish everything, which keeps the order; its engine routes to all others.
-async fn post(broker: &BrokerHandle, postings: Vec<Posting>) -> Result<Vec<Published>, Problem> {
+async fn post(broker: &BrokerHandle, postings: Vec<PublishRequest>) -> Result<Vec<Published>, Problem> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let first = now.unwrap_or_default().as_nanos();
     let count = postings.len();
@@ -164,8 +164,8 @@ async fn post(broker: &BrokerHandle, postings: Vec<Posting>) -> Result<Vec<Publi
             );
             published.push(Published { id });
         }
-        let finding = broker.inquire(ShardId(0), Inquiry::Publish(batch)).await;
-        let Some(Finding::Published(taken)) = finding else {
+        let finding = broker.inquire(ShardId(0), AdminQuery::Publish(batch)).await;
+        let Some(AdminReply::Published(taken)) = finding else {
             return Err(Problem::silent_shard());
         };
         if taken < wanted {
@@ -179,7 +179,7 @@ async fn post(broker: &BrokerHandle, postings: Vec<Posting>) -> Result<Vec<Publi
 }
 
 /// A message as the engine takes it, if everything in it can be sent to clients.
-fn posting(message: Message, limits: TopicLimits) -> Result<Posting, Problem> {
+fn posting(message: Message, limits: TopicLimits) -> Result<PublishRequest, Problem> {
     let topic = TopicName::try_from(message.topic.as_str());
     let topic = topic.map_err(|error| Problem::bad_request(format!("`topic`: {error}")))?;
     limits.check(&message.topic)?;
@@ -189,7 +189,7 @@ fn posting(message: Message, limits: TopicLimits) -> Result<Posting, Problem> {
             .decode(&message.payload)
             .map_err(|error| Problem::bad_request(format!("`payload`: {error}")))?,
     };
-    Ok(Posting {
+    Ok(PublishRequest {
         topic,
         payload: payload.into(),
         properties: message.properties.encode()?,
@@ -239,7 +239,7 @@ impl Properties {
 mod tests {
     use super::*;
 
-    fn read(json: &str) -> Result<Posting, String> {
+    fn read(json: &str) -> Result<PublishRequest, String> {
         let message = serde_json::from_str(json).map_err(|error| error.to_string())?;
         let limits = TopicLimits {
             levels_max: 3,

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
-use shard_engine::{Finding, Inquiry, RetainedQuery, RetainedView};
+use shard_engine::{AdminReply, AdminQuery, RetainedQuery, RetainedView};
 use shard_topics::RetainedCursor;
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{ShardId, TopicFilter, TopicName};
@@ -160,10 +160,10 @@ async fn part(
     shard: ShardId,
     filter: TopicFilter,
     after: Option<RetainedCursor>,
-) -> Result<shard_engine::RetainedPart, Problem> {
-    let inquiry = Inquiry::Retained(RetainedQuery { filter, after });
+) -> Result<shard_engine::RetainedPage, Problem> {
+    let inquiry = AdminQuery::Retained(RetainedQuery { filter, after });
     match broker.inquire(shard, inquiry).await {
-        Some(Finding::Retained(part)) => Ok(part),
+        Some(AdminReply::Retained(part)) => Ok(part),
         Some(_) | None => Err(Problem::silent_shard()),
     }
 }
@@ -213,7 +213,7 @@ pub(crate) async fn forget_retained(
     Named(topic): Named,
 ) -> Result<StatusCode, Problem> {
     let topic = name(&topic)?;
-    let is_gone = done(&broker, || Inquiry::Forget(topic.clone())).await?;
+    let is_gone = done(&broker, || AdminQuery::Forget(topic.clone())).await?;
     is_gone
         .then_some(StatusCode::NO_CONTENT)
         .ok_or_else(no_message)
@@ -249,8 +249,8 @@ pub(crate) async fn forget_matching(
             let part = part(&broker, shard, filter.clone(), after).await?;
             for view in part.rows {
                 let topic = name(view.message.topic().as_str())?;
-                match broker.inquire(shard, Inquiry::Forget(topic)).await {
-                    Some(Finding::Done(is_gone)) => count += u64::from(is_gone),
+                match broker.inquire(shard, AdminQuery::Forget(topic)).await {
+                    Some(AdminReply::Done(is_gone)) => count += u64::from(is_gone),
                     Some(_) | None => return Err(Problem::silent_shard()),
                 }
             }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::Json;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
-use shard_engine::{Finding, Inquiry, Part, Wanted};
+use shard_engine::{AdminReply, AdminQuery, ListPage, PageRequest};
 use utoipa::{IntoParams, ToSchema};
 use wire_message::ShardId;
 
@@ -92,9 +92,9 @@ async fn find(broker: &BrokerHandle, topic: &str) -> Result<Vec<Topic>, Problem>
         is_here |= wanted.contains(&true);
         if cluster.is_some() {
             let found = broker
-                .inquire(shard, Inquiry::WantedFar(topic.into()))
+                .inquire(shard, AdminQuery::WantedFar(topic.into()))
                 .await;
-            let Some(Finding::WantedFar(nodes)) = found else {
+            let Some(AdminReply::WantedFar(nodes)) = found else {
                 return Err(Problem::silent_shard());
             };
             far.extend(nodes.iter().map(|node| usize::from(node.0)));
@@ -119,8 +119,8 @@ async fn wants(
     shard: ShardId,
     topics: Vec<Box<str>>,
 ) -> Result<Vec<bool>, Problem> {
-    let found = broker.inquire(shard, Inquiry::Wants(topics)).await;
-    let Some(Finding::Wants(wants)) = found else {
+    let found = broker.inquire(shard, AdminQuery::Wants(topics)).await;
+    let Some(AdminReply::Wants(wants)) = found else {
         return Err(Problem::silent_shard());
     };
     Ok(wants)
@@ -133,14 +133,14 @@ async fn read(broker: &BrokerHandle, span: Span) -> Result<(Vec<Box<str>>, PageM
     let is_there = |from: &Cursor| broker.shards().any(|shard| shard == from.shard);
     let mut place = Some(span.from).filter(is_there);
     while let Some(Cursor { shard, bookmark }) = place.filter(|_| rows.len() < span.limit) {
-        let wanted = Wanted {
+        let wanted = PageRequest {
             from: bookmark,
             skip: 0,
             rows_max: skip.saturating_add(span.limit - rows.len()),
             filter: (),
         };
-        let found = broker.inquire(shard, Inquiry::Topics(wanted)).await;
-        let Some(Finding::Topics(Part {
+        let found = broker.inquire(shard, AdminQuery::Topics(wanted)).await;
+        let Some(AdminReply::Topics(ListPage {
             rows: mut new,
             next,
             ..

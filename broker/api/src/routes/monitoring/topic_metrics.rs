@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::{Extension, Json};
 use broker_control::{BrokerHandle, write_private};
 use serde::{Deserialize, Serialize};
-use shard_engine::{Finding, Inquiry, TopicCounts};
+use shard_engine::{AdminReply, AdminQuery, TopicCounts};
 use store_model::UnixMillis;
 use tokio::sync::{Mutex, MutexGuard};
 use tracing::warn;
@@ -135,8 +135,8 @@ impl TopicCounter {
     async fn counts(&self) -> Result<BTreeMap<TopicFilter, TopicCounts>, Problem> {
         let mut sums = BTreeMap::<_, TopicCounts>::new();
         for shard in self.0.broker.shards() {
-            let found = self.0.broker.inquire(shard, Inquiry::TopicCounts).await;
-            let Some(Finding::TopicCounts(counts)) = found else {
+            let found = self.0.broker.inquire(shard, AdminQuery::TopicCounts).await;
+            let Some(AdminReply::TopicCounts(counts)) = found else {
                 return Err(Problem::silent_shard());
             };
             for (filter, more) in counts {

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use broker_control::TraceEvents;
 use futures_lite::stream;
 use serde::Deserialize;
-use shard_engine::Watched;
+use shard_engine::TraceTarget;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use utoipa::IntoParams;
@@ -61,9 +61,9 @@ pub(crate) async fn watch(
     Parameters(query): Parameters<WatchQuery>,
 ) -> Result<Response, Problem> {
     let watched = match (query.clientid, query.ip_address, query.topic) {
-        (Some(client), None, None) => Watched::Client(client.into()),
-        (None, Some(address), None) => Watched::Address(address),
-        (None, None, Some(topic)) => Watched::Topic(filter(&topic)?),
+        (Some(client), None, None) => TraceTarget::Client(client.into()),
+        (None, Some(address), None) => TraceTarget::Address(address),
+        (None, None, Some(topic)) => TraceTarget::Topic(filter(&topic)?),
         _ => {
             let message = "exactly one of `clientid`, `ip_address` and `topic` is required";
             return Err(Problem::bad_request(message));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_access::{Refusal, Step};
-use shard_engine::{Access as _, Credentials, Grant, Welcome};
+use shard_engine::{Access as _, Credentials, Grant, AuthDecision};
 use wire_mqtt::ReasonCode;
 
 use super::{AuthJob, Worker};
@@ -33,12 +33,12 @@ impl HookProgress {
         let without_chain = match is_hooked.then(word) {
             _ if is_known => Some(Ok(())),
             // [v5 4.12.0-1]: nobody is asked who could know the method.
-            Some(Welcome::Accept) if credentials.step.is_some() => {
+            Some(AuthDecision::Accept) if credentials.step.is_some() => {
                 Some(Err(ReasonCode::BadAuthenticationMethod))
             }
-            Some(Welcome::Accept) => Some(Ok(())),
-            Some(Welcome::Refuse(reason)) => Some(Err(reason)),
-            Some(Welcome::Ask) | None => None,
+            Some(AuthDecision::Accept) => Some(Ok(())),
+            Some(AuthDecision::Refuse(reason)) => Some(Err(reason)),
+            Some(AuthDecision::Ask) | None => None,
         };
         Self {
             without_chain,

@@ -4,7 +4,7 @@ use broker_access::{
     Anonymous, AttributeRules, Authenticator, Chain, Link, Passwords, Policy, PolicySettings,
     Purpose, UserKey, Users,
 };
-use shard_engine::{Proof, TenantSettings};
+use shard_engine::{CredentialKind, TenantSettings};
 use wire_message::{ClientId, Seed};
 use wire_mqtt::Version;
 
@@ -53,7 +53,7 @@ fn credentials(password: &str) -> Credentials {
         process: None,
         certificate: None,
         step: None,
-        proof: Proof::Password,
+        proof: CredentialKind::Password,
         is_named: false,
         known: None,
         user_properties: Box::default(),
@@ -183,7 +183,7 @@ fn a_client_comes_with_its_attributes_whether_it_proves_anything_or_not() {
     let nobody = Credentials {
         username: None,
         password: None,
-        proof: Proof::Nothing,
+        proof: CredentialKind::Nothing,
         ..known.clone()
     };
     let again = Credentials {

@@ -1,7 +1,7 @@
 //! Why something was denied, in words.
 
 use broker_access::{AclRule, DecisionReason, Progress, RuleScope};
-use shard_engine::{Act, Asker, ClientAttributes, Credentials, Denial, Hindrance, Wish};
+use shard_engine::{DeniedAction, OwnedPrincipal, ClientAttributes, Credentials, Denial, DenyReason, AclRequest};
 use wire_mqtt::ReasonCode;
 
 use super::DenialEvent;
@@ -29,16 +29,16 @@ pub(super) fn denied(access: &AccessChain, denial: &Denial) -> DenialEvent {
         asker, act, reason, ..
     } = denial;
     let (action, wish) = match act {
-        Act::Connect => ("connect", None),
-        Act::Keep(wish) => ("keep", Some(wish)),
-        Act::Stay => ("stay", None),
-        Act::Will(wish) => ("will", Some(wish)),
-        Act::Wish(wish @ Wish::Publish { .. }) => ("publish", Some(wish)),
-        Act::Wish(wish @ Wish::Subscribe { .. }) => ("subscribe", Some(wish)),
+        DeniedAction::Connect => ("connect", None),
+        DeniedAction::Keep(wish) => ("keep", Some(wish)),
+        DeniedAction::Stay => ("stay", None),
+        DeniedAction::Will(wish) => ("will", Some(wish)),
+        DeniedAction::Wish(wish @ AclRequest::Publish { .. }) => ("publish", Some(wish)),
+        DeniedAction::Wish(wish @ AclRequest::Subscribe { .. }) => ("subscribe", Some(wish)),
     };
     let why = why(access, denial, wish);
     let topic = match wish {
-        Some(Wish::Publish { topic, .. } | Wish::Subscribe { filter: topic, .. }) => &**topic,
+        Some(AclRequest::Publish { topic, .. } | AclRequest::Subscribe { filter: topic, .. }) => &**topic,
         None => "",
     };
     let attributes = asker.grant.as_ref().map(|grant| grant.attributes.clone());
@@ -59,33 +59,33 @@ pub(super) fn denied(access: &AccessChain, denial: &Denial) -> DenialEvent {
 }
 
 /// What stands against a client, or against its `wish`.
-fn why(access: &AccessChain, denial: &Denial, wish: Option<&Wish>) -> String {
+fn why(access: &AccessChain, denial: &Denial, wish: Option<&AclRequest>) -> String {
     let (asker, reason) = (&denial.asker, denial.reason);
     let why = match (denial.hindrance, wish) {
-        (Hindrance::Access, None) => return outside(access, asker, reason),
-        (Hindrance::Access, Some(wish)) => return forbidden(access, asker, wish),
-        (Hindrance::Door, _) => closed(reason),
-        (Hindrance::Expiry, _) => {
+        (DenyReason::Access, None) => return outside(access, asker, reason),
+        (DenyReason::Access, Some(wish)) => return forbidden(access, asker, wish),
+        (DenyReason::Door, _) => closed(reason),
+        (DenyReason::Expiry, _) => {
             "its credentials have expired: the token's `exp`, or the backend's `expire_at`"
         }
-        (Hindrance::Flapping, _) => "it disconnected too often (`flapping_detect`)",
-        (Hindrance::Limit, _) => limit(&denial.act, reason),
-        (Hindrance::Load, _) => "the broker or its disk is overloaded (`overload_protection`)",
-        (Hindrance::Method, _) => {
+        (DenyReason::Flapping, _) => "it disconnected too often (`flapping_detect`)",
+        (DenyReason::Limit, _) => limit(&denial.act, reason),
+        (DenyReason::Load, _) => "the broker or its disk is overloaded (`overload_protection`)",
+        (DenyReason::Method, _) => {
             "it requested an authentication method, but its listener has no authentication"
         }
-        (Hindrance::Name, _) => "it re-authenticated as a different user",
-        (Hindrance::Pace, _) => {
+        (DenyReason::Name, _) => "it re-authenticated as a different user",
+        (DenyReason::Pace, _) => {
             "the connection rate limit for the client or its address is exceeded (`max_conn_rate_per_client`, `max_conn_rate_per_address` \
              of its listener)"
         }
-        (Hindrance::Place, _) => {
+        (DenyReason::Place, _) => {
             "its name is not valid in a topic or is not authenticated, or it lacks an attribute (`mountpoint`, `auto_subscribe`, `rewrite`)"
         }
-        (Hindrance::Topic, _) if reason == ReasonCode::NotAuthorized => {
+        (DenyReason::Topic, _) if reason == ReasonCode::NotAuthorized => {
             "topics below `$SYS/` are reserved for the broker, also as the result of `rewrite`"
         }
-        (Hindrance::Topic, _) => {
+        (DenyReason::Topic, _) => {
             "the topic is too long or has too many levels (`mqtt.max_topic_levels`), or is invalid after `rewrite` or `$delayed/`"
         }
     };
@@ -104,12 +104,12 @@ fn closed(reason: ReasonCode) -> &'static str {
 }
 
 /// Of what there is as much as there may be.
-const fn limit(act: &Act, reason: ReasonCode) -> &'static str {
+const fn limit(act: &DeniedAction, reason: ReasonCode) -> &'static str {
     match (act, reason) {
-        (Act::Connect, ReasonCode::ConnectionRateExceeded) => {
+        (DeniedAction::Connect, ReasonCode::ConnectionRateExceeded) => {
             "its zone's connection rate limit is exceeded (`zones.NAME.limits.max_conn_rate`)"
         }
-        (Act::Connect, _) => {
+        (DeniedAction::Connect, _) => {
             "its zone's connection limit is reached (`zones.NAME.limits.max_connections`)"
         }
         _ => {
@@ -119,7 +119,7 @@ const fn limit(act: &Act, reason: ReasonCode) -> &'static str {
 }
 
 /// What stands against a client that its shard does not let in, or has sent away.
-fn outside(access: &AccessChain, asker: &Asker, reason: ReasonCode) -> String {
+fn outside(access: &AccessChain, asker: &OwnedPrincipal, reason: ReasonCode) -> String {
     if reason != ReasonCode::Banned && asker.peer.ip().is_unspecified() {
         return "it is anonymous, and is a web page of a non-local origin in a browser on this machine (`websocket.check_origins` of its listener)"
             .to_owned();
@@ -137,7 +137,7 @@ fn outside(access: &AccessChain, asker: &Asker, reason: ReasonCode) -> String {
 }
 
 /// What stands against a client's wish.
-pub(crate) fn forbidden(access: &AccessChain, asker: &Asker, wish: &Wish) -> String {
+pub(crate) fn forbidden(access: &AccessChain, asker: &OwnedPrincipal, wish: &AclRequest) -> String {
     match access.policy.reason(&asker.who(), &wish.intent()) {
         DecisionReason::Backend(backend) => {
             let name = access.backends.name(backend).unwrap_or("authorization");

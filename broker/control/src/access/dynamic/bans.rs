@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, RwLock};
 
 use broker_access::{BanFilter, BannedBy, Bans};
 use serde_json::{Value, json};
-use shard_engine::{Access, Asker};
+use shard_engine::{Access, OwnedPrincipal};
 use store_model::UnixMillis;
 use tracing::warn;
 use wire_message::Seed;
@@ -187,7 +187,7 @@ impl BanStore {
     }
 
     /// The ban of a client by one of its names, or by its address, in words.
-    pub(crate) fn about(&self, asker: &Asker) -> Option<String> {
+    pub(crate) fn about(&self, asker: &OwnedPrincipal) -> Option<String> {
         let list = self.all();
         let address = asker.peer.ip().to_canonical().to_string();
         let names = [

@@ -2,7 +2,7 @@
 
 use broker_access::Purpose;
 use broker_backends::BackendFigures;
-use shard_engine::Steps;
+use shard_engine::Histogram;
 
 use super::{Distribution, Families, Family, Kind, SampleValue};
 use crate::access::Providers;
@@ -94,7 +94,7 @@ pub(super) fn write(snapshot: &Snapshot, all: &mut Families) {
     all.family("skein_backend_question_seconds", Kind::Histogram, help);
     for (backend, figures) in &snapshot.backends {
         let count = figures.answered + figures.failed;
-        let spread = Distribution::of(&figures.up_to(), count, figures.time, &Steps::default());
+        let spread = Distribution::of(&figures.up_to(), count, figures.time, &Histogram::default());
         all.sample(&[("backend", backend)], SampleValue::Distribution(spread));
     }
 }

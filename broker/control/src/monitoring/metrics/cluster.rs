@@ -1,13 +1,13 @@
 //! Figures of the cluster, as this node sees it.
 
-use shard_engine::Delays;
+use shard_engine::Latencies;
 
 use super::{Families, Family, Kind, spread};
 use crate::cluster::{ClusterView, MemberState};
 
 /// All of them. `delays` are those of all shards.
 #[must_use]
-pub fn of_cluster(view: &ClusterView, delays: &Delays) -> Vec<Family> {
+pub fn of_cluster(view: &ClusterView, delays: &Latencies) -> Vec<Family> {
     let mut all = Families::default();
     let about = "Other nodes by state";
     all.family("skein_cluster_nodes", Kind::Gauge, about);

@@ -3,7 +3,7 @@
 use core::fmt::{self, Write as _};
 use core::time::Duration;
 
-use shard_engine::Steps;
+use shard_engine::Histogram;
 
 /// How a figure behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,12 +59,12 @@ pub struct Distribution {
     /// All of them added up.
     pub sum: f64,
     /// The same as `up_to`, told apart more finely; all zero if nobody has counted that.
-    pub steps: Steps,
+    pub steps: Histogram,
 }
 
 impl Distribution {
     /// `up_to` are upper bounds, growing, with how many were not above them.
-    pub(super) fn of(up_to: &[(Duration, u64)], count: u64, sum: Duration, steps: &Steps) -> Self {
+    pub(super) fn of(up_to: &[(Duration, u64)], count: u64, sum: Duration, steps: &Histogram) -> Self {
         let bounds = up_to.iter();
         Self {
             up_to: bounds

@@ -2,7 +2,7 @@
 //! length.
 
 use prost::Message;
-use shard_engine::Steps;
+use shard_engine::Histogram as Buckets;
 
 use super::{Distribution, Family, Kind, Sample, SampleValue};
 
@@ -11,7 +11,7 @@ pub const PROTOBUF_TYPE: &str =
     "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited";
 
 /// Steps from a number to its double, as the power of two that there are.
-const SCHEMA: i32 = Steps::PER_DOUBLING.ilog2().cast_signed();
+const SCHEMA: i32 = Buckets::PER_DOUBLING.ilog2().cast_signed();
 
 /// The numbers that kinds of figures have there.
 const COUNTER: i32 = 0;
@@ -203,7 +203,7 @@ impl Histogram {
         // Both are counted one after the other, and read meanwhile. Whoever reads this adds the steps up.
         histogram.sample_count = total;
         histogram.schema = SCHEMA;
-        histogram.zero_threshold = Steps::LEAST_S;
+        histogram.zero_threshold = Buckets::LEAST_S;
         histogram.zero_count = spread.steps.least();
         let (mut next, mut before) = (0, 0);
         for (step, count) in spread.steps.counts() {
@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn histograms_have_buckets_of_both_kinds() {
-        let mut steps = Steps::default();
+        let mut steps = Buckets::default();
         for (took_ms, times) in [(0, 2), (500, 3), (510, 1), (4000, 4)] {
             steps.count(Duration::from_millis(took_ms), times);
         }

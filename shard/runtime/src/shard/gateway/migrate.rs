@@ -2,7 +2,7 @@
 
 use core::mem;
 
-use shard_engine::{Adoption, ConnectionKey, Input};
+use shard_engine::{Handover, ConnectionKey, Input};
 use shard_gateway::Counter;
 use wire_message::ShardId;
 
@@ -19,7 +19,7 @@ impl Shard {
         connection: ConnectionKey,
         io: Io,
         to: ShardId,
-        adoption: Adoption,
+        adoption: Handover,
     ) {
         let key = self.state.gateways.by_connection.remove(connection);
         let peer = key.and_then(|key| self.remove_peer(*key));

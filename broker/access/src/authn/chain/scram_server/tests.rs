@@ -1,6 +1,6 @@
 //! Clients of whose passwords a server elsewhere knows something.
 
-use shard_engine::{AuthenticationStep, Memory};
+use shard_engine::{AuthenticationStep, AuthState};
 use store_model::UnixMillis;
 use wire_message::Seed;
 
@@ -46,7 +46,7 @@ fn chain(on_timeout: OnTimeout) -> Chain {
 fn say(
     chain: &Chain,
     data: &str,
-    memory: Option<Memory>,
+    memory: Option<AuthState>,
     (answer, now): (Option<Answer>, u64),
 ) -> (usize, Step) {
     let step = AuthenticationStep {

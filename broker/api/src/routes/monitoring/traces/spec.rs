@@ -4,7 +4,7 @@ use core::net::IpAddr;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use shard_engine::Watched;
+use shard_engine::TraceTarget;
 use store_model::UnixMillis;
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::Schema;
@@ -133,7 +133,7 @@ impl TraceSpec {
     }
 
     /// Whom or what to watch.
-    pub(crate) fn watched(&self) -> Result<Watched, Problem> {
+    pub(crate) fn watched(&self) -> Result<TraceTarget, Problem> {
         let given = [
             self.clientid.is_some(),
             self.ip_address.is_some(),
@@ -148,14 +148,14 @@ impl TraceSpec {
             TraceType::Clientid => self
                 .clientid
                 .as_deref()
-                .map(|id| Watched::Client(id.into())),
-            TraceType::IpAddress => self.ip_address.map(Watched::Address),
+                .map(|id| TraceTarget::Client(id.into())),
+            TraceType::IpAddress => self.ip_address.map(TraceTarget::Address),
             TraceType::Rule => match &self.rule {
                 Some(text) => Some(rule(text)?),
                 None => None,
             },
             TraceType::Topic => match &self.topic {
-                Some(text) => Some(Watched::Topic(filter(text)?)),
+                Some(text) => Some(TraceTarget::Topic(filter(text)?)),
                 None => None,
             },
         };
@@ -181,14 +181,14 @@ impl TraceSpec {
 }
 
 /// A rule that somebody wants to watch. Which there are is not known here.
-fn rule(text: &str) -> Result<Watched, Problem> {
+fn rule(text: &str) -> Result<TraceTarget, Problem> {
     let text = text.trim();
     if text.is_empty() || text.len() > RULE_BYTES_MAX || text.contains(char::is_control) {
         let message =
             "`rule` is not a rule such as `deny all publish secret/#`, `acl:3` or `no_match`";
         return Err(Problem::bad_request(message));
     }
-    Ok(Watched::Rule(text.into()))
+    Ok(TraceTarget::Rule(text.into()))
 }
 
 /// A topic filter that somebody wants to watch.
@@ -257,9 +257,9 @@ mod tests {
         assert_eq!(spec.span().1, UnixMillis(NOW.0 + 5000));
         spec.end(UnixMillis(NOW.0 + 9000));
         assert_eq!(spec.span().1, UnixMillis(NOW.0 + 5000));
-        assert!(matches!(spec.watched(), Ok(Watched::Client(_))));
+        assert!(matches!(spec.watched(), Ok(TraceTarget::Client(_))));
         let spec = checked(r#"{"name": "a", "type": "rule", "rule": " acl:3 "}"#).expect("valid");
-        assert!(matches!(spec.watched(), Ok(Watched::Rule(rule)) if *rule == *"acl:3"));
+        assert!(matches!(spec.watched(), Ok(TraceTarget::Rule(rule)) if *rule == *"acl:3"));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use core::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use shard_engine::Sight;
+use shard_engine::TraceEvent;
 use utoipa::ToSchema;
 use wire_message::TopicRef;
 use wire_mqtt::{Frame, Packet, PacketId, PacketType, ReasonCode, Side, frame};
@@ -86,7 +86,7 @@ const fn is_zero(number: &u64) -> bool {
 }
 
 /// Every packet of a sight, in order, with `bytes_max` of payloads at the most. Passwords are never shown.
-pub(crate) fn packets(sight: &Sight, payload: PayloadForm, bytes_max: usize) -> Vec<SeenPacket> {
+pub(crate) fn packets(sight: &TraceEvent, payload: PayloadForm, bytes_max: usize) -> Vec<SeenPacket> {
     let (from, reader) = if sight.is_from_client {
         ("client", Side::Server)
     } else {

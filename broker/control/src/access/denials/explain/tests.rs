@@ -6,14 +6,14 @@ use broker_access::{
     Authenticator, Bans, Chain, Effect, Policy, PolicySettings, RuleSet, Source, TokenKey,
     TokenSettings, Tokens, rules_of_file,
 };
-use shard_engine::{Grant, Proof};
+use shard_engine::{Grant, CredentialKind};
 use wire_message::{ClientId, Qos, Seed};
 use wire_mqtt::Version;
 
 use super::*;
 
-fn asker(client: &str) -> Asker {
-    Asker {
+fn asker(client: &str) -> OwnedPrincipal {
+    OwnedPrincipal {
         client: ClientId::new(client),
         username: Some("eve".into()),
         is_user: true,
@@ -41,7 +41,7 @@ fn access() -> AccessChain {
     }
 }
 
-fn why(client: &str, act: Act, hindrance: Hindrance, reason: ReasonCode) -> String {
+fn why(client: &str, act: DeniedAction, hindrance: DenyReason, reason: ReasonCode) -> String {
     let denial = Denial {
         asker: asker(client),
         act,
@@ -58,38 +58,38 @@ fn why(client: &str, act: Act, hindrance: Hindrance, reason: ReasonCode) -> Stri
 
 #[test]
 fn a_denial_names_the_rule_and_its_line() {
-    let publish = |topic: &str| Wish::Publish {
+    let publish = |topic: &str| AclRequest::Publish {
         topic: topic.into(),
         qos: Qos::AtMostOnce,
         retain: false,
     };
-    let (access, no) = (Hindrance::Access, ReasonCode::NotAuthorized);
+    let (access, no) = (DenyReason::Access, ReasonCode::NotAuthorized);
     for (act, expected) in [
         (
-            Act::Wish(publish("b/1")),
+            DeniedAction::Wish(publish("b/1")),
             "publish b/1: acl line 3: `deny user eve publish b/#`",
         ),
         (
-            Act::Will(publish("c")),
+            DeniedAction::Will(publish("c")),
             "will c: no rule allows it (`authorization.no_match`)",
         ),
         (
-            Act::Keep(publish("b")),
+            DeniedAction::Keep(publish("b")),
             "keep b: acl line 3: `deny user eve publish b/#`",
         ),
     ] {
         assert_eq!(why("c", act, access, no), expected);
     }
-    let banned = why("bot-7", Act::Stay, access, ReasonCode::Banned);
+    let banned = why("bot-7", DeniedAction::Stay, access, ReasonCode::Banned);
     assert_eq!(banned, "stay : the ban `client ~bot-.*`");
-    let unknown = why("c", Act::Connect, access, no);
+    let unknown = why("c", DeniedAction::Connect, access, no);
     assert!(
         unknown.starts_with("connect : anonymous clients are not allowed"),
         "{unknown}"
     );
-    let flapping = why("c", Act::Connect, Hindrance::Flapping, ReasonCode::Banned);
+    let flapping = why("c", DeniedAction::Connect, DenyReason::Flapping, ReasonCode::Banned);
     assert!(flapping.contains("flapping_detect"), "{flapping}");
-    let subscribe = Act::Wish(Wish::Subscribe {
+    let subscribe = DeniedAction::Wish(AclRequest::Subscribe {
         filter: "a".into(),
         qos: Qos::AtMostOnce,
     });
@@ -98,21 +98,21 @@ fn a_denial_names_the_rule_and_its_line() {
         ReasonCode::ConnectionRateExceeded,
     );
     for (act, hindrance, reason, expected) in [
-        (Act::Connect, Hindrance::Door, many, "`max_connections`"),
-        (Act::Connect, Hindrance::Door, fast, "`max_conn_rate`"),
-        (Act::Connect, Hindrance::Door, no, "`access_rules`"),
+        (DeniedAction::Connect, DenyReason::Door, many, "`max_connections`"),
+        (DeniedAction::Connect, DenyReason::Door, fast, "`max_conn_rate`"),
+        (DeniedAction::Connect, DenyReason::Door, no, "`access_rules`"),
         (
-            Act::Connect,
-            Hindrance::Pace,
+            DeniedAction::Connect,
+            DenyReason::Pace,
             fast,
             "max_conn_rate_per_client",
         ),
-        (Act::Connect, Hindrance::Limit, many, "max_connections"),
-        (Act::Connect, Hindrance::Limit, fast, "max_conn_rate"),
-        (subscribe, Hindrance::Limit, many, "max_subscriptions"),
+        (DeniedAction::Connect, DenyReason::Limit, many, "max_connections"),
+        (DeniedAction::Connect, DenyReason::Limit, fast, "max_conn_rate"),
+        (subscribe, DenyReason::Limit, many, "max_subscriptions"),
         (
-            Act::Connect,
-            Hindrance::Load,
+            DeniedAction::Connect,
+            DenyReason::Load,
             ReasonCode::ServerBusy,
             "overload_protection",
         ),
@@ -124,25 +124,25 @@ fn a_denial_names_the_rule_and_its_line() {
 
 #[test]
 fn what_no_rule_is_behind_has_reasons_too() {
-    let publish = Wish::Publish {
+    let publish = AclRequest::Publish {
         topic: "$SYS/a".into(),
         qos: Qos::AtMostOnce,
         retain: false,
     };
     let (no, none) = (ReasonCode::NotAuthorized, ReasonCode::TopicNameInvalid);
     for (act, hindrance, reason, expected) in [
-        (Act::Stay, Hindrance::Expiry, no, "`expire_at`"),
-        (Act::Stay, Hindrance::Name, no, "a different user"),
-        (Act::Connect, Hindrance::Method, no, "method"),
+        (DeniedAction::Stay, DenyReason::Expiry, no, "`expire_at`"),
+        (DeniedAction::Stay, DenyReason::Name, no, "a different user"),
+        (DeniedAction::Connect, DenyReason::Method, no, "method"),
         (
-            Act::Will(publish.clone()),
-            Hindrance::Topic,
+            DeniedAction::Will(publish.clone()),
+            DenyReason::Topic,
             no,
             "reserved for the broker",
         ),
         (
-            Act::Wish(publish),
-            Hindrance::Topic,
+            DeniedAction::Wish(publish),
+            DenyReason::Topic,
             none,
             "max_topic_levels",
         ),
@@ -154,7 +154,7 @@ fn what_no_rule_is_behind_has_reasons_too() {
 
 #[test]
 fn a_page_that_does_not_count_as_local_is_called_so() {
-    let page = Asker {
+    let page = OwnedPrincipal {
         peer: ([0, 0, 0, 0], 5).into(),
         ..asker("c")
     };
@@ -169,11 +169,11 @@ fn rules_that_came_with_the_client_are_named_as_such() {
         rules: Some(Arc::new(RuleSet::new(own))),
         ..Grant::default()
     };
-    let asker = Asker {
+    let asker = OwnedPrincipal {
         grant: Some(Arc::new(grant)),
         ..asker("c")
     };
-    let wish = Wish::Publish {
+    let wish = AclRequest::Publish {
         topic: "a".into(),
         qos: Qos::AtMostOnce,
         retain: false,
@@ -200,12 +200,12 @@ fn a_token_in_place_of_a_name_is_told_to_nobody() {
     };
     for (is_user, expected) in [(false, ""), (true, "eve")] {
         let denial = Denial {
-            asker: Asker {
+            asker: OwnedPrincipal {
                 is_user,
                 ..asker("c")
             },
-            act: Act::Connect,
-            hindrance: Hindrance::Flapping,
+            act: DeniedAction::Connect,
+            hindrance: DenyReason::Flapping,
             reason: ReasonCode::Banned,
         };
         assert_eq!(&*denied(&access, &denial).username, expected);
@@ -220,7 +220,7 @@ fn a_token_in_place_of_a_name_is_told_to_nobody() {
             process: None,
             certificate: None,
             step: None,
-            proof: Proof::Nothing,
+            proof: CredentialKind::Nothing,
             is_named: is_user,
             known: None,
             user_properties: Box::default(),
@@ -244,16 +244,16 @@ fn of_what_is_very_long_the_beginning_is_told() {
         ..AccessChain::default()
     };
     let denial = Denial {
-        asker: Asker {
+        asker: OwnedPrincipal {
             username: Some(long.as_str().into()),
             ..asker(&long)
         },
-        act: Act::Wish(Wish::Publish {
+        act: DeniedAction::Wish(AclRequest::Publish {
             topic: long.as_str().into(),
             qos: Qos::AtMostOnce,
             retain: false,
         }),
-        hindrance: Hindrance::Access,
+        hindrance: DenyReason::Access,
         reason: ReasonCode::NotAuthorized,
     };
     let event = denied(&access, &denial);
