@@ -1,6 +1,8 @@
 //! Authentication and authorization on a shard: the policy interface, client identity and the ACL cache.
 
 mod attributes;
+mod authorizer;
+mod builtin;
 mod cache;
 mod policy;
 mod reason;
@@ -8,11 +10,12 @@ mod tls_suite;
 mod transport_info;
 
 pub use self::attributes::ClientAttributes;
-pub(crate) use self::cache::AclCache;
+pub(crate) use self::authorizer::{Authorizer, DeferringPolicy};
+pub use self::builtin::{Closed, ExternalAccess, Open};
 pub(crate) use self::policy::Granted;
 pub use self::policy::{
-    Access, AclAction, AclRequest, AclRules, AuthDecision, Closed, CredentialKind, ExternalAccess,
-    Grant, Open, Permission, Principal,
+    Access, AclAction, AclRequest, AclRules, AuthDecision, CredentialKind, Grant, Permission,
+    Principal,
 };
 pub(crate) use self::reason::{DecisionCounts, DecisionReason};
 pub use self::tls_suite::TlsSuite;

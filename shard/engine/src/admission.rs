@@ -6,10 +6,51 @@ mod flapping;
 mod overload;
 mod tenant;
 
+use core::time::Duration;
+
+use wire_message::{Instant, Seed};
+
+use self::flapping::Flapping;
+use self::overload::Overload;
+
 pub use self::connection_limiter::{ConnectionLimiter, DeliveryRates, Refused};
 pub(crate) use self::connection_limiter::{Cost, Rates};
-pub(crate) use self::flapping::Flapping;
+
 pub use self::flapping::FlappingSettings;
 pub use self::overload::OverloadSettings;
-pub(crate) use self::overload::{Overload, RETRY_AFTER, RETRY_S_MIN, RETRY_S_SPREAD};
+pub(crate) use self::overload::{RETRY_AFTER, RETRY_S_MIN, RETRY_S_SPREAD};
 pub use self::tenant::{Tenant, TenantPermit, TenantSettings};
+
+/// A shard's own admission state. Connection limits and connect rates are shared by all shards: see [`ConnectionLimiter`].
+#[derive(Debug)]
+pub(crate) struct Admission {
+    overload: Overload,
+    flapping: Flapping,
+}
+
+impl Admission {
+    pub(crate) fn new(overload: Option<OverloadSettings>, seed: Seed) -> Self {
+        let (overload, flapping) = (Overload::new(overload), Flapping::new(seed));
+        Self { overload, flapping }
+    }
+
+    /// Records the busy and idle time of a turn; whether an overload has begun or ended.
+    #[inline]
+    pub(crate) fn turned(&mut self, busy: Duration, idle: Duration, now: Instant) -> bool {
+        self.overload.turned(busy, idle, now)
+    }
+
+    #[inline]
+    pub(crate) const fn is_overloaded(&self) -> bool {
+        self.overload.is_active()
+    }
+
+    /// A client has connected. The first one begins the start-up period of overload protection.
+    pub(crate) fn note_client(&mut self, now: Instant) {
+        self.overload.note_client(now);
+    }
+
+    pub(crate) const fn flapping_mut(&mut self) -> &mut Flapping {
+        &mut self.flapping
+    }
+}

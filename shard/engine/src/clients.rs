@@ -5,12 +5,13 @@
 mod admission;
 mod alias;
 mod backpressure;
-mod congestion;
+
+mod cluster_sessions;
 mod connection;
 mod dedup;
 mod deliver;
 mod delivery_rate;
-mod denials;
+
 mod diagnostics;
 pub(crate) mod limit;
 mod listeners;
@@ -21,51 +22,46 @@ mod residency;
 mod retained_replay;
 mod rewrite;
 mod session;
-mod slow_subscribers;
+
 mod tap;
 mod timer;
 mod zones;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use shard_session::Lane;
 use shard_table::{Slab, Wheel};
 use shard_topics::{SessionIndex, Subscriber};
-use store_model::Number;
-use wire_message::{ClientId, Instant, Seed, ShardId, Table};
+
+use wire_message::{Instant, Seed, ShardId, Table};
 use wire_mqtt::{
     AckKind, Connack, ConnackProperties, Disconnect, PLAIN_ACK_BYTES, Packet, PacketId, ReasonCode,
     Version, encode_ack,
 };
 
-use self::backpressure::Backpressure;
-use self::congestion::Congestion;
-use self::dedup::MergeDedup;
-use self::denials::Denials;
-use self::diagnostics::RecentDiagnostics;
+use self::cluster_sessions::ClusterSessions;
+
+use self::diagnostics::Diagnostics;
 use self::memory::MemoryGuard;
 use self::persistent::Writing;
-use self::residency::Residencies;
+
 use self::tap::Tap;
-use crate::access::{Access, AclCache};
-use crate::admission::Flapping;
+use crate::access::Authorizer;
+use crate::admission::Admission;
 use crate::interface::{Evacuation, Outputs};
 use crate::key::{ConnectionKey, OfConnection, OfSession, SessionKey};
 use crate::metrics::{Counters, Latencies};
-use crate::persistence::{
-    DurableWaiters, Journal, PendingReads, QueuedPacket as Waiting, Quota, Watermarks,
-};
+use crate::persistence::{Persistence, QueuedPacket, Watermarks};
 use crate::routing::index;
 use crate::settings::{Settings, ShardInfo};
 
-pub(crate) use self::backpressure::Episode;
+pub(crate) use self::backpressure::{Backpressure, Episode};
 pub(crate) use self::connection::{Connection, UNARMED};
 pub(crate) use self::dedup::{CopySource, hash_of_parts};
 pub(crate) use self::deliver::Delivered;
+pub(crate) use self::diagnostics::{topic_of, waited};
 pub(crate) use self::listeners::{Dismissal, Listeners};
 pub(crate) use self::pending::{
-    Authorization, Authorized, Claimed, DeferringPolicy, EnhancedAuth, ResumeCheck, Wait,
+    Authorization, Authorized, Claimed, EnhancedAuth, Pending, ResumeCheck, Wait,
 };
 pub(crate) use self::persistent::{from_record, order, to_record};
 pub(crate) use self::residency::{NOT_YET, end_doubt, joined, served, witness};
@@ -74,7 +70,6 @@ pub(crate) use self::rewrite::{
     EffectiveTopic, Placeholders, keeps_limits, named, rewritten, split_prefix,
 };
 pub(crate) use self::session::{Identity, Redispatch, Session};
-pub(crate) use self::slow_subscribers::{SlowSubscribers, topic_of, waited};
 pub(crate) use self::tap::{Dropped, EventClient, Hooked, describe};
 pub(crate) use self::timer::TimerId;
 
@@ -83,36 +78,23 @@ pub(crate) use self::timer::TimerId;
 pub(crate) struct Clients {
     pub(crate) settings: Arc<Settings>,
     pub(crate) listeners: Listeners,
-    /// What decides about clients.
-    pub(crate) access: Arc<dyn Access>,
-    /// How often that has been replaced.
-    pub(crate) policy_version: u32,
-    /// How often operators have had rights asked for again. What was asked before counts no more.
-    pub(crate) cache_generation: u32,
-    /// Whether it has anything to say about what they do.
-    pub(crate) restricted: bool,
-    /// What was said lately where it has not.
-    pub(crate) decisions: AclCache,
-    /// What operators are told of denials.
-    denials: Denials,
-    /// Who has gone lately, if that is watched.
-    flapping: Flapping,
+    pub(crate) admission: Admission,
+    pub(crate) authorizer: Authorizer,
+    pub(crate) store: Persistence,
+    pub(crate) cluster: ClusterSessions,
+    pub(crate) diagnostics: Diagnostics,
     /// See [`Settings::allows_fast_path`].
     pub(crate) fast: bool,
-    /// Whether an operator traces ACL decisions, which the fast paths do not report.
-    pub(crate) traces_access: bool,
     pub(crate) rules: Tap,
     pub(crate) seed: Seed,
     pub(crate) here: ShardId,
     /// The time of the call that is under way.
     pub(crate) now: Instant,
     pub(crate) counters: Counters,
-    pub(crate) delays: Latencies,
+    pub(crate) latencies: Latencies,
     pub(crate) connections: Slab<Connection, OfConnection>,
     pub(crate) sessions: Slab<Session, OfSession>,
     pub(crate) wheel: Wheel,
-    /// Who takes less than it is sent.
-    pub(crate) congestion: Congestion,
     /// Whose queues hold publishers back.
     pub(crate) backpressure: Backpressure,
     pub(crate) memory: MemoryGuard,
@@ -121,41 +103,12 @@ pub(crate) struct Clients {
     pub(crate) answers: Vec<u8>,
     /// Who does not get publishes together that others do. Empty between calls.
     pub(crate) apart: Vec<Subscriber>,
-    /// What is to be stored.
-    pub(crate) journal: Journal,
-    /// Who waits for what to be durable.
-    pub(crate) awaiting: DurableWaiters,
     /// The message that stored sessions get at this moment.
     pub(crate) writing: Writing,
-    /// Clients whose stored sessions ended, and the batches that say so, while those are not
-    /// durable.
-    pub(crate) endings: BTreeMap<ClientId, u64>,
-    /// In a cluster: the claims by which this node has its sessions, by their index.
-    pub(crate) epochs: BTreeMap<u32, u64>,
-    /// In a cluster: the highest ticket among a client's QoS 2 exchanges that are over.
-    pub(crate) closed: BTreeMap<SessionKey, Number>,
-    /// In a cluster: stored sessions whose lane is not the one that their number says.
-    pub(crate) lanes: BTreeMap<SessionKey, Lane>,
-    /// In a cluster: where sessions came from.
-    pub(crate) stays: Residencies,
-    /// Questions to the store.
-    pub(crate) asks: PendingReads,
-    /// What did not go well lately.
-    pub(crate) diagnostics: RecentDiagnostics,
-    /// Who was slow lately; `None`: nobody wants to know.
-    pub(crate) slow: Option<Box<SlowSubscribers>>,
-    /// In a cluster: what may come to a session by two ways.
-    pub(crate) dedup: MergeDedup,
     /// Connections with a session.
     pub(crate) live: u64,
     /// Messages in all queues.
     pub(crate) queued: u64,
-    /// Bytes of what waits for absent clients.
-    pub(crate) quota: Quota,
-    /// Where sessions of earlier runs may begin whose queues are not measured.
-    pub(crate) uncounted: Option<u32>,
-    /// `Some`: clients are to use other nodes of the cluster.
-    pub(crate) elsewhere: Option<Arc<Evacuation>>,
     /// Indices: half as large as keys, and who is listed exists.
     by_id: Table<u32>,
 }
@@ -163,51 +116,32 @@ pub(crate) struct Clients {
 impl Clients {
     pub(crate) fn new(settings: Arc<Settings>, place: &ShardInfo, now: Instant) -> Self {
         let seed = place.seed;
-        let access = Arc::clone(&settings.access);
         let rules = Tap::new(&settings.rules, place);
         Self {
-            restricted: !access.permits_all(),
-            decisions: AclCache::new(seed, &*access),
-            access,
-            policy_version: 0,
-            cache_generation: 0,
-            denials: Denials::default(),
-            flapping: Flapping::new(seed),
+            admission: Admission::new(settings.overload, seed),
+            authorizer: Authorizer::new(Arc::clone(&settings.access), seed),
+            store: Persistence::new(place, settings.waiting_bytes_max),
+            cluster: ClusterSessions::default(),
+            diagnostics: Diagnostics::new(seed),
             fast: settings.allows_fast_path() && !rules.needs_general_path(),
-            traces_access: false,
             rules,
-            quota: Quota::new(settings.waiting_bytes_max),
             listeners: Listeners::new(&settings.listeners),
             settings,
             seed,
             here: place.shard,
             now,
             counters: Counters::default(),
-            delays: Latencies::default(),
+            latencies: Latencies::default(),
             connections: Slab::new(),
             sessions: Slab::new(),
             wheel: Wheel::new(now),
-            congestion: Congestion::default(),
             backpressure: Backpressure::new(seed),
             memory: MemoryGuard::default(),
             answers: Vec::new(),
             apart: Vec::new(),
-            journal: Journal::new(place.shard, place.store, place.clock),
-            awaiting: DurableWaiters::new(place.shards),
             writing: Writing::default(),
-            endings: BTreeMap::new(),
-            epochs: BTreeMap::new(),
-            closed: BTreeMap::new(),
-            lanes: BTreeMap::new(),
-            stays: Residencies::default(),
-            asks: PendingReads::new(),
-            diagnostics: RecentDiagnostics::new(seed),
-            slow: None,
-            dedup: MergeDedup::default(),
             live: 0,
             queued: 0,
-            uncounted: None,
-            elsewhere: None,
             by_id: Table::new(),
         }
     }
@@ -238,11 +172,6 @@ impl Clients {
         self.seed.hash(client.as_bytes())
     }
 
-    /// The claim by which this node has a session; 0: none.
-    pub(crate) fn epoch_of(&self, key: SessionKey) -> u64 {
-        self.epochs.get(&key.index()).copied().unwrap_or(0)
-    }
-
     /// Takes a session in whose client has none.
     pub(crate) fn insert(&mut self, session: Session) -> SessionKey {
         let hash = self.seed.hash(session.client.as_str().as_bytes());
@@ -259,7 +188,7 @@ impl Clients {
     /// Takes a session out.
     pub(crate) fn remove(&mut self, key: SessionKey) -> Option<Session> {
         let session = self.sessions.remove(key)?;
-        self.dedup.end(key);
+        self.cluster.dedup_mut().end(key);
         self.backpressure.recheck(key);
         let hash = self.seed.hash(session.client.as_str().as_bytes());
         let entry = self.by_id.find_entry(hash, |index| *index == key.index());
@@ -281,6 +210,16 @@ impl Clients {
     pub(crate) fn session_of(&mut self, key: ConnectionKey) -> Option<(SessionKey, &mut Session)> {
         let session = self.connections.get(key)?.session?;
         Some((session, self.sessions.get_mut(session)?))
+    }
+
+    /// The state of a connection's parked packet, if it has any.
+    pub(crate) fn pending(&self, key: ConnectionKey) -> Option<&Pending> {
+        self.connections.get(key)?.pending.as_deref()
+    }
+
+    /// The same for changing it; it is created if the connection has none.
+    pub(crate) fn pending_mut(&mut self, key: ConnectionKey) -> Option<&mut Pending> {
+        self.connections.get_mut(key).map(Connection::pending_mut)
     }
 
     /// Has the connection's timer fire at `at`, or earlier if it would anyway.
@@ -314,7 +253,7 @@ impl Clients {
         let start = out.bytes.len();
         let (version, limit) = (connection.version, connection.packet_bytes_max);
         if packet.encode_within(version, limit, &mut out.bytes).is_ok() {
-            self.sent(key, Waiting::Bytes, start, out);
+            self.sent(key, QueuedPacket::Bytes, start, out);
         }
     }
 
@@ -334,8 +273,8 @@ impl Clients {
         encode_ack(kind, id, reason, connection.version, &mut out.bytes);
         self.counters.count_ack(kind);
         let waiting = match kind {
-            AckKind::Puback => |length| Waiting::Puback(None, length),
-            AckKind::Pubcomp | AckKind::Pubrec | AckKind::Pubrel => Waiting::Bytes,
+            AckKind::Puback => |length| QueuedPacket::Puback(None, length),
+            AckKind::Pubcomp | AckKind::Pubrec | AckKind::Pubrel => QueuedPacket::Bytes,
         };
         self.sent(key, waiting, start, out);
     }
@@ -352,7 +291,7 @@ impl Clients {
             return;
         };
         // What is still in line was not promised yet, and never will be.
-        connection.line = None;
+        connection.acks = None;
         if connection.silent {
             if connection.version == Version::V5 && reason == ReasonCode::QuotaExceeded {
                 let connack = Connack {
@@ -363,7 +302,7 @@ impl Clients {
                 self.send(key, &Packet::Connack(connack), out);
             }
         } else if connection.version == Version::V5 {
-            let elsewhere = self.elsewhere.clone();
+            let elsewhere = self.cluster.evacuation();
             let mut disconnect = Disconnect::new(reason);
             disconnect.properties.reason_string = why;
             disconnect.properties.server_reference = reference(elsewhere.as_deref(), reason);
@@ -376,11 +315,11 @@ impl Clients {
     fn sent(
         &mut self,
         key: ConnectionKey,
-        waiting: fn(u32) -> Waiting,
+        waiting: fn(u32) -> QueuedPacket,
         start: usize,
         out: &mut Outputs,
     ) {
-        if self.connections.get(key).is_some_and(|c| c.line.is_some()) {
+        if self.connections.get(key).is_some_and(|c| c.acks.is_some()) {
             let packet = waiting(index(out.bytes.len() - start));
             self.enqueue_packet(key, Watermarks::NONE, packet, start, out);
         } else {
@@ -419,7 +358,7 @@ impl Clients {
         if connection.unsent > listener.unsent_bytes_max && connection.stalled == UNARMED {
             connection.congested = true;
             connection.stalled = self.now;
-            self.congestion.begin(key, self.now);
+            self.diagnostics.congestion_mut().begin(key, self.now);
             self.arm_connection(key, self.now + listener.send_timeout);
         }
     }

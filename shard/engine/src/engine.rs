@@ -18,27 +18,22 @@ mod timers;
 use core::net::SocketAddr;
 use std::sync::Arc;
 
-use shard_topics::{
-    Cursors, FilterId, Index, Interest, Retained, RetainedLimits, RouteCache, RouteCacheLimits,
-};
 use store_model::WallClock;
 use wire_message::{Instant, ShardId};
 
 use self::admin::Tracer;
-use self::authorize::{ExternalRecheck, Recheck};
+use self::authorize::Recheck;
 use self::cluster::Cluster;
 use self::publish::{Delayed, GroupBacklog, InternalPublishes};
 use self::shutdown::Stopping;
-use self::subscribe::{SearchBudget, Subscribing, SystemRetained};
-use crate::admission::{Overload, Refused};
+use self::subscribe::{RetainedStore, Subscribing};
+use crate::admission::Refused;
 use crate::clients::{Clients, Connection};
 use crate::interface::{Handover, Input, MemoryPressure, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
-use crate::limits::ROUTE_BYTES_PER_TOPIC;
 use crate::metrics::Counters;
-use crate::persistence::{Deferred, RingProgress};
 use crate::rng::Rng;
-use crate::routing::{Requests, Rings};
+use crate::routing::{Rings, Router};
 use crate::settings::{ListenerId, Settings, ShardInfo};
 
 pub use self::cluster::{Member, MemberSet, Origin, OutboundLink, Placed};
@@ -51,48 +46,24 @@ pub use self::storage::Restored;
 /// clears it. Calls never block and do a bounded amount of work.
 #[derive(Debug)]
 pub struct Engine {
-    place: ShardInfo,
+    info: ShardInfo,
     clients: Clients,
-    index: Index,
-    interest: Interest,
-    routes: RouteCache,
-    cursors: Cursors,
-    retained: Retained,
-    retained_system: SystemRetained,
-    search_budget: SearchBudget,
+    router: Router,
+    rings: Rings,
+    retained: RetainedStore,
+    subscribing: Subscribing,
+    internal: InternalPublishes,
+    delayed: Delayed,
     group_backlog: GroupBacklog,
+    recheck: Recheck,
+    rng: Rng,
     /// After a pause of the process, no connection times out before this.
     grace_until: Instant,
-    rings: Rings,
-    requests: Requests,
-    subscribing: Subscribing,
-    backlog: InternalPublishes,
-    delayed: Delayed,
-    random: Rng,
-    /// What the other shards' entries had this one write.
-    arrivals: Vec<RingProgress>,
-    deferred: Deferred,
-    /// What the other shards were told last: whether this one has as much to write as it may.
-    told_behind: bool,
-    /// Connections whose publish waits for the store to catch up.
-    held_by_store: Vec<ConnectionKey>,
     stopping: Stopping,
-    overload: Overload,
-    /// How far new rules have been applied to sessions; `None`: to all.
-    reviewed: Option<Recheck>,
-    /// What those rules leave to others.
-    external_recheck: ExternalRecheck,
     /// Empty without a cluster.
     cluster: Cluster,
     /// Whose packets are shown to operators, if anybody's are.
     tracer: Option<Box<Tracer>>,
-    /// Subscriptions of all sessions, and the shared ones among them.
-    subscriptions: u64,
-    subscriptions_shared: u64,
-    /// Those below `$SYS`.
-    subscriptions_system: u32,
-    /// Filters that match the topic at hand; kept for its memory.
-    matches: Vec<FilterId>,
     /// Sessions whose clients are to be disconnected at the end of the call, because their queues
     /// are full; empty between calls.
     refused: Vec<SessionKey>,
@@ -103,69 +74,48 @@ impl Engine {
     ///
     /// # Panics
     ///
-    /// If `settings` has no listener or `place` names a shard that does not exist.
+    /// If `settings` has no listener or `info` names a shard that does not exist.
     #[must_use]
-    pub fn new(settings: Arc<Settings>, place: ShardInfo, now: Instant) -> Self {
+    pub fn new(settings: Arc<Settings>, info: ShardInfo, now: Instant) -> Self {
         assert!(!settings.listeners.is_empty(), "an engine has a listener");
         assert!(
-            place.shard.index() < place.shards,
+            info.shard.index() < info.shards,
             "a shard is one of the shards"
         );
-        let seed = place.seed;
-        let routes = RouteCacheLimits {
-            entries_max: settings.route_cache_topics,
-            bytes_max: settings
-                .route_cache_topics
-                .saturating_mul(ROUTE_BYTES_PER_TOPIC),
-        };
-        let retained = RetainedLimits {
-            messages_max: settings.retained.messages_max,
-            bytes_max: settings.retained.bytes_max,
-        };
         let mut engine = Self {
-            index: Index::new(seed),
-            interest: Interest::new(place.shard, seed, Arc::clone(&place.epochs)),
-            routes: RouteCache::new(seed, routes),
-            cursors: Cursors::new(seed),
-            retained: Retained::new(retained),
-            retained_system: SystemRetained::default(),
-            search_budget: SearchBudget::default(),
-            group_backlog: GroupBacklog::default(),
-            grace_until: Instant::ZERO,
-            rings: Rings::new(place.shards),
-            requests: Requests::new(seed),
+            router: Router::new(&info, settings.route_cache_topics),
+            rings: Rings::new(info.shards, info.seed),
+            retained: RetainedStore::new(&settings.retained),
             subscribing: Subscribing::new(),
-            backlog: InternalPublishes::new(),
+            internal: InternalPublishes::new(),
             delayed: Delayed::new(),
-            random: Rng::new(place.chance),
-            arrivals: (0..place.shards).map(|_| RingProgress::default()).collect(),
-            deferred: Deferred::new(),
-            told_behind: false,
-            held_by_store: Vec::new(),
+            group_backlog: GroupBacklog::default(),
+            recheck: Recheck::default(),
+            rng: Rng::new(info.chance),
+            grace_until: Instant::ZERO,
             stopping: Stopping::No,
-            overload: Overload::new(settings.overload),
-            reviewed: None,
-            external_recheck: ExternalRecheck::default(),
-            cluster: Cluster::new(&place),
+            cluster: Cluster::new(&info),
             tracer: None,
-            subscriptions: 0,
-            subscriptions_shared: 0,
-            subscriptions_system: 0,
-            matches: Vec::new(),
             refused: Vec::new(),
-            clients: Clients::new(settings, &place, now),
-            place,
+            clients: Clients::new(settings, &info, now),
+            info,
         };
-        engine.routes.set_tapped(engine.clients.rules.filters());
+        engine.update_tapped_topics();
         engine.arm_retained_sweep(now);
         engine
+    }
+
+    /// Has the fast paths decline the topics that rules and hooks select.
+    fn update_tapped_topics(&mut self) {
+        let (routes, _) = self.router.routes_mut();
+        routes.set_tapped(self.clients.rules.filters());
     }
 
     /// The wall clock was set, or went on while the process's did not. What is due after a span of time is due as before;
     /// what others or the disk are told in wall time from here on, and what clients say in it, is by this one.
     pub const fn set_clock(&mut self, clock: WallClock) {
-        self.place.clock = clock;
-        self.clients.journal.set_clock(clock);
+        self.info.clock = clock;
+        self.clients.store.journal_mut().set_clock(clock);
     }
 
     /// A listener accepted a connection; its CONNECT is due within the connect timeout.
@@ -214,16 +164,16 @@ impl Engine {
             Connection::new(handover.listener, handover.peer, handover.accepted_at);
         connection.tls = handover.tls;
         if let Some(transport_info) = &handover.transport_info {
-            connection.hold_mut().transport_info = Some(Arc::clone(transport_info));
+            connection.pending_mut().transport_info = Some(Arc::clone(transport_info));
         }
         if handover.process.is_some() {
-            connection.hold_mut().process = handover.process;
+            connection.pending_mut().process = handover.process;
         }
         if let Some(certificate) = &handover.certificate {
-            connection.hold_mut().certificate = Some(Arc::clone(certificate));
+            connection.pending_mut().certificate = Some(Arc::clone(certificate));
         }
         if let Some(granted) = &handover.granted {
-            connection.hold_mut().authenticated = Some(Ok(granted.clone()));
+            connection.pending_mut().authenticated = Some(Ok(granted.clone()));
         }
         self.take_in(connection, now)
     }
@@ -272,7 +222,7 @@ impl Engine {
         for connection in self.rings.take_waiting(to) {
             self.resume(connection, crate::clients::Wait::Room, out);
         }
-        self.unblock_backlog();
+        self.unblock_internal();
     }
 
     /// Takes the publishes on that this call has made possible.
@@ -280,7 +230,7 @@ impl Engine {
     fn settle(&mut self, now: Instant, out: &mut Outputs) {
         // One question for each packet, not three.
         let waiting =
-            self.refused.len() | self.ready_backlog() | self.clients.backpressure.changes();
+            self.refused.len() | self.ready_internal() | self.clients.backpressure.changes();
         if waiting != 0 || self.tracer.is_some() || self.clients.rules.is_dirty {
             self.settle_all(now, out);
         }
@@ -291,8 +241,8 @@ impl Engine {
         if !self.refused.is_empty() {
             self.disconnect_refused(now, out);
         }
-        if self.ready_backlog() > 0 {
-            self.run_backlog(now, out);
+        if self.ready_internal() > 0 {
+            self.run_internal(now, out);
             self.disconnect_refused(now, out);
         }
         while self.clients.rules.is_dirty {

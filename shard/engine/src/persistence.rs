@@ -20,11 +20,210 @@ mod reads;
 mod session_state;
 mod waiters;
 
+use std::collections::BTreeMap;
+
+use store_model::{Number, Operation, Sequence, Trail, WallClock};
+use wire_message::{ClientId, ShardId};
+
+use self::deferred::Deferred;
+use self::reads::PendingReads;
+use self::waiters::DurableWaiters;
+use crate::interface::{Output, Outputs};
+use crate::key::ConnectionKey;
+use crate::settings::ShardInfo;
+
 pub(crate) use self::ack_queue::{AckQueue, QueuedPacket};
-pub(crate) use self::deferred::{Continuation, Deferred, DeferredKey};
+pub(crate) use self::deferred::{Continuation, DeferredKey};
 pub(crate) use self::journal::Journal;
 pub(crate) use self::loading::{Inflight, InflightKind, Loading, split};
 pub(crate) use self::quota::{ENTRY_BYTES, Quota, part_bytes};
-pub(crate) use self::reads::{PendingReads, Priority, ReadKind, Reader};
+pub(crate) use self::reads::{ReadKind, Reader};
 pub(crate) use self::session_state::{InboundQos2, Qos0, StoredState};
-pub(crate) use self::waiters::{DurableWaiter, DurableWaiters, RingProgress, Watermarks};
+pub(crate) use self::waiters::{DurableWaiter, Watermarks};
+
+/// A shard's writes and reads in progress, and everything that waits for them.
+#[derive(Debug)]
+pub(crate) struct Persistence {
+    journal: Journal,
+    waiters: DurableWaiters,
+    reads: PendingReads,
+    quota: Quota,
+    deferred: Deferred,
+    /// Clients whose stored sessions have ended, with the batches that record it, until those are durable.
+    endings: BTreeMap<ClientId, u64>,
+    /// The lowest index of a recovered session whose queue may not be measured yet.
+    uncounted: Option<u32>,
+    /// By sending shard.
+    rings: Vec<RingProgress>,
+    /// Whether the other shards were last told that this one's journal is at its bound.
+    reported_behind: bool,
+    /// Connections whose PUBLISH is parked until the store has caught up.
+    parked: Vec<ConnectionKey>,
+}
+
+/// The ring messages received from one shard.
+#[derive(Debug, Default)]
+struct RingProgress {
+    /// Their number, without handovers.
+    count: u64,
+    /// Which of them wait for which batches.
+    trail: Trail,
+}
+
+impl Persistence {
+    pub(crate) fn new(info: &ShardInfo, waiting_bytes_max: u64) -> Self {
+        Self {
+            journal: Journal::new(info.shard, info.store, info.clock),
+            waiters: DurableWaiters::new(info.shards),
+            reads: PendingReads::new(),
+            quota: Quota::new(waiting_bytes_max),
+            deferred: Deferred::new(),
+            endings: BTreeMap::new(),
+            uncounted: None,
+            rings: (0..info.shards).map(|_| RingProgress::default()).collect(),
+            reported_behind: false,
+            parked: Vec::new(),
+        }
+    }
+
+    pub(crate) const fn journal(&self) -> &Journal {
+        &self.journal
+    }
+
+    pub(crate) const fn journal_mut(&mut self) -> &mut Journal {
+        &mut self.journal
+    }
+
+    pub(crate) const fn waiters_mut(&mut self) -> &mut DurableWaiters {
+        &mut self.waiters
+    }
+
+    pub(crate) const fn reads(&self) -> &PendingReads {
+        &self.reads
+    }
+
+    pub(crate) const fn reads_mut(&mut self) -> &mut PendingReads {
+        &mut self.reads
+    }
+
+    pub(crate) const fn quota(&self) -> &Quota {
+        &self.quota
+    }
+
+    pub(crate) const fn quota_mut(&mut self) -> &mut Quota {
+        &mut self.quota
+    }
+
+    pub(crate) const fn clock(&self) -> WallClock {
+        self.journal.clock()
+    }
+
+    /// Appends an operation to the journal, and returns its batch.
+    #[inline]
+    pub(crate) fn push(&mut self, operation: Operation) -> Sequence {
+        self.journal.push(operation)
+    }
+
+    /// The first of the watermarks that is not durable yet.
+    pub(crate) fn unmet(&self, waits: &Watermarks) -> Option<(ShardId, u64)> {
+        self.waiters.unmet(waits)
+    }
+
+    /// Has `waiter` notified when a watermark is durable.
+    pub(crate) fn register(&mut self, unmet: (ShardId, u64), waiter: DurableWaiter) {
+        self.waiters.register(unmet, waiter);
+    }
+
+    /// Keeps a continuation until `waits` is durable. [`Self::poll_deferred`] must follow.
+    pub(crate) fn defer(&mut self, waits: Watermarks, then: Continuation) -> DeferredKey {
+        self.deferred.insert((waits, then))
+    }
+
+    /// Takes a continuation out if it is due, or else registers it for the next watermark.
+    pub(crate) fn poll_deferred(&mut self, key: DeferredKey) -> Option<Continuation> {
+        if let Some(unmet) = self.unmet(&self.deferred.get(key)?.0) {
+            self.register(unmet, DurableWaiter::Deferred(key));
+            return None;
+        }
+        self.deferred.remove(key).map(|(_, then)| then)
+    }
+
+    /// Records that a client's stored session has ended.
+    pub(crate) fn end_session(&mut self, client: ClientId, session: Number) {
+        let batch = self.push(Operation::DropSession { session });
+        self.endings.insert(client, batch.0);
+    }
+
+    /// The batch that records the end of a client's session; 0 if that is durable.
+    pub(crate) fn ending(&self, client: &ClientId) -> u64 {
+        self.endings.get(client).copied().unwrap_or(0)
+    }
+
+    /// The session index at which measuring recovered queues goes on.
+    pub(crate) const fn uncounted(&self) -> Option<u32> {
+        self.uncounted
+    }
+
+    pub(crate) const fn set_uncounted(&mut self, index: Option<u32>) {
+        self.uncounted = index;
+    }
+
+    /// Remembers a connection that waits for the store to catch up.
+    pub(crate) fn park(&mut self, key: ConnectionKey) {
+        self.parked.push(key);
+    }
+
+    pub(crate) fn take_parked(&mut self) -> Vec<ConnectionKey> {
+        core::mem::take(&mut self.parked)
+    }
+
+    /// Whether the journal is at its bound, if that has changed since the last call.
+    pub(crate) fn poll_behind(&mut self) -> Option<bool> {
+        let is_behind = self.journal.is_heavy();
+        (core::mem::replace(&mut self.reported_behind, is_behind) != is_behind).then_some(is_behind)
+    }
+
+    /// Counts a ring message from another shard.
+    pub(crate) fn count_received(&mut self, from: ShardId) {
+        self.rings[from.index()].count += 1;
+    }
+
+    /// The writes for the current ring message are in the journal, and its sender is to be notified when they are durable.
+    /// Returns the message's number, or 0 without a store.
+    pub(crate) fn note_written(&mut self, from: ShardId, is_urgent: bool) -> u64 {
+        if !self.journal.is_on() {
+            return 0;
+        }
+        if is_urgent {
+            self.journal.hurry();
+        }
+        let ring = &mut self.rings[from.index()];
+        ring.trail.taken(ring.count, self.journal.written());
+        ring.count
+    }
+
+    /// Reports to other shards how far their ring messages are durable.
+    pub(crate) fn report_durable(&mut self, out: &mut Outputs) {
+        for (shard, ring) in (0..).map(ShardId).zip(&mut self.rings) {
+            if let Some(through) = ring.trail.tell() {
+                out.actions.push(Output::Durable { to: shard, through });
+            }
+        }
+    }
+
+    /// The store has made all batches up to `through` durable.
+    pub(crate) fn durable(&mut self, through: Sequence) {
+        self.journal.durable(through);
+        if !self.endings.is_empty() {
+            self.endings.retain(|_, batch| *batch > through.0);
+        }
+        for ring in &mut self.rings {
+            ring.trail.durable(through);
+        }
+    }
+
+    /// Whether all writes are durable and nothing waits.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.journal.is_settled() && self.deferred.is_empty() && self.waiters.is_empty()
+    }
+}

@@ -3,9 +3,9 @@
 mod envelope;
 mod requests;
 mod rings;
+mod router;
 
 pub(crate) use self::envelope::{DeliveryOptions, Encoded, Envelope, index};
-pub(crate) use self::requests::{
-    PinnedRoute, Request, Requests, Resolving, ResolvingKey, RouteWaiter,
-};
+pub(crate) use self::requests::{PinnedRoute, Request, Resolving, ResolvingKey, RouteWaiter};
 pub(crate) use self::rings::Rings;
+pub(crate) use self::router::Router;

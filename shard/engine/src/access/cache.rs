@@ -50,7 +50,7 @@ struct Decision {
 }
 
 impl AclCache {
-    pub(crate) fn new(seed: Seed, access: &dyn Access) -> Self {
+    pub(super) fn new(seed: Seed, access: &dyn Access) -> Self {
         Self {
             seed,
             recent: Recent::new(DECISIONS_MAX, seed),
@@ -63,19 +63,23 @@ impl AclCache {
 
     /// Other rights hold from now on. What was said before is good for nothing until [`Self::renew`] says otherwise; if nobody
     /// counts editions, or goes back to an earlier one, it is forgotten.
-    pub(crate) fn change(&mut self, access: &dyn Access) {
+    pub(super) fn change(&mut self, access: &dyn Access) {
         let edition = access.edition();
         self.share_max = access.decisions_max();
         if edition == 0 || edition < self.edition {
-            *self = Self::new(self.seed, access);
+            self.clear(access);
         } else if edition > self.edition {
             self.edition = edition;
             self.has_earlier = !self.recent.is_empty();
         }
     }
 
+    pub(super) fn clear(&mut self, access: &dyn Access) {
+        *self = Self::new(self.seed, access);
+    }
+
     /// Forgets what was said about a connection. Looks at all that there is, which takes a millisecond at the most.
-    pub(crate) fn forget(&mut self, connection: ConnectionKey) {
+    pub(super) fn forget(&mut self, connection: ConnectionKey) {
         let decisions = self.recent.values_mut();
         for decision in decisions.filter(|decision| decision.question.0 == connection) {
             (decision.until, decision.edition) = (Instant::ZERO, NEVER_JUDGED);
@@ -234,12 +238,7 @@ mod tests {
     }
 
     impl Access for Most {
-        fn welcome(
-            &self,
-            _who: &Principal<'_>,
-            _proof: CredentialKind,
-            _now: UnixMillis,
-        ) -> AuthDecision {
+        fn welcome(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
             AuthDecision::Accept
         }
 

@@ -14,7 +14,7 @@ use crate::limits::{CONNECT_RATE_GROUPS, CONNECT_RATES_PER_GROUP};
 
 /// How many connections clients and addresses have left. There is no table before the first one that is counted.
 #[derive(Default)]
-pub(crate) struct ConnectRates(OnceLock<Box<[Counted]>>);
+pub(super) struct ConnectRates(OnceLock<Box<[Counted]>>);
 
 #[derive(Debug, Default)]
 struct Counted {
@@ -25,7 +25,7 @@ struct Counted {
 
 impl ConnectRates {
     /// Whether `whose` has one left.
-    pub(crate) fn has(&self, whose: u64, rate: Rate, now: Instant) -> bool {
+    pub(super) fn has(&self, whose: u64, rate: Rate, now: Instant) -> bool {
         let table = self.0.get();
         let own = table.and_then(|table| find(group_of(table, whose), whose));
         own.is_none_or(|own| own.left.has(1, rate, now))
@@ -34,7 +34,7 @@ impl ConnectRates {
     /// Takes one of the connections that `whose` has left; false if there is none.
     ///
     /// Shards don't wait for each other: if two take the same place at the same moment, one of them counts for the other.
-    pub(crate) fn charge(&self, whose: u64, rate: Rate, now: Instant) -> bool {
+    pub(super) fn charge(&self, whose: u64, rate: Rate, now: Instant) -> bool {
         let places = 0..CONNECT_RATE_GROUPS * CONNECT_RATES_PER_GROUP;
         let table = || places.map(|_| Counted::default()).collect();
         let group = group_of(self.0.get_or_init(table), whose);

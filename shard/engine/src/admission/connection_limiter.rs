@@ -19,7 +19,7 @@ pub struct ConnectionLimiter {
     received: Buckets,
     delivered: Buckets,
     /// What each client has left.
-    pub(crate) connect_rates: ConnectRates,
+    connect_rates: ConnectRates,
 }
 
 /// What several clients have left together.
@@ -84,6 +84,20 @@ impl Cost {
 }
 
 impl ConnectionLimiter {
+    /// Charges a CONNECT to the rates of its client and of its address, each with its hash; false if either is used up.
+    pub(crate) fn admit_connect(
+        &self,
+        client: Option<(u64, Rate)>,
+        address: Option<(u64, Rate)>,
+        now: Instant,
+    ) -> bool {
+        let charge = |(whose, rate)| self.connect_rates.charge(whose, rate, now);
+        // A client that has to wait takes nothing from others, nor do they take anything from it.
+        client.is_none_or(|(whose, rate)| self.connect_rates.has(whose, rate, now))
+            && address.is_none_or(charge)
+            && client.is_none_or(charge)
+    }
+
     /// Connections that are inside now.
     #[must_use]
     pub fn connections(&self) -> u32 {

@@ -31,7 +31,7 @@ pub struct FlappingSettings {
 #[derive(Debug)]
 pub(crate) struct Flapping {
     seed: Seed,
-    /// By client id and user, see [`Self::place`].
+    /// By client id and user, see [`Self::key`].
     recent: Recent<u64, Departures>,
 }
 
@@ -45,7 +45,7 @@ struct Departures {
 }
 
 impl Flapping {
-    pub(crate) fn new(seed: Seed) -> Self {
+    pub(super) fn new(seed: Seed) -> Self {
         Self {
             seed,
             recent: Recent::new(DEPARTURES_MAX, seed),
@@ -53,7 +53,7 @@ impl Flapping {
     }
 
     /// Where a client id is counted for a user; `None`: for all who have not proved to be one. The hash is a secret one.
-    pub(crate) fn place(&self, client: &str, user: Option<&str>) -> u64 {
+    pub(crate) fn key(&self, client: &str, user: Option<&str>) -> u64 {
         let user = user.map_or(0, |name| self.seed.hash(name.as_bytes()).rotate_left(32));
         self.seed.hash(client.as_bytes()) ^ user
     }

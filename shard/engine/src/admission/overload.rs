@@ -52,34 +52,38 @@ impl Default for OverloadSettings {
 
 /// Whether a shard is overloaded.
 #[derive(Debug)]
-pub(crate) struct Overload {
+pub(super) struct Overload {
     /// None: it never is.
     settings: Option<OverloadSettings>,
     /// Time in late turns that other time has not made up for; `patience` at the most.
     late: Duration,
-    pub(crate) is_here: bool,
+    is_active: bool,
     /// When [`START_UP`] is over; `None`: nobody has come yet.
     settled_at: Option<Instant>,
 }
 
 impl Overload {
-    pub(crate) const fn new(settings: Option<OverloadSettings>) -> Self {
+    pub(super) const fn new(settings: Option<OverloadSettings>) -> Self {
         Self {
             settings,
             late: Duration::ZERO,
-            is_here: false,
+            is_active: false,
             settled_at: None,
         }
     }
 
+    pub(super) const fn is_active(&self) -> bool {
+        self.is_active
+    }
+
     /// A client has come.
-    pub(crate) fn note_client(&mut self, now: Instant) {
+    pub(super) fn note_client(&mut self, now: Instant) {
         self.settled_at.get_or_insert(now + START_UP);
     }
 
     /// A turn took `busy`, and then there was nothing to do for `idle`. Whether an overload has begun or ended by that.
     #[inline]
-    pub(crate) fn turned(&mut self, busy: Duration, idle: Duration, now: Instant) -> bool {
+    pub(super) fn turned(&mut self, busy: Duration, idle: Duration, now: Instant) -> bool {
         let Some(settings) = self.settings else {
             return false;
         };
@@ -98,7 +102,7 @@ impl Overload {
             delay_max,
             patience,
         } = *settings;
-        let before = self.is_here;
+        let before = self.is_active;
         let bound = if before { delay_max / 2 } else { delay_max };
         let is_settled = self.settled_at.is_some_and(|at| at <= now);
         let slower = if before || !is_settled { SLOWER } else { 1 };
@@ -108,10 +112,10 @@ impl Overload {
         } else {
             self.late = self.late.saturating_sub(busy / slower);
         }
-        self.is_here |= self.late == patience;
+        self.is_active |= self.late == patience;
         self.late = self.late.saturating_sub(idle / slower);
-        self.is_here &= !self.late.is_zero();
-        self.is_here != before
+        self.is_active &= !self.late.is_zero();
+        self.is_active != before
     }
 }
 
@@ -213,7 +217,7 @@ mod tests {
             let mut shard = shard();
             assert_eq!(changes_after(&mut shard, &[(125, 0)]), Some(500));
             assert_eq!(changes_after(&mut shard, load), expected, "{name}");
-            assert_eq!(shard.is_here, expected.is_none(), "{name}");
+            assert_eq!(shard.is_active, expected.is_none(), "{name}");
         }
     }
 

@@ -18,21 +18,15 @@ impl Clients {
             return false;
         }
         let address = self.seed.hash(&connection.peer.network());
-        let hold = connection.hold_mut();
-        if hold.charged || hold.has_answers() {
+        let pending = connection.pending_mut();
+        if pending.charged || pending.has_answers() {
             return false;
         }
-        hold.charged = true;
-        let (counted, now) = (&listener.limiter.connect_rates, self.now);
+        pending.charged = true;
+
         let own = client.map(|client| self.seed.hash(client.as_bytes()) ^ address.rotate_left(32));
-        let own = own.zip(rates.0);
-        // Whoever has to wait takes nothing from others, nor do they take anything from him.
-        let may = own.is_none_or(|(whose, rate)| counted.has(whose, rate, now))
-            && rates
-                .1
-                .is_none_or(|rate| counted.charge(address, rate, now))
-            && own.is_none_or(|(whose, rate)| counted.charge(whose, rate, now));
-        let is_refused = !may;
+        let (own, address) = (own.zip(rates.0), rates.1.map(|rate| (address, rate)));
+        let is_refused = !listener.limiter.admit_connect(own, address, self.now);
         self.counters.client_rate_refused += u64::from(is_refused);
         is_refused
     }
@@ -45,13 +39,12 @@ impl Clients {
         user: Option<&str>,
     ) -> bool {
         let is_watched = self.mqtt_at(connection).flapping.is_some();
-        let connection = self.connections.get(connection);
-        let hold = connection.and_then(|connection| connection.hold.as_ref());
-        if !is_watched || hold.is_some_and(|hold| hold.succeeds) {
+        let pending = self.pending(connection);
+        if !is_watched || pending.is_some_and(|pending| pending.succeeds) {
             return false;
         }
-        let key = self.flapping.place(client, user);
-        let is_banned = self.flapping.bans(key, self.now);
+        let flapping = self.admission.flapping_mut();
+        let is_banned = flapping.bans(flapping.key(client, user), self.now);
         self.counters.client_flapping_refused += u64::from(is_banned);
         is_banned
     }
@@ -62,8 +55,9 @@ impl Clients {
             return;
         };
         if let Some(settings) = &self.settings.zone(session.zone).flapping {
-            let place = self.flapping.place(session.client.as_str(), session.user());
-            let is_over = self.flapping.note(place, settings, now);
+            let flapping = self.admission.flapping_mut();
+            let key = flapping.key(session.client.as_str(), session.user());
+            let is_over = flapping.note(key, settings, now);
             self.counters.client_flapping += u64::from(is_over);
         }
     }
@@ -88,7 +82,7 @@ impl Clients {
         {
             self.note_departure(key, now);
             if let Some(connection) = self.connections.get_mut(connection) {
-                connection.hold_mut().succeeds = true;
+                connection.pending_mut().succeeds = true;
             }
         }
     }

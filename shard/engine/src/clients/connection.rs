@@ -25,13 +25,13 @@ pub(crate) struct Connection {
     /// The session, once CONNECT was accepted.
     pub(crate) session: Option<SessionKey>,
     /// What the packet at the front of the driver's buffer waits for, or has been granted.
-    pub(crate) hold: Option<Box<Pending>>,
+    pub(crate) pending: Option<Box<Pending>>,
     /// Token buckets, if the listener limits rates.
     pub(crate) throttle: Option<Box<Throttle>>,
     /// Topic aliases, once one is used.
     pub(crate) aliases: Option<Box<Aliases>>,
     /// Packets that wait for the disk, if there are any.
-    pub(crate) line: Option<Box<AckQueue>>,
+    pub(crate) acks: Option<Box<AckQueue>>,
     /// When the next timer of the connection fires, if one is armed.
     pub(crate) armed: Instant,
     /// When the connection was accepted.
@@ -99,10 +99,10 @@ impl Connection {
     pub(crate) fn new(listener: ListenerId, peer: SocketAddr, accepted_at: Instant) -> Self {
         Self {
             session: None,
-            hold: None,
+            pending: None,
             throttle: None,
             aliases: None,
-            line: None,
+            acks: None,
             armed: UNARMED,
             accepted_at,
             keep_alive: KeepAlive::new(0, 0, accepted_at),
@@ -148,9 +148,9 @@ impl Connection {
 
     /// Whether the packet at the front waits for something.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.hold
+        self.pending
             .as_ref()
-            .is_some_and(|hold| hold.waiting.is_some())
+            .is_some_and(|pending| pending.waiting.is_some())
     }
 }
 

@@ -225,7 +225,8 @@ impl Clients {
         wish: &DeliveryOptions<'_>,
         envelope: &mut Envelope<'_>,
     ) -> bool {
-        self.dedup.are_looked_for(envelope.message().qos) && self.puts_aside(key, wish, envelope)
+        self.cluster.dedup().are_looked_for(envelope.message().qos)
+            && self.puts_aside(key, wish, envelope)
     }
 
     fn puts_aside(
@@ -234,7 +235,7 @@ impl Clients {
         wish: &DeliveryOptions<'_>,
         envelope: &mut Envelope<'_>,
     ) -> bool {
-        let memory = self.dedup.sessions.get_mut(&key);
+        let memory = self.cluster.dedup_mut().sessions.get_mut(&key);
         let aside = memory.and_then(|memory| memory.aside.as_mut());
         if let Some(aside) = aside.filter(|aside| aside.len() < ASIDE_MAX) {
             aside.push(wish.delivery(envelope));
@@ -245,7 +246,7 @@ impl Clients {
 
     /// The older session is here: what was put aside follows, if it has not come with that.
     pub(crate) fn take_aside(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
-        let memory = self.dedup.sessions.get_mut(&key);
+        let memory = self.cluster.dedup_mut().sessions.get_mut(&key);
         let aside = memory.and_then(|memory| {
             memory.shared = Vec::new();
             memory.aside.take()
@@ -270,13 +271,14 @@ impl Clients {
         way: CopySource,
     ) -> bool {
         let is_looked_at = if envelope.message().qos == Qos::AtMostOnce {
-            self.dedup.is_newcomer(key)
+            self.cluster.dedup().is_newcomer(key)
         } else {
-            self.dedup.sessions.contains_key(&key)
+            self.cluster.dedup().sessions.contains_key(&key)
         };
         is_looked_at && {
             let hash = self.twin_of(envelope);
-            self.dedup.note(key, hash, way) || self.dedup.note_delivered(key, hash)
+            self.cluster.dedup_mut().note(key, hash, way)
+                || self.cluster.dedup_mut().note_delivered(key, hash)
         }
     }
 
@@ -288,12 +290,12 @@ impl Clients {
         node: u64,
     ) -> bool {
         let hash = self.twin_of(envelope);
-        self.dedup.note_passed_on(key, hash, node)
+        self.cluster.dedup_mut().note_passed_on(key, hash, node)
     }
 
     fn twin_of(&self, envelope: &mut Envelope<'_>) -> u64 {
         let message = *envelope.message();
-        let hash = || hash_of(&message, self.journal.clock(), self.seed);
+        let hash = || hash_of(&message, self.store.clock(), self.seed);
         *envelope.twin.get_or_insert_with(hash)
     }
 }

@@ -55,7 +55,7 @@ impl Clients {
         let unbounded = connection.packet_bytes_max == u32::MAX;
         if wish.qos == Qos::AtMostOnce {
             let (is_plain, version) = (connection.plain, connection.version);
-            if connection.line.as_ref().is_some_and(|line| line.delivers()) {
+            if connection.acks.as_ref().is_some_and(|acks| acks.delivers()) {
                 if !self.is_too_large(connection_key, wish, envelope) {
                     self.send_once(connection_key, wish, envelope, Watermarks::NONE, out);
                 }
@@ -212,7 +212,7 @@ impl Clients {
                 return;
             }
             if stored.is_some() && self.is_strict(connection) {
-                self.journal.hurry();
+                self.store.journal_mut().hurry();
                 let waits = self.waits_written();
                 self.send_once(connection, &wish, &envelope, waits, out);
             } else if self.has_waiting_publish(connection) {

@@ -1,25 +1,80 @@
-//! Why something did not go as a client may have expected: the last reasons, for operators who ask.
-//!
-//! A small table that is there from the first trouble on. Nothing is noted while all is well, and a note costs a hash and a
-//! look at a few entries. Clients have places by the hash of their ids, so that one with much trouble hides that of a few
-//! others at the most.
+//! What operators can find out about clients: recent problems (`skein why`), denials, slow subscribers and congestion.
+
+mod congestion;
+mod denials;
+mod slow_subscribers;
 
 use shard_session::DropReason;
 use store_model::WallClock;
 use wire_message::{ClientId, Instant, Message, Seed};
 use wire_mqtt::ReasonCode;
 
+use self::congestion::Congestion;
+use self::denials::Denials;
+use self::slow_subscribers::SlowSubscribers;
 use super::connection::Connection;
 use super::pending::Wait;
 use super::{Clients, limit};
 use crate::interface::{Cause, Diagnostic};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::{TROUBLE_GROUPS, TROUBLE_TOPIC_BYTES_MAX, TROUBLES_PER_GROUP};
+use crate::settings::SlowSettings;
+
+pub(crate) use self::slow_subscribers::{topic_of, waited};
 
 /// Entries of the same client and cause with other topics. More: the oldest of them makes place.
 const TOPICS_MAX: usize = TROUBLES_PER_GROUP / 2;
 
-/// What is noted of a trouble.
+/// A shard's diagnostic state. Nothing in it affects how clients are served.
+#[derive(Debug)]
+pub(crate) struct Diagnostics {
+    recent: RecentDiagnostics,
+    /// `None`: slow subscribers are not tracked.
+    slow: Option<Box<SlowSubscribers>>,
+    denials: Denials,
+    congestion: Congestion,
+}
+
+impl Diagnostics {
+    pub(super) fn new(seed: Seed) -> Self {
+        Self {
+            recent: RecentDiagnostics::new(seed),
+            slow: None,
+            denials: Denials::default(),
+            congestion: Congestion::default(),
+        }
+    }
+
+    pub(crate) const fn recent_mut(&mut self) -> &mut RecentDiagnostics {
+        &mut self.recent
+    }
+
+    pub(crate) const fn congestion(&self) -> &Congestion {
+        &self.congestion
+    }
+
+    pub(crate) const fn congestion_mut(&mut self) -> &mut Congestion {
+        &mut self.congestion
+    }
+
+    pub(crate) fn slow(&self) -> Option<&SlowSubscribers> {
+        self.slow.as_deref()
+    }
+
+    /// Tracks slow subscribers with these settings, or stops. Other settings clear the list.
+    pub(crate) fn keep_slow(&mut self, settings: Option<SlowSettings>) {
+        if self.slow().map(SlowSubscribers::settings) != settings.as_ref() {
+            self.slow = settings.map(|settings| Box::new(SlowSubscribers::new(settings)));
+        }
+    }
+
+    /// Clears the list of slow subscribers; false if they are not tracked.
+    pub(crate) fn forget_slow(&mut self) -> bool {
+        self.slow.as_mut().map(|slow| slow.forget()).is_some()
+    }
+}
+
+/// One kind of problem of one client, and how often it occurred.
 #[derive(Clone, Debug)]
 struct Entry {
     /// The hash of the client's id.
@@ -33,7 +88,10 @@ struct Entry {
     last: Instant,
 }
 
-/// The last troubles of a shard's clients.
+/// The most recent problems of a shard's clients, in a small table that is allocated with the first one.
+///
+/// Recording one costs a hash and a look at a few entries. Slots are chosen by the hash of the client id, so a client with
+/// many problems displaces those of a few others at the most.
 #[derive(Debug)]
 pub(crate) struct RecentDiagnostics {
     seed: Seed,
@@ -42,7 +100,7 @@ pub(crate) struct RecentDiagnostics {
 }
 
 impl RecentDiagnostics {
-    pub(crate) const fn new(seed: Seed) -> Self {
+    const fn new(seed: Seed) -> Self {
         let places = Vec::new();
         Self { seed, places }
     }
@@ -164,9 +222,8 @@ impl Clients {
     #[cold]
     pub(crate) fn note(&mut self, key: SessionKey, cause: Cause, topic: Option<&str>) {
         if let Some(session) = self.sessions.get(key) {
-            let client = session.client.as_str();
-            self.diagnostics
-                .note(client, (cause, None), topic, self.now);
+            let (client, recent) = (session.client.as_str(), &mut self.diagnostics.recent);
+            recent.note(client, (cause, None), topic, self.now);
         }
     }
 
@@ -175,8 +232,8 @@ impl Clients {
     pub(crate) fn note_limit(&mut self, key: SessionKey, limit: &'static str, topic: Option<&str>) {
         if let Some(session) = self.sessions.get(key) {
             let (client, cause) = (session.client.as_str(), (Cause::LimitReached, None));
-            self.diagnostics
-                .note_with_limit(client, cause, Some(limit), topic, self.now);
+            let recent = &mut self.diagnostics.recent;
+            recent.note_with_limit(client, cause, Some(limit), topic, self.now);
         }
     }
 
@@ -184,17 +241,20 @@ impl Clients {
     #[cold]
     pub(crate) fn set_limit(&mut self, key: ConnectionKey, limit: &'static str) {
         if let Some(connection) = self.connections.get_mut(key) {
-            connection.hold_mut().limit = Some(limit);
+            connection.pending_mut().limit = Some(limit);
         }
     }
 
     /// Notes why a session's connection ended, by the word that events have for it.
     pub(crate) fn note_end(&mut self, key: SessionKey, connection: &Connection, word: &str) {
-        let limit = connection.hold.as_ref().and_then(|hold| hold.limit);
+        let limit = connection
+            .pending
+            .as_ref()
+            .and_then(|pending| pending.limit);
         if let Some(session) = limit.and_then(|_| self.sessions.get(key)) {
             let (client, cause) = (session.client.as_str(), (Cause::LimitExceeded, None));
-            self.diagnostics
-                .note_with_limit(client, cause, limit, None, self.now);
+            let recent = &mut self.diagnostics.recent;
+            recent.note_with_limit(client, cause, limit, None, self.now);
         } else if let Some(cause) = Cause::of_end(word) {
             self.note(key, cause, None);
         }

@@ -5,16 +5,16 @@ use crate::settings::{ListenerId, ListenerSettings, Zone};
 /// All listeners that the shard was told of, by number. None is forgotten, for it may have connections.
 #[derive(Debug)]
 pub(crate) struct Listeners {
-    pub(crate) all: Vec<Listener>,
+    all: Vec<Listener>,
     /// The names of zones by number, as far as listeners had them: their clients keep them when a listener has another zone.
     zones: Vec<Box<str>>,
 }
 
 #[derive(Debug)]
-pub(crate) struct Listener {
-    pub(crate) settings: ListenerSettings,
+struct Listener {
+    settings: ListenerSettings,
     /// Its clients are told to go: from which connection on there may be some left.
-    pub(crate) dismissed: Option<Dismissal>,
+    dismissed: Option<Dismissal>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +44,24 @@ impl Listeners {
         &self.all[usize::from(listener.0)].settings
     }
 
+    pub(crate) const fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    /// Begins to disconnect the clients of a stopped listener; false if it is unknown or keeps them.
+    pub(crate) fn dismiss(&mut self, listener: ListenerId) -> bool {
+        let listener = self.all.get_mut(usize::from(listener.0));
+        let listener = listener.filter(|listener| !listener.settings.keeps_clients);
+        listener
+            .map(|it| it.dismissed = Some(Dismissal::From(0)))
+            .is_some()
+    }
+
+    /// How far that has come.
+    pub(crate) fn dismissal_mut(&mut self, number: usize) -> &mut Option<Dismissal> {
+        &mut self.all[number].dismissed
+    }
+
     /// Whether the clients of a listener are told to go.
     pub(crate) fn is_dismissed(&self, listener: ListenerId) -> bool {
         self.all[usize::from(listener.0)].dismissed.is_some()
@@ -71,6 +89,7 @@ impl Listeners {
 
     /// Makes a listener known, or changes it.
     pub(crate) fn set(&mut self, number: usize, settings: ListenerSettings) {
+        assert!(number <= self.all.len(), "listeners come in their order");
         let zone = usize::from(settings.zone.0);
         if self.zones.len() <= zone {
             self.zones.resize_with(zone + 1, Box::default);

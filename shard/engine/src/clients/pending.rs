@@ -9,6 +9,7 @@ use wire_mqtt::ReasonCode;
 
 use super::connection::Connection;
 use super::tap::Hooked;
+use crate::access::DeferringPolicy;
 use crate::access::{AclRequest, Certificate, Granted, PeerProcess, Permission, TransportInfo};
 use crate::interface::{AuthState, Cause, NotRetained};
 use crate::key::SessionKey;
@@ -35,7 +36,7 @@ pub(crate) struct Pending {
     /// It waited for the store as long as it may.
     pub(crate) refused: bool,
     /// What publish hooks have made of it.
-    pub(crate) hooked: Option<Box<Hooked>>,
+    pub(super) hooked: Option<Box<Hooked>>,
     /// The route of its topic.
     pub(crate) route: Option<Box<PinnedRoute>>,
     /// Who has its message from earlier attempts, if all were asked.
@@ -147,8 +148,8 @@ impl Pending {
 
 impl Connection {
     /// The note, made if there is none.
-    pub(crate) fn hold_mut(&mut self) -> &mut Pending {
-        self.hold.get_or_insert_default()
+    pub(crate) fn pending_mut(&mut self) -> &mut Pending {
+        self.pending.get_or_insert_default()
     }
 }
 
@@ -253,12 +254,4 @@ impl Authorization {
         };
         Self::Known(permissions.iter().map(verdict).collect())
     }
-}
-
-/// A snapshot that has left something to the control side.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct DeferringPolicy {
-    pub(crate) policy_version: u32,
-    pub(crate) edition: u64,
-    pub(crate) cache_generation: u32,
 }

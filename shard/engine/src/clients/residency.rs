@@ -194,15 +194,15 @@ impl Clients {
             // A part of a node is known by its disk alone.
             let home = home.filter(|home| session.is_stored() || *home == Home::ALL);
             home.is_some_and(|home| home.is_of(session.client.as_str(), self.seed))
-                && self.stays.was_with(key, witness)
+                && self.cluster.residencies().was_with(key, witness)
         })
     }
 
     /// Forgets where the next sessions came from that have been here for long.
     pub(crate) fn expire_residencies(&mut self, now: Instant) {
-        let before = too_old(self.journal.clock().at(now));
+        let before = too_old(self.store.clock().at(now));
         for _ in 0..STAYS_FORGOTTEN_MAX {
-            if !self.stays.forget_oldest(before) {
+            if !self.cluster.residencies_mut().forget_oldest(before) {
                 return;
             }
         }

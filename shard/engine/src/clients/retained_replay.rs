@@ -36,8 +36,8 @@ impl RetainedReplays {
 
     /// Whether messages that are part of the session's state are still to be sent for a subscription.
     pub(crate) fn owe(&self, id: SubscriptionId) -> bool {
-        let mut feeds = self.queue.iter().filter(|replay| replay.id == id);
-        feeds.any(|replay| is_owed(&replay.subscription) && !replay.is_over())
+        let mut replays = self.queue.iter().filter(|replay| replay.id == id);
+        replays.any(|replay| is_owed(&replay.subscription) && !replay.is_over())
     }
 
     /// A newer message on `topic` is being delivered.
@@ -58,8 +58,8 @@ impl RetainedReplays {
         if !self.may_have(id) {
             return;
         }
-        let feeds = self.queue.iter_mut().filter(|replay| replay.id == id);
-        feeds.for_each(|replay| replay.is_noted = false);
+        let replays = self.queue.iter_mut().filter(|replay| replay.id == id);
+        replays.for_each(|replay| replay.is_noted = false);
     }
 
     /// The subscription has ended.

@@ -54,7 +54,7 @@ pub(crate) struct Session {
 #[derive(Debug, Default)]
 pub(crate) struct SessionExtras {
     /// Retained messages on their way to new subscriptions.
-    feeds: Option<Box<RetainedReplays>>,
+    replays: Option<Box<RetainedReplays>>,
     will: Option<Box<Will>>,
     /// Who has left it to be published later, and as what, for rules that change until then.
     author: Option<Box<(OwnedPrincipal, AclRequest)>>,
@@ -201,35 +201,35 @@ impl Session {
 
     /// Retained messages on their way to new subscriptions.
     pub(crate) fn replays_mut(&mut self) -> Option<&mut RetainedReplays> {
-        self.extras.as_mut()?.feeds.as_deref_mut()
+        self.extras.as_mut()?.replays.as_deref_mut()
     }
 
     /// The same, made if there are none.
     pub(crate) fn replays_or_default(&mut self) -> &mut RetainedReplays {
         let extras = self.extras.get_or_insert_default();
-        extras.feeds.get_or_insert_default()
+        extras.replays.get_or_insert_default()
     }
 
     /// Whether retained messages are still to be sent for a subscription, and are part of the session's state.
     pub(crate) fn owes_retained(&self, id: SubscriptionId) -> bool {
-        let feeds = self
+        let replays = self
             .extras
             .as_ref()
-            .and_then(|extras| extras.feeds.as_ref());
-        feeds.is_some_and(|feeds| feeds.owe(id))
+            .and_then(|extras| extras.replays.as_ref());
+        replays.is_some_and(|replays| replays.owe(id))
     }
 
     /// Whether there are any.
     pub(crate) fn is_fed(&self) -> bool {
         self.extras
             .as_ref()
-            .is_some_and(|extras| extras.feeds.is_some())
+            .is_some_and(|extras| extras.replays.is_some())
     }
 
     /// All retained messages are out.
     pub(crate) fn end_replays(&mut self) {
         if let Some(extras) = self.extras.as_mut() {
-            extras.feeds = None;
+            extras.replays = None;
             self.tidy_extras();
         }
     }
@@ -237,7 +237,7 @@ impl Session {
     /// Gives the memory back of what nothing is left of.
     fn tidy_extras(&mut self) {
         let is_empty = |extras: &SessionExtras| {
-            extras.feeds.is_none() && extras.will.is_none() && extras.identity.is_empty()
+            extras.replays.is_none() && extras.will.is_none() && extras.identity.is_empty()
         };
         if self.extras.as_deref().is_some_and(is_empty) {
             self.extras = None;

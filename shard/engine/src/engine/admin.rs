@@ -33,7 +33,7 @@ impl Engine {
                 memory,
             } => {
                 if let Some(connection) = self.clients.connections.get_mut(connection) {
-                    let exchange = connection.hold_mut().exchange.get_or_insert_default();
+                    let exchange = connection.pending_mut().exchange.get_or_insert_default();
                     (exchange.answer, exchange.memory) = (Some(data), Some(memory));
                 }
                 self.resume(connection, Wait::Authenticated, out);
@@ -76,7 +76,7 @@ impl Engine {
                 self.publish_own(Arc::new(message.to_message()));
             }
             ControlInput::Release(release) => {
-                _ = self.clients.journal.push(Operation::Release(release));
+                _ = self.clients.store.push(Operation::Release(release));
             }
             ControlInput::RuleEffects(question, effects) => {
                 self.apply_effects(question, effects, now, out);
@@ -92,7 +92,7 @@ impl Engine {
             question,
             counters: Box::new(self.clients.counters.clone()),
             gauges: self.gauges(),
-            delays: Box::new(self.clients.delays.completed(&self.clients.counters)),
+            delays: Box::new(self.clients.latencies.completed(&self.clients.counters)),
         };
         out.actions.push(Output::Control(Box::new(report)));
     }
@@ -105,15 +105,15 @@ impl Engine {
     ) {
         let certificate = self.clients.certificate_of(key);
         if let Some(connection) = self.clients.connections.get_mut(key) {
-            let hold = connection.hold_mut();
+            let pending = connection.pending_mut();
             let verdict = verdict.map(|mut grant| {
                 grant.certificate = certificate;
                 if let Some(answer) = grant.answer.take() {
-                    hold.exchange.get_or_insert_default().answer = Some(answer);
+                    pending.exchange.get_or_insert_default().answer = Some(answer);
                 }
                 Granted::from(grant)
             });
-            hold.authenticated = Some(verdict);
+            pending.authenticated = Some(verdict);
         }
         self.resume(key, Wait::Authenticated, out);
     }
@@ -128,10 +128,10 @@ impl Engine {
     ) {
         let is_packet = occasion == AclTrigger::Packet;
         if let Some(connection) = self.clients.connections.get_mut(key) {
-            let hold = connection.hold_mut();
+            let pending = connection.pending_mut();
             if is_packet {
-                hold.authorized = Some(Authorized { verdicts, until });
-            } else if let Some(inherited) = hold.inherited.as_mut() {
+                pending.authorized = Some(Authorized { verdicts, until });
+            } else if let Some(inherited) = pending.inherited.as_mut() {
                 inherited.verdicts = Some(verdicts);
             }
         }
@@ -145,7 +145,8 @@ impl Engine {
 
     fn congested(&self) -> u64 {
         let patience = self.clients.settings.congestion_patience;
-        self.clients.congestion.count(patience, self.clients.now)
+        let congestion = self.clients.diagnostics.congestion();
+        congestion.count(patience, self.clients.now)
     }
 
     /// What there is on this shard now.
@@ -156,17 +157,17 @@ impl Engine {
             live_connections: self.clients.live,
             congested_connections: self.congested(),
             sessions: self.clients.sessions.len() as u64,
-            subscriptions: self.subscriptions,
-            subscriptions_shared: self.subscriptions_shared,
-            topics: self.index.filters() as u64,
-            retained: self.retained.len() as u64,
+            subscriptions: self.router.counts().all,
+            subscriptions_shared: self.router.counts().shared,
+            topics: self.router.index().filters() as u64,
+            retained: self.retained.messages.len() as u64,
             delayed: self.delayed.len() as u64,
-            routes_cached: self.routes.len() as u64,
+            routes_cached: self.router.routes().len() as u64,
             queued_messages: self.clients.queued,
-            waiting_bytes: self.clients.quota.bytes(),
+            waiting_bytes: self.clients.store.quota().bytes(),
             memory_pressure: self.clients.memory.pressure() as u64,
-            nodes_filters: self.interest.far_filters() as u64,
-            nodes_unknown: self.interest.far_unknown() as u64,
+            nodes_filters: self.router.interest().far_filters() as u64,
+            nodes_unknown: self.router.interest().far_unknown() as u64,
         }
     }
 }

@@ -10,52 +10,26 @@ use wire_message::{ClientId, TopicRef};
 use wire_mqtt::{Connect, Publish, ReasonCode, Subscribe};
 
 use super::Engine;
-use crate::access::{AclAction, AclRequest, DecisionCounts, Granted, Permission, Principal};
-use crate::clients::{Authorization, Clients, DeferringPolicy, Wait, rewritten, split_prefix};
+use crate::access::{AclAction, AclRequest, DecisionCounts, Granted, Permission};
+use crate::clients::{Authorization, Clients, Wait, rewritten, split_prefix};
 use crate::interface::{
     AclTrigger, ControlOutput, DeniedAction, DenyReason, Output, Outputs, OwnedPrincipal,
 };
 use crate::key::{ConnectionKey, SessionKey};
 use crate::settings::RewriteAction;
 
-pub(crate) use self::recheck::{ExternalRecheck, Recheck};
+pub(crate) use self::recheck::Recheck;
 
 impl Clients {
-    /// The snapshot that decides now.
-    pub(super) fn asks(&self) -> DeferringPolicy {
-        DeferringPolicy {
-            policy_version: self.policy_version,
-            edition: self.access.edition(),
-            cache_generation: self.cache_generation,
-        }
-    }
-
-    /// Whether the answer counts to what a snapshot has asked about a client: no change since then is about it. If rules
-    /// change faster than somebody answers, it would be asked for again and again.
-    pub(super) fn counts<'i>(
-        &self,
-        asked_by: DeferringPolicy,
-        who: &Principal<'_>,
-        mut intents: impl Iterator<Item = AclAction<'i>>,
-    ) -> bool {
-        let keeps = |intent| self.access.keeps(asked_by.edition, who, &intent);
-        asked_by == self.asks()
-            || asked_by.cache_generation == self.cache_generation && intents.all(keeps)
-    }
-
     /// Whether the snapshot lets a connected client do something, and whether a rule was about it.
     fn judge(&self, key: SessionKey, intent: &AclAction<'_>) -> (Permission, bool) {
-        let Some(session) = self.sessions.get(key) else {
-            return (Permission::Deny, true);
-        };
-        let connection = session
-            .connection
-            .and_then(|connection| self.connections.get(connection));
-        let Some(connection) = connection else {
+        let session = self.sessions.get(key);
+        let connection = session.and_then(|session| self.connections.get(session.connection?));
+        let Some((session, connection)) = session.zip(connection) else {
             return (Permission::Deny, true);
         };
         let who = session.who(connection, &self.listeners);
-        self.access.judge(&who, intent)
+        self.authorizer.policy().judge(&who, intent)
     }
 
     /// Whether the snapshot lets a connected client do something.
@@ -82,7 +56,7 @@ impl Engine {
         named: TopicRef<'_>,
         out: &mut Outputs,
     ) -> (Authorization, DecisionCounts) {
-        if !self.clients.restricted {
+        if !self.clients.authorizer.is_restricted() {
             return (Authorization::ALL, DecisionCounts::default());
         }
         let intent = AclAction::Publish {
@@ -101,10 +75,8 @@ impl Engine {
             self.rights_of(key, session, &judged, out)
         };
         let unmatched = u64::from(!is_matched);
-        let decision_counts = self
-            .clients
-            .decision_counts(key, session, &judged, &rights, unmatched);
-        (rights, decision_counts)
+        let counts = self.decision_counts(key, session, &judged, &rights, unmatched);
+        (rights, counts)
     }
 
     /// Which of the subscriptions a client may make, and on what that rests.
@@ -115,7 +87,7 @@ impl Engine {
         subscribe: &Subscribe<'_>,
         out: &mut Outputs,
     ) -> (Authorization, DecisionCounts) {
-        if !self.clients.restricted {
+        if !self.clients.authorizer.is_restricted() {
             return (Authorization::ALL, DecisionCounts::default());
         }
         let requests = subscribe.requests.iter();
@@ -141,10 +113,8 @@ impl Engine {
             self.note_acl_traces(key, |it| it.asker(session), &judged);
         }
         let rights = self.rights_of(key, session, &judged, out);
-        let decision_counts = self
-            .clients
-            .decision_counts(key, session, &judged, &rights, unmatched);
-        (rights, decision_counts)
+        let counts = self.decision_counts(key, session, &judged, &rights, unmatched);
+        (rights, counts)
     }
 
     /// Whether a client that wants to connect may publish its will.
@@ -156,7 +126,11 @@ impl Engine {
         granted: &Granted,
         out: &mut Outputs,
     ) -> Authorization {
-        let Some(will) = connect.will.as_ref().filter(|_| self.clients.restricted) else {
+        let Some(will) = connect
+            .will
+            .as_ref()
+            .filter(|_| self.clients.authorizer.is_restricted())
+        else {
             return Authorization::ALL;
         };
         let settings = self.clients.settings.clone();
@@ -175,7 +149,7 @@ impl Engine {
         let Some(who) = self.clients.newcomer(key, connect, client, granted) else {
             return Authorization::Forfeited;
         };
-        let permission = self.clients.access.permit(&who, &intent);
+        let permission = self.clients.authorizer.policy().permit(&who, &intent);
         let asker = |clients: &Clients| clients.new_asker(key, connect, (client, granted));
         if self.tracer.is_some() {
             self.note_acl_traces(key, asker, &[(intent, permission)]);
@@ -206,7 +180,7 @@ impl Engine {
         act: fn(AclRequest) -> DeniedAction,
         out: &mut Outputs,
     ) -> Authorization {
-        if self.clients.decisions.has_earlier() {
+        if self.clients.authorizer.cache_mut().has_earlier() {
             self.renew_decisions(key, &asker, judged);
         }
         let is_answered = self.is_answered(key, &asker, judged);
@@ -239,11 +213,14 @@ impl Engine {
         };
         let whose = (key, connection.peer);
         for (intent, _) in judged {
-            if let Some(edition) = clients.decisions.earlier(whose, intent)
+            if let Some(edition) = clients.authorizer.cache_mut().earlier(whose, intent)
                 && let Some(asker) = asker(clients)
-                && clients.access.keeps(edition, &asker.who(), intent)
+                && clients
+                    .authorizer
+                    .policy()
+                    .keeps(edition, &asker.who(), intent)
             {
-                clients.decisions.renew(whose, intent);
+                clients.authorizer.cache_mut().renew(whose, intent);
             }
         }
     }
@@ -255,14 +232,15 @@ impl Engine {
         asker: &impl Fn(&Clients) -> Option<OwnedPrincipal>,
         judged: &[(AclAction<'_>, Permission)],
     ) -> bool {
-        let connection = self.clients.connections.get(key);
-        let hold = connection.and_then(|connection| connection.hold.as_ref());
-        let Some(hold) = hold.filter(|hold| hold.authorized.is_some()) else {
+        let pending = self.clients.pending(key);
+        let Some(pending) = pending.filter(|pending| pending.authorized.is_some()) else {
             return false;
         };
         asker(&self.clients).is_some_and(|asker| {
             let intents = judged.iter().map(|(intent, _)| *intent);
-            self.clients.counts(hold.asked_by, &asker.who(), intents)
+            self.clients
+                .authorizer
+                .is_current(pending.asked_by, &asker.who(), intents)
         })
     }
 
@@ -275,11 +253,11 @@ impl Engine {
     ) -> Option<Result<Vec<Permission>, Vec<AclRequest>>> {
         let Clients {
             connections,
-            decisions,
+            authorizer,
             now,
             ..
         } = &mut self.clients;
-        let connection = connections.get_mut(key)?;
+        let (connection, decisions) = (connections.get_mut(key)?, authorizer.cache_mut());
         let whose = (key, connection.peer);
         let mut permissions: Vec<_> = judged.iter().map(|(_, permission)| *permission).collect();
         let mut open = Vec::new();
@@ -292,10 +270,10 @@ impl Engine {
             }
         }
         let answers = connection
-            .hold
+            .pending
             .as_mut()
             .filter(|_| is_answered)
-            .and_then(|hold| hold.authorized.take());
+            .and_then(|pending| pending.authorized.take());
         // A snapshot that is gone may have asked about other wishes of the packet, and whoever answered it is gone, too.
         let answers = answers.filter(|answers| answers.verdicts.len() == open.len());
         let Some(answers) = answers else {
@@ -312,7 +290,7 @@ impl Engine {
             decisions.note(whose, intent, *verdict, answers.until, *now);
         }
         // The packet may be held for something else and come again.
-        connection.hold_mut().authorized = Some(answers);
+        connection.pending_mut().authorized = Some(answers);
         Some(Ok(permissions))
     }
 
@@ -326,10 +304,10 @@ impl Engine {
         let Some(asker) = asker(&self.clients) else {
             return Authorization::Forfeited;
         };
-        self.hold(key, Wait::Authorized);
-        let asked_by = self.clients.asks();
+        self.park(key, Wait::Authorized);
+        let asked_by = self.clients.authorizer.version();
         if let Some(connection) = self.clients.connections.get_mut(key) {
-            connection.hold_mut().asked_by = asked_by;
+            connection.pending_mut().asked_by = asked_by;
         }
         self.clients.counters.client_authorize += 1;
         let question = ControlOutput::Authorize {
@@ -341,9 +319,7 @@ impl Engine {
         out.actions.push(Output::Control(Box::new(question)));
         Authorization::Asked
     }
-}
 
-impl Clients {
     /// On what the rights of a packet rest that is decided upon; nothing if somebody is being asked.
     fn decision_counts(
         &self,
@@ -367,11 +343,11 @@ impl Clients {
             .iter()
             .filter(|(_, permission)| *permission == Permission::Undecided);
         let undecided = undecided.count() as u64;
-        let hold = self.connections.get(key).and_then(|it| it.hold.as_ref());
-        let answers = hold.and_then(|hold| hold.authorized.as_ref());
+        let pending = self.clients.pending(key);
+        let answers = pending.and_then(|pending| pending.authorized.as_ref());
         let asked = answers.map_or(0, |answers| answers.verdicts.len() as u64);
         let asked = asked.min(undecided);
-        let grant = self.sessions.get(session).and_then(|it| it.grant());
+        let grant = self.clients.sessions.get(session).and_then(|it| it.grant());
         let is_superuser = grant.is_some_and(|grant| grant.superuser);
         DecisionCounts {
             allowed,

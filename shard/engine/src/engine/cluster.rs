@@ -135,19 +135,19 @@ impl Engine {
     /// The number under which entries for a node are pushed.
     #[must_use]
     pub fn node_shard(&self, peer: Peer) -> ShardId {
-        node_shard(peer, self.place.shards)
+        node_shard(peer, self.info.shards)
     }
 
     /// A node may join, and is to have room from here on.
     pub fn expect_node(&mut self, peer: Peer) {
         let node = self.node_shard(peer);
         self.rings.add_node(node);
-        self.clients.awaiting.add_node(node);
+        self.clients.store.waiters_mut().add_node(node);
     }
 
     /// Whether a number is that of another node.
     pub(super) const fn is_node(&self, shard: ShardId) -> bool {
-        shard.index() >= self.place.shards
+        shard.index() >= self.info.shards
     }
 
     /// Nodes that there are, or that may come back.

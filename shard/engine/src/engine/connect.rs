@@ -62,8 +62,8 @@ impl Engine {
             }
         };
         let client = self.client_id(key, transport_info, &terms);
-        let home = ClientId::home(client.as_str(), self.place.shards, self.place.seed);
-        if home != self.place.shard {
+        let home = ClientId::home(client.as_str(), self.info.shards, self.info.seed);
+        if home != self.info.shard {
             return self.send_home(key, home, out);
         }
         if let Err((will, reason)) = self.check_will(connect) {
@@ -73,7 +73,7 @@ impl Engine {
             return self.refuse_client(key, (connect, &client), reason, now, out);
         }
         let granted = match self.let_in(key, connect, &client, transport_info, out) {
-            None => return Step::Held,
+            None => return Step::Parked,
             Some(Err(reason)) => {
                 return self.refuse_client(key, (connect, &client), reason, now, out);
             }
@@ -86,9 +86,9 @@ impl Engine {
         }
         if self.cluster.is_joined() && !self.holds_claim(key, &client, terms.clean_start, now, out)
         {
-            return Step::Held;
+            return Step::Parked;
         }
-        let before = self.clients.journal.operations();
+        let before = self.clients.store.journal().operations();
         let user = connect.username.filter(|_| granted.is_user);
         self.clients.note_successor(key, client.as_str(), user, now);
         let old = match self.take_over(client.as_str(), terms.clean_start, now, out) {
@@ -125,7 +125,7 @@ impl Engine {
         connection.version = connect.version;
         let packet_bytes_max = connect.properties.maximum_packet_size;
         connection.packet_bytes_max = packet_bytes_max.map_or(u32::MAX, NonZeroU32::get);
-        connection.hold.as_ref()?.transport_info.clone()
+        connection.pending.as_ref()?.transport_info.clone()
     }
 
     /// Why a client that may connect is not taken in.
@@ -155,9 +155,8 @@ impl Engine {
         terms: &Negotiated<'_>,
         client: &ClientId,
     ) -> bool {
-        let hold = self.clients.connections.get(key);
-        let hold = hold.and_then(|connection| connection.hold.as_ref());
-        let exchange = hold.and_then(|hold| hold.exchange.as_ref());
+        let pending = self.clients.pending(key);
+        let exchange = pending.and_then(|pending| pending.exchange.as_ref());
         let answer = exchange.and_then(|exchange| exchange.answer.as_deref());
         let limits = &self.clients.mqtt_at(key).connect;
         let connack = Packet::Connack(Connack {
@@ -177,7 +176,7 @@ impl Engine {
             return Some(ReasonCode::ServerUnavailable);
         }
         let is_stored = terms.session_expiry.outlives_connection();
-        (is_stored && self.clients.journal.is_overfull()).then_some(ReasonCode::ServerBusy)
+        (is_stored && self.clients.store.journal().is_overfull()).then_some(ReasonCode::ServerBusy)
     }
 
     /// Whether the listener lets clients in at this moment, and those of this version; and this node any.
@@ -200,7 +199,7 @@ impl Engine {
         if listeners.is_dismissed(connection.listener) {
             return Err(ReasonCode::ServerUnavailable);
         }
-        let elsewhere = self.clients.elsewhere.as_ref();
+        let elsewhere = self.clients.cluster.evacuation();
         elsewhere.map_or(Ok(()), |elsewhere| Err(elsewhere.reason))
     }
 
@@ -208,23 +207,26 @@ impl Engine {
     fn send_home(&mut self, key: ConnectionKey, home: ShardId, out: &mut Outputs) -> Step {
         if !self.rings.has_room_for_handover(home) {
             self.rings.wait(home, key);
-            self.hold(key, Wait::Room);
-            return Step::Held;
+            self.park(key, Wait::Room);
+            return Step::Parked;
         }
         let Some(connection) = self.clients.connections.remove(key) else {
             return Step::Gone;
         };
         self.rings.take_slot(home);
-        let hold = connection.hold.map(|hold| *hold).unwrap_or_default();
+        let pending = connection
+            .pending
+            .map(|pending| *pending)
+            .unwrap_or_default();
         let handover = Box::new(Handover {
             listener: connection.listener,
             peer: connection.peer.into(),
             accepted_at: connection.accepted_at,
-            transport_info: hold.transport_info,
-            process: hold.process,
-            certificate: hold.certificate,
+            transport_info: pending.transport_info,
+            process: pending.process,
+            certificate: pending.certificate,
             tls: connection.tls,
-            granted: hold.authenticated.and_then(Result::ok),
+            granted: pending.authenticated.and_then(Result::ok),
         });
         out.actions.push(Output::HandOver {
             connection: key,
@@ -268,7 +270,7 @@ impl Engine {
             self.turn_away(key, connect, newcomer, (DenyReason::Limit, reason), out);
         } else if reason == ReasonCode::ServerBusy {
             self.turn_away(key, connect, newcomer, (DenyReason::Load, reason), out);
-            let is_store = self.clients.journal.is_overfull();
+            let is_store = self.clients.store.journal().is_overfull();
             let limit = if is_store {
                 limit::STORE_BACKLOG
             } else {
@@ -292,10 +294,10 @@ impl Engine {
             .raise_connack(key, (connect, client.as_str()), reason);
         let cause = (Cause::ConnectRefused, Some(reason));
         let connection = self.clients.connections.get(key);
-        let limit = connection.and_then(|connection| connection.hold.as_ref()?.limit);
+        let limit = connection.and_then(|connection| connection.pending.as_ref()?.limit);
         let limit = limit.or(limit::behind(reason));
         let limit = limit.or(limit::of_authentication(reason));
-        let diagnostics = &mut self.clients.diagnostics;
+        let diagnostics = self.clients.diagnostics.recent_mut();
         diagnostics.note_with_limit(client.as_str(), cause, limit, None, now);
         self.refuse_connect(key, reason, None, now, out)
     }
@@ -324,7 +326,7 @@ impl Engine {
         ) {
             counters.packets_connack_auth_error += 1;
         }
-        let elsewhere = self.clients.elsewhere.clone();
+        let elsewhere = self.clients.cluster.evacuation();
         let after = self.retry_after(reason);
         let advice = after.as_deref().map(|after| [(RETRY_AFTER, after)]);
         let advice = advice.as_ref().map(|advice| UserProperties::new(advice));

@@ -49,7 +49,7 @@ impl Engine {
             return;
         };
         let view = EventClient::new(session, Some(connection));
-        let (client, since) = (view.client(), self.place.clock.at(connection.accepted_at));
+        let (client, since) = (view.client(), self.info.clock.at(connection.accepted_at));
         let connection = shard_rules::Connection {
             keep_alive_s: terms.keep_alive_s,
             session_expiry_s: terms.session_expiry.interval_s(),
@@ -64,7 +64,7 @@ impl Engine {
         if to_rules {
             clients
                 .rules
-                .raise(&event, client.id, &clients.journal, clients.now);
+                .raise(&event, client.id, clients.store.journal(), clients.now);
         }
         let notice = to_system.then(|| notice(&event, now_s)).flatten();
         self.tell(key, notice);
@@ -89,7 +89,7 @@ impl Engine {
             return;
         };
         let view = EventClient::new(session, Some(connection));
-        let (client, since) = (view.client(), self.place.clock.at(connection.accepted_at));
+        let (client, since) = (view.client(), self.info.clock.at(connection.accepted_at));
         let connection =
             &clients
                 .rules
@@ -102,7 +102,7 @@ impl Engine {
         if to_rules {
             clients
                 .rules
-                .raise(&event, client.id, &clients.journal, clients.now);
+                .raise(&event, client.id, clients.store.journal(), clients.now);
         }
         let notice = to_system.then(|| notice(&event, now_s)).flatten();
         self.tell(key, notice);
@@ -171,7 +171,8 @@ impl Engine {
             self.clients.settings.events.unsubscribed,
         ) {
             let qos = self
-                .index
+                .router
+                .index()
                 .subscription(id, SessionIndex(key.index()))
                 .unwrap_or_default()
                 .qos;
@@ -208,7 +209,7 @@ impl Engine {
             }
             clients
                 .rules
-                .raise(&event, own.id, &clients.journal, clients.now);
+                .raise(&event, own.id, clients.store.journal(), clients.now);
         }
         self.tell(key, to_system.then(|| notice(&event, now_s)).flatten());
     }
@@ -216,14 +217,14 @@ impl Engine {
     /// Whether anybody wants to know. Most brokers have no such client, and most of these messages a
     /// topic of their own, whose route is found for nothing.
     fn has_listeners(&self) -> bool {
-        self.place.epochs.has_system()
+        self.info.epochs.has_system()
     }
 
     /// Tells the other shards whether sessions of this one want to know.
     pub(super) fn tell_system(&self) {
-        self.place
+        self.info
             .epochs
-            .set_system(self.place.shard, self.subscriptions_system);
+            .set_system(self.info.shard, self.router.counts().system);
     }
 
     /// Publishes an event, if the client's id can stand in a topic.
@@ -246,7 +247,7 @@ impl Engine {
     }
 
     const fn unix_s(&self) -> u64 {
-        self.place.clock.at(self.clients.now).0 / 1000
+        self.info.clock.at(self.clients.now).0 / 1000
     }
 }
 

@@ -7,6 +7,7 @@
 //! and the publishes for another shard.
 
 mod batch;
+mod check;
 mod delivery_ack;
 mod forward;
 mod persistent;
@@ -94,7 +95,7 @@ impl Engine {
         input: &[u8],
         out: &mut Outputs,
     ) -> Option<u32> {
-        let is_in_cluster = self.place.epochs.is_in_cluster();
+        let is_in_cluster = self.info.epochs.is_in_cluster();
         is_in_cluster.then(|| self.forward_fast(key, input, out))?
     }
 
@@ -113,7 +114,7 @@ impl Clients {
     pub(crate) fn update_fast_path(&mut self) {
         self.fast = self.settings.allows_fast_path()
             && self.memory.pressure() < MemoryPressure::Critical
-            && !self.traces_access
+            && !self.authorizer.is_traced()
             && !self.rules.needs_general_path();
     }
 
@@ -141,7 +142,7 @@ impl Clients {
         if let Some(connection_key) = session.connection
             && let Some(connection) = self.connections.get_mut(connection_key)
             && connection.plain
-            && connection.line.is_none()
+            && connection.acks.is_none()
             && !connection.congested
             && session.is_drained()
             && qos == fast.plain.qos
@@ -149,7 +150,7 @@ impl Clients {
             && are_alike(connection.version, fast.sender.version)
             && (subscription.identifier.is_none() || fast.sender.version != Version::V5)
             && (qos == Qos::AtMostOnce || !session.is_stored() && session.outbound.has_room())
-            && !self.dedup.are_looked_for(qos)
+            && !self.cluster.dedup().are_looked_for(qos)
         {
             let outbound = &mut session.outbound;
             let id = if qos == Qos::AtMostOnce {

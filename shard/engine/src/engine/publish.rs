@@ -108,10 +108,10 @@ impl Engine {
                 .counters
                 .count_publishes_received(publish.qos, 1),
             // It comes again, perhaps on another connection; until then it has not come.
-            Step::Held | Step::Gone | Step::Last if arrival == Arrival::New => {
+            Step::Parked | Step::Gone | Step::Last if arrival == Arrival::New => {
                 self.take_arrival_back(session, publish);
             }
-            Step::Held | Step::Gone | Step::Last => {}
+            Step::Parked | Step::Gone | Step::Last => {}
         }
         step
     }
@@ -244,8 +244,8 @@ impl Engine {
         if let Some(step) = self.hold_back_publish((key, session), publish, &message, now, out) {
             return step;
         }
-        if is_kept && self.clients.journal.is_congested() {
-            return self.hold_for_store(key, now);
+        if is_kept && self.clients.store.journal().is_congested() {
+            return self.park_for_store(key, now);
         }
         if let Some(step) = self.publish_later(key, session, publish, &message, now, out) {
             return step;
@@ -267,7 +267,7 @@ impl Engine {
         if let Some(taking) = &mut envelope.taking
             && self.awaits_witnesses((key, session), taking, &message, now, out)
         {
-            return Step::Held;
+            return Step::Parked;
         }
         envelope.is_urgent = self.clients.is_strict(key);
         let held = self.held_route(key);
@@ -285,23 +285,23 @@ impl Engine {
             }
             Routed::Behind => {
                 if let Some(connection) = self.clients.connections.get_mut(key) {
-                    connection.hold_mut().route = held;
+                    connection.pending_mut().route = held;
                 }
-                self.hold_for_store(key, now)
+                self.park_for_store(key, now)
             }
             Routed::NoRoom(shard) => {
                 if let Some(connection) = self.clients.connections.get_mut(key) {
-                    connection.hold_mut().route = held;
+                    connection.pending_mut().route = held;
                 }
                 self.rings.wait(shard, key);
-                self.hold(key, Wait::Room);
-                Step::Held
+                self.park(key, Wait::Room);
+                Step::Parked
             }
             Routed::Unknown => {
-                self.hold(key, Wait::Route);
+                self.park(key, Wait::Route);
                 let topic = envelope.message().topic.to_owned();
                 self.ask_route(&topic, RouteWaiter::Connection(key), false, out);
-                Step::Held
+                Step::Parked
             }
         }
     }
@@ -310,7 +310,7 @@ impl Engine {
         self.clients
             .connections
             .get_mut(key)?
-            .hold
+            .pending
             .as_mut()?
             .route
             .take()

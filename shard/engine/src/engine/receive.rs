@@ -24,7 +24,7 @@ pub(crate) enum Step {
     /// It is applied, and the connection is closed by that.
     Last,
     /// It is not applied, and stays where it is until the connection is resumed.
-    Held,
+    Parked,
 }
 
 impl Engine {
@@ -168,7 +168,7 @@ impl Engine {
         match step {
             Step::Done => Ok(size),
             Step::Gone | Step::Last => Err(Next::Gone),
-            Step::Held => Err(Next::Paused),
+            Step::Parked => Err(Next::Paused),
         }
     }
 
@@ -194,7 +194,7 @@ impl Engine {
         };
         let (version, connected) = (connection.version, connection.session.is_some());
         if connected && (!self.may_answer(key) || !self.pay(key, bytes, now)) {
-            return Step::Held;
+            return Step::Parked;
         }
         if connected && let Some(step) = self.waits_for_store(key, now, out) {
             return step;
@@ -224,10 +224,10 @@ impl Engine {
         self.clients.counters.packets_received += 1;
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.keep_alive.packet_received(now);
-            if let Some(hold) = connection.hold.as_deref_mut() {
-                match hold.outlast() {
-                    Some(rest) => *hold = rest,
-                    None => connection.hold = None,
+            if let Some(pending) = connection.pending.as_deref_mut() {
+                match pending.outlast() {
+                    Some(rest) => *pending = rest,
+                    None => connection.pending = None,
                 }
             }
         }
@@ -328,7 +328,11 @@ impl Engine {
         let Some(throttle) = connection.throttle.as_mut() else {
             return true;
         };
-        if connection.hold.as_ref().is_some_and(|hold| hold.charged) {
+        if connection
+            .pending
+            .as_ref()
+            .is_some_and(|pending| pending.charged)
+        {
             return true;
         }
         let settings = self.clients.listeners.of(connection.listener);
@@ -338,10 +342,10 @@ impl Engine {
         // Nor does anybody who publishes nothing have to wait for the bytes of those who do.
         let bytes = if cost.messages > 0 { cost.bytes } else { 0 };
         let wait = own.or_else(|| throttle.reserve(settings, Cost { bytes, ..cost }, now));
-        let hold = connection.hold_mut();
-        hold.charged = own.is_none();
+        let pending = connection.pending_mut();
+        pending.charged = own.is_none();
         let Some(until) = wait else { return true };
-        hold.waiting = Some(Wait::Rate(until));
+        pending.waiting = Some(Wait::Rate(until));
         self.clients.counters.client_throttled += 1;
         self.clients.note_wait(key, Wait::Rate(until));
         self.clients.arm_connection(key, until);
@@ -357,11 +361,11 @@ impl Engine {
         let Some(connection) = self.clients.connections.get(key) else {
             return true;
         };
-        if connection.line.as_ref().is_some_and(|line| line.is_full()) {
+        if connection.acks.as_ref().is_some_and(|acks| acks.is_full()) {
             // It is not the client that keeps them waiting.
             self.clients.note_wait(key, Wait::Store);
             if let Some(connection) = self.clients.connections.get_mut(key) {
-                connection.hold_mut().waiting = Some(Wait::Sent);
+                connection.pending_mut().waiting = Some(Wait::Sent);
             }
             return false;
         }
@@ -378,7 +382,7 @@ impl Engine {
         if connection.unsent <= limit {
             return true;
         }
-        self.hold(key, Wait::Sent);
+        self.park(key, Wait::Sent);
         false
     }
 
@@ -391,9 +395,9 @@ impl Engine {
     }
 
     /// Leaves the front packet of a connection where it is until [`Self::resume`].
-    pub(super) fn hold(&mut self, key: ConnectionKey, wait: Wait) {
+    pub(super) fn park(&mut self, key: ConnectionKey, wait: Wait) {
         if let Some(connection) = self.clients.connections.get_mut(key) {
-            connection.hold_mut().waiting = Some(wait);
+            connection.pending_mut().waiting = Some(wait);
         }
         self.clients.note_wait(key, wait);
     }
@@ -403,11 +407,11 @@ impl Engine {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return;
         };
-        let Some(hold) = connection.hold.as_mut() else {
+        let Some(pending) = connection.pending.as_mut() else {
             return;
         };
-        if hold.waiting == Some(wait) {
-            hold.waiting = None;
+        if pending.waiting == Some(wait) {
+            pending.waiting = None;
             // It was not read: only from here on is its silence its own.
             connection.keep_alive.packet_received(self.clients.now);
             out.actions.push(Output::Resume { connection: key });

@@ -29,7 +29,7 @@ impl Engine {
             | RingReply::Route(id, _)
             | RingReply::Stored(id, _) => *id,
         };
-        match (self.requests.take(id), answer) {
+        match (self.rings.requests_mut().take(id), answer) {
             (Request::Claim(key, place), RingReply::Claimed(_, claimed)) => {
                 self.claim_answered(key, place, claimed, out);
                 self.subscribe_answered(key, now, out);
@@ -40,7 +40,7 @@ impl Engine {
             ) => self.known(request, now, out),
             (Request::Store(key), RingReply::Stored(_, entry)) => {
                 if let Some(connection) = self.clients.connections.get_mut(key) {
-                    connection.hold_mut().stored = Some(Watermarks::on(from, entry));
+                    connection.pending_mut().stored = Some(Watermarks::on(from, entry));
                 }
                 self.resume(key, Wait::Stored, out);
             }
@@ -49,7 +49,7 @@ impl Engine {
             }
             (Request::Store(key), RingReply::NotStored(_, why)) => {
                 if let Some(connection) = self.clients.connections.get_mut(key) {
-                    connection.hold_mut().not_retained = Some(why);
+                    connection.pending_mut().not_retained = Some(why);
                 }
                 self.resume(key, Wait::Stored, out);
             }

@@ -16,7 +16,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        self.arrivals[from.index()].count += 1;
+        self.clients.store.count_received(from);
         match entry {
             RingMessage::Adopt(_) => unreachable!("the driver passes adoptions to `adopted`"),
             RingMessage::Backpressure(notice) => self.apply_block(&notice, out),
@@ -55,7 +55,7 @@ impl Engine {
             }
             RingMessage::RetainedStore(id, message, retaining) => {
                 let answer = match self.store_retained(&message, retaining, now, out) {
-                    Ok(()) => RingReply::Stored(id, self.note_written(from, true)),
+                    Ok(()) => RingReply::Stored(id, self.clients.store.note_written(from, true)),
                     Err(why) => RingReply::NotStored(id, why),
                 };
                 Self::answer(from, answer, out);
@@ -69,6 +69,6 @@ impl Engine {
     fn crossed(&mut self, received_at: Instant, sent: u64, now: Instant) {
         let receivers = self.clients.counters.messages_sent - sent;
         let took = now.since(received_at);
-        self.clients.delays.crossed(took, receivers);
+        self.clients.latencies.crossed(took, receivers);
     }
 }

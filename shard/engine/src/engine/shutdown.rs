@@ -43,7 +43,7 @@ impl Engine {
                 self.publish_will(session, now);
             }
         }
-        self.run_backlog(now, out);
+        self.run_internal(now, out);
         self.clients
             .wheel
             .schedule(now + LOOK, TimerId::Stop.to_bits());
@@ -66,10 +66,9 @@ impl Engine {
         let Stopping::Wills(latest) = self.stopping else {
             return;
         };
-        let busy = !self.backlog.is_empty()
-            || !self.requests.is_empty()
-            || !self.rings.is_idle(self.place.shards)
-            || !self.is_settled();
+        let busy = !self.internal.is_empty()
+            || !self.rings.is_idle(self.info.shards)
+            || !self.clients.store.is_settled();
         if busy && now < latest {
             self.clients
                 .wheel

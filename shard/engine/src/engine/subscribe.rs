@@ -26,7 +26,7 @@ use crate::limits::FILTERS_PER_TURN_MAX;
 use crate::routing::Request;
 use crate::settings::RewriteAction;
 
-pub(crate) use self::retained::{Excess, SearchBudget, SystemRetained};
+pub(crate) use self::retained::{Excess, RetainedStore};
 
 /// SUBSCRIBEs that await answers. One for each connection at the most.
 pub(crate) type Subscribing = Slab<Progress, OfSubscribe>;
@@ -93,7 +93,7 @@ impl Engine {
         self.clients
             .raise_subscribe(session, subscribe, (&rights, decision_counts));
         let verdicts = match rights {
-            Authorization::Asked => return Step::Held,
+            Authorization::Asked => return Step::Parked,
             Authorization::Forfeited => {
                 self.clients.counters.packets_subscribe_auth_error += 1;
                 return self.disconnect(key, ReasonCode::NotAuthorized, now, out);
@@ -170,8 +170,8 @@ impl Engine {
         self.start_subscribing(key, session, None, vec![item], now, out);
         let index = SessionIndex(session.index());
         let is_there = |target| {
-            let id = self.index.find(target);
-            id.is_some_and(|id| self.index.subscription(id, index).is_some())
+            let id = self.router.index().find(target);
+            id.is_some_and(|id| self.router.index().subscription(id, index).is_some())
         };
         match FilterTarget::parse(&text) {
             // Another shard may have to say whether it can be had.
@@ -289,7 +289,7 @@ impl Engine {
         let key = self.subscribing.insert(progress);
         self.subscribe_slice(key, now, out);
         if self.subscribing.contains(key) && packet_id.is_some() {
-            self.hold(connection, Wait::Subscribed);
+            self.park(connection, Wait::Subscribed);
         }
     }
 
@@ -336,12 +336,12 @@ impl Engine {
         };
         let filter = filter.to_owned();
         let (owner, index) = (self.exclusive_owner(&filter), SessionIndex(session.index()));
-        if owner == self.place.shard {
+        if owner == self.info.shard {
             let claimed = self.claim(&filter, owner, index);
             self.claim_answered(key, place, claimed, out);
         } else {
             self.await_answer(key);
-            let id = self.requests.insert(Request::Claim(key, place));
+            let id = self.rings.register(Request::Claim(key, place));
             self.rings.push(
                 owner,
                 RingMessage::ExclusiveClaim(id, Box::new(filter), index),

@@ -30,7 +30,7 @@ impl Engine {
                 TimerId::Dismiss => self.dismiss_more(now, out),
                 TimerId::GroupBacklog => self.group_backlog_timer(now, out),
                 TimerId::Item(key) => self.ask_receipts(key),
-                TimerId::ItemRetry(key) => self.backlog.make_ready(key),
+                TimerId::ItemRetry(key) => self.internal.make_ready(key),
                 TimerId::Memory => self.shed_large_sessions(now, out),
                 TimerId::Retained => self.sweep_retained(now),
                 TimerId::Review => self.go_on_reviewing(now, out),
@@ -47,7 +47,7 @@ impl Engine {
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {
         let has_changes = self.clients.backpressure.changes() > 0;
-        if self.ready_backlog() > 0 || has_changes || self.has_turn_to_end() {
+        if self.ready_internal() > 0 || has_changes || self.has_turn_to_end() {
             return Some(Instant::ZERO);
         }
         let wheel = self.clients.wheel.next_due();
@@ -80,7 +80,10 @@ impl Engine {
         let in_grace = now < self.grace_until;
         let is_refused = !in_grace && connection.check_store_wait(now);
         let paced = connection.session.filter(|_| connection.is_paced());
-        let waiting = connection.hold.as_ref().and_then(|hold| hold.waiting);
+        let waiting = connection
+            .pending
+            .as_ref()
+            .and_then(|pending| pending.waiting);
         if let Some(wait @ (Wait::Rate(until) | Wait::Will(until))) = waiting
             && until <= now
         {
@@ -171,22 +174,26 @@ impl Engine {
         let packet = connection.keep_alive.stalled_at(stall_max, now);
         let packet = packet.filter(|_| !connection.is_waiting());
         let again = waiting.map(|due| due.max(now + HELD_CHECK));
-        let rate = match connection.hold.as_ref().and_then(|hold| hold.waiting) {
+        let rate = match connection
+            .pending
+            .as_ref()
+            .and_then(|pending| pending.waiting)
+        {
             Some(Wait::Rate(until) | Wait::Will(until)) => Some(until),
             _ => None,
         };
-        let held = match connection.hold.as_deref() {
-            Some(hold) if hold.waiting == Some(Wait::Store) => hold.until,
+        let held = match connection.pending.as_deref() {
+            Some(pending) if pending.waiting == Some(Wait::Store) => pending.until,
             Some(_) | None => None,
         };
         let paced = connection.paced_until(now);
-        let line = connection.line.as_ref();
-        let line = line.map(|line| line.since + settings.store_wait_max);
+        let acks = connection.acks.as_ref();
+        let acks = acks.map(|acks| acks.since() + settings.store_wait_max);
         let session = connection
             .session
             .and_then(|key| self.clients.sessions.get(key));
         let granted = session.and_then(|session| session.grant()?.expires_at);
-        let granted = granted.map(|at| self.place.clock.instant(at));
+        let granted = granted.map(|at| self.info.clock.instant(at));
         let timeout = self.clients.listeners.of(connection.listener).send_timeout;
         let send = (connection.stalled != UNARMED).then(|| connection.stalled + timeout);
         [
@@ -196,7 +203,7 @@ impl Engine {
             rate.map(|due| (due, Overdue::Rate)),
             held.map(|due| (due, Overdue::Rate)),
             paced.map(|due| (due, Overdue::Rate)),
-            line.map(|due| (due, Overdue::Disk)),
+            acks.map(|due| (due, Overdue::Disk)),
             send.map(|due| (due, Overdue::Send)),
             granted.map(|due| (due, Overdue::Grant)),
         ]
@@ -290,7 +297,7 @@ impl Engine {
         };
         // What is still on its way to the client, or waits for the disk, can't have been acknowledged.
         let is_behind = |connection: &Connection| {
-            connection.congested || connection.line.as_ref().is_some_and(|line| line.delivers())
+            connection.congested || connection.acks.as_ref().is_some_and(|acks| acks.delivers())
         };
         if self
             .clients

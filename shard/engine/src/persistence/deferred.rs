@@ -15,23 +15,11 @@ pub(crate) type DeferredKey = Key<OfDeferred>;
 
 /// Operations that wait for others to be durable. As many as there are messages that move: wills,
 /// delayed and redispatched ones.
-#[derive(Debug)]
-pub(crate) struct Deferred(pub(crate) Slab<(Watermarks, Continuation), OfDeferred>);
+pub(super) type Deferred = Slab<(Watermarks, Continuation), OfDeferred>;
 
 /// What follows when something is durable.
 #[derive(Debug)]
 pub(crate) enum Continuation {
     Answer(QuestionId),
     Write(Vec<Operation>),
-}
-
-impl Deferred {
-    pub(crate) fn new() -> Self {
-        Self(Slab::new())
-    }
-
-    /// Whether nothing waits.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
 }

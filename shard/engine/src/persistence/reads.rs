@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use cluster_link::NodeId;
 use shard_table::Slab;
 use store_model::limits::QUESTIONS_MAX;
-use store_model::{Read, RequestId};
+use store_model::{QueueChunk, Read, RequestId};
 use wire_message::ShardId;
 
 use super::bodies::Bodies;
@@ -16,22 +16,22 @@ use crate::limits::COUNTS_MAX;
 /// being read, times three; and one for each session of an earlier run that gets a message.
 #[derive(Debug)]
 pub(crate) struct PendingReads {
-    pub(crate) asked: Slab<(Reader, Priority)>,
-    pub(crate) waiting: VecDeque<(RequestId, Read)>,
+    asked: Slab<(Reader, Priority)>,
+    waiting: VecDeque<(RequestId, Read)>,
     /// Queues to be measured, when others have been asked.
-    pub(crate) patient: VecDeque<(RequestId, Read)>,
-    pub(crate) open: usize,
+    background: VecDeque<(RequestId, Read)>,
+    open: usize,
     /// Of these, queues that are being measured.
-    pub(crate) open_patient: usize,
+    open_background: usize,
     /// Messages from earlier answers.
-    pub(crate) bodies: Bodies,
+    bodies: Bodies,
 }
 
 /// Whether somebody waits for an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Priority {
-    Hasty,
-    Patient,
+enum Priority {
+    Foreground,
+    Background,
 }
 
 /// Who asks.
@@ -68,15 +68,40 @@ pub(crate) enum ReadKind {
 }
 
 impl PendingReads {
-    pub(crate) fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             asked: Slab::new(),
             waiting: VecDeque::new(),
-            patient: VecDeque::new(),
+            background: VecDeque::new(),
             open: 0,
-            open_patient: 0,
+            open_background: 0,
             bodies: Bodies::default(),
         }
+    }
+
+    /// Queues a read. It is issued at the end of a turn.
+    pub(crate) fn push(&mut self, reader: Reader, read: Read) {
+        let (priority, queue) = if matches!(read, Read::Measure { .. }) {
+            (Priority::Background, &mut self.background)
+        } else {
+            (Priority::Foreground, &mut self.waiting)
+        };
+        let id = RequestId(self.asked.insert((reader, priority)).index());
+        queue.push_back((id, read));
+    }
+
+    /// Completes a read, and returns what it was for.
+    pub(crate) fn answered(&mut self, id: RequestId) -> Option<Reader> {
+        let key = self.asked.key_from(id.0)?;
+        let (reader, priority) = self.asked.remove(key)?;
+        self.open -= 1;
+        self.open_background -= usize::from(priority == Priority::Background);
+        Some(reader)
+    }
+
+    /// Replaces the messages of a page by copies that other sessions have read already.
+    pub(crate) fn share(&mut self, chunk: &mut QueueChunk) {
+        self.bodies.share(&mut chunk.entries);
     }
 
     /// The next question that may be asked now. Those who come back don't wait for what is only counted, of which there
@@ -87,9 +112,9 @@ impl PendingReads {
         }
         let next = self.waiting.pop_front().or_else(|| {
             let next = self
-                .patient
-                .pop_front_if(|_| self.open_patient < COUNTS_MAX)?;
-            self.open_patient += 1;
+                .background
+                .pop_front_if(|_| self.open_background < COUNTS_MAX)?;
+            self.open_background += 1;
             Some(next)
         })?;
         self.open += 1;
@@ -98,8 +123,8 @@ impl PendingReads {
 
     /// Whether [`Self::next`] has one.
     pub(crate) fn has_next(&self) -> bool {
-        let has_patient = !self.patient.is_empty() && self.open_patient < COUNTS_MAX;
-        self.open < QUESTIONS_MAX && (has_patient || !self.waiting.is_empty())
+        let has_background = !self.background.is_empty() && self.open_background < COUNTS_MAX;
+        self.open < QUESTIONS_MAX && (has_background || !self.waiting.is_empty())
     }
 
     /// Questions that are not answered.

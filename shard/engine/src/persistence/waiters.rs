@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 
-use store_model::Trail;
 use wire_message::ShardId;
 
 use super::deferred::DeferredKey;
@@ -162,15 +161,6 @@ impl DurableWaiters {
     pub(crate) fn is_empty(&self) -> bool {
         self.shards.iter().all(|shard| shard.queue.is_empty())
     }
-}
-
-/// Entries that came from one shard.
-#[derive(Debug, Default)]
-pub(crate) struct RingProgress {
-    /// Their number, without adoptions.
-    pub(crate) count: u64,
-    /// Which of them wait for which batches.
-    pub(crate) trail: Trail,
 }
 
 #[cfg(test)]

@@ -47,7 +47,7 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
-    pub(crate) fn new(seed: Seed) -> Self {
+    pub(super) fn new(seed: Seed) -> Self {
         Self {
             asked: Slab::new(),
             resolving: Slab::new(),
@@ -56,7 +56,7 @@ impl Requests {
     }
 
     /// Notes a request; its id goes with it.
-    pub(crate) fn insert(&mut self, request: Request) -> RequestId {
+    pub(super) fn insert(&mut self, request: Request) -> RequestId {
         RequestId(self.asked.insert(request).index())
     }
 
@@ -105,7 +105,7 @@ impl Requests {
     }
 
     /// Whether no answer is awaited.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.asked.is_empty()
     }
 }

@@ -2,11 +2,12 @@
 
 use std::collections::VecDeque;
 
-use wire_message::{Qos, ShardId, ShardSet};
+use wire_message::{Qos, Seed, ShardId, ShardSet};
 
+use super::requests::{Request, Requests};
 use crate::access::DecisionReason;
 use crate::interface::{
-    BatchBuffer, BatchOrigin, Output, Outputs, PublishBatch, QOS_BITS, RingMessage,
+    BatchBuffer, BatchOrigin, Output, Outputs, PublishBatch, QOS_BITS, RequestId, RingMessage,
 };
 use crate::key::ConnectionKey;
 use crate::limits::{PACKETS_BYTES_MAX, REQUESTS_PER_PEER_MAX, RING_RESERVE};
@@ -39,6 +40,7 @@ struct Ring {
 pub(crate) struct Rings {
     rings: Vec<Ring>,
     run: OpenBatch,
+    requests: Requests,
 }
 
 /// Publishes of one client that follow each other.
@@ -56,11 +58,21 @@ struct OpenBatch {
 }
 
 impl Rings {
-    pub(crate) fn new(shards: usize) -> Self {
+    pub(crate) fn new(shards: usize, seed: Seed) -> Self {
         Self {
             rings: (0..shards).map(|_| Ring::default()).collect(),
             run: OpenBatch::default(),
+            requests: Requests::new(seed),
         }
+    }
+
+    /// Registers a request; its id goes with the ring message.
+    pub(crate) fn register(&mut self, request: Request) -> RequestId {
+        self.requests.insert(request)
+    }
+
+    pub(crate) const fn requests_mut(&mut self) -> &mut Requests {
+        &mut self.requests
     }
 
     /// There is a link to another node, under this number.
@@ -310,6 +322,9 @@ impl Rings {
     /// Whether everything that packets in progress asked of the first so many shards is on its way and
     /// answered. Behind them come other nodes.
     pub(crate) fn is_idle(&self, shards: usize) -> bool {
+        if !self.requests.is_empty() {
+            return false;
+        }
         self.rings
             .iter()
             .take(shards)

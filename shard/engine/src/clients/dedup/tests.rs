@@ -33,15 +33,20 @@ fn a_message_is_hashed_once_for_all_its_receivers() {
     let mut envelope = Envelope::borrowed(message, Instant::ZERO);
     let mut sessions = Slab::<(), crate::key::OfSession>::new();
     let (key, other) = (sessions.insert(()), sessions.insert(()));
-    clients.dedup.begin(key, false);
-    clients.dedup.begin(other, false);
+    clients.cluster.dedup_mut().begin(key, false);
+    clients.cluster.dedup_mut().begin(other, false);
     clients.has_had(key, &mut envelope, CopySource::Own);
     // Whoever hashed it again would not come to this.
     let hash = envelope.twin.as_mut().expect("it is kept");
     *hash += 1;
     let hash = *hash;
     clients.has_had(other, &mut envelope, CopySource::Own);
-    assert!(clients.dedup.note(other, hash, CopySource::Older));
+    assert!(
+        clients
+            .cluster
+            .dedup_mut()
+            .note(other, hash, CopySource::Older)
+    );
 }
 
 #[test]

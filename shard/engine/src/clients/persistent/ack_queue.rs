@@ -48,13 +48,13 @@ impl Clients {
         let Some(connection) = self.connections.get_mut(key) else {
             return false;
         };
-        let Some(line) = connection.line.as_mut() else {
+        let Some(acks) = connection.acks.as_mut() else {
             return false;
         };
-        if !line.join(waits, id) {
+        if !acks.join(waits, id) {
             return false;
         }
-        connection.congested |= line.bytes.len() > connection.unsent_max as usize;
+        connection.congested |= acks.bytes() > connection.unsent_max as usize;
         self.counters.packets_puback_sent += 1;
         let session = connection.session;
         if let Some(session) = session.and_then(|session| self.sessions.get_mut(session)) {
@@ -66,8 +66,8 @@ impl Clients {
     /// Whether deliveries to a connection wait: others stand behind them.
     pub(crate) fn has_waiting_publish(&self, key: ConnectionKey) -> bool {
         let connection = self.connections.get(key);
-        let line = connection.and_then(|connection| connection.line.as_ref());
-        line.is_some_and(|line| line.delivers())
+        let acks = connection.and_then(|connection| connection.acks.as_ref());
+        acks.is_some_and(|acks| acks.delivers())
     }
 
     /// Tells a publisher that what it waits for does not get to the disk, message by message;
@@ -76,16 +76,16 @@ impl Clients {
         let Some(connection) = self.connections.get_mut(key) else {
             return false;
         };
-        let Some(line) = connection.line.as_ref() else {
+        let Some(acks) = connection.acks.as_ref() else {
             return false;
         };
-        let Some(ids) = line.promised() else {
+        let Some(ids) = acks.promised() else {
             return false;
         };
         if connection.version != Version::V5 {
             return false;
         }
-        connection.line = None;
+        connection.acks = None;
         if let Some(session) = connection.session {
             self.note(session, crate::interface::Cause::PublishRefused, None);
         }
@@ -114,38 +114,37 @@ impl Clients {
         start: usize,
         out: &mut Outputs,
     ) {
-        let unmet = self.awaiting.unmet(&waits);
+        let unmet = self.store.unmet(&waits);
         let now = self.now;
         let Some(connection) = self.connections.get_mut(key) else {
             out.bytes.truncate(start);
             return;
         };
         if matches!(packet, QueuedPacket::Puback(..))
-            && (unmet.is_some() || connection.line.is_some())
+            && (unmet.is_some() || connection.acks.is_some())
             && let Some(session) = connection.session
             && let Some(session) = self.sessions.get_mut(session)
         {
             session.inbound.put_off();
         }
-        if let Some(line) = connection.line.as_mut() {
-            line.push(waits, packet, &out.bytes[start..]);
+        if let Some(acks) = connection.acks.as_mut() {
+            acks.push(waits, packet, &out.bytes[start..]);
             out.bytes.truncate(start);
             // Messages of quality of service 0 have no window: the rest stays in the queue.
-            connection.congested |= line.bytes.len() > connection.unsent_max as usize;
+            connection.congested |= acks.bytes() > connection.unsent_max as usize;
             return;
         }
         let Some(unmet) = unmet else {
             self.let_out(key, packet, start, out);
             return;
         };
-        let mut line = AckQueue::new(now);
-        line.push(waits, packet, &out.bytes[start..]);
+        let mut acks = AckQueue::new(now);
+        acks.push(waits, packet, &out.bytes[start..]);
         out.bytes.truncate(start);
-        connection.line = Some(Box::new(line));
+        connection.acks = Some(Box::new(acks));
         connection.silent |= matches!(packet, QueuedPacket::Connack(_));
         connection.congested |= connection.silent;
-        self.awaiting
-            .register(unmet, DurableWaiter::Connection(key));
+        self.store.register(unmet, DurableWaiter::Connection(key));
         self.arm_connection(key, now + self.settings.store_wait_max);
     }
 

@@ -67,7 +67,7 @@ impl Clients {
         let Some(id) = session.outbound.push(delivery, now) else {
             return;
         };
-        let rank = self.journal.take_number();
+        let rank = self.store.journal_mut().take_number();
         self.write_flight(number, record, id, rank);
         if qos == Qos::ExactlyOnce && self.is_strict(connection) {
             self.publish_when_durable(connection, id, out);
@@ -106,9 +106,9 @@ impl Clients {
     /// Sends the delivery under a packet id when what is being written is durable.
     fn publish_when_durable(&mut self, connection: ConnectionKey, id: PacketId, out: &mut Outputs) {
         if self.writing.is_open() {
-            self.journal.hurry_next();
+            self.store.journal_mut().hurry_next();
         } else {
-            self.journal.hurry();
+            self.store.journal_mut().hurry();
         }
         let waits = Watermarks::on(self.here, self.writing_batch());
         let end = out.bytes.len();
@@ -130,15 +130,15 @@ impl Clients {
     /// The batch that what is being written is in.
     fn writing_batch(&self) -> u64 {
         if self.writing.is_open() {
-            self.journal.next_batch().0
+            self.store.journal().next_batch().0
         } else {
-            self.journal.written().0
+            self.store.journal().written().0
         }
     }
 
     /// What must be durable for everything written down so far.
     pub(crate) fn waits_written(&self) -> Watermarks {
-        Watermarks::on(self.here, self.journal.written().0)
+        Watermarks::on(self.here, self.store.journal().written().0)
     }
 
     /// Whether what a client is promised waits for the disk.

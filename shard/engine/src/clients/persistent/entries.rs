@@ -41,7 +41,7 @@ impl Writing {
 impl Clients {
     /// A message is delivered to these sessions, each once; [`Self::end_message`] must follow.
     pub(crate) fn begin_message(&mut self, receivers: usize) {
-        self.journal.begin();
+        self.store.journal_mut().begin();
         self.writing.is_open = true;
         self.writing.is_shared = receivers > 1;
         // Usually one, and vectors begin with room for more.
@@ -59,7 +59,7 @@ impl Clients {
                 receipt: None,
             };
             self.counters.messages_persisted += 1;
-            self.journal.push(Operation::Enqueue(Box::new(enqueue)));
+            self.store.push(Operation::Enqueue(Box::new(enqueue)));
         }
         // Together they have it once.
         let waiting = core::mem::take(&mut self.writing.waiting);
@@ -67,7 +67,7 @@ impl Clients {
             let session = self.sessions.get_mut(*key);
             if let Some(disk) = session.and_then(|session| session.disk.as_mut()) {
                 let part = part_bytes(envelope.owned(), waiting.len());
-                disk.set_waiting(disk.waiting_bytes() + part, &mut self.quota);
+                disk.set_waiting(disk.waiting_bytes() + part, self.store.quota_mut());
             }
         }
     }
@@ -75,7 +75,7 @@ impl Clients {
     /// The message that is delivered next is not for sessions of which there are witnesses. All of
     /// it is in one batch with its receipt.
     pub(crate) fn begin_taking(&mut self, witnesses: &[Witness]) {
-        self.journal.begin();
+        self.store.journal_mut().begin();
         self.writing.witnesses.extend_from_slice(witnesses);
     }
 
@@ -88,7 +88,7 @@ impl Clients {
     pub(crate) fn next_record(&mut self, topic: TopicRef<'_>) -> Record {
         let number = match self.writing.number {
             Some(number) => number,
-            None => self.journal.take_number(),
+            None => self.store.journal_mut().take_number(),
         };
         let is_shared = self.writing.is_open && self.writing.is_shared;
         if self.writing.is_open {
@@ -131,7 +131,7 @@ impl Clients {
                 receipt: None,
             };
             self.counters.messages_persisted += 1;
-            self.journal.push(Operation::Enqueue(Box::new(enqueue)));
+            self.store.push(Operation::Enqueue(Box::new(enqueue)));
         }
         if let Some(packet_id) = id.filter(|_| record.has_flight) {
             self.write_flight(session, record, packet_id, number);
@@ -150,7 +150,7 @@ impl Clients {
             priority: record.priority,
             number: Number(record.number),
         };
-        self.journal.push(Operation::PutFlight {
+        self.store.push(Operation::PutFlight {
             session,
             packet_id,
             flight: Flight { stage, rank },
@@ -167,10 +167,10 @@ impl Clients {
         let Some(record) = delivery.record() else {
             return;
         };
-        self.journal.begin();
-        self.journal.push(Operation::Remove(place(session, record)));
+        self.store.journal_mut().begin();
+        self.store.push(Operation::Remove(place(session, record)));
         if let Some(packet_id) = id.filter(|_| record.has_flight) {
-            self.journal
+            self.store
                 .push(Operation::DropFlight { session, packet_id });
         }
     }
@@ -188,13 +188,13 @@ impl Clients {
         let Some(record) = delivery.record() else {
             return false;
         };
-        self.journal.begin();
-        self.journal.push(Operation::Remove(place(session, record)));
+        self.store.journal_mut().begin();
+        self.store.push(Operation::Remove(place(session, record)));
         let flight = Flight {
             stage: FlightStage::Released,
-            rank: self.journal.take_number(),
+            rank: self.store.journal_mut().take_number(),
         };
-        self.journal.push(Operation::PutFlight {
+        self.store.push(Operation::PutFlight {
             session,
             packet_id,
             flight,
@@ -212,7 +212,7 @@ impl Clients {
         match delivery {
             Some(delivery) => self.write_removal(session, delivery, Some(packet_id)),
             None if session.0 != 0 => {
-                self.journal
+                self.store
                     .push(Operation::DropFlight { session, packet_id });
             }
             None => {}
@@ -251,7 +251,7 @@ impl Clients {
         self.writing.moving.insert((session, record.number), key);
         // Without its entry it would count as taken over, and PUBREL would be sent for it.
         if let Some(packet_id) = id.filter(|_| record.has_flight) {
-            self.journal
+            self.store
                 .push(Operation::DropFlight { session, packet_id });
         }
         vec![Operation::Remove(place(session, record))]
@@ -275,7 +275,7 @@ impl Clients {
         if taken == Acknowledged::Unknown {
             offer.record?;
             if let Some(disk) = session.disk.as_mut() {
-                disk.gave_away(ENTRY_BYTES + part_bytes(message, 1), &mut self.quota);
+                disk.gave_away(ENTRY_BYTES + part_bytes(message, 1), self.store.quota_mut());
             }
         }
         let number = session.number;

@@ -79,10 +79,10 @@ impl Clients {
         let overflow = limits.overflow;
         let overshoots = is_acknowledged && overflow == Overflow::RefusePublisher;
         let is_full = session.is_under_quota(limits)
-            && !self.quota.admits(waiting_bytes)
-            && !(overshoots && self.quota.excess() < OVERSHOOT_BYTES_MAX);
+            && !self.store.quota_mut().admits(waiting_bytes)
+            && !(overshoots && self.store.quota().excess() < OVERSHOOT_BYTES_MAX);
         // Nobody who publishes at quality of service 0 is held because the store is behind.
-        if is_full || !is_acknowledged && self.journal.is_congested() {
+        if is_full || !is_acknowledged && self.store.journal().is_congested() {
             self.counters.delivery_dropped += 1;
             self.counters.delivery_dropped_waiting_full += 1;
             self.counters.delivery_dropped_acknowledged += u64::from(is_acknowledged);
@@ -183,9 +183,9 @@ impl Clients {
                 });
             };
             disk.bytes = disk.bytes.saturating_sub(bytes);
-            disk.took(1, &mut self.quota);
+            disk.took(1, self.store.quota_mut());
             self.queued = self.queued.saturating_sub(1);
-            self.journal.push(Operation::Remove(place));
+            self.store.push(Operation::Remove(place));
             self.counters.count_drop(DropReason::Full, qos);
             self.note(key, Cause::QueueFull, None);
         }

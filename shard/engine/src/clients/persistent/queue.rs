@@ -74,7 +74,8 @@ impl Clients {
         let (online, number) = (session.connection.is_some(), session.number);
         let mut removed = Vec::new();
         let raises_events = self.rules.wants(EventKind::DeliveryDropped);
-        let (counters, diagnostics, now) = (&mut self.counters, &mut self.diagnostics, self.now);
+        let (counters, diagnostics, now) =
+            (&mut self.counters, self.diagnostics.recent_mut(), self.now);
         let limits = &self.settings.zone(session.zone).queue;
         if self.memory.pressure() >= MemoryPressure::High
             && delivery.qos() == Qos::AtMostOnce
@@ -137,7 +138,7 @@ impl Clients {
         disk.added(entry, delivery);
         // What several share is divided when it is known how many they are.
         let own = ENTRY_BYTES + if record.is_shared { 0 } else { whole };
-        disk.set_waiting(disk.waiting_bytes() + own, &mut self.quota);
+        disk.set_waiting(disk.waiting_bytes() + own, self.store.quota_mut());
         if record.is_shared {
             self.writing.waiting.push(key);
         }
@@ -180,7 +181,7 @@ impl Clients {
         disk.set_flying(flying);
         disk.more |= all_bytes > 0;
         disk.bytes = disk.bytes.max(bytes);
-        disk.set_waiting(all_bytes.max(disk.waiting_bytes()), &mut self.quota);
+        disk.set_waiting(all_bytes.max(disk.waiting_bytes()), self.store.quota_mut());
         self.queued += more;
         // What came before it was known how many there are was taken all the same. Without that, nothing is dropped for
         // the sake of limits that were higher when it came.

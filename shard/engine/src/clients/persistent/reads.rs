@@ -1,13 +1,13 @@
 //! Reading sessions from the store.
 
 use cluster_link::NodeId;
-use store_model::{Number, Read, RequestId};
+use store_model::{Number, Read};
 use wire_message::ShardId;
 
 use crate::clients::Clients;
 use crate::interface::{Output, Outputs};
 use crate::key::{ExportKey, InboundLinkKey, InternalKey, SessionKey};
-use crate::persistence::{Priority, ReadKind, Reader};
+use crate::persistence::{ReadKind, Reader};
 
 impl Clients {
     /// Asks the store about a session, once all that was written down before is submitted.
@@ -50,37 +50,23 @@ impl Clients {
     }
 
     fn ask_for(&mut self, asker: Reader, read: Read) {
-        let (haste, waiting) = if matches!(read, Read::Measure { .. }) {
-            (Priority::Patient, &mut self.asks.patient)
-        } else {
-            (Priority::Hasty, &mut self.asks.waiting)
-        };
-        let id = RequestId(self.asks.asked.insert((asker, haste)).index());
-        waiting.push_back((id, read));
+        self.store.reads_mut().push(asker, read);
     }
 
     /// Whether a question could be asked now.
     pub(crate) fn has_questions(&self) -> bool {
-        self.asks.has_next() || self.is_counting()
+        self.store.reads().has_next() || self.is_counting()
     }
 
     /// Asks as many questions as may be open. An answer shows what was submitted before, so they
     /// wait while something is not.
     pub(crate) fn ask_store(&mut self, out: &mut Outputs) {
-        if !self.journal.is_submitted() {
+        if !self.store.journal().is_submitted() {
             return;
         }
         self.count_on();
-        while let Some((id, read)) = self.asks.next() {
+        while let Some((id, read)) = self.store.reads_mut().next() {
             out.actions.push(Output::Ask(id, read));
         }
-    }
-
-    pub(crate) fn answered(&mut self, id: RequestId) -> Option<Reader> {
-        let key = self.asks.asked.key_from(id.0)?;
-        let (asker, haste) = self.asks.asked.remove(key)?;
-        self.asks.open -= 1;
-        self.asks.open_patient -= usize::from(haste == Priority::Patient);
-        Some(asker)
     }
 }

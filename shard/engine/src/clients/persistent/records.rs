@@ -30,7 +30,7 @@ impl Clients {
         let Some(session) = self.sessions.get(key).filter(|session| session.is_stored()) else {
             return;
         };
-        let clock = self.journal.clock();
+        let clock = self.store.clock();
         let detached_at = session.connection.is_none();
         let head = PutSession {
             session: session.number,
@@ -39,29 +39,27 @@ impl Clients {
             mount: session.mount().into(),
             expiry_s: session.expiry.interval_s(),
             detached_at: detached_at.then(|| clock.at(session.detached_at)),
-            epoch: self.epoch_of(key),
+            epoch: self.cluster.epoch(key),
             is_arriving,
             zone: self.listeners.name_to_keep(session.zone).into(),
-            lane: self.lanes.get(&key).map(|lane| lane.number()),
-            stays: self.stays.of(key).cloned(),
+            lane: self.cluster.lane(key).map(|lane| lane.number()),
+            stays: self.cluster.residencies().of(key).cloned(),
         };
-        self.journal.push(Operation::PutSession(Box::new(head)));
+        self.store.push(Operation::PutSession(Box::new(head)));
     }
 
     /// Writes down that a session ended, if it was stored.
     pub(crate) fn write_end(&mut self, key: SessionKey) {
         let session = self.sessions.get(key).filter(|session| session.is_stored());
         if let Some(session) = session {
-            let (client, session) = (session.client.clone(), session.number);
-            let batch = self.journal.push(Operation::DropSession { session });
-            self.endings.insert(client, batch.0);
+            let client = session.client.clone();
+            self.store.end_session(client, session.number);
         }
     }
 
     /// What must be durable before a client may be told that it has no session.
     pub(crate) fn waits_ended(&self, client: &ClientId) -> Watermarks {
-        let batch = self.endings.get(client).copied();
-        Watermarks::on(self.here, batch.unwrap_or(0))
+        Watermarks::on(self.here, self.store.ending(client))
     }
 
     /// Writes a session's will down, if it is stored and has one.
@@ -74,7 +72,7 @@ impl Clients {
                 expiry_s: will.expiry_s(),
                 delay_s: will.delay_s(),
             };
-            self.journal.push(Operation::PutWill(Box::new(put)));
+            self.store.push(Operation::PutWill(Box::new(put)));
         }
     }
 
@@ -84,12 +82,12 @@ impl Clients {
         due: Instant,
         message: &Arc<Message>,
     ) -> Option<DelayedKey> {
-        if !self.journal.is_on() {
+        if !self.store.journal().is_on() {
             return None;
         }
-        let due = self.journal.clock().at(due);
-        let number = self.journal.take_number();
-        self.journal.push(Operation::Delay {
+        let due = self.store.clock().at(due);
+        let number = self.store.journal_mut().take_number();
+        self.store.push(Operation::Delay {
             number,
             due,
             message: Arc::clone(message),
@@ -117,14 +115,14 @@ impl Clients {
                 ..to_record(subscription)
             },
         };
-        self.journal.push(Operation::PutSubscription(Box::new(put)));
+        self.store.push(Operation::PutSubscription(Box::new(put)));
     }
 
     /// Writes down that a subscription ended, if its session is stored.
     pub(crate) fn write_unsubscription(&mut self, key: SessionKey, filter: Box<str>) {
         if let Some(session) = self.stored(key) {
             let operation = Operation::DropSubscription { session, filter };
-            self.journal.push(operation);
+            self.store.push(operation);
         }
     }
 }
@@ -140,7 +138,7 @@ impl Clients {
             is_arriving: true,
             ..stored.head()
         };
-        self.journal.push(Operation::PutSession(Box::new(head)));
+        self.store.push(Operation::PutSession(Box::new(head)));
         if let Some(will) = &stored.will {
             let will = PutWill {
                 session,
@@ -148,7 +146,7 @@ impl Clients {
                 expiry_s: will.expiry_s,
                 delay_s: will.delay_s,
             };
-            self.journal.push(Operation::PutWill(Box::new(will)));
+            self.store.push(Operation::PutWill(Box::new(will)));
         }
         for one in &stored.subscriptions {
             let put = PutSubscription {
@@ -156,7 +154,7 @@ impl Clients {
                 filter: one.filter.clone(),
                 subscription: one.subscription,
             };
-            self.journal.push(Operation::PutSubscription(Box::new(put)));
+            self.store.push(Operation::PutSubscription(Box::new(put)));
         }
     }
 }

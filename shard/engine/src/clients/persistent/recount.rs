@@ -12,14 +12,14 @@ impl Clients {
     /// Whether there may be sessions of an earlier run whose queues are not measured, and another
     /// question for that may be asked.
     pub(super) const fn is_counting(&self) -> bool {
-        self.uncounted.is_some() && self.asks.len() < COUNTS_MAX
+        self.store.uncounted().is_some() && self.store.reads().len() < COUNTS_MAX
     }
 
     /// Has the queue of a session measured that has come from another node, and whose client is away.
     pub(crate) fn count_arrived(&mut self, key: SessionKey) {
-        let first = self.uncounted.unwrap_or(u32::MAX).min(key.index());
-        if self.asks.len() >= COUNTS_MAX {
-            self.uncounted = Some(first);
+        let first = self.store.uncounted().unwrap_or(u32::MAX).min(key.index());
+        if self.store.reads().len() >= COUNTS_MAX {
+            self.store.set_uncounted(Some(first));
         } else if self.sessions.get(key).is_some_and(is_uncounted) {
             self.ask(key, ReadKind::Measure, |session| Read::Measure { session });
         }
@@ -28,11 +28,11 @@ impl Clients {
     /// Has the next of them measured.
     pub(super) fn count_on(&mut self) {
         for _ in 0..COUNT_STEPS_MAX {
-            let Some(index) = self.uncounted.filter(|_| self.is_counting()) else {
+            let Some(index) = self.store.uncounted().filter(|_| self.is_counting()) else {
                 return;
             };
             let next = self.sessions.key_from(index);
-            self.uncounted = next.map(|key| key.index() + 1);
+            self.store.set_uncounted(next.map(|key| key.index() + 1));
             let Some(key) = next else { return };
             let session = self.sessions.get(key);
             // Others are measured when something comes for them.

@@ -214,7 +214,7 @@ impl Clients {
         let delivery = Delivery {
             publisher: &publisher,
             client: &view.client(),
-            message: &describe(message, self.journal.clock(), self.now),
+            message: &describe(message, self.store.clock(), self.now),
         };
         let event = match outcome {
             Outcome::Acked(properties) => Event::Acked {
@@ -224,7 +224,8 @@ impl Clients {
             Outcome::Delivered => Event::Delivered(delivery),
             Outcome::Dropped(Dropped(reason)) => Event::DeliveryDropped { delivery, reason },
         };
-        self.rules.raise(&event, view.id, &self.journal, self.now);
+        self.rules
+            .raise(&event, view.id, self.store.journal(), self.now);
     }
 
     /// The client behind a message, if it published on this node lately or has its session on this shard.
@@ -250,10 +251,7 @@ impl Clients {
             && let Some(session) = connection.session.and_then(|key| self.sessions.get(key))
         {
             let view = EventClient::new(session, Some(connection));
-            let (client, since) = (
-                view.client(),
-                self.journal.clock().at(connection.accepted_at),
-            );
+            let (client, since) = (view.client(), self.store.clock().at(connection.accepted_at));
             let percent = self.settings.zone(connection.zone).keep_alive_percent;
             let connection = shard_rules::Connection {
                 keep_alive_s: connection.keep_alive.interval_s(percent),
@@ -262,8 +260,12 @@ impl Clients {
                     .rules
                     .connection(&client, connection, &self.listeners, since.0)
             };
-            self.rules
-                .raise(&Event::Ping(&connection), view.id, &self.journal, self.now);
+            self.rules.raise(
+                &Event::Ping(&connection),
+                view.id,
+                self.store.journal(),
+                self.now,
+            );
         }
     }
 
@@ -278,10 +280,7 @@ impl Clients {
             && let Some(connection) = self.connections.get(key)
         {
             let view = EventClient::of((id, connect.username), Some(connection), None);
-            let (client, since) = (
-                view.client(),
-                self.journal.clock().at(connection.accepted_at),
-            );
+            let (client, since) = (view.client(), self.store.clock().at(connection.accepted_at));
             let connection = &shard_rules::Connection {
                 keep_alive_s: connect.keep_alive_s,
                 clean_start: connect.clean_start,
@@ -298,7 +297,7 @@ impl Clients {
                     reason_code,
                 },
                 id,
-                &self.journal,
+                self.store.journal(),
                 self.now,
             );
         }
@@ -320,7 +319,8 @@ impl Clients {
                 is_superuser: grant.is_some_and(|grant| grant.superuser),
                 is_anonymous,
             };
-            self.rules.raise(&event, view.id, &self.journal, self.now);
+            self.rules
+                .raise(&event, view.id, self.store.journal(), self.now);
         }
     }
 
@@ -351,7 +351,8 @@ impl Clients {
                 authz_source: decision_counts.source(),
                 result: if is_allowed { "allow" } else { "deny" },
             };
-            self.rules.raise(&event, view.id, &self.journal, self.now);
+            self.rules
+                .raise(&event, view.id, self.store.journal(), self.now);
         }
     }
 

@@ -135,7 +135,7 @@ impl Clients {
         let (Some(first), Some(session)) = (first, self.sessions.get(session)) else {
             return (Verdict::Pass, None);
         };
-        let (clock, now) = (self.journal.clock(), self.now);
+        let (clock, now) = (self.store.clock(), self.now);
         let view = EventClient::new(session, self.connections.get(key));
         let (client, original) = (view.client(), describe(message, clock, now));
         self.rules.with_hooks((clock, now), |hooks, caller| {
@@ -170,6 +170,27 @@ impl Clients {
         })
     }
 
+    /// Takes out what the hooks said before the connection's PUBLISH was parked.
+    pub(crate) fn take_hooked(&mut self, key: ConnectionKey) -> Option<Hooked> {
+        let pending = self.connections.get_mut(key)?.pending.as_mut()?;
+        pending.hooked.take().map(|hooked| *hooked)
+    }
+
+    pub(crate) fn keep_hooked(&mut self, key: ConnectionKey, hooked: Hooked) {
+        if let Some(connection) = self.connections.get_mut(key) {
+            connection.pending_mut().hooked = Some(Box::new(hooked));
+        }
+    }
+
+    /// Adds the verdict of a hook that decided later.
+    pub(crate) fn complete_hooked(&mut self, key: ConnectionKey, verdict: Verdict) {
+        let connection = self.connections.get_mut(key);
+        let hooked = connection.and_then(|it| it.pending.as_mut()?.hooked.as_mut());
+        if let Some(hooked) = hooked.filter(|_| verdict != Verdict::Pass) {
+            hooked.verdict = verdict;
+        }
+    }
+
     /// Whether all subscribe hooks let a client have the subscription that it calls `text`.
     #[inline]
     pub(crate) fn hook_subscribe(
@@ -195,7 +216,7 @@ impl Clients {
             EventClient::new(session, connection),
             split_prefix(&named).1,
         );
-        let time = (self.journal.clock(), self.now);
+        let time = (self.store.clock(), self.now);
         self.rules.with_hooks(time, |hooks, caller| {
             let mut wanting = hooks.iter().filter(|hook| hook.interest().subscribe);
             wanting.all(|hook| {
@@ -219,7 +240,7 @@ impl Clients {
         if let Some(session) = self.sessions.get(key) {
             let connection = session.connection.and_then(|key| self.connections.get(key));
             let view = EventClient::new(session, connection);
-            let time = (self.journal.clock(), self.now);
+            let time = (self.store.clock(), self.now);
             self.rules.signal(&view.client(), signal, time);
         }
     }
@@ -240,7 +261,11 @@ impl Clients {
         let Some(connection) = self.connections.get(key) else {
             return;
         };
-        if connection.hold.as_ref().is_some_and(|it| it.has_answers()) {
+        if connection
+            .pending
+            .as_ref()
+            .is_some_and(|it| it.has_answers())
+        {
             return;
         }
         let client = Client {
@@ -257,7 +282,7 @@ impl Clients {
                 .rules
                 .connection(&client, connection, &self.listeners, 0)
         };
-        let time = (self.journal.clock(), self.now);
+        let time = (self.store.clock(), self.now);
         self.rules
             .signal(&client, Signal::Connect(&connection), time);
     }

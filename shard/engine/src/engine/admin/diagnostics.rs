@@ -6,7 +6,7 @@ use wire_message::Instant;
 use wire_mqtt::{PacketId, ReasonCode};
 
 use crate::admission::Refused;
-use crate::clients::{topic_of, waited};
+
 use crate::engine::Engine;
 use crate::interface::Outputs;
 use crate::key::ConnectionKey;
@@ -15,28 +15,10 @@ use crate::settings::ListenerId;
 impl Engine {
     /// Notes how long a client took for the message that it is about to acknowledge, if it is slow and that is wanted.
     #[inline]
-    pub(crate) fn note_taking(&mut self, key: ConnectionKey, id: PacketId) {
-        if self.clients.slow.is_some() {
-            self.look_at_taking(key, id);
+    pub(crate) fn note_ack_latency(&mut self, key: ConnectionKey, id: PacketId) {
+        if self.clients.diagnostics.slow().is_some() {
+            self.clients.measure_ack(key, id, self.router.routes());
         }
-    }
-
-    #[inline(never)]
-    fn look_at_taking(&mut self, key: ConnectionKey, id: PacketId) -> Option<()> {
-        let now = self.clients.now;
-        let slow = self.clients.slow.as_mut()?;
-        let connection = self.clients.connections.get(key)?;
-        let session = self.clients.sessions.get(connection.session?)?;
-        let (message, sent) = session.outbound.untaken_under(id, now)?;
-        let took = slow
-            .settings
-            .kind
-            .measure(waited(message, connection, now), sent);
-        if slow.wants(took, now) {
-            let topic = topic_of(&self.routes, message);
-            slow.note(&session.client, topic, took, now);
-        }
-        Some(())
     }
 
     /// Tells operators of a connection that [`Self::accepted`] has refused, for a driver that has closed it. Of very many only the

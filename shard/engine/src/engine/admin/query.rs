@@ -16,7 +16,6 @@ mod topics;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId};
 use wire_mqtt::ReasonCode;
 
-use crate::access::AclCache;
 use crate::engine::Engine;
 use crate::engine::subscribe::Requested;
 use crate::interface::{AdminQuery, AdminReply, ListPage, Outputs, PageRequest, PublishRequest};
@@ -81,18 +80,17 @@ impl Engine {
             AdminQuery::End(client) => AdminReply::Done(self.end_client(&client, now, out)),
             AdminQuery::Forget(topic) => AdminReply::Done(self.forget_retained(&topic, now)),
             AdminQuery::ForgetRights(None) => {
-                self.clients.cache_generation = self.clients.cache_generation.wrapping_add(1);
-                self.clients.decisions = AclCache::new(self.clients.seed, &*self.clients.access);
+                self.clients.authorizer.invalidate(None);
                 self.review_all(NEVER_JUDGED, now);
                 AdminReply::Done(true)
             }
             AdminQuery::ForgetRights(Some(client)) => {
                 AdminReply::Done(self.forget_rights_of(&client, now, out))
             }
-            AdminQuery::ForgetSlow => AdminReply::Done(self.forget_slow()),
+            AdminQuery::ForgetSlow => AdminReply::Done(self.clients.diagnostics.forget_slow()),
             AdminQuery::Gateway { .. } => AdminReply::Gateway(Vec::new()),
             AdminQuery::KeepSlow(settings) => {
-                self.keep_slow(settings);
+                self.clients.diagnostics.keep_slow(settings);
                 AdminReply::Done(true)
             }
             AdminQuery::KeptSlow => AdminReply::KeptSlow(self.list_kept_slow(now)),
@@ -118,8 +116,8 @@ impl Engine {
             AdminQuery::WantedFar(text) => AdminReply::WantedFar(self.wanted_far(&text)),
             AdminQuery::Wants(texts) => AdminReply::Wants(self.want_topics(&texts)),
             AdminQuery::Troubles(client) => {
-                let clock = self.place.clock;
-                AdminReply::Troubles(self.clients.diagnostics.of(&client, clock))
+                let clock = self.info.clock;
+                AdminReply::Troubles(self.clients.diagnostics.recent_mut().of(&client, clock))
             }
         }
     }
@@ -130,8 +128,7 @@ impl Engine {
         };
         let session = self.clients.sessions.get(key);
         if let Some(connection) = session.and_then(|session| session.connection) {
-            self.clients.cache_generation = self.clients.cache_generation.wrapping_add(1);
-            self.clients.decisions.forget(connection);
+            self.clients.authorizer.invalidate(Some(connection));
             self.review_anew(key, now, out);
         }
         true
@@ -155,7 +152,7 @@ impl Engine {
     fn post(&mut self, postings: &[PublishRequest], now: Instant) -> usize {
         let cap = self.clients.settings.mqtt.message_expiry_max_s;
         for (taken, request) in postings.iter().enumerate() {
-            if !self.backlog.has_room() {
+            if !self.internal.has_room() {
                 return taken;
             }
             let message = MessageRef {

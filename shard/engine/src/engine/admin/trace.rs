@@ -56,7 +56,7 @@ impl Engine {
     pub(super) fn watch(&mut self, wanted: Arc<[TraceTarget]>) {
         let counts = self.counts_of(&wanted);
         let has_rules = wanted.iter().any(|it| matches!(it, TraceTarget::Rule(_)));
-        self.clients.traces_access = has_rules;
+        self.clients.authorizer.set_traced(has_rules);
         self.clients.update_fast_path();
         self.tracer = (!wanted.is_empty()).then(|| {
             let is_topic = |watched: &TraceTarget| {
@@ -196,7 +196,7 @@ impl Engine {
             client: Arc::clone(client),
             peer: *peer,
             version: *version,
-            at: self.place.clock.at(now),
+            at: self.info.clock.at(now),
             is_from_client,
             packets,
             topic: None,

@@ -15,8 +15,8 @@ use crate::key::SessionKey;
 impl Engine {
     /// Drops what waits in memory for a client and matches none of its subscriptions. Nobody has to get what he has
     /// unsubscribed from before it was sent: MQTT 5.0 section 3.10.4.
-    pub(crate) fn sift(&mut self, key: SessionKey) {
-        let (index, seed, matches) = (&self.index, self.place.seed, &mut self.matches);
+    pub(crate) fn purge(&mut self, key: SessionKey) {
+        let ((index, matches), seed) = (self.router.index_and_matches(), self.info.seed);
         let clients = &mut self.clients;
         let Some(session) = clients.sessions.get_mut(key) else {
             return;
@@ -43,7 +43,7 @@ impl Engine {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
         };
-        let (index, seed, matches) = (&self.index, self.place.seed, &mut self.matches);
+        let ((index, matches), seed) = (self.router.index_and_matches(), self.info.seed);
         let (clients, subscriptions) = (&self.clients, &session.subscriptions);
         let foreign = session.outbound.in_flight().filter(|(_, delivery)| {
             let Some(delivery) = delivery else {
@@ -67,7 +67,8 @@ impl Clients {
     /// Whether there are topics that a client could not have.
     pub(crate) fn is_guarded(&self, key: SessionKey) -> bool {
         let session = self.sessions.get(key);
-        self.restricted || session.is_some_and(|session| !session.mount().is_empty())
+        self.authorizer.is_restricted()
+            || session.is_some_and(|session| !session.mount().is_empty())
     }
 
     /// Whether a client could subscribe to a topic, as far as that is known here.
@@ -82,7 +83,7 @@ impl Clients {
             return false;
         };
         let intent = AclAction::Subscribe { filter, qos };
-        !self.restricted || self.permission(key, &intent) == Permission::Allow
+        !self.authorizer.is_restricted() || self.permission(key, &intent) == Permission::Allow
     }
 
     fn withdraw(&mut self, key: SessionKey, id: PacketId) {

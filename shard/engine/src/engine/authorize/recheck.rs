@@ -23,11 +23,19 @@ use crate::key::SessionKey;
 use crate::limits::{NEVER_JUDGED, REVIEWS_PER_TURN_MAX};
 use crate::settings::RewriteAction;
 
-pub(crate) use self::external::ExternalRecheck;
+use self::external::ExternalRecheck;
 
-/// A walk over all sessions.
-#[derive(Clone, Copy, Debug)]
+/// The re-authorization of sessions after the access policy has changed.
+#[derive(Debug, Default)]
 pub(crate) struct Recheck {
+    /// `None`: the policy has been applied to all sessions.
+    round: Option<Round>,
+    external: ExternalRecheck,
+}
+
+/// One pass over all sessions.
+#[derive(Clone, Copy, Debug)]
+struct Round {
     /// Where it goes on.
     next: u32,
     /// Where it began, and ends when it has begun at the first again.
@@ -61,10 +69,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        self.clients.restricted = !access.permits_all();
-        let former = core::mem::replace(&mut self.clients.access, access);
-        self.clients.policy_version = self.clients.policy_version.wrapping_add(1);
-        self.clients.decisions.change(&*self.clients.access);
+        let former = self.clients.authorizer.replace(access);
         self.review_all(former.edition(), now);
         let replaced = ControlOutput::Replaced(former);
         out.actions.push(Output::Control(Box::new(replaced)));
@@ -72,20 +77,20 @@ impl Engine {
 
     /// Has all sessions looked at, which were judged last under the rights of that edition.
     pub(crate) fn review_all(&mut self, since: u64, now: Instant) {
-        let Some(round) = &mut self.reviewed else {
-            self.reviewed = Some(Recheck {
+        let Some(round) = &mut self.recheck.round else {
+            self.recheck.round = Some(Round {
                 next: 0,
                 start: 0,
                 has_turned: false,
                 since,
-                from_first: self.clients.access.edition(),
+                from_first: self.clients.authorizer.policy().edition(),
             });
             self.clients.wheel.schedule(now, TimerId::Review.to_bits());
             return;
         };
         // It has another round before it, from where it is: if rules change all the time, the last sessions are looked at as
         // often as the first.
-        *round = Recheck {
+        *round = Round {
             next: round.next,
             start: round.next,
             has_turned: false,
@@ -98,21 +103,23 @@ impl Engine {
     pub(crate) fn go_on_reviewing(&mut self, now: Instant, out: &mut Outputs) {
         let mut looked_at = 0;
         while looked_at < REVIEWS_PER_TURN_MAX {
-            let Some(round) = self.reviewed else { return };
+            let Some(round) = self.recheck.round else {
+                return;
+            };
             let key = self.clients.sessions.key_from(round.next);
             let key = key.filter(|key| !round.has_turned || key.index() < round.start);
             let Some(key) = key else {
-                let turned = Recheck {
+                let turned = Round {
                     next: 0,
                     has_turned: true,
                     since: round.from_first,
-                    from_first: self.clients.access.edition(),
+                    from_first: self.clients.authorizer.policy().edition(),
                     ..round
                 };
-                self.reviewed = (!round.has_turned && round.start > 0).then_some(turned);
+                self.recheck.round = (!round.has_turned && round.start > 0).then_some(turned);
                 continue;
             };
-            self.reviewed = Some(Recheck {
+            self.recheck.round = Some(Round {
                 next: key.index() + 1,
                 ..round
             });
@@ -125,7 +132,7 @@ impl Engine {
 
     /// Judges a client that is connected as if nobody had done so before: it is another one to rules.
     pub(crate) fn review_anew(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
-        self.external_recheck.discard_answer(key);
+        self.recheck.external.discard_answer(key);
         self.review(key, NEVER_JUDGED, now, out);
     }
 
@@ -142,8 +149,8 @@ impl Engine {
             return;
         };
         let who = session.who(connection, &self.clients.listeners);
-        let time = self.place.clock.at(now);
-        if let Some(reason) = self.clients.access.expels(&who, time) {
+        let time = self.info.clock.at(now);
+        if let Some(reason) = self.clients.authorizer.policy().expels(&who, time) {
             self.clients.deny(key, DeniedAction::Stay, reason, out);
             // It would be published when the connection ends.
             let mut lost = self.judge_held(key, since, now).lost;
@@ -158,7 +165,7 @@ impl Engine {
             self.disconnect(connection_key, reason, now, out);
             return;
         }
-        if !self.clients.restricted {
+        if !self.clients.authorizer.is_restricted() {
             return;
         }
         let RecheckVerdict { lost, open } = self.judge_held(key, since, now);
@@ -193,7 +200,12 @@ impl Engine {
         let Some((asker, wish)) = session.and_then(|session| session.author()) else {
             return;
         };
-        match self.clients.access.permit(&asker.who(), &wish.intent()) {
+        match self
+            .clients
+            .authorizer
+            .policy()
+            .permit(&asker.who(), &wish.intent())
+        {
             Permission::Allow | Permission::Undecided => return,
             Permission::Deny | Permission::Disconnect => {}
         }
@@ -235,14 +247,16 @@ impl Engine {
                 continue;
             };
             let intent = wish.intent();
-            match clients.access.permit(&who, &intent) {
+            match clients.authorizer.policy().permit(&who, &intent) {
                 Permission::Allow => {}
                 // It has what it may not ask for, because an operator has subscribed for it. That holds until a rule changes
                 // that is about it.
                 Permission::Deny | Permission::Disconnect
-                    if thing != Held::Will && clients.access.keeps(since, &who, &intent) => {}
+                    if thing != Held::Will
+                        && clients.authorizer.policy().keeps(since, &who, &intent) => {}
                 Permission::Deny | Permission::Disconnect => judged.lost.push((thing, wish)),
-                Permission::Undecided if clients.access.keeps(since, &who, &intent) => {}
+                Permission::Undecided
+                    if clients.authorizer.policy().keeps(since, &who, &intent) => {}
                 Permission::Undecided => judged.open.push((thing, wish)),
             }
         }
@@ -270,8 +284,11 @@ impl Engine {
 
     /// A client's subscription as the broker calls it, if it has it.
     fn subscription(&self, key: SessionKey, id: SubscriptionId) -> Option<(String, Qos)> {
-        let subscription = self.index.subscription(id, SessionIndex(key.index()))?;
-        let text = text_as_indexed(self.index.target(id), &subscription);
+        let subscription = self
+            .router
+            .index()
+            .subscription(id, SessionIndex(key.index()))?;
+        let text = text_as_indexed(self.router.index().target(id), &subscription);
         Some((text, subscription.qos))
     }
 
@@ -313,7 +330,7 @@ impl Engine {
                 .note(key, Cause::SubscriptionRevoked, Some(&text));
         }
         if !lost.is_empty() {
-            self.sift(key);
+            self.purge(key);
         }
     }
 

@@ -92,7 +92,7 @@ impl Engine {
     pub(super) fn asked_by_barriers(&self, now: Instant) -> BTreeSet<Address> {
         let mut others: BTreeSet<Address> = self.others().into_iter().collect();
         let nodes = self.cluster.nodes.iter();
-        for (peer, node) in nodes.filter(|(peer, _)| is_speaking(&self.place.epochs, **peer, now)) {
+        for (peer, node) in nodes.filter(|(peer, _)| is_speaking(&self.info.epochs, **peer, now)) {
             let shards = (0..=u8::MAX).map(ShardId).take(node.partner.shards.into());
             let node = Some(*peer);
             others.extend(shards.map(|shard| Address { node, shard }));
@@ -104,7 +104,7 @@ impl Engine {
         // What others are to know must be on its way.
         self.tell_nodes(out);
         let others = self.asked_by_barriers(now);
-        let wall = self.place.clock.at(now).0;
+        let wall = self.info.clock.at(now).0;
         let has_met_all = self.has_met_all();
         let Some(registry) = self.cluster.registry.as_deref_mut() else {
             return;
@@ -156,7 +156,7 @@ impl Engine {
         registry.barriers.missed = missed;
         let has_next = !registry.barriers.next.is_empty();
         if let Some(begun_at) = registry.barriers.begun_at.take() {
-            self.clients.delays.known.count(now.since(begun_at), 1);
+            self.clients.latencies.known.count(now.since(begun_at), 1);
             self.settle_relays(answered);
         }
         if has_next {
@@ -176,8 +176,8 @@ impl Engine {
     ) {
         match behind {
             AfterBarrier::Export(key) => self.give_tail(key, missed, now, out),
-            AfterBarrier::Known(shard, id) if shard == self.place.shard => {
-                let request = self.requests.take(id);
+            AfterBarrier::Known(shard, id) if shard == self.info.shard => {
+                let request = self.rings.requests_mut().take(id);
                 self.known(request, now, out);
             }
             AfterBarrier::Known(shard, id) => Self::answer(shard, RingReply::Known(id), out),
@@ -229,7 +229,7 @@ impl Engine {
         }
         // A node may have come back with fewer shards.
         let others = self.asked_by_barriers(now);
-        let epochs = &self.place.epochs;
+        let epochs = &self.info.epochs;
         if let Some(registry) = self.cluster.registry.as_deref_mut() {
             let barriers = &mut registry.barriers;
             let will_answer = |from: &Address| {

@@ -67,7 +67,9 @@ impl Engine {
         let Some(registry) = self.cluster.registry.as_deref_mut() else {
             return;
         };
-        self.clients.elsewhere = Some(Arc::clone(&terms));
+        self.clients
+            .cluster
+            .set_evacuation(Some(Arc::clone(&terms)));
         registry.departure = Some(Box::new(EvacuationProgress {
             terms,
             stage: Stage::Resting(now),
@@ -79,7 +81,7 @@ impl Engine {
 
     /// Ends what [`Self::evacuate`] began: clients may come again. What is on its way arrives.
     pub fn stay(&mut self) {
-        self.clients.elsewhere = None;
+        self.clients.cluster.set_evacuation(None);
         if let Some(registry) = self.cluster.registry.as_deref_mut() {
             registry.departure = None;
         }
@@ -112,8 +114,8 @@ impl Engine {
 
     /// Has the next ones leave, as many as may since the last call.
     pub(super) fn give_away(&mut self, now: Instant, out: &mut Outputs) {
-        let chance = self.random.next();
-        let shards = self.place.shards;
+        let chance = self.rng.next();
+        let shards = self.info.shards;
         let Some(departure) = self.departure() else {
             return;
         };
@@ -192,7 +194,7 @@ impl Engine {
             return false;
         };
         if let Some(connection) = session.connection {
-            let reason = self.clients.elsewhere.as_ref().map(|terms| terms.reason);
+            let reason = self.clients.cluster.evacuation().map(|terms| terms.reason);
             let reason = reason.unwrap_or(ReasonCode::UseAnotherServer);
             self.clients.counters.client_sent_away += 1;
             self.disconnect(connection, reason, now, out);
@@ -203,7 +205,7 @@ impl Engine {
         }
         let id = session.client.clone();
         let client = self.clients.hash_of(id.as_str());
-        let epoch = self.clients.epoch_of(key);
+        let epoch = self.clients.cluster.epoch(key);
         // Of its own clients' ids a node keeps the share that it is the arbiter of.
         let to = self.arbiter_of(client).filter(|to| to.node.is_some());
         let Some((to, registry)) = to.zip(self.cluster.registry.as_deref_mut()) else {

@@ -29,16 +29,16 @@ impl Engine {
         match known {
             Some(node) if node.partner.shards == shards => {
                 node.partner = partner;
-                self.interest.restart_peer(peer);
+                self.router.interest_mut().restart_peer(peer);
             }
             known => {
                 if known.is_some() {
-                    self.interest.close_peer(peer);
+                    self.router.interest_mut().close_peer(peer);
                 }
                 // Those who were there before hear of what changed before.
                 self.tell_nodes(out);
                 self.expect_node(peer);
-                self.interest.open_peer(peer, shards.into());
+                self.router.interest_mut().open_peer(peer, shards.into());
                 let node = Node {
                     partner,
                     announcers: vec![Announcer::default(); shards.into()],
@@ -62,7 +62,7 @@ impl Engine {
         self.expect_node(peer);
         if !self.cluster.nodes.contains_key(&peer) {
             self.cluster.recalled.insert(peer);
-            self.interest.recall_peer(peer);
+            self.router.interest_mut().recall_peer(peer);
         }
     }
 
@@ -82,7 +82,7 @@ impl Engine {
         let was_known = self.cluster.nodes.remove(&peer).is_some();
         if was_known || self.cluster.recalled.contains(peer) {
             self.cluster.recalled.remove(peer);
-            self.interest.close_peer(peer);
+            self.router.interest_mut().close_peer(peer);
             self.cluster.asked.retain(|(other, _)| *other != peer);
             self.cluster.scans.forget(peer);
         }
@@ -127,7 +127,7 @@ impl Engine {
             return;
         }
         let asks = match content {
-            Content::Delta(delta) => self.interest.hear_delta(peer, shard, &delta),
+            Content::Delta(delta) => self.router.interest_mut().hear_delta(peer, shard, &delta),
             Content::Inquiry(inquiry) => {
                 let node = self.cluster.nodes.get_mut(&peer);
                 let announcer = node.and_then(|node| node.announcers.get_mut(shard.index()));
@@ -139,7 +139,7 @@ impl Engine {
             }
             Content::Repair(repair) => {
                 self.cluster.asked.remove(&(peer, shard));
-                let asks = self.interest.hear_repair(peer, shard, &repair);
+                let asks = self.router.interest_mut().hear_repair(peer, shard, &repair);
                 self.note_settled(self.clients.now);
                 asks
             }
@@ -151,7 +151,7 @@ impl Engine {
 
     /// Tells other nodes which filters came and went since the last call.
     pub(crate) fn tell_nodes(&mut self, out: &mut Outputs) {
-        let changes = self.interest.take_changes();
+        let changes = self.router.interest_mut().take_changes();
         if changes.is_empty() {
             return;
         }
@@ -174,7 +174,7 @@ impl Engine {
                         shard,
                         content: Content::Delta(delta),
                     };
-                    let to = node_shard(node.partner.peer, self.place.shards);
+                    let to = node_shard(node.partner.peer, self.info.shards);
                     let entry = RingMessage::NodeInterest(Box::new(update));
                     self.rings.push(to, entry, out);
                 }
@@ -193,7 +193,7 @@ impl Engine {
     }
 
     fn ask_node_shard(&mut self, peer: Peer, shard: ShardId, out: &mut Outputs) {
-        let Some(inquiry) = self.interest.inquiry(peer, shard) else {
+        let Some(inquiry) = self.router.interest().inquiry(peer, shard) else {
             return;
         };
         // Who only compares may get no answer, and who does not know is asked for once.

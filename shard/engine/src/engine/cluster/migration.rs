@@ -350,7 +350,7 @@ impl Engine {
             self.take_late_piece(node, piece, now, out);
             return;
         }
-        let clock = self.place.clock;
+        let clock = self.info.clock;
         let Some(one) = self.move_of(client) else {
             return;
         };

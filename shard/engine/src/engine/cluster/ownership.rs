@@ -31,13 +31,13 @@ impl Engine {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return false;
         };
-        if connection.hold_mut().claimed.is_some() {
+        if connection.pending_mut().claimed.is_some() {
             return true;
         }
         let Some(registry) = self.cluster.registry.as_deref_mut() else {
             if let Some(early) = &mut self.cluster.early {
                 early.push(key);
-                self.hold(key, Wait::Claimed);
+                self.park(key, Wait::Claimed);
                 return false;
             }
             return true;
@@ -47,7 +47,7 @@ impl Engine {
             let earlier = one.connection.replace(key);
             one.renew();
             let above = one.above;
-            self.hold(key, Wait::Claimed);
+            self.park(key, Wait::Claimed);
             if let Some(earlier) = earlier.filter(|earlier| *earlier != key)
                 && self.clients.connections.contains(earlier)
             {
@@ -85,7 +85,7 @@ impl Engine {
             self.grant_at_once(key, client, (claimed, is_here), now);
             return true;
         }
-        self.hold(key, Wait::Claimed);
+        self.park(key, Wait::Claimed);
         if let Some(registry) = self.cluster.registry.as_deref_mut() {
             let one = Migration::new(client.clone(), Some(key), is_clean, now);
             registry.migrations.insert(hash, one);
@@ -107,7 +107,7 @@ impl Engine {
         now: Instant,
     ) {
         if let Some(connection) = self.clients.connections.get_mut(key) {
-            connection.hold_mut().claimed = Some(claimed);
+            connection.pending_mut().claimed = Some(claimed);
         }
         if is_here {
             let one = Migration::admitted(client.clone(), key, claimed, now);
@@ -129,7 +129,7 @@ impl Engine {
     /// Whether a client that connects may have a session on a node that is out of reach.
     pub(super) fn may_have_older(&self, connection: ConnectionKey) -> bool {
         let connection = self.clients.connections.get(connection);
-        let claimed = connection.and_then(|it| it.hold.as_ref()?.claimed);
+        let claimed = connection.and_then(|it| it.pending.as_ref()?.claimed);
         self.misses_nodes() || claimed.is_some_and(|claimed| claimed.is_unsure)
     }
 
@@ -142,17 +142,16 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let connection = self.clients.connections.get(connection);
-        let hold = connection.and_then(|connection| connection.hold.as_ref());
-        let claimed = hold.and_then(|hold| hold.claimed);
+        let pending = self.clients.pending(connection);
+        let claimed = pending.and_then(|pending| pending.claimed);
         let (Some(registry), Some(session)) = (
             self.cluster.registry.as_deref_mut(),
             self.clients.sessions.get(key),
         ) else {
             return;
         };
-        let claimed = claimed.unwrap_or(Claimed::sure(self.place.clock.at(now).0, 0));
-        self.clients.epochs.insert(key.index(), claimed.epoch);
+        let claimed = claimed.unwrap_or(Claimed::sure(self.info.clock.at(now).0, 0));
+        self.clients.cluster.set_epoch(key, claimed.epoch);
         let client = self.clients.hash_of(session.client.as_str());
         registry.migrations.remove(&client);
         let is_unsure = claimed.is_unsure || self.misses_nodes();
@@ -161,10 +160,13 @@ impl Engine {
             && let Some(registry) = self.cluster.registry.as_deref_mut()
         {
             registry.tentative.insert(client);
-            self.clients.dedup.begin(key, true);
+            self.clients.cluster.dedup_mut().begin(key, true);
             // What has come here before, it has not got in the place of the older one.
-            let (since, former) = (self.place.clock.at(now), Vec::new());
-            self.clients.stays.put(key, Stays { since, former });
+            let (since, former) = (self.info.clock.at(now), Vec::new());
+            self.clients
+                .cluster
+                .residencies_mut()
+                .put(key, Stays { since, former });
         }
         self.rejoin_groups(client, now, out);
         self.settle_in(client, claimed, now, out);
@@ -278,12 +280,7 @@ impl Engine {
 
     /// Gives a client id to `claimant`.
     pub(super) fn decide(&mut self, claimant: Peer, claim: &Claim, now: Instant) -> Verdict {
-        let wall = self
-            .place
-            .clock
-            .at(now)
-            .0
-            .max(claim.above.saturating_add(1));
+        let wall = self.info.clock.at(now).0.max(claim.above.saturating_add(1));
         let client = claim.client;
         let Some(registry) = self.cluster.registry.as_deref_mut() else {
             return Verdict {

@@ -94,8 +94,8 @@ impl Engine {
         };
         let has_come = inbound_link.tickets.seen(ticket) == Seen::Again;
         let stub = DedupEntry::new(kept(ticket), frame, now);
-        let came = (self.place.clock.at(now), 0);
-        let journal = &mut self.clients.journal;
+        let came = (self.info.clock.at(now), 0);
+        let journal = self.clients.store.journal_mut();
         inbound_link
             .tickets
             .keep(stub, came, &[], inbound_link.settled, journal);
@@ -126,9 +126,11 @@ impl Engine {
             },
             receipt: Receipt {
                 ticket: Some(kept(ticket)),
-                ..Receipt::only(self.clients.journal.clock().at(now))
+                ..Receipt::only(self.clients.store.clock().at(now))
             },
-            witnesses: tickets.witnesses(ticket, self.clients.stays.own).collect(),
+            witnesses: tickets
+                .witnesses(ticket, self.clients.cluster.residencies().own)
+                .collect(),
             since: None,
             wants_ticket: false,
         }));
@@ -149,11 +151,8 @@ impl Engine {
         let receipts: Vec<_> = homes.filter_map(|home| Some((place?, home))).collect();
         if let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) {
             let stub = DedupEntry::new(kept(ticket), frame, now);
-            let came = (
-                self.place.clock.at(now),
-                joined(near.groups.iter().copied()),
-            );
-            let journal = &mut self.clients.journal;
+            let came = (self.info.clock.at(now), joined(near.groups.iter().copied()));
+            let journal = self.clients.store.journal_mut();
             inbound_link
                 .tickets
                 .keep(stub, came, &receipts, inbound_link.settled, journal);
@@ -163,14 +162,14 @@ impl Engine {
     /// What receipts stand under that have come from a shard of a node.
     pub(super) fn origin_of_link(&self, node: NodeId, shard: ShardId) -> Number {
         let name = [&node.0[..], &[shard.0]].concat();
-        Number::of_link(self.place.seed.hash(&name))
+        Number::of_link(self.info.seed.hash(&name))
     }
 
     /// Names the tickets that publishers have left on this shard.
     const fn own_link(&self) -> InboundLinkKey {
         InboundLinkKey {
             peer: OWN,
-            shard: self.place.shard,
+            shard: self.info.shard,
         }
     }
 
@@ -187,7 +186,7 @@ impl Engine {
 
     /// Whether it is known what has come over a link before the start. If not, the disk is asked.
     fn knows_tickets(&mut self, key: InboundLinkKey) -> bool {
-        let is_on = self.clients.journal.is_on();
+        let is_on = self.clients.store.journal().is_on();
         let Some(tickets) = self.tickets(key).filter(|_| is_on) else {
             return true;
         };
@@ -215,7 +214,7 @@ impl Engine {
             tickets.restore(&receipts, now);
         }
         if reading == Reading::Awaited {
-            self.backlog.wake(key);
+            self.internal.wake(key);
         }
         self.answer_dedup_lookups(now, out);
     }
@@ -227,7 +226,7 @@ impl Engine {
         }
         let is_known = self.knows_tickets(self.own_link());
         if let Some(left) = self.cluster.tickets_left.as_mut().filter(|_| is_known) {
-            left.adopt(receipts, now, &mut self.clients.journal);
+            left.adopt(receipts, now, self.clients.store.journal_mut());
         }
         is_known
     }
@@ -249,7 +248,11 @@ impl Engine {
         if !is_known {
             return None;
         }
-        let (own, mut found, mut waits) = (self.clients.stays.own, Vec::new(), Watermarks::NONE);
+        let (own, mut found, mut waits) = (
+            self.clients.cluster.residencies().own,
+            Vec::new(),
+            Watermarks::NONE,
+        );
         for key in keys {
             let before = found.len();
             let tickets = self.tickets(key)?;
@@ -277,7 +280,7 @@ impl Engine {
         let inbound_links = self.cluster.inbound_links.values_mut();
         let all = inbound_links.map(|inbound_link| &mut inbound_link.tickets);
         for tickets in all.chain(&mut self.cluster.tickets_left) {
-            tickets.forget_old(now, &mut self.clients.journal);
+            tickets.forget_old(now, self.clients.store.journal_mut());
         }
     }
 }

@@ -11,7 +11,7 @@ impl Engine {
     pub(super) const fn own_address(&self) -> Address {
         Address {
             node: None,
-            shard: self.place.shard,
+            shard: self.info.shard,
         }
     }
 
@@ -49,7 +49,7 @@ impl Engine {
             node: Some(from.peer),
             shard: from.shard,
         };
-        if to == self.place.shard {
+        if to == self.info.shard {
             self.read_letter(address, letter, now, out);
         } else {
             let post = Box::new(RpcEnvelope { address, letter });

@@ -52,27 +52,27 @@ impl Engine {
         // Nodes stand behind the shards.
         let last = group.shards.last()?;
         if !self.is_node(last.shard) {
-            let shard = self.cursors.pick_shard(group, pick)?;
+            let shard = self.router.cursors_mut().pick_shard(group, pick)?;
             return Some((shard, has_online(group)));
         }
         let near = self.near_members(group, pick.strategy);
         let members = near.as_ref().unwrap_or(group);
         let online = has_online(members);
         let nodes = self.by_node(members);
-        let mix = |number: u64| self.place.seed.hash(&number.to_le_bytes());
+        let mix = |number: u64| self.info.seed.hash(&number.to_le_bytes());
         let node = Pick {
             client: mix(pick.client),
             topic: mix(pick.topic),
             random: mix(pick.random),
             ..*pick
         };
-        let picked = self.cursors.pick_shard(&nodes, &node)?;
+        let picked = self.router.cursors_mut().pick_shard(&nodes, &node)?;
         if self.is_node(picked) {
             return Some((picked, online));
         }
         let here = members.within(|shard| !self.is_node(shard));
         let here = here.as_ref().unwrap_or(members);
-        let shard = self.cursors.pick_shard(here, pick)?;
+        let shard = self.router.cursors_mut().pick_shard(here, pick)?;
         Some((shard, online))
     }
 
@@ -82,7 +82,7 @@ impl Engine {
         let mut nodes = Vec::with_capacity(group.shards.len());
         let known = self.cluster.registry.as_deref().map(|it| &it.members);
         for members in &group.shards {
-            let peer = members.shard.index().checked_sub(self.place.shards);
+            let peer = members.shard.index().checked_sub(self.info.shards);
             let Some(peer) = peer.and_then(|peer| u8::try_from(peer).ok()) else {
                 own.online += members.online;
                 own.offline += members.offline;
@@ -93,7 +93,7 @@ impl Engine {
         }
         let Members { online, offline } = own.told();
         if online + offline > 0 {
-            let shard = self.place.shard;
+            let shard = self.info.shard;
             let node = known.and_then(|known| known.node(OWN));
             let own = GroupShard {
                 shard,
@@ -235,7 +235,10 @@ impl Engine {
 
     /// Notes what a session gets as a member of a group, if it may go without that.
     pub(crate) fn note_member(&mut self, key: SessionKey, envelope: &mut Envelope<'_>, group: u64) {
-        self.clients.dedup.note_shared(key, envelope, group);
+        self.clients
+            .cluster
+            .dedup_mut()
+            .note_shared(key, envelope, group);
         let registry = self.cluster.registry.as_deref_mut();
         if let Some(registry) = registry.filter(|registry| !registry.suspended.is_empty())
             && let Some(session) = self.clients.sessions.get(key)
@@ -254,7 +257,7 @@ impl Engine {
         key: SessionKey,
         client: u64,
     ) -> Vec<(Arc<Message>, u64)> {
-        let mut shared = self.clients.dedup.take_shared(key);
+        let mut shared = self.clients.cluster.dedup_mut().take_shared(key);
         let registry = self.cluster.registry.as_deref_mut();
         let suspended = registry.and_then(|registry| registry.suspended.remove(&client));
         shared.extend(suspended.into_iter().flat_map(|suspended| suspended.late));

@@ -126,7 +126,7 @@ impl Engine {
 
     /// Nodes came or went. From the first call on this shard belongs to a cluster.
     pub fn set_members(&mut self, members: Arc<MemberSet>, now: Instant, out: &mut Outputs) {
-        self.clients.stays.own = self.hash_of_node(members.own);
+        self.clients.cluster.residencies_mut().own = self.hash_of_node(members.own);
         let before = self.cluster.registry.as_deref().map(|it| it.members.up);
         if before.is_some_and(|before| !before.without(members.up).is_empty()) {
             // Of what was retained last on a node that is down, only some may have heard.
@@ -156,7 +156,7 @@ impl Engine {
 
     /// What stays and witnesses call a node.
     pub(super) fn hash_of_node(&self, node: NodeId) -> u64 {
-        self.place.seed.hash(&node.0)
+        self.info.seed.hash(&node.0)
     }
 
     /// Has [`Self::tick_cluster`] called, again and again while something is under way.
@@ -198,7 +198,7 @@ impl Engine {
             && !is_settling_in
             && !core::mem::replace(&mut registry.has_settled, true)
         {
-            self.unblock_backlog();
+            self.unblock_internal();
         }
         let registry = self.cluster.registry.as_deref();
         let replicas = self.cluster.replicas.as_deref();
@@ -258,7 +258,7 @@ impl Engine {
             return Vec::new();
         };
         let shards = |count: usize| (0..=u8::MAX).map(ShardId).take(count);
-        let near = shards(self.place.shards).filter(|shard| *shard != self.place.shard);
+        let near = shards(self.info.shards).filter(|shard| *shard != self.info.shard);
         let near = near.map(|shard| Address { node: None, shard });
         let nodes = self.cluster.nodes.iter();
         let nodes = nodes.filter(|(peer, _)| registry.members.up.contains(**peer));

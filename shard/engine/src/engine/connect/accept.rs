@@ -44,7 +44,7 @@ impl Engine {
             old,
             before,
         } = accepted;
-        self.overload.note_client(now);
+        self.clients.admission.note_client(now);
         self.clients.counters.packets_connect_received += 1;
         self.clients.counters.client_connack += 1;
         self.count_let_in(key, connect, (client, &granted));
@@ -175,7 +175,7 @@ impl Engine {
         now: Instant,
     ) -> SessionKey {
         self.clients.counters.session_created += 1;
-        let publisher = PublisherId(self.place.seed.hash(client.as_str().as_bytes()) | 1);
+        let publisher = PublisherId(self.info.seed.hash(client.as_str().as_bytes()) | 1);
         let persistent = terms.session_expiry.outlives_connection();
         let is_stored = persistent && self.stores(connection);
         let (number, outbound) = self.begin_outbound(connection, is_stored, terms.window);
@@ -206,7 +206,7 @@ impl Engine {
     /// Whether sessions of a connection's listener are stored.
     pub(crate) fn stores(&self, key: ConnectionKey) -> bool {
         let connection = self.clients.connections.get(key);
-        self.clients.journal.is_on()
+        self.clients.store.journal().is_on()
             && connection.is_some_and(|connection| {
                 let listener = self.clients.listeners.of(connection.listener);
                 listener.durability != Durability::Memory
@@ -231,7 +231,7 @@ impl Engine {
         let listener = self.clients.listeners.of(connection.listener);
         connection.unsent_max = listener.unsent_bytes_max;
         connection.strict =
-            self.clients.journal.is_on() && listener.durability == Durability::Strict;
+            self.clients.store.journal().is_on() && listener.durability == Durability::Strict;
         connection.limit(listener.limits_rates(), listener.limits_deliveries());
         if let Some(due) = connection.keep_alive.due(now) {
             self.clients.arm_connection(key, due);
@@ -250,7 +250,7 @@ impl Engine {
         self.clients.counters.client_connected += 1;
         if let Some(connection) = self.clients.connections.get(key) {
             let took = now.since(connection.accepted_at);
-            self.clients.delays.connect.count(took, 1);
+            self.clients.latencies.connect.count(took, 1);
         }
         let zone = self.clients.zone_at(key);
         let grant = identity.grant.more.as_ref();
@@ -260,7 +260,7 @@ impl Engine {
             connection.limit_together(tenant);
         }
         if let Some(expires_at) = grant.and_then(|grant| grant.expires_at) {
-            let expires_at = self.place.clock.instant(expires_at);
+            let expires_at = self.info.clock.instant(expires_at);
             self.clients.arm_connection(key, expires_at);
         }
         // What may be sent again on this connection must be there.

@@ -113,10 +113,10 @@ impl Engine {
         transport_info: Option<&TransportInfo>,
         out: &mut Outputs,
     ) -> Option<Result<Granted, ReasonCode>> {
-        let time = self.place.clock.at(self.clients.now);
+        let time = self.info.clock.at(self.clients.now);
         let is_named = transport_info.is_some_and(|known| known.username.is_some());
-        let hold = self.clients.connections.get(key)?.hold.as_ref();
-        match hold.and_then(|hold| hold.authenticated.clone()) {
+        let pending = self.clients.connections.get(key)?.pending.as_ref();
+        match pending.and_then(|pending| pending.authenticated.clone()) {
             None => {}
             Some(Err(reason)) => return Some(Err(reason)),
             Some(Ok(mut granted)) => {
@@ -125,7 +125,7 @@ impl Engine {
                 // It may have been banned while it waited, or be somebody whom nobody had expected.
                 let connect = &granted.apply(connect);
                 let who = self.clients.newcomer(key, connect, client, &granted)?;
-                let access = &self.clients.access;
+                let access = self.clients.authorizer.policy();
                 // The id that it was given does not hide the one that it came with.
                 let given = granted.client_id().map(|_| connect.client_id);
                 let banned =
@@ -145,7 +145,7 @@ impl Engine {
         let has_password = connect.password.is_some() || method.is_some();
         let proof = CredentialKind::new(has_password, transport_info.is_some());
         let who = self.clients.newcomer(key, connect, client, &unproved)?;
-        match self.clients.access.welcome(&who, proof, time) {
+        match self.clients.authorizer.policy().welcome(&who, proof, time) {
             // [v5 4.12.0-1]: nobody is asked who could know the method.
             AuthDecision::Accept if method.is_some() => {
                 let why = (DenyReason::Method, ReasonCode::BadAuthenticationMethod);
@@ -176,11 +176,10 @@ impl Engine {
         connect: &Connect<'_>,
         (client, granted): (&ClientId, &Granted),
     ) {
-        let connection = self.clients.connections.get(key);
-        let hold = connection.and_then(|connection| connection.hold.as_ref());
-        let is_introduced = hold.is_some_and(|hold| hold.transport_info.is_some());
+        let pending = self.clients.pending(key);
+        let is_introduced = pending.is_some_and(|pending| pending.transport_info.is_some());
         // Listeners may take clients whatever password they have.
-        let is_judged = hold.is_some_and(|hold| hold.authenticated.is_some());
+        let is_judged = pending.is_some_and(|pending| pending.authenticated.is_some());
         let has_proof =
             connect.password.is_some() || connect.properties.authentication_method.is_some();
         let is_known = granted.is_user || is_introduced || is_judged && has_proof;
@@ -215,8 +214,8 @@ impl Engine {
             return;
         };
         let (listener, zone, peer) = (connection.listener, connection.zone, connection.peer.into());
-        let hold = connection.hold_mut();
-        hold.waiting = Some(Wait::Authenticated);
+        let pending = connection.pending_mut();
+        pending.waiting = Some(Wait::Authenticated);
         let credentials = Credentials {
             client: client.clone(),
             username: connect.username.map(Into::into),
@@ -225,7 +224,7 @@ impl Engine {
             listener: self.clients.listeners.of(listener).name.clone(),
             zone: self.clients.listeners.zone_name(zone).into(),
             peer,
-            process: hold.process,
+            process: pending.process,
             certificate,
             step,
             proof,
@@ -257,16 +256,16 @@ fn first_of(properties: UserProperties<'_>) -> Box<[(Box<str>, Box<str>)]> {
 impl Clients {
     /// What the authentication of a client brought that wants to connect, as soon as that is known.
     pub(super) fn granted_at(&self, key: ConnectionKey) -> Option<&Granted> {
-        let hold = self.connections.get(key)?.hold.as_ref()?;
-        hold.authenticated.as_ref()?.as_ref().ok()
+        let pending = self.connections.get(key)?.pending.as_ref()?;
+        pending.authenticated.as_ref()?.as_ref().ok()
     }
 
     /// What the certificate of a connection's client says, until it is connected; longer if the client may prove itself
     /// anew.
     pub(crate) fn certificate_of(&self, key: ConnectionKey) -> Option<Arc<Certificate>> {
         let connection = self.connections.get(key)?;
-        let hold = connection.hold.as_ref();
-        let shown = hold.and_then(|hold| hold.certificate.clone());
+        let pending = connection.pending.as_ref();
+        let shown = pending.and_then(|pending| pending.certificate.clone());
         let session = connection.session.and_then(|key| self.sessions.get(key));
         shown.or_else(|| session?.grant()?.certificate.clone())
     }

@@ -30,7 +30,7 @@ impl Engine {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return ClientId::new("");
         };
-        let (place, random) = (&self.place, &mut self.random);
+        let (place, random) = (&self.info, &mut self.rng);
         let assign = || loop {
             let id = format!("auto-{:016x}{:016x}", random.next(), random.next());
             if ClientId::home(&id, place.shards, place.seed) == place.shard {
@@ -38,7 +38,7 @@ impl Engine {
             }
         };
         connection
-            .hold_mut()
+            .pending_mut()
             .client
             .get_or_insert_with(assign)
             .clone()

@@ -171,9 +171,9 @@ impl Engine {
             .of(connection.listener)
             .limiter
             .leave();
-        self.clients.congestion.end(key);
+        self.clients.diagnostics.congestion_mut().end(key);
         let Some(session_key) = connection.session else {
-            if let Some(session) = connection.hold.and_then(|hold| hold.returns_to) {
+            if let Some(session) = connection.pending.and_then(|pending| pending.returns_to) {
                 self.stayed_away(session, out);
             }
             return;
@@ -253,16 +253,13 @@ impl Engine {
         let Some(session) = self.clients.remove(key) else {
             return 0;
         };
-        self.clients.closed.remove(&key);
-        self.clients.lanes.remove(&key);
-        self.clients.stays.end(key);
-        if let Some(epoch) = self.clients.epochs.remove(&key.index()) {
+        if let Some(epoch) = self.clients.cluster.end(key) {
             self.release_claim(&session.client, epoch, now, out);
         }
         let on_disk = session.disk.as_ref().map_or(0, |disk| disk.entries());
         let flying = session.disk.as_ref().map_or(0, |disk| disk.flying());
         let waiting = session.disk.as_ref().map_or(0, |disk| disk.waiting_bytes());
-        self.clients.quota.change(waiting, 0);
+        self.clients.store.quota_mut().change(waiting, 0);
         let queued = session.queue.len() as u64 + on_disk;
         self.clients.queued = self.clients.queued.saturating_sub(queued);
         queued + flying as u64 + session.outbound.untaken().count() as u64

@@ -23,7 +23,7 @@ impl Engine {
     /// \[v5 3.1.0-1\], \[v311 3.1.0-1\]; \[v5 3.1.2-30\]: AUTH and DISCONNECT only, once there is a method.
     pub(crate) fn is_expected(&self, key: ConnectionKey, first: u8) -> bool {
         let connection = self.clients.connections.get(key);
-        let exchange = connection.and_then(|c| c.hold.as_ref()?.exchange.as_ref());
+        let exchange = connection.and_then(|c| c.pending.as_ref()?.exchange.as_ref());
         let kind = first >> 4;
         if exchange.is_some_and(|exchange| exchange.connect.is_some()) {
             kind == PacketType::Auth as u8 || kind == PacketType::Disconnect as u8
@@ -34,7 +34,7 @@ impl Engine {
 
     fn exchange_mut(&mut self, key: ConnectionKey) -> Option<&mut EnhancedAuth> {
         let connection = self.clients.connections.get_mut(key)?;
-        connection.hold.as_mut()?.exchange.as_deref_mut()
+        connection.pending.as_mut()?.exchange.as_deref_mut()
     }
 
     /// Asks the client for more, if the control side wants that of its CONNECT. Then that is consumed.
@@ -54,15 +54,15 @@ impl Engine {
 
     /// Passes on what the control side wants the client to answer, \[v5 4.12.0-2\]; false if there is nothing.
     fn challenge(&mut self, key: ConnectionKey, method: Option<&str>, out: &mut Outputs) -> bool {
-        let hold = self.clients.connections.get_mut(key);
-        let Some(hold) = hold.and_then(|connection| connection.hold.as_mut()) else {
+        let pending = self.clients.connections.get_mut(key);
+        let Some(pending) = pending.and_then(|connection| connection.pending.as_mut()) else {
             return false;
         };
         // What comes with the end of it goes into another packet.
-        if hold.authenticated.is_some() {
+        if pending.authenticated.is_some() {
             return false;
         }
-        let exchange = hold.exchange.as_mut();
+        let exchange = pending.exchange.as_mut();
         let Some(data) = exchange.and_then(|exchange| exchange.answer.take()) else {
             return false;
         };
@@ -154,7 +154,7 @@ impl Engine {
     /// What goes into CONNACK with the method; the exchange is over.
     pub(super) fn end_exchange(&mut self, key: ConnectionKey) -> Option<Box<[u8]>> {
         let connection = self.clients.connections.get_mut(key)?;
-        connection.hold.as_mut()?.exchange.take()?.answer
+        connection.pending.as_mut()?.exchange.take()?.answer
     }
 
     /// A client that is connected proves itself anew.
@@ -179,7 +179,7 @@ impl Engine {
             return Step::Last;
         };
         let connection = self.clients.connections.get_mut(key);
-        let verdict = connection.and_then(|c| c.hold.as_mut()?.authenticated.take());
+        let verdict = connection.and_then(|c| c.pending.as_mut()?.authenticated.take());
         let is_over = verdict.is_some();
         let step = match verdict {
             Some(Ok(granted)) => self.renew(key, method, &credentials, granted, now, out),
@@ -232,8 +232,8 @@ impl Engine {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return Step::Gone;
         };
-        let hold = connection.hold_mut();
-        let memory = hold.exchange.take().and_then(|exchange| exchange.memory);
+        let pending = connection.pending_mut();
+        let memory = pending.exchange.take().and_then(|exchange| exchange.memory);
         // Whoever begins anew leaves what was under way.
         let is_first = auth.reason == ReasonCode::ReAuthenticate;
         if !is_first && memory.is_none() {
@@ -241,7 +241,7 @@ impl Engine {
             self.disconnect(key, ReasonCode::ProtocolError, now, out);
             return Step::Last;
         }
-        hold.waiting = Some(Wait::Authenticated);
+        pending.waiting = Some(Wait::Authenticated);
         if let Some(step) = &mut credentials.step {
             let said = auth.properties.authentication_data;
             step.data = said.unwrap_or_default().into();
@@ -253,7 +253,7 @@ impl Engine {
             credentials,
         };
         out.actions.push(Output::Control(Box::new(question)));
-        Step::Held
+        Step::Parked
     }
 
     /// The client has proved itself anew: what comes with that holds from now on.
@@ -299,7 +299,7 @@ impl Engine {
             connection.renewed = true;
         }
         if let Some(at) = expires_at {
-            let at = self.place.clock.instant(at);
+            let at = self.info.clock.instant(at);
             self.clients.arm_connection(key, at);
         }
         let data = self.end_exchange(key).unwrap_or_default();

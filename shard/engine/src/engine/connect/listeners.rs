@@ -21,7 +21,7 @@ impl Engine {
     /// the shard is overloaded from now on, or is no more: see [`Self::is_overloaded`].
     #[inline]
     pub fn turned(&mut self, busy: Duration, idle: Duration) -> bool {
-        self.overload.turned(busy, idle, self.clients.now)
+        self.clients.admission.turned(busy, idle, self.clients.now)
     }
 
     /// Whether the shard can't keep up. It refuses clients whose sessions live here then, and a driver puts off what costs much
@@ -29,14 +29,14 @@ impl Engine {
     #[must_use]
     #[inline]
     pub const fn is_overloaded(&self) -> bool {
-        self.overload.is_here
+        self.clients.admission.is_overloaded()
     }
 
     /// Whether a client has to come later. One about whom others were asked already may stay: that was most of the work.
     pub(super) fn puts_off(&mut self, key: ConnectionKey) -> bool {
-        let connection = self.clients.connections.get(key);
-        let hold = connection.and_then(|connection| connection.hold.as_ref());
-        let is_put_off = self.is_overloaded() && !hold.is_some_and(|hold| hold.has_answers());
+        let pending = self.clients.pending(key);
+        let is_put_off =
+            self.is_overloaded() && !pending.is_some_and(|pending| pending.has_answers());
         self.clients.counters.client_overload_refused += u64::from(is_put_off);
         is_put_off
     }
@@ -44,7 +44,7 @@ impl Engine {
     /// What goes with a refusal in [`RETRY_AFTER`], if it is one for now only.
     pub(super) fn retry_after(&mut self, reason: ReasonCode) -> Option<String> {
         let is_busy = reason == ReasonCode::ServerBusy;
-        is_busy.then(|| (RETRY_S_MIN + self.random.next() % RETRY_S_SPREAD).to_string())
+        is_busy.then(|| (RETRY_S_MIN + self.rng.next() % RETRY_S_SPREAD).to_string())
     }
 
     /// Makes a listener known, or changes it. Its clients keep the terms on which they connected; limits on
@@ -54,32 +54,25 @@ impl Engine {
     ///
     /// If `listener` is neither known nor the next number.
     pub fn listen(&mut self, listener: ListenerId, settings: ListenerSettings) {
-        let listeners = &mut self.clients.listeners;
-        let number = usize::from(listener.0);
-        assert!(
-            number <= listeners.all.len(),
-            "listeners come in their order"
-        );
-        listeners.set(number, settings);
+        self.clients
+            .listeners
+            .set(usize::from(listener.0), settings);
     }
 
     /// The driver accepts nobody for a listener any more. Its clients stay, unless its settings say otherwise: then
     /// they are told to go, a share in each turn, and those whose CONNECT is still on its way are refused.
     pub fn stop_listening(&mut self, listener: ListenerId, now: Instant) {
-        let listeners = &mut self.clients.listeners.all;
-        let listener = listeners.get_mut(usize::from(listener.0));
-        if let Some(listener) = listener.filter(|listener| !listener.settings.keeps_clients) {
-            listener.dismissed = Some(Dismissal::From(0));
+        if self.clients.listeners.dismiss(listener) {
             self.clients.wheel.schedule(now, TimerId::Dismiss.to_bits());
         }
     }
 
     /// Goes on with what [`Self::stop_listening`] began.
     pub(crate) fn dismiss_more(&mut self, now: Instant, out: &mut Outputs) {
-        for number in 0..self.clients.listeners.all.len() {
-            if let Some(Dismissal::From(index)) = self.clients.listeners.all[number].dismissed {
+        for number in 0..self.clients.listeners.len() {
+            if let Some(Dismissal::From(index)) = *self.clients.listeners.dismissal_mut(number) {
                 let left = self.dismiss_from(number, index, now, out);
-                self.clients.listeners.all[number].dismissed = Some(left);
+                *self.clients.listeners.dismissal_mut(number) = Some(left);
                 if left != Dismissal::Over {
                     self.clients.wheel.schedule(now, TimerId::Dismiss.to_bits());
                 }
@@ -122,16 +115,16 @@ impl Engine {
             connection.peer = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)).into();
         }
         if transport_info.process.is_some() {
-            connection.hold_mut().process = transport_info.process;
+            connection.pending_mut().process = transport_info.process;
         }
         if transport_info.certificate.is_some() {
             connection
-                .hold_mut()
+                .pending_mut()
                 .certificate
                 .clone_from(&transport_info.certificate);
         }
         if transport_info.username.is_some() || transport_info.client_id.is_some() {
-            connection.hold_mut().transport_info = Some(Arc::new(transport_info));
+            connection.pending_mut().transport_info = Some(Arc::new(transport_info));
         }
     }
 

@@ -40,21 +40,21 @@ impl Engine {
         out: &mut Outputs,
     ) -> Result<(SessionKey, Vec<SubscriptionId>), Step> {
         if let Some(connection) = self.clients.connections.get_mut(key) {
-            connection.hold_mut().returns_to = Some(session);
+            connection.pending_mut().returns_to = Some(session);
         }
         let lost = match self.lost_subscriptions(key, connect, newcomer, session, out) {
             Some(Ok(lost)) => lost,
             Some(Err(reason)) => return Err(self.refuse_connect(key, reason, None, now, out)),
-            None => return Err(Step::Held),
+            None => return Err(Step::Parked),
         };
         if self.must_load(session) {
-            self.hold_for_load(key, now);
+            self.park_for_load(key, now);
             self.load(session, key, now, out);
-            return Err(Step::Held);
+            return Err(Step::Parked);
         }
         if self.is_to_be_stored(key, connect, session) && self.begin_storing(key, session, now, out)
         {
-            return Err(Step::Held);
+            return Err(Step::Parked);
         }
         Ok((session, lost))
     }
@@ -73,15 +73,19 @@ impl Engine {
         if open.is_empty() {
             return Some(Ok(lost));
         }
-        let hold = self.clients.connections.get(key)?.hold.as_ref();
-        let answer = hold.and_then(|hold| hold.inherited.as_ref());
+        let pending = self.clients.connections.get(key)?.pending.as_ref();
+        let answer = pending.and_then(|pending| pending.inherited.as_ref());
         // Meanwhile others may decide, or the session may have other subscriptions.
         let who = self
             .clients
             .newcomer(key, connect, newcomer.0, newcomer.1)?;
         let answer = answer.filter(|answer| {
             let intents = open.iter().map(|(_, wish)| wish.intent());
-            answer.asked == open && self.clients.counts(answer.asked_by, &who, intents)
+            answer.asked == open
+                && self
+                    .clients
+                    .authorizer
+                    .is_current(answer.asked_by, &who, intents)
         });
         let Some(verdicts) = answer.and_then(|answer| answer.verdicts.as_ref()) else {
             self.ask_for_inheritance(key, connect, newcomer, open, out)?;
@@ -110,7 +114,7 @@ impl Engine {
     ) -> Option<ResumeVerdict> {
         let mut judged = ResumeVerdict::default();
         let mount = self.identity(key, connect, (client, granted)).mount;
-        if mount.is_empty() && !self.clients.restricted {
+        if mount.is_empty() && !self.clients.authorizer.is_restricted() {
             return Some(judged);
         }
         let who = self.clients.newcomer(key, connect, client, granted)?;
@@ -124,10 +128,10 @@ impl Engine {
         for bits in self.clients.sessions.get(session)?.subscriptions.as_slice() {
             let id = SubscriptionId::from_bits(*bits);
             let index = SessionIndex(session.index());
-            let Some(subscription) = self.index.subscription(id, index) else {
+            let Some(subscription) = self.router.index().subscription(id, index) else {
                 continue;
             };
-            let target = self.index.target(id);
+            let target = self.router.index().target(id);
             let (settings, filter) = (&self.clients.settings, target.filter().as_str());
             let Some(filter) = settings.as_ruled(filter, &mount) else {
                 // Another user's place.
@@ -138,8 +142,8 @@ impl Engine {
                 filter,
                 qos: subscription.qos,
             };
-            let permission = if self.clients.restricted {
-                self.clients.access.permit(&who, &intent)
+            let permission = if self.clients.authorizer.is_restricted() {
+                self.clients.authorizer.policy().permit(&who, &intent)
             } else {
                 Permission::Allow
             };
@@ -164,9 +168,13 @@ impl Engine {
     ) -> Option<()> {
         let asker = self.clients.new_asker(key, connect, newcomer)?;
         let wishes = open.iter().map(|(_, wish)| wish.clone()).collect();
-        let asked_by = self.clients.asks();
-        self.hold(key, Wait::Inherited);
-        self.clients.connections.get_mut(key)?.hold_mut().inherited = Some(Box::new(ResumeCheck {
+        let asked_by = self.clients.authorizer.version();
+        self.park(key, Wait::Inherited);
+        self.clients
+            .connections
+            .get_mut(key)?
+            .pending_mut()
+            .inherited = Some(Box::new(ResumeCheck {
             asked: open,
             asked_by,
             verdicts: None,
@@ -194,7 +202,7 @@ impl Engine {
         }
         self.revoke(key, lost, out);
         if self.clients.is_guarded(key) {
-            self.sift(key);
+            self.purge(key);
             self.withdraw_foreign(key);
         }
     }

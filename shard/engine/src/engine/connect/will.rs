@@ -59,7 +59,7 @@ impl PendingWills {
     }
 
     /// Registers a connection behind the client's pending wills; false if there are none.
-    fn hold(&mut self, client: PublisherId, connection: ConnectionKey) -> bool {
+    fn park(&mut self, client: PublisherId, connection: ConnectionKey) -> bool {
         let Some(pending) = self.clients.get_mut(&client) else {
             return false;
         };
@@ -119,8 +119,8 @@ impl Engine {
             return;
         };
         let Some(will) = session.will() else { return };
-        let (message, journal) = (will.message_at(now), &self.clients.journal);
-        let is_needed = (message.retain || self.place.epochs.is_in_cluster())
+        let (message, journal) = (will.message_at(now), self.clients.store.journal());
+        let is_needed = (message.retain || self.info.epochs.is_in_cluster())
             && !session.is_stored()
             && !session.expiry.outlives_connection()
             && session.connection.is_some_and(|it| self.stores(it));
@@ -128,8 +128,8 @@ impl Engine {
             return;
         }
         let message = Arc::new(message.to_message());
-        let number = self.clients.journal.take_number();
-        self.clients.journal.push(Operation::Delay {
+        let number = self.clients.store.journal_mut().take_number();
+        self.clients.store.push(Operation::Delay {
             number,
             due: RECORD_DUE,
             message,
@@ -152,7 +152,7 @@ impl Engine {
             ..recorded
         };
         let item = self.publish_kept(Arc::new(message.to_message()), stored.key);
-        self.backlog.mark_will(item, Retaining::RecoveredWill);
+        self.internal.mark_will(item, Retaining::RecoveredWill);
     }
 
     /// Publishes a session's will and forgets it, \[v5 3.1.2-8\], \[v5 3.1.2-10\].
@@ -172,7 +172,7 @@ impl Engine {
             });
             let item = self.publish_will_of(self.clients.stored(key), &will, retaining, now);
             if let Some(author) = author {
-                self.backlog.set_author(item, Arc::new(author));
+                self.internal.set_author(item, Arc::new(author));
             }
         }
     }
@@ -192,17 +192,17 @@ impl Engine {
         let message = Arc::new(will.message_at(now).to_message());
         let mut record = record_of(will);
         if let Some(session) = session {
-            self.clients.journal.begin();
+            self.clients.store.journal_mut().begin();
             record = self.clients.write_delayed(now, &message);
             if record.is_some() {
-                self.clients.journal.push(Operation::DropWill { session });
+                self.clients.store.push(Operation::DropWill { session });
             }
         }
         let item = match record {
             Some(record) => self.publish_kept(message, record),
-            None => self.backlog.push(message, Vec::new()),
+            None => self.internal.push(message, Vec::new()),
         };
-        self.backlog.mark_will(item, retaining);
+        self.internal.mark_will(item, retaining);
         item
     }
 
@@ -215,9 +215,9 @@ impl Engine {
         now: Instant,
     ) {
         let session = self.clients.sessions.get(session);
-        if session.is_some_and(|session| self.backlog.wills.hold(session.publisher, key)) {
+        if session.is_some_and(|session| self.internal.wills.park(session.publisher, key)) {
             let until = now + self.clients.settings.store_wait_max;
-            self.hold(key, Wait::Will(until));
+            self.park(key, Wait::Will(until));
             self.clients.arm_connection(key, until);
         }
     }
@@ -225,12 +225,14 @@ impl Engine {
     /// Reads a connection again if [`Self::hold_behind_will`] still holds it.
     pub(crate) fn resume_behind_will(&mut self, key: ConnectionKey, out: &mut Outputs) {
         let connection = self.clients.connections.get(key);
-        let waiting = connection.and_then(|connection| connection.hold.as_ref()?.waiting);
+        let waiting = connection.and_then(|connection| connection.pending.as_ref()?.waiting);
         if let Some(wait @ Wait::Will(_)) = waiting {
             self.resume(key, wait, out);
             if let Some(connection) = self.clients.connections.get_mut(key) {
                 // No packet was looked at meanwhile, and an idle connection keeps no note.
-                connection.hold.take_if(|hold| hold.exchange.is_none());
+                connection
+                    .pending
+                    .take_if(|pending| pending.exchange.is_none());
             }
         }
     }
@@ -244,9 +246,9 @@ impl Clients {
             return;
         };
         if let Some(DelayedKey { due, number }) = record_of(&will) {
-            self.journal.push(Operation::DropDelayed { due, number });
+            self.store.push(Operation::DropDelayed { due, number });
         } else if let Some(session) = self.stored(key) {
-            self.journal.push(Operation::DropWill { session });
+            self.store.push(Operation::DropWill { session });
         }
     }
 }

@@ -21,13 +21,16 @@ impl Engine {
     ) -> Option<u32> {
         let (kind, id) = plain_ack(input)?;
         if matches!(kind, AckKind::Puback | AckKind::Pubrec) {
-            self.note_taking(key, id);
+            self.note_ack_latency(key, id);
         }
         let clients = &mut self.clients;
         let now = clients.now;
         let connection = clients.connections.get_mut(key)?;
         let session_key = connection.session?;
-        if !connection.is_usual() || clients.rules.wants(EventKind::Acked) {
+        if !connection.is_free()
+            || connection.acks.is_some()
+            || clients.rules.wants(EventKind::Acked)
+        {
             return None;
         }
         let session = clients.sessions.get_mut(session_key)?;

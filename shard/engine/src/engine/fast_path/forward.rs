@@ -9,10 +9,10 @@ use wire_mqtt::{AckKind, PlainPublish, ReasonCode};
 
 use super::FastPublish;
 use super::batch::gathered;
-use super::publish::{PublishCheck, is_special};
+use super::check::is_special;
 use crate::clients::Connection;
 use crate::engine::Engine;
-use crate::interface::{BatchOrigin, Outputs};
+use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::Watermarks;
 use crate::routing::index;
@@ -27,60 +27,32 @@ impl Engine {
         input: &[u8],
         out: &mut Outputs,
     ) -> Option<u32> {
-        let Self {
-            clients,
-            routes,
-            index,
-            interest,
-            place,
-            refused,
-            rings,
-            ..
-        } = self;
-        let connection = clients.connections.get_mut(key)?;
-        let session_key = connection.session?;
-        if !connection.is_free() || connection.mounted || !clients.fast {
-            return None;
-        }
-        let (version, now) = (connection.version, clients.now);
-        let (plain, size) = PlainPublish::parse(input, version)?;
-        let mqtt = clients.settings.zone(connection.zone);
-        if is_special(&plain, size, mqtt) {
-            return None;
-        }
-        let current = routes.current(plain.topic, &place.epochs, interest, index)?;
-        let (here, route, hash) = (place.shard, current.route, current.hash);
-        let is_held = plain.qos != Qos::AtMostOnce
-            && (clients.journal.is_congested()
-                || clients.backpressure.block_of(current.topic).is_some());
-        if is_held || !is_for_nodes(&current, place.shards) || !rings.have_room(&route.shards, here)
+        let (clients, info, rings) = (&mut self.clients, &self.info, &mut self.rings);
+        let refused = &mut self.refused;
+        let is_congested = clients.store.journal().is_congested();
+        let has_room = |it: &Connection| !it.acks.as_ref().is_some_and(|acks| acks.is_full());
+        let (mut check, plain, packet) = clients.check_fast(key, input, has_room)?;
+        let (current, index) = self.router.current(plain.topic, info)?;
+        let (here, route, hash) = (info.shard, current.route, current.hash);
+        let is_held = plain.qos != Qos::AtMostOnce && (is_congested || check.is_blocked(&current));
+        if is_held || !is_for_nodes(&current, info.shards) || !rings.have_room(&route.shards, here)
         {
             return None;
         }
-        let packet = input.get(..size as usize)?;
-        let session = clients.sessions.get_mut(session_key)?;
         // What must not be stored twice has a receipt.
-        if plain.qos == Qos::ExactlyOnce && session.is_stored() {
+        if plain.qos == Qos::ExactlyOnce && check.session.is_stored() {
             return None;
         }
-        let right = clients.restricted.then(|| PublishCheck {
-            key,
-            hash,
-            rules: &*clients.access,
-            listeners: &clients.listeners,
-            decisions: &mut clients.decisions,
-        });
-        let basis = session.takes(&plain, current.topic, connection, right, mqtt, now)?;
+        let is_strict = check.is_strict();
+        let (session_key, sender, basis) = check.admit(&plain, &current)?;
         clients.counters.count_right(basis, 1);
-        connection.keep_alive.packet_received(now);
-        let sender = BatchOrigin::new(session.publisher, version, now);
         let mut fast = FastPublish::new(packet, &plain, &sender, (current.topic, hash));
         let goes_on = input.len() > packet.len() && plain.qos != Qos::ExactlyOnce;
         let run = goes_on.then_some((plain.topic, basis));
         let to = (&route.shards, here);
         clients.counters.messages_forward += rings.collect_all(to, sender, packet, run, out);
         let mut waits = Watermarks::NONE;
-        let nodes = route.persistent.iter().filter(|_| connection.strict);
+        let nodes = route.persistent.iter().filter(|_| is_strict);
         nodes.for_each(|node| waits.add(node, rings.await_collected(node)));
         let filter = current.local.first();
         if let Some(filter) = filter.filter(|_| route.shards.contains(here)) {
@@ -89,7 +61,7 @@ impl Engine {
         clients.count_fast_publish(&fast);
         clients.count_fast_deliveries(&fast);
         self.answer_forwarded(key, session_key, &plain, waits, out);
-        Some(size)
+        Some(crate::routing::index(packet.len()))
     }
 
     /// Acknowledges a publish when those have it whom `waits` names.
@@ -111,7 +83,7 @@ impl Engine {
         }
         let waits = clients.if_strict(key, waits);
         let connection = clients.connections.get(key);
-        if let Some(connection) = connection.filter(|it| waits.is_empty() && it.line.is_none()) {
+        if let Some(connection) = connection.filter(|it| waits.is_empty() && it.acks.is_none()) {
             let version = connection.version;
             return clients.answer_fast_publish(session, plain, version);
         }
@@ -147,12 +119,12 @@ impl Engine {
         if let Some((_, id)) = plain.packet_id {
             let session_key = connection.session?;
             let session = clients.sessions.get_mut(session_key)?;
-            let line = connection.line.as_ref();
-            let has_place = line.map_or(!connection.strict, |line| !line.is_full());
+            let acks = connection.acks.as_ref();
+            let has_place = acks.map_or(!connection.strict, |acks| !acks.is_full());
             if !has_place || !session.admits(&plain, connection, mqtt, sender.now) {
                 return None;
             }
-            if line.is_none() {
+            if acks.is_none() {
                 clients.answer_fast_publish(session_key, &plain, sender.version);
             } else {
                 let waits = Watermarks::on(to, rings.await_collected(to));
@@ -180,12 +152,4 @@ fn is_for_nodes(current: &Current<'_>, shards: usize) -> bool {
         && local.len() <= 1
         && route.persistent.iter().all(is_node)
         && route.shards.iter().any(is_node)
-}
-
-impl Connection {
-    /// Whether packets need nothing of the connection but a place in its line.
-    fn is_free(&self) -> bool {
-        let is_full = self.line.as_ref().is_some_and(|line| line.is_full());
-        self.hold.is_none() && self.throttle.is_none() && !is_full
-    }
 }

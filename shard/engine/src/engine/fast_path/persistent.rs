@@ -1,16 +1,14 @@
 //! The usual publish of quality of service 1 to sessions of this shard that are stored.
 
-use shard_topics::{Current, Entry};
+use shard_topics::Entry;
 use wire_message::Qos;
-use wire_mqtt::{AckKind, PlainPublish, ReasonCode};
+use wire_mqtt::{AckKind, ReasonCode};
 
 use super::FastPublish;
-use super::publish::PublishCheck;
 use crate::clients::Clients;
 use crate::engine::Engine;
-use crate::interface::{BatchOrigin, Outputs};
+use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
-use crate::limits::SHARED_PAYLOAD_MIN;
 
 impl Engine {
     /// Takes the PUBLISH at the start of `input` if it is such a one, and gives its size; `None` if it
@@ -21,62 +19,30 @@ impl Engine {
         input: &[u8],
         out: &mut Outputs,
     ) -> Option<usize> {
-        let Self {
-            clients,
-            routes,
-            index,
-            interest,
-            place,
-            refused,
-            ..
-        } = self;
-        let connection = clients.connections.get_mut(key)?;
-        let session_key = connection.session?;
-        let is_free = connection.hold.is_none() && connection.throttle.is_none();
-        let allowed = clients.fast && !clients.journal.is_congested();
-        if !is_free || connection.mounted || !allowed {
+        let (clients, info) = (&mut self.clients, &self.info);
+        if clients.store.journal().is_congested() {
             return None;
         }
-        let version = connection.version;
-        let (plain, size) = PlainPublish::parse(input, version)?;
-        let mqtt = clients.settings.zone(connection.zone);
-        let large =
-            size > mqtt.connect.packet_bytes_max || plain.payload.len() >= SHARED_PAYLOAD_MIN;
-        if large || plain.qos != Qos::AtLeastOnce || plain.topic.first() == Some(&b'$') {
+        let (mut check, plain, packet) = clients.check_fast(key, input, |_| true)?;
+        if plain.qos != Qos::AtLeastOnce {
             return None;
         }
-        let current = routes.current(plain.topic, &place.epochs, interest, index)?;
-        let Current {
-            topic,
-            hash,
-            route,
-            local: &[filter],
-        } = current
-        else {
+        let (current, index) = self.router.current(plain.topic, info)?;
+        let (route, &[filter]) = (current.route, current.local) else {
             return None;
         };
-        let alone = route.shards.is_only(place.shard) && route.groups.is_empty();
-        if !alone || route.persistent.is_empty() || clients.backpressure.block_of(topic).is_some() {
+        let alone = route.shards.is_only(info.shard) && route.groups.is_empty();
+        if !alone || route.persistent.is_empty() || check.is_blocked(&current) {
             return None;
         }
-        let packet = input.get(..size as usize)?;
-        let (now, session) = (clients.now, clients.sessions.get_mut(session_key)?);
-        let right = clients.restricted.then(|| PublishCheck {
-            key,
-            hash,
-            rules: &*clients.access,
-            listeners: &clients.listeners,
-            decisions: &mut clients.decisions,
-        });
-        let basis = session.takes(&plain, topic, connection, right, mqtt, now)?;
+        let (_, sender, basis) = check.admit(&plain, &current)?;
         clients.counters.count_right(basis, 1);
-        connection.keep_alive.packet_received(now);
-        let sender = BatchOrigin::new(session.publisher, version, now);
-        let mut fast = FastPublish::new(packet, &plain, &sender, (topic, hash));
-        clients.deliver_and_store(key, &mut fast, index.filter(filter), refused, out);
+        let mut fast = FastPublish::new(packet, &plain, &sender, (current.topic, current.hash));
+        let (filter, refused) = (index.filter(filter), &mut self.refused);
+        clients.deliver_and_store(key, &mut fast, filter, refused, out);
         clients.count_fast_publish(&fast);
         clients.count_fast_deliveries(&fast);
-        Some(size as usize)
+        Some(packet.len())
     }
 }
 
@@ -90,7 +56,7 @@ impl Clients {
         refused: &mut Vec<SessionKey>,
         out: &mut Outputs,
     ) {
-        let before = self.journal.operations();
+        let before = self.store.journal().operations();
         let stored = filter.subscribers();
         let stored = stored.filter(|one| one.subscription.persistent);
         self.begin_message(stored.take(2).count());

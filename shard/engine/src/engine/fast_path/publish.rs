@@ -1,18 +1,14 @@
 //! The usual publish.
 
-use shard_session::{Arrival, InboundLimits};
 use shard_topics::Entry;
-use wire_message::{Qos, TopicRef};
+use wire_message::Qos;
 use wire_mqtt::{AckKind, PlainPublish, ReasonCode, Version, encode_ack};
 
 use super::FastPublish;
-use crate::access::{Access, AclAction, AclCache, DecisionReason, Permission};
-use crate::clients::{Clients, Connection, Listeners, Session};
+use crate::clients::Clients;
 use crate::engine::Engine;
-use crate::interface::{BatchOrigin, Outputs};
+use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
-use crate::limits::SHARED_PAYLOAD_MIN;
-use crate::settings::MqttSettings;
 
 impl Engine {
     /// Takes the PUBLISH at the start of `input` if it is a usual one, with those like it that follow, and gives their size;
@@ -24,61 +20,32 @@ impl Engine {
         input: &[u8],
         out: &mut Outputs,
     ) -> Option<u32> {
-        let Self {
-            clients,
-            routes,
-            index,
-            interest,
-            place,
-            refused,
-            rings,
-            ..
-        } = self;
-        let connection = clients.connections.get_mut(key)?;
-        let session_key = connection.session?;
-        if !connection.is_usual() || connection.mounted || !clients.fast {
-            return None;
-        }
-        let (version, now) = (connection.version, clients.now);
-        let (plain, size) = PlainPublish::parse(input, version)?;
-        let mqtt = clients.settings.zone(connection.zone);
-        if is_special(&plain, size, mqtt) {
-            return None;
-        }
-        let current = routes.current(plain.topic, &place.epochs, interest, index)?;
+        let (clients, info, rings) = (&mut self.clients, &self.info, &mut self.rings);
+        let refused = &mut self.refused;
+        let (mut check, plain, packet) = clients.check_fast(key, input, |it| it.acks.is_none())?;
+        let (current, index) = self.router.current(plain.topic, info)?;
         let (hash, route, local) = (current.hash, current.route, current.local);
         if local.len() > 1 {
             return None;
         }
-        let here = place.shard;
-        let alone = place.epochs.is_alone() || route.shards.is_only(here);
+        let here = info.shard;
+        let alone = info.epochs.is_alone() || route.shards.is_only(here);
         let filter = (local.first().copied()).filter(|_| alone || route.shards.contains(here));
         let reachable = alone || rings.have_room(&route.shards, here);
         let waits = plain.qos != Qos::AtMostOnce
-            && (!route.persistent.is_empty()
-                || clients.backpressure.block_of(current.topic).is_some());
+            && (!route.persistent.is_empty() || check.is_blocked(&current));
         if waits || !route.groups.is_empty() || !reachable || alone && filter.is_none() {
             return None;
         }
-        let packet = input.get(..size as usize)?;
-        let session = clients.sessions.get_mut(session_key)?;
-        let right = clients.restricted.then(|| PublishCheck {
-            key,
-            hash,
-            rules: &*clients.access,
-            listeners: &clients.listeners,
-            decisions: &mut clients.decisions,
-        });
-        let basis = session.takes(&plain, current.topic, connection, right, mqtt, now)?;
-        connection.keep_alive.packet_received(now);
-        let sender = BatchOrigin::new(session.publisher, version, now);
+        let size_max = check.mqtt.connect.packet_bytes_max;
+        let (session_key, sender, basis) = check.admit(&plain, &current)?;
         let mut fast = FastPublish::new(packet, &plain, &sender, (current.topic, hash));
         if input.len() > packet.len()
             && alone
             && plain.qos == Qos::AtMostOnce
             && let Some(filter) = filter
         {
-            let input = (input, mqtt.connect.packet_bytes_max);
+            let input = (input, size_max);
             let filter = index.filter(filter);
             return Some(clients.publish_several(input, fast, basis, filter, refused, out));
         }
@@ -93,137 +60,16 @@ impl Engine {
             clients.deliver_to_few(&mut fast, index.filter(filter), refused, out);
         }
         clients.end_fast_publish(session_key, &fast);
-        Some(size)
-    }
-}
-
-/// Whether a publish is too large for the short way, or to a topic of the broker.
-#[inline]
-pub(super) fn is_special(plain: &PlainPublish<'_>, size: u32, mqtt: &MqttSettings) -> bool {
-    size > mqtt.connect.packet_bytes_max
-        || plain.payload.len() >= SHARED_PAYLOAD_MIN
-        || plain.topic.first() == Some(&b'$')
-}
-
-/// Who knows whether a client may publish.
-pub(crate) struct PublishCheck<'a> {
-    pub(super) key: ConnectionKey,
-    /// The topic's.
-    pub(super) hash: u64,
-    pub(super) rules: &'a dyn Access,
-    pub(super) listeners: &'a Listeners,
-    /// What others have said lately.
-    pub(super) decisions: &'a mut AclCache,
-}
-
-impl Connection {
-    /// Whether packets need nothing of the connection: no grant, no rate.
-    #[inline]
-    pub(super) fn is_usual(&self) -> bool {
-        self.hold.is_none() && self.throttle.is_none() && self.line.is_none()
-    }
-}
-
-impl Session {
-    /// On what the client's right to a usual publish rests that is taken from it: it has that right, which is still to be
-    /// counted, and there is room. Every short way asks this before it does anything. No `right`: everybody may do everything.
-    #[expect(
-        clippy::inline_always,
-        reason = "the call would take a thirtieth of the instructions of a usual publish"
-    )]
-    #[inline(always)]
-    pub(crate) fn takes(
-        &mut self,
-        plain: &PlainPublish<'_>,
-        topic: TopicRef<'_>,
-        connection: &Connection,
-        right: Option<PublishCheck<'_>>,
-        mqtt: &MqttSettings,
-        now: wire_message::Instant,
-    ) -> Option<DecisionReason> {
-        let basis = match right {
-            Some(mut right) => self.may_publish(plain, topic, connection, &mut right, now)?,
-            None => DecisionReason::Freedom,
-        };
-        self.admits(plain, connection, mqtt, now).then_some(basis)
-    }
-
-    /// On what the client's right to publish a usual message rests; if it has none, or if that has to be
-    /// asked, it is no usual one.
-    #[inline(never)]
-    fn may_publish(
-        &self,
-        plain: &PlainPublish<'_>,
-        topic: TopicRef<'_>,
-        connection: &Connection,
-        right: &mut PublishCheck<'_>,
-        now: wire_message::Instant,
-    ) -> Option<DecisionReason> {
-        let intent = AclAction::Publish {
-            topic: topic.as_str(),
-            qos: plain.qos,
-            retain: false,
-        };
-        let whose = (right.key, connection.peer);
-        // Others are asked only where the rules say nothing, so their answer spares the rules. It does not if the rules may
-        // see another client by now.
-        let known = right.decisions.find_hashed(whose, &intent, right.hash, now);
-        if let Some(known) = known.filter(|_| !connection.renewed) {
-            return (known == Permission::Allow).then_some(DecisionReason::Remembered);
-        }
-        let who = self.who(connection, right.listeners);
-        match right.rules.judge(&who, &intent) {
-            (Permission::Allow, _) if who.grant.is_some_and(|grant| grant.superuser) => {
-                Some(DecisionReason::Superuser)
-            }
-            (Permission::Allow, true) => Some(DecisionReason::Rule),
-            (Permission::Allow, false) => Some(DecisionReason::NoMatch),
-            (Permission::Undecided, _) if known == Some(Permission::Allow) => {
-                Some(DecisionReason::Remembered)
-            }
-            (Permission::Deny | Permission::Disconnect | Permission::Undecided, _) => None,
-        }
-    }
-
-    /// Whether a usual publish is taken from the client as a new one; a QoS 2 one is awaited from
-    /// here on.
-    #[expect(clippy::inline_always, reason = "as above")]
-    #[inline(always)]
-    pub(crate) fn admits(
-        &mut self,
-        plain: &PlainPublish<'_>,
-        connection: &Connection,
-        mqtt: &MqttSettings,
-        now: wire_message::Instant,
-    ) -> bool {
-        let Some((_, id)) = plain.packet_id else {
-            return true;
-        };
-        // The answer of a client that takes nothing is not put off here.
-        if connection.congested || plain.qos > mqtt.connect.qos_max {
-            return false;
-        }
-        // 3.x knows no Receive Maximum.
-        let receive_max = if connection.version == Version::V5 {
-            mqtt.inbound.receive_max
-        } else {
-            u16::MAX
-        };
-        let limits = InboundLimits {
-            receive_max,
-            ..mqtt.inbound
-        };
-        if plain.qos == Qos::AtLeastOnce {
-            self.inbound.allows_qos1(&limits)
-        } else {
-            self.inbound.publish_qos2(id, &limits, now) == Arrival::New
-        }
+        Some(crate::routing::index(packet.len()))
     }
 }
 
 impl Clients {
     /// Delivers to all subscribers to a filter, which most often is one; those whose sessions are to go are `refused`.
-    #[expect(clippy::inline_always, reason = "as above")]
+    #[expect(
+        clippy::inline_always,
+        reason = "the call would take a thirtieth of the instructions of a fast publish"
+    )]
     #[inline(always)]
     fn deliver_to_few(
         &mut self,

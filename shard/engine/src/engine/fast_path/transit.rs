@@ -20,7 +20,7 @@ impl Engine {
         while let Some((plain, packet)) = packets.parse(done) {
             let size = self.packet_forwarded(packets, done, (packet, &plain), out);
             if size.is_none() {
-                self.forwarded_unusually(packets, &plain, now, out);
+                self.forwarded_on_general_path(packets, &plain, now, out);
             }
             done += size.unwrap_or(packet.len());
         }
@@ -36,13 +36,8 @@ impl Engine {
         (packet, plain): (&[u8], &PlainPublish<'_>),
         out: &mut Outputs,
     ) -> Option<usize> {
-        let Self {
-            clients,
-            routes,
-            index,
-            refused,
-            ..
-        } = self;
+        let (clients, refused) = (&mut self.clients, &mut self.refused);
+        let (routes, index) = self.router.routes_mut();
         let local = routes.current_local(plain.topic, index)?;
         if local.matches.len() > 1 {
             return None;
@@ -59,7 +54,7 @@ impl Engine {
     }
 
     /// Sends another node's to all who want them on this one, from byte `done` on and up to the first for which something
-    /// is stored, or of which not all is known. [`Links::send_packets`](crate::routing::rings::Rings::send_packets) must follow.
+    /// is stored, or of which not all is known. [`Rings::send_packets`](crate::routing::Rings::send_packets) must follow.
     pub(crate) fn packets_from_node(
         &mut self,
         packets: &PublishBatchRef<'_>,
@@ -81,23 +76,15 @@ impl Engine {
         done: &mut usize,
         out: &mut Outputs,
     ) -> Option<()> {
-        let Self {
-            clients,
-            routes,
-            index,
-            interest,
-            place,
-            refused,
-            rings,
-            ..
-        } = self;
-        let current = routes.current(topic, &place.epochs, interest, index)?;
-        let (here, route) = (place.shard, current.route);
+        let (clients, info, rings) = (&mut self.clients, &self.info, &mut self.rings);
+        let refused = &mut self.refused;
+        let (current, index) = self.router.current(topic, info)?;
+        let (here, route) = (info.shard, current.route);
         if !clients.fast || current.local.len() > 1 {
             return None;
         }
         // The node has sent it to the others itself.
-        let is_near = |to: &ShardId| to.index() < place.shards;
+        let is_near = |to: &ShardId| to.index() < info.shards;
         let others = || route.shards.iter().filter(|to| *to != here && is_near(to));
         let has_others = others().next().is_some();
         let is_stored = route.persistent.iter().any(|to| is_near(&to));
@@ -130,7 +117,7 @@ impl Engine {
     }
 
     /// Delivers one of them by the way of all others.
-    fn forwarded_unusually(
+    fn forwarded_on_general_path(
         &mut self,
         packets: &PublishBatchRef<'_>,
         plain: &PlainPublish<'_>,

@@ -36,7 +36,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<Step> {
         let reason = match rights {
-            Authorization::Asked => return Some(Step::Held),
+            Authorization::Asked => return Some(Step::Parked),
             Authorization::Forfeited => ReasonCode::NotAuthorized,
             Authorization::Known(verdicts) => verdicts.first()?.err()?,
         };
@@ -92,8 +92,8 @@ impl Engine {
             return None;
         }
         // One that has been retained already is not taken back.
-        let hold = self.clients.connections.get(key)?.hold.as_ref();
-        if hold.is_some_and(|hold| hold.stored.is_some()) {
+        let pending = self.clients.connections.get(key)?.pending.as_ref();
+        if pending.is_some_and(|pending| pending.stored.is_some()) {
             return None;
         }
         let lasts =
@@ -117,8 +117,8 @@ impl Engine {
             Block::Pause => {
                 self.clients.counters.messages_paused += 1;
                 self.clients.backpressure.pause(key);
-                self.hold(key, Wait::Subscriber);
-                Some(Step::Held)
+                self.park(key, Wait::Subscriber);
+                Some(Step::Parked)
             }
         }
     }

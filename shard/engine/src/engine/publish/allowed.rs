@@ -28,7 +28,7 @@ impl Engine {
                 Err(step) => return step,
             }
         } else if self.clients.rules.had_publish_hooks {
-            self.take_hooked(key)
+            self.clients.take_hooked(key)
         } else {
             None
         };
@@ -66,8 +66,8 @@ impl Engine {
         } else {
             self.send_publish_on(key, session, publish, message, now, out)
         };
-        if let Some(hooked) = hooked.filter(|_| step == Step::Held) {
-            self.keep_hooked(key, hooked);
+        if let Some(hooked) = hooked.filter(|_| step == Step::Parked) {
+            self.clients.keep_hooked(key, hooked);
         }
         step
     }
@@ -81,7 +81,7 @@ impl Engine {
         message: &MessageRef<'_>,
         out: &mut Outputs,
     ) -> Result<Hooked, Step> {
-        if let Some(hooked) = self.take_hooked(key) {
+        if let Some(hooked) = self.clients.take_hooked(key) {
             return Ok(hooked);
         }
         let mut shown = *message;
@@ -99,14 +99,14 @@ impl Engine {
         let Some(verdict) = pending else {
             return Ok(hooked);
         };
-        self.keep_hooked(key, hooked);
-        self.hold(key, Wait::Hook);
+        self.clients.keep_hooked(key, hooked);
+        self.park(key, Wait::Hook);
         let question = ControlOutput::Hook {
             connection: key,
             verdict,
         };
         out.actions.push(Output::Control(Box::new(question)));
-        Err(Step::Held)
+        Err(Step::Parked)
     }
 
     /// The message that takes the place of one to `original`, if any, with its topic behind the same `$delayed` prefix.
@@ -136,25 +136,9 @@ impl Engine {
         }
     }
 
-    fn take_hooked(&mut self, key: ConnectionKey) -> Option<Hooked> {
-        let hold = self.clients.connections.get_mut(key)?.hold.as_mut()?;
-        hold.hooked.take().map(|hooked| *hooked)
-    }
-
-    fn keep_hooked(&mut self, key: ConnectionKey, hooked: Hooked) {
-        if let Some(connection) = self.clients.connections.get_mut(key) {
-            connection.hold_mut().hooked = Some(Box::new(hooked));
-        }
-    }
-
     /// The answer to [`ControlOutput::Hook`].
     pub(crate) fn hear_hook(&mut self, key: ConnectionKey, verdict: Verdict, out: &mut Outputs) {
-        if let Some(mut hooked) = self.take_hooked(key) {
-            if verdict != Verdict::Pass {
-                hooked.verdict = verdict;
-            }
-            self.keep_hooked(key, hooked);
-        }
+        self.clients.complete_hooked(key, verdict);
         self.resume(key, Wait::Hook, out);
     }
 }

@@ -48,7 +48,7 @@ impl Clients {
                 let (length, bytes) = session.queued();
                 let is_full = reaches(length, limits.messages_max.into())
                     || reaches(bytes, limits.bytes_max_of(session.is_stored()))
-                    || self.quota.is_full() && session.is_under_quota(limits);
+                    || self.store.quota().is_full() && session.is_under_quota(limits);
                 is_full.then_some(Block::Refuse)
             }
             Overflow::DropNewest | Overflow::DropOldest | Overflow::Refuse => None,
@@ -118,7 +118,10 @@ impl Engine {
             return Arc::new([]);
         };
         let is_blocking = |id: &SubscriptionId| {
-            let subscription = self.index.subscription(*id, SessionIndex(key.index()));
+            let subscription = self
+                .router
+                .index()
+                .subscription(*id, SessionIndex(key.index()));
             subscription.is_some_and(|subscription| subscription.qos != Qos::AtMostOnce)
                 && (id.group().is_none() || session.connection.is_some())
         };
@@ -130,13 +133,13 @@ impl Engine {
         let ids = ids
             .map(|bits| SubscriptionId::from_bits(*bits))
             .filter(is_blocking);
-        ids.map(|id| self.index.target(id).filter().to_owned())
+        ids.map(|id| self.router.index().target(id).filter().to_owned())
             .collect()
     }
 
     fn announce_block(&mut self, notice: &BlockNotice, out: &mut Outputs) {
-        let here = self.place.shard;
-        let shards = (0..=u8::MAX).map(ShardId).take(self.place.shards);
+        let here = self.info.shard;
+        let shards = (0..=u8::MAX).map(ShardId).take(self.info.shards);
         for to in shards.filter(|to| *to != here) {
             let entry = RingMessage::Backpressure(Box::new(notice.clone()));
             self.rings.push(to, entry, out);

@@ -135,7 +135,7 @@ impl Engine {
         if delay_s <= DELAY_S_MAX {
             return Ok(delay_s);
         }
-        let now_s = self.place.clock.at(now).0 / 1000;
+        let now_s = self.info.clock.at(now).0 / 1000;
         // A time far in the past was meant as an interval.
         if delay_s.abs_diff(now_s) > DELAY_S_MAX {
             Err(DelayError::TooLong)
@@ -147,7 +147,7 @@ impl Engine {
     /// Publishes the delayed messages that are due, as far as the backlog has room.
     pub(crate) fn publish_delayed(&mut self, now: Instant) {
         for _ in 0..TIMERS_PER_TURN_MAX {
-            if !self.backlog.has_room() {
+            if !self.internal.has_room() {
                 break;
             }
             let Some((message, record)) = self.delayed.pop_due(now) else {
@@ -155,7 +155,7 @@ impl Engine {
             };
             match record {
                 Some(record) => self.publish_kept(message, record),
-                None => self.backlog.push(message, Vec::new()),
+                None => self.internal.push(message, Vec::new()),
             };
         }
         if let Some(due) = self.delayed.next_due() {

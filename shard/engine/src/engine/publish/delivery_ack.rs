@@ -21,7 +21,7 @@ impl Engine {
     ) -> Step {
         self.clients.counters.packets_puback_received += 1;
         self.clients.raise_acked(key, ack, Qos::AtLeastOnce);
-        self.note_taking(key, ack.packet_id);
+        self.note_ack_latency(key, ack.packet_id);
         let step = self.finish_exchange(key, ack.packet_id, Outbound::puback, now, out);
         step.unwrap_or_else(|| {
             self.clients.counters.packets_puback_missed += 1;
@@ -38,7 +38,7 @@ impl Engine {
     ) -> Step {
         self.clients.counters.packets_pubrec_received += 1;
         self.clients.raise_acked(key, ack, Qos::ExactlyOnce);
-        self.note_taking(key, ack.packet_id);
+        self.note_ack_latency(key, ack.packet_id);
         let Some((session_key, session)) = self.clients.session_of(key) else {
             return Step::Gone;
         };
@@ -213,7 +213,7 @@ impl Engine {
         }
         connection.congested = false;
         connection.stalled = UNARMED;
-        self.clients.congestion.ease(key, now);
+        self.clients.diagnostics.congestion_mut().ease(key, now);
         if let Some(session) = connection.session {
             self.pump(session, now, out);
         }

@@ -52,7 +52,7 @@ impl Engine {
         let any = if several {
             self.deliver_merged(envelope, matches, stored, now, out, &mut refused)
         } else {
-            let (clients, index) = (&mut self.clients, &self.index);
+            let (clients, index) = (&mut self.clients, self.router.index());
             let mut any = false;
             for id in matches {
                 if stored {
@@ -101,7 +101,7 @@ impl Engine {
         matches: &[FilterId],
         is_meant: impl Fn(&Clients, SessionIndex) -> bool,
     ) -> (bool, Vec<Copy>) {
-        let (clients, index) = (&mut self.clients, &self.index);
+        let (clients, index) = (&mut self.clients, self.router.index());
         let mut any = false;
         let mut copies: Vec<Copy> = Vec::new();
         for subscriber in matches
@@ -186,8 +186,8 @@ impl Engine {
             return served;
         }
         for pick in picks {
-            let group = self.index.group_by_hash(pick.hash);
-            let connected = group.is_some_and(|id| self.index.group(id).online() > 0);
+            let group = self.router.index().group_by_hash(pick.hash);
+            let connected = group.is_some_and(|id| self.router.index().group(id).online() > 0);
             let Some(id) = group.filter(|_| connected || !pick.online) else {
                 // Its members have left; the owner of the filter knows who is there now.
                 let message = envelope.owned().clone();
@@ -196,13 +196,17 @@ impl Engine {
                 }
                 continue;
             };
-            let name: Box<str> = self.index.group(id).name().into();
+            let name: Box<str> = self.router.index().group(id).name().into();
             let choice = self.pick(envelope.message(), &name);
             let clients = &self.clients;
-            let member = self.index.group_mut(id).pick(&choice, |session| {
-                let session = clients.sessions.get(clients.session_key(session));
-                session.map_or(0, |session| saturate(session.outbound.len()))
-            });
+            let member = self
+                .router
+                .index_mut()
+                .group_mut(id)
+                .pick(&choice, |session| {
+                    let session = clients.sessions.get(clients.session_key(session));
+                    session.map_or(0, |session| saturate(session.outbound.len()))
+                });
             let Some(member) = member else { continue };
             let subscriber = Subscriber {
                 session: member.session,
@@ -281,9 +285,9 @@ impl Clients {
         } = subscriber.subscription;
         let (key, session) = self.sessions.at_mut(subscriber.session.0)?;
         if message.retain
-            && let Some(feeds) = session.replays_mut()
+            && let Some(replays) = session.replays_mut()
         {
-            feeds.supersede(message.topic);
+            replays.supersede(message.topic);
         }
         let own = session.publisher == message.publisher;
         if !self.writing.witnesses.is_empty() && self.is_witnessed(key) {

@@ -81,7 +81,7 @@ impl GroupBacklog {
 impl Engine {
     /// A member of the group has connected or subscribed.
     pub(crate) fn pull_group_backlog(&mut self, group: GroupId) {
-        let group = self.index.group(group).hash();
+        let group = self.router.index().group(group).hash();
         let pull = Pull {
             not_before: self.clients.now + START_DELAY,
             shard: ShardId(0),
@@ -100,7 +100,7 @@ impl Engine {
 
     /// The page that was asked for is redispatched.
     pub(crate) fn backlog_page_done(&mut self, page: BacklogPage, now: Instant, out: &mut Outputs) {
-        self.group_backlog.advance(page, self.place.shards);
+        self.group_backlog.advance(page, self.info.shards);
         if page.pause {
             self.arm_group_backlog(now + PAUSE);
         } else {
@@ -134,8 +134,8 @@ impl Engine {
                 continue;
             }
             self.group_backlog.asking = Some(pull);
-            if pull.shard != self.place.shard {
-                let id = self.requests.insert(Request::GroupBacklog);
+            if pull.shard != self.info.shard {
+                let id = self.rings.register(Request::GroupBacklog);
                 let entry = RingMessage::GroupBacklog(id, Box::new(pull.query));
                 self.rings.push(pull.shard, entry, out);
                 return;
@@ -143,7 +143,7 @@ impl Engine {
             let Some(page) = self.redispatch_page(pull.shard, None, pull.query) else {
                 return;
             };
-            self.group_backlog.advance(page, self.place.shards);
+            self.group_backlog.advance(page, self.info.shards);
             if page.pause {
                 break;
             }
@@ -154,7 +154,10 @@ impl Engine {
     /// Whether one of the first connected members on this shard has an empty queue; `None` if none
     /// is connected.
     fn member_has_room(&self, group: u64) -> Option<bool> {
-        let group = self.index.group(self.index.group_by_hash(group)?);
+        let group = self
+            .router
+            .index()
+            .group(self.router.index().group_by_hash(group)?);
         let online = group.members()[..group.online()].iter().take(STEPS_MAX);
         let sessions = online.filter_map(|member| self.clients.sessions.at(member.session.0));
         let connected = sessions.filter(|(_, session)| session.connection.is_some());
@@ -196,14 +199,14 @@ impl Engine {
                 pause: true,
             })
         };
-        if self.backlog.len() >= GROUP_BACKLOG_PAGE_MAX {
+        if self.internal.len() >= GROUP_BACKLOG_PAGE_MAX {
             return again(query);
         }
         if self.clients.stored(key).is_some() {
             let is_reading = self.read_group_backlog(from, id, key, query);
             return if is_reading { None } else { again(query) };
         }
-        let in_cluster = self.place.epochs.is_in_cluster();
+        let in_cluster = self.info.epochs.is_in_cluster();
         let mut left = GROUP_BACKLOG_PAGE_MAX;
         self.redispatch_queued_if(key, |delivery| {
             let is_taken = left > 0
@@ -220,8 +223,8 @@ impl Engine {
     }
 
     fn next_absent_member(&self, query: BacklogQuery) -> Option<(GroupId, SessionKey)> {
-        let id = self.index.group_by_hash(query.group)?;
-        let group = self.index.group(id);
+        let id = self.router.index().group_by_hash(query.group)?;
+        let group = self.router.index().group(id);
         let may_have_messages = |index: &SessionIndex| {
             self.clients
                 .sessions

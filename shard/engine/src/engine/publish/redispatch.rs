@@ -38,14 +38,14 @@ impl Engine {
             let Some(bits) = delivery.group() else {
                 continue;
             };
-            let group = self.index.group(GroupId::from_bits(bits)).hash();
+            let group = self.router.index().group(GroupId::from_bits(bits)).hash();
             let offer = Redispatch {
                 session: key,
                 since: session.detached_at,
                 packet_id,
                 record: delivery.record(),
             };
-            self.backlog
+            self.internal
                 .push_redispatch(Arc::clone(delivery.message()), group, offer);
         }
     }
@@ -65,7 +65,7 @@ impl Engine {
             };
             return found.is_some_and(|found| members(found) > 1);
         }
-        let found = self.index.group_by_hash(group);
-        found.is_some_and(|id| self.index.group(id).members().len() > 1)
+        let found = self.router.index().group_by_hash(group);
+        found.is_some_and(|id| self.router.index().group(id).members().len() > 1)
     }
 }

@@ -31,8 +31,8 @@ impl Engine {
             self.count_excess(Excess::TooLarge);
             return Some(self.refuse_unretained(key, publish, NotRetained::TooLarge, now, out));
         }
-        let before = self.clients.journal.operations();
-        self.clients.journal.begin();
+        let before = self.clients.store.journal().operations();
+        self.clients.store.journal_mut().begin();
         match self.delay(message, now) {
             Ok(false) => return None,
             Ok(true) => {}
@@ -80,35 +80,35 @@ impl Engine {
         out: &mut Outputs,
     ) -> Result<Watermarks, Step> {
         let connection = self.clients.connections.get(key).ok_or(Step::Gone)?;
-        let hold = connection.hold.as_ref();
-        if let Some(waits) = hold.and_then(|hold| hold.stored.clone()) {
+        let pending = connection.pending.as_ref();
+        if let Some(waits) = pending.and_then(|pending| pending.stored.clone()) {
             return Ok(waits);
         }
-        if let Some(why) = hold.and_then(|hold| hold.not_retained) {
+        if let Some(why) = pending.and_then(|pending| pending.not_retained) {
             return Err(self.refuse_unretained(key, publish, why, now, out));
         }
-        let topic = TopicKey::new(envelope.message().topic, self.place.seed);
-        let owner = topic.owner(self.place.shards);
+        let topic = TopicKey::new(envelope.message().topic, self.info.seed);
+        let owner = topic.owner(self.info.shards);
         let message = envelope.owned().clone();
-        if owner == self.place.shard {
-            let before = self.clients.journal.operations();
+        if owner == self.info.shard {
+            let before = self.clients.store.journal().operations();
             if let Err(why) = self.store_retained(&message, Retaining::Client, now, out) {
                 return Err(self.refuse_unretained(key, publish, why, now, out));
             }
             let waits = self.clients.waits_since(before);
             // It must not be stored again if the packet is held.
             let connection = self.clients.connections.get_mut(key).ok_or(Step::Gone)?;
-            connection.hold_mut().stored = Some(waits.clone());
+            connection.pending_mut().stored = Some(waits.clone());
             return Ok(waits);
         }
         if self.rings.is_behind(owner) {
-            return Err(self.hold_for_store(key, now));
+            return Err(self.park_for_store(key, now));
         }
-        let id = self.requests.insert(Request::Store(key));
+        let id = self.rings.register(Request::Store(key));
         let entry = RingMessage::RetainedStore(id, message, Retaining::Client);
         self.rings.push(owner, entry, out);
-        self.hold(key, Wait::Stored);
-        Err(Step::Held)
+        self.park(key, Wait::Stored);
+        Err(Step::Parked)
     }
 
     fn refuse_unretained(

@@ -52,32 +52,28 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Routed {
-        let key = TopicKey::new(envelope.message().topic, self.place.seed);
-        let mut matches = core::mem::take(&mut self.matches);
-        matches.clear();
+        let key = TopicKey::new(envelope.message().topic, self.info.seed);
+        let mut matches = self.router.take_matches();
         // What comes to a member of a group that has left goes on to another one.
         let is_good = |held: &&PinnedRoute| {
             held.barriers == self.cluster.fences_passed || scope != Scope::All
         };
         let routed = match held.filter(is_good) {
             Some(held) => {
-                matches.extend_from_slice(self.routes.local_matches(key, &self.index));
+                matches.extend_from_slice(self.router.local_matches(key));
                 self.send_along(envelope, held.pending.route(), &matches, scope, now, out)
             }
-            None => match self
-                .routes
-                .lookup(key, &self.place.epochs, &self.interest, &self.index)
-            {
+            None => match self.router.lookup(key, &self.info) {
                 Lookup::Ask(_) => Routed::Unknown,
                 Lookup::Known { route, local } => {
                     matches.extend_from_slice(local);
                     self.clients.counters.route_hits += 1;
-                    let here = self.place.shard;
+                    let here = self.info.shard;
                     let wants_ticket = envelope.taking.as_ref().is_some_and(|it| it.wants_ticket);
                     let is_plain = scope == Scope::All && route.groups.is_empty() && !wants_ticket;
                     if is_plain && route.shards.is_only(here) && route.persistent.is_empty() {
                         // The usual case on one core: nothing of the route is needed any more.
-                        let before = self.clients.journal.operations();
+                        let before = self.clients.store.journal().operations();
                         let any = self.deliver_plain(envelope, &matches, false, now, out);
                         Routed::Sent(any, self.clients.waits_since(before))
                     } else {
@@ -87,7 +83,7 @@ impl Engine {
                 }
             },
         };
-        self.matches = matches;
+        self.router.return_matches(matches);
         routed
     }
 
@@ -101,7 +97,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Routed {
-        let here = self.place.shard;
+        let here = self.info.shard;
         let picks = self.pick_shards(envelope, &route.groups, scope);
         let plain = scope == Scope::All;
         let (mut targets, mut storing) = if plain {
@@ -112,7 +108,7 @@ impl Engine {
         for (shard, _) in &picks {
             targets.insert(*shard);
             // Whether members of groups are stored is known to their shards only.
-            if self.clients.journal.is_on() {
+            if self.clients.store.journal().is_on() {
                 storing.insert(*shard);
             }
         }
@@ -120,7 +116,7 @@ impl Engine {
             storing = ShardSet::EMPTY;
             self.leave_out_slow_nodes(&mut targets);
         } else if !storing.is_empty()
-            && (self.clients.journal.is_congested()
+            && (self.clients.store.journal().is_congested()
                 || storing.iter().any(|shard| self.rings.is_behind(shard)))
         {
             return Routed::Behind;
@@ -146,7 +142,7 @@ impl Engine {
             let picked: Vec<GroupPick> = picked.collect();
             let plain = plain && route.shards.contains(shard);
             if shard == here {
-                let before = self.clients.journal.operations();
+                let before = self.clients.store.journal().operations();
                 self.deliver_here(envelope, matches, (plain, stored), &picked, now, out);
                 waits.join(&self.clients.waits_since(before));
                 continue;
@@ -229,10 +225,10 @@ impl Engine {
     pub(super) fn pick(&mut self, message: &MessageRef<'_>, group: &str) -> Pick {
         Pick {
             strategy: self.clients.settings.shared.strategy_of(group),
-            local: self.place.shard,
+            local: self.info.shard,
             client: message.publisher.0,
-            topic: self.place.seed.hash(message.topic.as_str().as_bytes()),
-            random: self.random.next(),
+            topic: self.info.seed.hash(message.topic.as_str().as_bytes()),
+            random: self.rng.next(),
         }
     }
 
@@ -258,7 +254,7 @@ impl Engine {
         let picks = picks.as_ref().map_or(&[][..], |picks| &picks.groups);
         self.deliver_forwarded(&mut envelope, (plain, stored), picks, now, out);
         if stored {
-            self.note_written(from, urgent);
+            self.clients.store.note_written(from, urgent);
         }
     }
 
@@ -272,12 +268,11 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let key = TopicKey::new(envelope.message().topic, self.place.seed);
-        let mut matches = core::mem::take(&mut self.matches);
-        matches.clear();
-        matches.extend_from_slice(self.routes.local_matches(key, &self.index));
+        let key = TopicKey::new(envelope.message().topic, self.info.seed);
+        let mut matches = self.router.take_matches();
+        matches.extend_from_slice(self.router.local_matches(key));
         self.deliver_here(envelope, &matches, how, picks, now, out);
-        self.matches = matches;
+        self.router.return_matches(matches);
     }
 
     /// Answers another shard.
@@ -290,6 +285,6 @@ impl Engine {
     /// `after` is written down when it is durable there.
     pub(crate) fn redispatch(&mut self, message: Arc<Message>, group: u64, after: Vec<Operation>) {
         self.clients.counters.delivery_redispatched += 1;
-        self.backlog.push_group(message, group, after);
+        self.internal.push_group(message, group, after);
     }
 }

@@ -76,10 +76,10 @@ impl Job {
 impl Clients {
     /// Hands buffer entries to the store and reports to the control side. Returns what must be durable.
     fn flush(&mut self, effects: &mut RuleEffects, out: &mut Outputs) -> Watermarks {
-        let before = self.journal.operations();
+        let before = self.store.journal().operations();
         for append in effects.appends.drain(..) {
-            if self.journal.is_on() {
-                self.journal.push(Operation::Append(Box::new(append)));
+            if self.store.journal().is_on() {
+                self.store.push(Operation::Append(Box::new(append)));
             } else {
                 effects.reports.push(RuleReport::Append(append));
             }
@@ -96,7 +96,7 @@ impl Engine {
     /// These rules hold from now on.
     pub(crate) fn change_rules(&mut self, set: Arc<RuleSet>, out: &mut Outputs) {
         let former = RuleReport::Replaced(self.clients.rules.replace(set));
-        self.routes.set_tapped(self.clients.rules.filters());
+        self.update_tapped_topics();
         self.clients.update_fast_path();
         out.actions
             .push(Output::Control(Box::new(ControlOutput::Rule(former))));
@@ -111,14 +111,9 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Option<Step> {
-        let Clients {
-            rules,
-            sessions,
-            connections,
-            journal,
-            ..
-        } = &mut self.clients;
-        let (session, connection) = (sessions.get(session)?, connections.get(key));
+        let clients = &mut self.clients;
+        let (rules, journal) = (&mut clients.rules, clients.store.journal());
+        let (session, connection) = (clients.sessions.get(session)?, clients.connections.get(key));
         if let Some(publishers) = &rules.state.set.publishers {
             publishers.remember(
                 message.publisher,
@@ -129,8 +124,8 @@ impl Engine {
             return None;
         }
         let is_buffered = publish.qos != Qos::AtMostOnce && rules.selects_buffer();
-        if is_buffered && journal.is_congested() || !self.backlog.has_room() {
-            return Some(self.hold_for_store(key, now));
+        if is_buffered && journal.is_congested() || !self.internal.has_room() {
+            return Some(self.park_for_store(key, now));
         }
         let is_refused = is_buffered && {
             let (view, message) = (
@@ -163,15 +158,10 @@ impl Engine {
             self.flush_events(out);
         }
         let mut job = Job::new(RuleEffects::default(), waits, Requester::Client(key, ack));
-        let Clients {
-            rules,
-            sessions,
-            connections,
-            journal,
-            ..
-        } = &mut self.clients;
-        if let Some(session) = sessions.get(session) {
-            let view = EventClient::new(session, connections.get(key));
+        let clients = &mut self.clients;
+        let (rules, journal) = (&mut clients.rules, clients.store.journal());
+        if let Some(session) = clients.sessions.get(session) {
+            let view = EventClient::new(session, clients.connections.get(key));
             let message = shard_rules::Message {
                 dup,
                 ..describe(message, journal.clock(), now)
@@ -188,7 +178,7 @@ impl Engine {
             );
         }
         if !self.advance_job(job, now, out) {
-            self.hold(key, Wait::Rules);
+            self.park(key, Wait::Rules);
         }
     }
 
@@ -254,21 +244,17 @@ impl Engine {
         (lineage, is_dropped): (Lineage, bool),
         effects: &mut RuleEffects,
     ) {
-        let Clients {
-            rules,
-            journal,
-            now,
-            ..
-        } = &mut self.clients;
+        let clients = &mut self.clients;
+        let (rules, journal, now) = (&mut clients.rules, clients.store.journal(), clients.now);
         let is_dropped = is_dropped
             && message.publisher != FROM_MESSAGE_EVENT
             && rules.wants(EventKind::Dropped);
         if rules.select(message.topic) || is_dropped {
-            let message = describe(message, journal.clock(), *now);
+            let message = describe(message, journal.clock(), now);
             rules.run_selected(
                 (client, &message),
                 (lineage, is_dropped),
-                (journal, *now),
+                (journal, now),
                 effects,
             );
         }
@@ -346,7 +332,7 @@ impl Engine {
             let routed = is_simple.then(|| self.route(&mut envelope, None, Scope::All, now, out));
             let Some(Routed::Sent(any, waits)) = routed else {
                 job.current = origin;
-                self.backlog.push_job(Arc::clone(&message), Box::new(job));
+                self.internal.push_job(Arc::clone(&message), Box::new(job));
                 return false;
             };
             self.count_published(any);
@@ -364,7 +350,7 @@ impl Engine {
         waits: &mut Watermarks,
         now: Instant,
     ) -> bool {
-        let before = self.clients.journal.operations();
+        let before = self.clients.store.journal().operations();
         let is_valid = keeps_limits(message.topic.as_str(), &self.clients.settings.mqtt);
         match is_valid.then(|| self.delay(message, now)) {
             Some(Ok(false)) => return false,

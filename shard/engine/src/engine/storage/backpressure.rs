@@ -13,33 +13,35 @@ use crate::routing::index;
 
 impl Engine {
     /// Leaves a publish where it is until the store has caught up, or for as long as it may wait.
-    pub(crate) fn hold_for_store(&mut self, key: ConnectionKey, now: Instant) -> Step {
+    pub(crate) fn park_for_store(&mut self, key: ConnectionKey, now: Instant) -> Step {
         self.clients.counters.store_waits += 1;
-        self.hold(key, Wait::Store);
-        self.held_by_store.push(key);
+        self.park(key, Wait::Store);
+        self.clients.store.park(key);
         let wait_max = self.clients.settings.store_wait_max;
         if let Some(connection) = self.clients.connections.get_mut(key) {
-            let until = *connection.hold_mut().until.get_or_insert(now + wait_max);
+            let until = *connection.pending_mut().until.get_or_insert(now + wait_max);
             self.clients.arm_connection(key, until);
         }
-        Step::Held
+        Step::Parked
     }
 
     /// Holds a CONNECT until its session is read. Reads queue behind writes, so a full store bounds this wait too.
-    pub(crate) fn hold_for_load(&mut self, key: ConnectionKey, now: Instant) {
-        self.hold(key, Wait::Loaded);
+    pub(crate) fn park_for_load(&mut self, key: ConnectionKey, now: Instant) {
+        self.park(key, Wait::Loaded);
         let until = now + self.clients.settings.store_wait_max;
         if let Some(connection) = self.clients.connections.get_mut(key) {
-            connection.hold_mut().until = Some(until);
+            connection.pending_mut().until = Some(until);
             self.clients.arm_connection(key, until);
         }
     }
 
     /// When a CONNECT that waits for its session is refused. A store that keeps up is waited for longer.
     pub(crate) fn load_deadline(&self, connection: &Connection, now: Instant) -> Option<Instant> {
-        let hold = connection.hold.as_deref()?;
-        let until = hold.until.filter(|_| hold.waiting == Some(Wait::Loaded))?;
-        (now < until || self.clients.journal.is_congested()).then_some(until)
+        let pending = connection.pending.as_deref()?;
+        let until = pending
+            .until
+            .filter(|_| pending.waiting == Some(Wait::Loaded))?;
+        (now < until || self.clients.store.journal().is_congested()).then_some(until)
     }
 
     /// Refuses a CONNECT whose session could not be read in time.
@@ -50,9 +52,8 @@ impl Engine {
 
     /// Whether a publish has waited for the store for as long as it may.
     pub(crate) fn is_refused_by_store(&self, key: ConnectionKey) -> bool {
-        let connection = self.clients.connections.get(key);
-        let hold = connection.and_then(|connection| connection.hold.as_ref());
-        hold.is_some_and(|hold| hold.refused)
+        let pending = self.clients.pending(key);
+        pending.is_some_and(|pending| pending.refused)
     }
 
     /// Sends an answer that promises what was written down so far.
@@ -85,7 +86,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Option<Step> {
-        if !self.clients.journal.is_overfull() {
+        if !self.clients.store.journal().is_overfull() {
             return None;
         }
         let (session, _) = self.clients.session_of(key)?;
@@ -94,19 +95,19 @@ impl Engine {
             self.clients.counters.store_refused += 1;
             return Some(self.disconnect(key, ReasonCode::QuotaExceeded, now, out));
         }
-        Some(self.hold_for_store(key, now))
+        Some(self.park_for_store(key, now))
     }
 }
 
 impl Connection {
     /// Whether its publish has waited for the store for as long as it may; it is then marked as refused.
     pub(crate) fn check_store_wait(&mut self, now: Instant) -> bool {
-        let Some(hold) = self.hold.as_mut() else {
+        let Some(pending) = self.pending.as_mut() else {
             return false;
         };
         let over =
-            hold.waiting == Some(Wait::Store) && hold.until.is_some_and(|until| until <= now);
-        hold.refused |= over;
+            pending.waiting == Some(Wait::Store) && pending.until.is_some_and(|until| until <= now);
+        pending.refused |= over;
         over
     }
 }
@@ -114,7 +115,7 @@ impl Connection {
 impl Clients {
     /// What must be durable for what was written down here since there were `before` operations.
     pub(crate) fn waits_since(&self, before: u64) -> Watermarks {
-        if self.journal.operations() == before {
+        if self.store.journal().operations() == before {
             Watermarks::NONE
         } else {
             self.waits_written()
@@ -128,7 +129,7 @@ impl Clients {
             return Watermarks::NONE;
         }
         if waits.shards().any(|shard| shard == self.here) {
-            self.journal.hurry();
+            self.store.journal_mut().hurry();
         }
         waits
     }

@@ -5,7 +5,7 @@ use wire_message::{Instant, ShardId};
 
 use crate::clients::Wait;
 use crate::engine::Engine;
-use crate::interface::{Output, Outputs};
+use crate::interface::Outputs;
 use crate::persistence::DurableWaiter;
 
 impl Engine {
@@ -15,27 +15,21 @@ impl Engine {
     pub fn end_turn(&mut self, now: Instant, out: &mut Outputs) {
         self.clients.now = now;
         self.tell_nodes(out);
-        let is_behind = self.clients.journal.is_heavy();
-        if self.told_behind != is_behind {
-            self.told_behind = is_behind;
-            let place = (self.place.shard, self.place.shards);
+        if let Some(is_behind) = self.clients.store.poll_behind() {
+            let place = (self.info.shard, self.info.shards);
             self.rings.tell_behind(place, is_behind, out);
         }
-        let (batches, operations) = self.clients.journal.end_turn(out);
+        let (batches, operations) = self.clients.store.journal_mut().end_turn(out);
         self.clients.counters.store_batches += batches;
         self.clients.counters.store_operations += operations;
         self.clients.ask_store(out);
-        for (shard, arrivals) in (0..).map(ShardId).zip(&mut self.arrivals) {
-            if let Some(through) = arrivals.trail.tell() {
-                out.actions.push(Output::Durable { to: shard, through });
-            }
-        }
+        self.clients.store.report_durable(out);
     }
 
     /// Whether [`Self::end_turn`] has something to do.
     pub(crate) fn has_turn_to_end(&self) -> bool {
-        self.clients.journal.has_work()
-            || self.clients.journal.is_submitted() && self.clients.has_questions()
+        self.clients.store.journal().has_work()
+            || self.clients.store.journal().is_submitted() && self.clients.has_questions()
     }
 
     /// The store says something.
@@ -43,22 +37,16 @@ impl Engine {
         match event {
             Event::Answer(id, answer) => self.store_answered(id, answer, now, out),
             Event::Durable { through } => {
-                let was_congested = self.clients.journal.is_congested();
-                self.clients.journal.durable(through);
-                if !self.clients.endings.is_empty() {
-                    self.clients.endings.retain(|_, batch| *batch > through.0);
-                }
-                for arrivals in &mut self.arrivals {
-                    arrivals.trail.durable(through);
-                }
-                let here = self.place.shard;
+                let was_congested = self.clients.store.journal().is_congested();
+                self.clients.store.durable(through);
+                let here = self.info.shard;
                 self.reached(here, through.0, now, out);
                 if was_congested {
                     self.let_writers_go_on(out);
                 }
             }
             Event::State(state) => {
-                self.clients.journal.set_state(state);
+                self.clients.store.journal_mut().set_state(state);
                 match state {
                     StoreState::Failed => self.publish_undurable(),
                     StoreState::Full => {}
@@ -76,8 +64,8 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        self.clients.awaiting.reach(shard, through);
-        while let Some(waiter) = self.clients.awaiting.next_ready(shard) {
+        self.clients.store.waiters_mut().reach(shard, through);
+        while let Some(waiter) = self.clients.store.waiters_mut().next_ready(shard) {
             match waiter {
                 DurableWaiter::Arrival(client) => self.arrival_durable(client, now, out),
                 DurableWaiter::Connection(key) => {
@@ -86,7 +74,7 @@ impl Engine {
                 }
                 DurableWaiter::Deferred(key) => self.write_deferred(key, out),
                 DurableWaiter::InboundLink(key) => self.settle_frames(key),
-                DurableWaiter::Item(key) => self.backlog.make_ready(key),
+                DurableWaiter::Item(key) => self.internal.make_ready(key),
                 DurableWaiter::DedupLookups => self.answer_dedup_lookups(now, out),
             }
         }
@@ -102,35 +90,12 @@ impl Engine {
 
     /// Publishes that were held because the store was behind go on.
     fn let_writers_go_on(&mut self, out: &mut Outputs) {
-        if self.clients.journal.is_congested() {
+        if self.clients.store.journal().is_congested() {
             return;
         }
-        for key in core::mem::take(&mut self.held_by_store) {
+        for key in self.clients.store.take_parked() {
             self.resume(key, Wait::Store, out);
         }
-        self.unblock_backlog();
-    }
-
-    /// What the entry at hand had this shard write is written down; the sender will be told when it
-    /// is durable. The number of the entry, 0 if nothing is stored here.
-    pub(crate) fn note_written(&mut self, from: ShardId, is_urgent: bool) -> u64 {
-        if !self.clients.journal.is_on() {
-            return 0;
-        }
-        if is_urgent {
-            self.clients.journal.hurry();
-        }
-        let arrivals = &mut self.arrivals[from.index()];
-        arrivals
-            .trail
-            .taken(arrivals.count, self.clients.journal.written());
-        arrivals.count
-    }
-
-    /// Whether everything that was written down is durable, and everybody knows.
-    pub(crate) fn is_settled(&self) -> bool {
-        self.clients.journal.is_settled()
-            && self.deferred.is_empty()
-            && self.clients.awaiting.is_empty()
+        self.unblock_internal();
     }
 }

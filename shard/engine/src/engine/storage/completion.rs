@@ -20,7 +20,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let (key, asked) = match self.clients.answered(id) {
+        let (key, asked) = match self.clients.store.reads_mut().answered(id) {
             Some(Reader::Session(key, asked)) => (key, asked),
             Some(Reader::Export(key)) => return self.give_read(key, answer, now, out),
             Some(Reader::Group(shard)) => return self.group_backlog_read(shard, answer, now, out),
@@ -30,7 +30,7 @@ impl Engine {
             None => return,
         };
         if let Answer::Queue(chunk) = &mut answer {
-            self.clients.asks.bodies.share(&mut chunk.entries);
+            self.clients.store.reads_mut().share(chunk);
         }
         match (asked, answer) {
             (ReadKind::Flights(turn), Answer::Flights(flights)) => {
@@ -71,19 +71,13 @@ impl Engine {
             return;
         }
         // What this shard writes gets to the disk in the order in which it is written.
-        let waits = waits.without(self.place.shard);
-        match self.clients.awaiting.unmet(&waits) {
-            None => self.write_all(operations),
-            Some(unmet) => {
-                let key = self
-                    .deferred
-                    .0
-                    .insert((waits, Continuation::Write(operations)));
-                self.clients
-                    .awaiting
-                    .register(unmet, DurableWaiter::Deferred(key));
-            }
-        }
+        let waits = waits.without(self.info.shard);
+        let store = &mut self.clients.store;
+        let Some(unmet) = store.unmet(&waits) else {
+            return self.write_all(operations);
+        };
+        let key = store.defer(waits, Continuation::Write(operations));
+        store.register(unmet, DurableWaiter::Deferred(key));
     }
 
     /// Answers the control side once what `waits` says is durable.
@@ -93,44 +87,34 @@ impl Engine {
         waits: Watermarks,
         out: &mut Outputs,
     ) {
-        if waits.shards().any(|shard| shard == self.place.shard) {
-            self.clients.journal.hurry();
+        if waits.shards().any(|shard| shard == self.info.shard) {
+            self.clients.store.journal_mut().hurry();
         }
-        let key = self
-            .deferred
-            .0
-            .insert((waits, Continuation::Answer(question)));
+        let then = Continuation::Answer(question);
+        let key = self.clients.store.defer(waits, then);
         self.write_deferred(key, out);
     }
 
     /// Some of what the operations wait for is durable.
     pub(super) fn write_deferred(&mut self, key: DeferredKey, out: &mut Outputs) {
-        let Some((waits, _)) = self.deferred.0.get(key) else {
-            return;
-        };
-        if let Some(unmet) = self.clients.awaiting.unmet(waits) {
-            self.clients
-                .awaiting
-                .register(unmet, DurableWaiter::Deferred(key));
-        } else if let Some((_, sequel)) = self.deferred.0.remove(key) {
-            match sequel {
-                Continuation::Answer(question) => {
-                    let finding = AdminReply::Done(true);
-                    let found = ControlOutput::Found { question, finding };
-                    out.actions.push(Output::Control(Box::new(found)));
-                }
-                Continuation::Write(operations) => self.write_all(operations),
+        match self.clients.store.poll_deferred(key) {
+            Some(Continuation::Answer(question)) => {
+                let finding = AdminReply::Done(true);
+                let found = ControlOutput::Found { question, finding };
+                out.actions.push(Output::Control(Box::new(found)));
             }
+            Some(Continuation::Write(operations)) => self.write_all(operations),
+            None => {}
         }
     }
 
     fn write_all(&mut self, operations: Vec<Operation>) {
-        self.clients.journal.begin();
+        self.clients.store.journal_mut().begin();
         for operation in operations {
             if let Operation::Remove(place) = &operation {
                 self.clients.moved_away(place);
             }
-            self.clients.journal.push(operation);
+            self.clients.store.push(operation);
         }
     }
 
@@ -146,23 +130,23 @@ impl Engine {
             let Some(connection) = clients.connections.get_mut(key) else {
                 return;
             };
-            let Some(line) = connection.line.as_mut() else {
+            let Some(acks) = connection.acks.as_mut() else {
                 return;
             };
-            let Some((waits, _)) = line.places.front() else {
-                connection.line = None;
+            let Some(waits) = acks.front() else {
+                connection.acks = None;
                 return;
             };
-            if let Some(unmet) = clients.awaiting.unmet(waits) {
-                line.since = now;
+            if let Some(unmet) = clients.store.unmet(waits) {
+                acks.restart(now);
                 clients
-                    .awaiting
+                    .store
                     .register(unmet, DurableWaiter::Connection(key));
                 clients.arm_connection(key, now + clients.settings.store_wait_max);
                 return;
             }
             let start = out.bytes.len();
-            let Some(packet) = line.pop(&mut out.bytes) else {
+            let Some(packet) = acks.pop(&mut out.bytes) else {
                 return;
             };
             // Others are counted as sent when they come to stand here.
@@ -201,8 +185,8 @@ impl Engine {
     /// Reads a client on that was not read because its line was full.
     pub(crate) fn read_on(&mut self, key: ConnectionKey, out: &mut Outputs) {
         let connection = self.clients.connections.get(key);
-        let line = connection.and_then(|connection| connection.line.as_ref());
-        if !line.is_some_and(|line| line.is_full()) {
+        let acks = connection.and_then(|connection| connection.acks.as_ref());
+        if !acks.is_some_and(|acks| acks.is_full()) {
             self.resume(key, Wait::Sent, out);
         }
     }

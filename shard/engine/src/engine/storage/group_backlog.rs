@@ -40,7 +40,7 @@ impl Engine {
             .disk
             .as_ref()
             .is_some_and(|disk| disk.asked || disk.is_loaded);
-        if is_busy || self.clients.journal.is_congested() {
+        if is_busy || self.clients.store.journal().is_congested() {
             return false;
         }
         let flights = Read::Flights {
@@ -135,7 +135,7 @@ impl Engine {
                 && !entry.is_shared
                 && !read.in_flight.contains(&entry.number)
                 && !self.is_moving(key, entry.number.0)
-                && is_movable(&entry.message, self.place.epochs.is_in_cluster());
+                && is_movable(&entry.message, self.info.epochs.is_in_cluster());
             if is_taken {
                 let record = Record {
                     number: entry.number.0,
@@ -156,7 +156,7 @@ impl Engine {
             .and_then(|it| it.disk.as_mut());
         if let Some(disk) = disk.filter(|_| count > 0) {
             clients.queued = clients.queued.saturating_sub(disk.entries().min(count));
-            disk.took(count, &mut clients.quota);
+            disk.took(count, clients.store.quota_mut());
             disk.bytes = disk.bytes.saturating_sub(bytes);
             disk.forget_dropped();
         }

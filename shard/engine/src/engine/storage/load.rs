@@ -236,7 +236,7 @@ impl Engine {
     }
 
     fn finish_load(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
-        let random = self.random.next();
+        let random = self.rng.next();
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
         };
@@ -289,8 +289,8 @@ impl Engine {
             };
             outbound.restore(id, delivery, now);
         }
-        if unread && self.place.epochs.is_in_cluster() {
-            self.clients.journal.mark_run();
+        if unread && self.info.epochs.is_in_cluster() {
+            self.clients.store.journal_mut().mark_run();
             let lane = self.clients.lane_of(key);
             let last = (flying > 0).then_some(last);
             outbound.keep_to(lane, ahead_in(lane, last, random));
@@ -338,7 +338,7 @@ impl Clients {
 
     /// What is in flight does not wait any more.
     fn take_flying(&mut self, key: SessionKey, count: u64) {
-        let quota = &mut self.quota;
+        let quota = self.store.quota_mut();
         if let Some(disk) = self.sessions.get_mut(key).and_then(|s| s.disk.as_mut()) {
             disk.took_flying(count, quota);
         }

@@ -55,7 +55,7 @@ impl Clients {
         disk.add_entries(kept);
         disk.set_flying(outbound.deliveries().count() as u64);
         disk.bytes += bytes;
-        disk.set_waiting(disk.waiting_bytes() + waiting_bytes, &mut self.quota);
+        disk.set_waiting(disk.waiting_bytes() + waiting_bytes, self.store.quota_mut());
         disk.more |= kept > 0 || !outbound.is_empty() || disk.asked;
         disk.turn = disk.turn.wrapping_add(1);
         disk.stop_reading();
@@ -99,7 +99,7 @@ impl Clients {
             let entries = disk.as_ref().map_or(0, |disk| disk.entries());
             self.queued -= entries.min(self.queued);
             let waiting = disk.map_or(0, |disk| disk.waiting_bytes());
-            self.quota.change(waiting, 0);
+            self.store.quota_mut().change(waiting, 0);
         }
     }
 }
@@ -178,9 +178,9 @@ impl Engine {
                 deliveries.push(delivery);
             }
         }
-        disk.took(deliveries.len() as u64, &mut self.clients.quota);
+        disk.took(deliveries.len() as u64, self.clients.store.quota_mut());
         if !disk.more {
-            disk.took(u64::MAX, &mut self.clients.quota);
+            disk.took(u64::MAX, self.clients.store.quota_mut());
             disk.bytes = 0;
         }
         for delivery in deliveries {
@@ -194,7 +194,7 @@ impl Engine {
         if session.connection.is_some() {
             self.clients.tidy_disk(key);
             if self.clients.is_guarded(key) {
-                self.sift(key);
+                self.purge(key);
             }
         }
     }
@@ -236,7 +236,7 @@ impl Engine {
     /// The shared subscription of a session with this hash, if it is still subscribed.
     fn group_of(&self, key: SessionKey, hash: u64) -> Option<u32> {
         let session = self.clients.sessions.get(key)?;
-        let group = self.index.group_by_hash(hash)?;
+        let group = self.router.index().group_by_hash(hash)?;
         let id = SubscriptionId::from(group).to_bits();
         session.subscriptions.contains(id).then(|| group.to_bits())
     }

@@ -41,7 +41,7 @@ impl Engine {
             return false;
         };
         let lane = session.outbound.lane();
-        let number = self.clients.journal.take_number_in(lane);
+        let number = self.clients.store.journal_mut().take_number_in(lane);
         session.number = number;
         // All that waits is in memory too, as if it had been read for the client.
         session.disk_mut().is_loaded = true;
@@ -67,8 +67,8 @@ impl Engine {
         for (packet_id, delivery) in sent {
             if delivery.is_none() {
                 let stage = FlightStage::Released;
-                let rank = self.clients.journal.take_number();
-                self.clients.journal.push(Operation::PutFlight {
+                let rank = self.clients.store.journal_mut().take_number();
+                self.clients.store.push(Operation::PutFlight {
                     session: number,
                     packet_id,
                     flight: Flight { stage, rank },
@@ -114,7 +114,7 @@ impl Engine {
         let are_uniform = self.clients.settings.mqtt.queue.priorities.are_uniform();
         record.has_flight = id.is_some() && !are_uniform;
         let group = delivery.group();
-        let named = group.map(|group| self.index.group(GroupId::from_bits(group)).hash());
+        let named = group.map(|group| self.router.index().group(GroupId::from_bits(group)).hash());
         let ids: Vec<u32> = delivery.subscription_ids().collect();
         let wish = DeliveryOptions {
             qos: delivery.qos(),
@@ -123,7 +123,7 @@ impl Engine {
             group,
             group_hash: named.unwrap_or(0),
         };
-        self.clients.journal.begin();
+        self.clients.store.journal_mut().begin();
         self.clients
             .write_entry(session, record, &wish, id, &message);
         delivery.with_record(record)
@@ -131,8 +131,8 @@ impl Engine {
 
     /// QoS 2 messages of the client that were taken over.
     fn write_taken_over(&mut self, key: SessionKey, number: Number, now: Instant) {
-        let part = self.home_of(self.place.shard);
-        let taken_at = self.clients.journal.clock().at(now);
+        let part = self.home_of(self.info.shard);
+        let taken_at = self.clients.store.clock().at(now);
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
         };
@@ -145,7 +145,7 @@ impl Engine {
                 partial: Vec::new(),
             };
             session.disk_mut().exchanges.insert(id, exchange);
-            self.clients.journal.push(Operation::PutReceipt {
+            self.clients.store.push(Operation::PutReceipt {
                 origin: Origin {
                     number,
                     packet_id: Some(id),

@@ -38,19 +38,19 @@ impl Engine {
         let DelayedKey { due, number } = record;
         let gone = vec![Operation::DropDelayed { due, number }];
         if message.qos() != Qos::ExactlyOnce {
-            return self.backlog.push(message, gone);
+            return self.internal.push(message, gone);
         }
         let receipts = Vec::new();
         let key = self
-            .backlog
+            .internal
             .push_once(message, InternalDedup { number, receipts }, gone);
-        if self.place.store.is_some_and(|first| number < first) {
+        if self.info.store.is_some_and(|first| number < first) {
             self.ask_receipts(key);
-        } else if !self.place.epochs.is_alone() {
+        } else if !self.info.epochs.is_alone() {
             self.publish_when_durable(key);
         } else {
             // What this shard stores for it is on the disk after the message itself, or with it.
-            self.backlog.make_ready(key);
+            self.internal.make_ready(key);
         }
         key
     }
@@ -59,27 +59,25 @@ impl Engine {
     /// under which number.
     fn publish_when_durable(&mut self, key: InternalKey) {
         let written = self.clients.waits_written();
-        match self.clients.awaiting.unmet(&written) {
-            Some(unmet) if !self.clients.journal.has_failed() => {
-                self.clients.journal.hurry();
-                self.clients
-                    .awaiting
-                    .register(unmet, DurableWaiter::Item(key));
+        match self.clients.store.unmet(&written) {
+            Some(unmet) if !self.clients.store.journal().has_failed() => {
+                self.clients.store.journal_mut().hurry();
+                self.clients.store.register(unmet, DurableWaiter::Item(key));
             }
-            Some(_) | None => self.backlog.make_ready(key),
+            Some(_) | None => self.internal.make_ready(key),
         }
     }
 
     /// The disk has failed: nobody waits for it any more, and nothing is stored twice.
     pub(super) fn publish_undurable(&mut self) {
-        for key in self.clients.awaiting.take_items(self.place.shard) {
-            self.backlog.make_ready(key);
+        for key in self.clients.store.waiters_mut().take_items(self.info.shard) {
+            self.internal.make_ready(key);
         }
     }
 
     /// Asks where a message of an earlier run has been stored.
     pub(crate) fn ask_receipts(&mut self, key: InternalKey) {
-        if let Some(once) = self.backlog.once(key) {
+        if let Some(once) = self.internal.once(key) {
             let origin = once.number;
             self.clients.ask_receipts(key, origin);
         }
@@ -95,17 +93,17 @@ impl Engine {
         };
         let own = receipts.into_iter();
         let own: Vec<StoredReceipt> = own.filter(|one| one.key.packet_id.is_none()).collect();
-        let Some(once) = self.backlog.once(key) else {
+        let Some(once) = self.internal.once(key) else {
             return;
         };
         let has_all = is_taken_over(&own);
         once.receipts = own;
-        match has_all.then(|| self.backlog.give_up(key)).flatten() {
+        match has_all.then(|| self.internal.give_up(key)).flatten() {
             Some((once, gone)) => {
                 let gone = once.with_receipts(gone, &Watermarks::NONE, self);
                 self.write_after(Watermarks::NONE, gone);
             }
-            None => self.backlog.make_ready(key),
+            None => self.internal.make_ready(key),
         }
     }
 }
@@ -115,11 +113,11 @@ impl InternalDedup {
     pub(crate) fn taking(&self, engine: &Engine, now: Instant) -> DedupTag {
         DedupTag {
             origin: self.origin(),
-            receipt: Receipt::only(engine.clients.journal.clock().at(now)),
+            receipt: Receipt::only(engine.clients.store.clock().at(now)),
             witnesses: self
                 .receipts
                 .iter()
-                .map(|it| engine.clients.stays.witness(it))
+                .map(|it| engine.clients.cluster.residencies().witness(it))
                 .collect(),
             since: Some(self.number),
             wants_ticket: false,

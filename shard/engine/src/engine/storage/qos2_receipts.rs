@@ -36,9 +36,9 @@ impl Engine {
             .disk
             .as_ref()
             .and_then(|disk| disk.exchanges.get(&id));
-        let taken_at = self.clients.journal.clock().at(now);
-        let closed = self.clients.closed.get(&key).copied();
-        let stays = &self.clients.stays;
+        let taken_at = self.clients.store.clock().at(now);
+        let closed = self.clients.cluster.closed(key);
+        let stays = self.clients.cluster.residencies();
         let partial = exchange.iter().flat_map(|exchange| &exchange.partial);
         let has_moved = closed.is_none() && !stays.former(key).is_empty();
         let since = || stays.doubt_of(key, number, id).or(closed).unwrap_or(number);
@@ -68,22 +68,23 @@ impl Engine {
         }
         let Some(since) = taking.since else {
             // Clients repeat first, [v5 4.4.0-1], [v311 4.4.0-1].
-            self.clients.stays.end_doubt(session);
+            self.clients.cluster.residencies_mut().end_doubt(session);
             return false;
         };
-        let hold = self.clients.connections.get(connection);
-        if let Some(found) = hold.and_then(|it| it.hold.as_ref()?.witnesses.as_ref()) {
+        let pending = self.clients.connections.get(connection);
+        if let Some(found) = pending.and_then(|it| it.pending.as_ref()?.witnesses.as_ref()) {
             taking.witnesses.extend(found);
             return false;
         }
         let origin = taking.origin;
         // What this run has begun, it has finished.
-        if self.place.store.is_some_and(|first| since < first) {
+        if self.info.store.is_some_and(|first| since < first) {
             self.clients
-                .stays
+                .cluster
+                .residencies_mut()
                 .begin_doubt(session, origin.number, since);
         }
-        let former = self.clients.stays.former(session).iter();
+        let former = self.clients.cluster.residencies().former(session).iter();
         let former = former.filter(|stay| {
             origin
                 .packet_id
@@ -114,7 +115,7 @@ impl Engine {
             message.topic.as_str().as_bytes(),
             message.payload,
         ];
-        hash_of_parts(self.place.seed, &parts)
+        hash_of_parts(self.info.seed, &parts)
     }
 
     /// Has a message that must not be stored twice say how many store it. If other nodes are among them, or its client may
@@ -134,9 +135,13 @@ impl Engine {
             || may_be_partial && self.cluster.is_joined()
             || storing.iter().any(|shard| self.is_node(shard));
         if gets_ticket {
-            storing.insert(self.place.shard);
-            let digest = self.digest(self.clients.stays.own, taking.origin, &message);
-            let number = self.clients.journal.take_number();
+            storing.insert(self.info.shard);
+            let digest = self.digest(
+                self.clients.cluster.residencies().own,
+                taking.origin,
+                &message,
+            );
+            let number = self.clients.store.journal_mut().take_number();
             taking.receipt.ticket = Some(Ticket::new(digest, number));
         }
         // Nodes count, so the message is not whole until a receipt says that they have it.
@@ -146,8 +151,8 @@ impl Engine {
 
     /// Leaves this shard's receipt: members of `groups` have got the message here.
     pub(crate) fn write_receipt(&mut self, taking: &DedupTag, groups: u64) {
-        let here = self.home_of(self.place.shard);
-        self.clients.journal.push(Operation::PutReceipt {
+        let here = self.home_of(self.info.shard);
+        self.clients.store.push(Operation::PutReceipt {
             origin: taking.origin,
             part: here,
             receipt: Receipt {
@@ -158,7 +163,7 @@ impl Engine {
     }
 
     pub(super) fn home_of(&self, shard: ShardId) -> Home {
-        Home::new(shard, self.place.shards).expect("the shard is one of the shards")
+        Home::new(shard, self.info.shards).expect("the shard is one of the shards")
     }
 
     /// The shards of this process that write something. Other nodes leave no receipts here.
@@ -221,7 +226,7 @@ impl Engine {
     /// Whether the client can't know yet that its message was taken over.
     pub(crate) fn is_premature(&self, key: SessionKey, id: PacketId) -> bool {
         let waits = self.waits_of(key, id);
-        self.clients.awaiting.unmet(&waits).is_some()
+        self.clients.store.unmet(&waits).is_some()
     }
 
     /// Whether some of a client's QoS 2 messages are not yet where they belong.
@@ -230,7 +235,7 @@ impl Engine {
         let disk = session.and_then(|session| session.disk.as_ref());
         disk.is_some_and(|disk| {
             let mut exchanges = disk.exchanges.values();
-            exchanges.any(|exchange| self.clients.awaiting.unmet(&exchange.waits).is_some())
+            exchanges.any(|exchange| self.clients.store.unmet(&exchange.waits).is_some())
         })
     }
 
@@ -240,8 +245,8 @@ impl Engine {
             return false;
         };
         // A start that finds an exchange to be over takes nothing for a repetition from elsewhere.
-        let is_news =
-            self.clients.stays.release(key, id) && !self.clients.closed.contains_key(&key);
+        let cluster = &mut self.clients.cluster;
+        let is_news = cluster.residencies_mut().release(key, id) && cluster.closed(key).is_none();
         if is_news {
             self.clients.write_head(key);
         }
@@ -274,12 +279,10 @@ impl Engine {
         number: Number,
         ticket: Ticket,
     ) -> Option<Operation> {
-        let closed = self.clients.closed.entry(key).or_default();
-        if ticket.number <= *closed {
+        if !self.clients.cluster.close(key, ticket.number) {
             return None;
         }
-        *closed = ticket.number;
-        let taken_at = self.clients.journal.clock().at(self.clients.now);
+        let taken_at = self.clients.store.clock().at(self.clients.now);
         Some(Operation::PutReceipt {
             origin: Origin {
                 number,
@@ -315,10 +318,9 @@ impl Engine {
     pub(super) fn restore_receipts(&mut self, key: SessionKey, receipts: &[StoredReceipt]) {
         let (by_id, closed) = by_exchange(receipts);
         if let Some(closed) = closed {
-            let known = self.clients.closed.entry(key).or_default();
-            *known = closed.max(*known);
+            self.clients.cluster.close(key, closed);
             // Which packet ids were released since has not been written down.
-            self.clients.stays.end_doubt(key);
+            self.clients.cluster.residencies_mut().end_doubt(key);
         }
         let now = self.clients.now;
         let Some(session) = self.clients.sessions.get_mut(key) else {

@@ -45,7 +45,7 @@ impl Engine {
             let mut out = Outputs::default();
             self.end_session(earlier, now, &mut out);
         }
-        let clock = self.clients.journal.clock();
+        let clock = self.clients.store.clock();
         let expiry = SessionExpiry::of(stored.expiry_s);
         let detached_at = stored.detached_at.map_or(now, |at| clock.instant(at));
         if expiry.ends_at(detached_at).is_some_and(|end| end <= now) {
@@ -59,9 +59,9 @@ impl Engine {
                 ..stored.head()
             };
             let head = Operation::PutSession(Box::new(head));
-            self.clients.journal.push(head);
+            self.clients.store.push(head);
         }
-        self.clients.uncounted = Some(0);
+        self.clients.store.set_uncounted(Some(0));
         self.take_in_session(stored, now).1
     }
 
@@ -73,8 +73,8 @@ impl Engine {
         now: Instant,
     ) -> (SessionKey, Vec<(ShardId, Restored)>) {
         let is_stored = stored.number != Number(0);
-        let clock = self.clients.journal.clock();
-        let publisher = PublisherId(self.place.seed.hash(stored.client.as_str().as_bytes()) | 1);
+        let clock = self.clients.store.clock();
+        let publisher = PublisherId(self.info.seed.hash(stored.client.as_str().as_bytes()) | 1);
         let mut session = Session {
             client: stored.client.clone(),
             connection: None,
@@ -102,13 +102,16 @@ impl Engine {
         }
         let key = self.clients.insert(session);
         if stored.epoch != 0 {
-            self.clients.epochs.insert(key.index(), stored.epoch);
+            self.clients.cluster.set_epoch(key, stored.epoch);
         }
         if let Some(lane) = stored.lane {
-            self.clients.lanes.insert(key, Lane::new(lane.into()));
+            self.clients.cluster.set_lane(key, Lane::new(lane.into()));
         }
         if let Some(stays) = &stored.stays {
-            self.clients.stays.put(key, stays.clone());
+            self.clients
+                .cluster
+                .residencies_mut()
+                .put(key, stays.clone());
         }
         let mut others = Vec::new();
         for subscription in &stored.subscriptions {
@@ -126,9 +129,7 @@ impl Engine {
         if let Some(will) = will {
             self.publish_will_of(Some(session), will, Retaining::RecoveredWill, now);
         }
-        self.clients
-            .journal
-            .push(Operation::DropSession { session });
+        self.clients.store.push(Operation::DropSession { session });
     }
 
     /// Enters a subscription that was stored; what other shards must be told of it is added to `others`.
@@ -150,7 +151,10 @@ impl Engine {
             .map_or(Mark::Persistent, |session| session.mark);
         let mut subscription = from_record(&stored.subscription, qos_max);
         subscription.persistent = mark == Mark::Persistent;
-        let subscribed = self.index.subscribe(target, index, subscription);
+        let subscribed = self
+            .router
+            .index_mut()
+            .subscribe(target, index, subscription);
         if let Some(session) = self.clients.sessions.get_mut(key) {
             session.subscriptions.add(subscribed.id.to_bits());
         }
@@ -162,12 +166,15 @@ impl Engine {
             self.start_replay(key, subscribed.id, target.filter().to_owned(), subscription);
         }
         if let Some(group) = subscribed.id.group() {
-            self.index.group_mut(group).set_online(index, false);
+            self.router
+                .index_mut()
+                .group_mut(group)
+                .set_online(index, false);
         }
         self.count_restored(target);
         let interested = Interested::new(target, mark, Presence::Offline);
         for owner in self.owners_of(&interested) {
-            if owner == self.place.shard {
+            if owner == self.info.shard {
                 self.add_interest(&interested, owner);
             } else {
                 others.push((owner, Restored::Interest(interested.clone())));
@@ -176,7 +183,7 @@ impl Engine {
         if subscription.exclusive {
             let filter = target.filter().to_owned();
             let owner = self.exclusive_owner(&filter);
-            if owner == self.place.shard {
+            if owner == self.info.shard {
                 self.claim(&filter, owner, index);
             } else {
                 others.push((owner, Restored::Claim(filter, index)));
@@ -196,7 +203,7 @@ impl Engine {
 
     /// Takes a retained message of an earlier run back, on the owner of its topic.
     pub fn restore_retained(&mut self, stored: StoredRetained, now: Instant) {
-        if self.place.epochs.is_in_cluster() {
+        if self.info.epochs.is_in_cluster() {
             self.restore_replica(stored, now);
             return;
         }
@@ -204,9 +211,12 @@ impl Engine {
         let topic = message.topic().to_owned();
         // What a node of a cluster has written may say that there is none.
         let is_removal = message.payload().is_empty();
-        if is_removal || message.expiry().is_past(now) || self.retained.set(message).is_err() {
+        if is_removal
+            || message.expiry().is_past(now)
+            || self.retained.messages.set(message).is_err()
+        {
             self.clients.counters.messages_retained_dropped += u64::from(!is_removal);
-            self.clients.journal.push(Operation::DropRetained(topic));
+            self.clients.store.push(Operation::DropRetained(topic));
         }
     }
 
@@ -216,7 +226,7 @@ impl Engine {
             self.recover_will(&stored, now);
             return;
         }
-        let due = self.clients.journal.clock().instant(stored.key.due);
+        let due = self.clients.store.clock().instant(stored.key.due);
         self.keep_delayed(due.max(now), stored.message, Some(stored.key));
     }
 }

@@ -56,8 +56,8 @@ impl Engine {
             progress.awaited = 1 + owners.len();
         }
         for owner in owners {
-            let id = self.requests.insert(Request::Interest(key));
-            if owner == self.place.shard {
+            let id = self.rings.register(Request::Interest(key));
+            if owner == self.info.shard {
                 self.barrier(AfterBarrier::Known(owner, id), now, out);
             } else {
                 self.rings.push(owner, RingMessage::Fence(id), out);
@@ -73,13 +73,13 @@ impl Engine {
         for filter in filters {
             match self.owners(filter) {
                 Owners::Here => {
-                    owners.insert(self.place.shard);
+                    owners.insert(self.info.shard);
                 }
                 Owners::One(owner) => {
                     owners.insert(owner);
                 }
                 Owners::Everywhere => {
-                    owners.extend((0..=u8::MAX).map(ShardId).take(self.place.shards));
+                    owners.extend((0..=u8::MAX).map(ShardId).take(self.info.shards));
                 }
             }
         }

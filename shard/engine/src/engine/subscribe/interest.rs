@@ -36,10 +36,10 @@ impl Interested {
 impl Engine {
     /// Who owns a filter.
     pub(super) fn owners(&self, filter: &TopicFilter) -> Owners {
-        match filter_key(filter.as_ref(), self.place.seed).owner(self.place.shards) {
-            None if self.place.shards == 1 => Owners::Here,
+        match filter_key(filter.as_ref(), self.info.seed).owner(self.info.shards) {
+            None if self.info.shards == 1 => Owners::Here,
             None => Owners::Everywhere,
-            Some(owner) if owner == self.place.shard => Owners::Here,
+            Some(owner) if owner == self.info.shard => Owners::Here,
             Some(owner) => Owners::One(owner),
         }
     }
@@ -54,7 +54,7 @@ impl Engine {
     ) -> usize {
         let mut awaited = 0;
         for owner in self.owners_of(interested) {
-            if owner == self.place.shard {
+            if owner == self.info.shard {
                 self.add_interest(interested, owner);
                 continue;
             }
@@ -72,7 +72,7 @@ impl Engine {
     /// Tells the owners of a filter that a session is gone.
     pub(crate) fn withdraw(&mut self, interested: &Interested, out: &mut Outputs) {
         for owner in self.owners_of(interested) {
-            if owner == self.place.shard {
+            if owner == self.info.shard {
                 self.remove_interest(interested, owner);
             } else {
                 let entry = RingMessage::InterestRemove(Box::new(interested.clone()));
@@ -84,7 +84,7 @@ impl Engine {
     /// Tells the owners of a filter that a member of a shared subscription came or went.
     pub(super) fn tell_presence(&mut self, interested: &Interested, out: &mut Outputs) {
         for owner in self.owners_of(interested) {
-            if owner == self.place.shard {
+            if owner == self.info.shard {
                 self.change_presence(interested, owner);
             } else {
                 let entry = RingMessage::Presence(Box::new(interested.clone()));
@@ -95,10 +95,10 @@ impl Engine {
 
     pub(crate) fn owners_of(&self, interested: &Interested) -> Vec<ShardId> {
         match self.owners(&interested.filter) {
-            Owners::Here => vec![self.place.shard],
+            Owners::Here => vec![self.info.shard],
             Owners::One(owner) => vec![owner],
             Owners::Everywhere => {
-                let shards = 0..self.place.shards;
+                let shards = 0..self.info.shards;
                 shards
                     .filter_map(|shard| u8::try_from(shard).ok().map(ShardId))
                     .collect()
@@ -112,11 +112,12 @@ impl Engine {
         let filter = interested.filter.as_ref();
         match &interested.wish {
             InterestOptions::Member(group, presence) => {
-                self.interest
+                self.router
+                    .interest_mut()
                     .join(share_group(group), filter, shard, *presence);
             }
             InterestOptions::Plain(mark) => {
-                self.interest.add(filter, shard, *mark);
+                self.router.interest_mut().add(filter, shard, *mark);
             }
         }
     }
@@ -126,11 +127,12 @@ impl Engine {
         let filter = interested.filter.as_ref();
         match &interested.wish {
             InterestOptions::Member(group, presence) => {
-                self.interest
+                self.router
+                    .interest_mut()
                     .leave(share_group(group), filter, shard, *presence);
             }
             InterestOptions::Plain(mark) => {
-                self.interest.remove(filter, shard, *mark);
+                self.router.interest_mut().remove(filter, shard, *mark);
             }
         }
     }
@@ -139,7 +141,8 @@ impl Engine {
     pub(crate) fn change_presence(&mut self, interested: &Interested, shard: ShardId) {
         if let InterestOptions::Member(group, presence) = &interested.wish {
             let filter = interested.filter.as_ref();
-            self.interest
+            self.router
+                .interest_mut()
                 .present(share_group(group), filter, shard, *presence);
         }
     }
@@ -151,14 +154,16 @@ impl Engine {
         shard: ShardId,
         session: SessionIndex,
     ) -> bool {
-        self.interest
+        self.router
+            .interest_mut()
             .claim(filter.as_str(), Holder { shard, session })
             .is_ok()
     }
 
     /// Takes the exclusive right to a topic back.
     pub(crate) fn release(&mut self, filter: &TopicFilter, shard: ShardId, session: SessionIndex) {
-        self.interest
+        self.router
+            .interest_mut()
             .release(filter.as_str(), Holder { shard, session });
     }
 
@@ -169,7 +174,7 @@ impl Engine {
         session: SessionIndex,
         out: &mut Outputs,
     ) {
-        let here = self.place.shard;
+        let here = self.info.shard;
         match self.exclusive_owner(&filter) {
             owner if owner == here => self.release(&filter, here, session),
             owner => {
@@ -181,10 +186,10 @@ impl Engine {
 
     /// The shard that owns an exact filter.
     pub(crate) fn exclusive_owner(&self, filter: &TopicFilter) -> ShardId {
-        match filter_key(filter.as_ref(), self.place.seed) {
+        match filter_key(filter.as_ref(), self.info.seed) {
             FilterKey::Everywhere => unreachable!("an exclusive filter has no wildcard"),
             FilterKey::Exact(bucket) | FilterKey::Prefix(bucket, _) => {
-                bucket.owner(self.place.shards)
+                bucket.owner(self.info.shards)
             }
         }
     }

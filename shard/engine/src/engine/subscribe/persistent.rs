@@ -44,10 +44,10 @@ impl Engine {
                 // Of members their owners know nothing but whether they are there.
                 continue;
             }
-            let target = self.index.target(id);
+            let target = self.router.index().target(id);
             let [old, new] = [before, Mark::Persistent]
                 .map(|mark| Interested::new(target, mark, Presence::Offline));
-            let note = |engine: &mut Self| engine.requests.insert(Request::Interest(key));
+            let note = |engine: &mut Self| engine.rings.register(Request::Interest(key));
             let awaited = self.announce(&new, note, out);
             self.withdraw(&old, out);
             if let Some(progress) = self.subscribing.get_mut(key) {
@@ -58,7 +58,7 @@ impl Engine {
         self.subscribe_answered(key, now, out);
         let waits = self.subscribing.contains(key);
         if waits {
-            self.hold(connection, Wait::Subscribed);
+            self.park(connection, Wait::Subscribed);
         }
         waits
     }
@@ -67,7 +67,7 @@ impl Engine {
         let index = SessionIndex(key.index());
         let (Some(stored), Some(subscription)) = (
             self.subscription_as_stored(key, id),
-            self.index.subscription(id, index),
+            self.router.index().subscription(id, index),
         ) else {
             return;
         };
@@ -77,13 +77,17 @@ impl Engine {
         };
         let group = id.group();
         let is_online = group.is_some_and(|group| {
-            let mut members = self.index.group(group).members().iter();
+            let mut members = self.router.index().group(group).members().iter();
             members.any(|member| member.session == index && member.online)
         });
-        self.index
+        self.router
+            .index_mut()
             .subscribe(target(&stored.filter), index, subscription);
         if let Some(group) = group {
-            self.index.group_mut(group).set_online(index, is_online);
+            self.router
+                .index_mut()
+                .group_mut(group)
+                .set_online(index, is_online);
         }
         let put = PutSubscription {
             session,
@@ -91,6 +95,6 @@ impl Engine {
             subscription: stored.subscription,
         };
         let put = Operation::PutSubscription(Box::new(put));
-        self.clients.journal.push(put);
+        self.clients.store.push(put);
     }
 }

@@ -72,9 +72,10 @@ impl Engine {
             return;
         };
         let known = self
-            .index
+            .router
+            .index()
             .find(target)
-            .is_some_and(|id| self.index.subscription(id, index).is_some());
+            .is_some_and(|id| self.router.index().subscription(id, index).is_some());
         let has_room = known
             || self.clients.memory.pressure() == MemoryPressure::Normal
                 && session.subscriptions.len() < limit
@@ -101,10 +102,13 @@ impl Engine {
         let Some(session) = self.clients.sessions.get_mut(session_key) else {
             return;
         };
-        let subscribed = self.index.subscribe(target, index, subscription);
+        let subscribed = self
+            .router
+            .index_mut()
+            .subscribe(target, index, subscription);
         session.subscriptions.add(subscribed.id.to_bits());
-        if let Some(feeds) = session.replays_mut() {
-            feeds.replace(subscribed.id);
+        if let Some(replays) = session.replays_mut() {
+            replays.replace(subscribed.id);
         }
         if let Some(former) = subscribed.replaced {
             self.change_kind(session_key, target, (&former, &subscription), out);
@@ -115,7 +119,7 @@ impl Engine {
                 Presence::Offline
             };
             let interested = Interested::new(target, mark, presence);
-            let note = |engine: &mut Self| engine.requests.insert(Request::Interest(key));
+            let note = |engine: &mut Self| engine.rings.register(Request::Interest(key));
             let awaited = self.announce(&interested, note, out);
             if let Some(progress) = self.subscribing.get_mut(key) {
                 progress.awaited += awaited;
@@ -158,10 +162,10 @@ impl Engine {
 
     /// Counts a subscription that is there.
     pub(crate) fn count_restored(&mut self, target: FilterTarget<'_>) {
-        self.subscriptions += 1;
-        self.subscriptions_shared += u64::from(matches!(target, FilterTarget::Shared(..)));
-        if is_system(target.filter()) {
-            self.subscriptions_system += 1;
+        let is_shared = matches!(target, FilterTarget::Shared(..));
+        let is_system = is_system(target.filter());
+        self.router.count_subscribed(is_shared, is_system);
+        if is_system {
             self.tell_system();
         }
     }

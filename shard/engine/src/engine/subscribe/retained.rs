@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::sync::Arc;
 
+use shard_topics::{Retained, RetainedLimits};
 use store_model::Operation;
 use wire_message::{
     Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicFilter, TopicName,
@@ -14,6 +15,7 @@ use crate::interface::{
     NotRetained, Outputs, RequestId, RetainedChunk, RetainedQuery, Retaining, RingReply,
 };
 use crate::limits::{RETAINED_CHUNK_MAX, RETAINED_SKIPS_PER_TURN_MAX, TIMERS_PER_TURN_MAX};
+use crate::settings::RetainedSettings;
 
 /// Why a message is not retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,10 +26,32 @@ pub(crate) enum Excess {
     TooLarge,
 }
 
+/// The retained messages of the topics that this shard owns.
+#[derive(Debug)]
+pub(crate) struct RetainedStore {
+    pub(in crate::engine) messages: Retained,
+    system: SystemRetained,
+    search_budget: SearchBudget,
+}
+
+impl RetainedStore {
+    pub(crate) fn new(settings: &RetainedSettings) -> Self {
+        let limits = RetainedLimits {
+            messages_max: settings.messages_max,
+            bytes_max: settings.bytes_max,
+        };
+        Self {
+            messages: Retained::new(limits),
+            system: SystemRetained::default(),
+            search_budget: SearchBudget::default(),
+        }
+    }
+}
+
 /// The few retained messages below `$SYS/`. They describe this process, so they are not stored,
 /// replicated, or counted against the operator's limits.
 #[derive(Debug, Default)]
-pub(crate) struct SystemRetained(Vec<Arc<Message>>);
+struct SystemRetained(Vec<Arc<Message>>);
 
 impl SystemRetained {
     fn set(&mut self, message: &Arc<Message>) {
@@ -43,7 +67,7 @@ impl SystemRetained {
 
 /// Topics that wildcard searches have skipped in the current turn, for all subscriptions together.
 #[derive(Debug, Default)]
-pub(crate) struct SearchBudget {
+struct SearchBudget {
     turn: Instant,
     skipped: usize,
 }
@@ -75,11 +99,11 @@ impl Engine {
             self.check_recovered_will(message, now, out)?;
         }
         if message.topic().as_str().starts_with("$SYS/") {
-            self.retained_system.set(message);
+            self.retained.system.set(message);
             return Ok(());
         }
         if message.payload().is_empty() {
-            self.retained.clear(message.topic());
+            self.retained.messages.clear(message.topic());
             self.write_retained(message, now);
             return Ok(());
         }
@@ -120,7 +144,7 @@ impl Engine {
         {
             return Err(NotRetained::Fetching);
         }
-        match self.retained.get(will.topic(), now) {
+        match self.retained.messages.get(will.topic(), now) {
             Some(last)
                 if last.publisher() == will.publisher() && last.received_at() > restored_until =>
             {
@@ -151,7 +175,7 @@ impl Engine {
         if message.payload().len() > settings.payload_bytes_max as usize {
             return Err(Excess::TooLarge);
         }
-        let held = self.retained.set(Arc::clone(message));
+        let held = self.retained.messages.set(Arc::clone(message));
         held.map(drop).map_err(|_| Excess::Full)
     }
 
@@ -166,22 +190,22 @@ impl Engine {
 
     /// Writes down what a topic has from now on; without a payload nothing.
     fn write_retained(&mut self, message: &Arc<Message>, now: Instant) {
-        if self.place.epochs.is_in_cluster() {
+        if self.info.epochs.is_in_cluster() {
             self.write_replica(message, now);
-        } else if self.clients.journal.is_on() {
+        } else if self.clients.store.journal().is_on() {
             let operation = if message.payload().is_empty() {
                 Operation::DropRetained(message.topic().to_owned())
             } else {
                 Operation::PutRetained(Arc::clone(message))
             };
-            self.clients.journal.push(operation);
+            self.clients.store.push(operation);
         }
     }
 
     /// Forgets a topic's retained message, on all nodes if it is one of several; whether it was here. No subscriber is
     /// told.
     pub(crate) fn forget_retained(&mut self, topic: &TopicName, now: Instant) -> bool {
-        let was_here = self.retained.clear(topic.as_ref()).is_some();
+        let was_here = self.retained.messages.clear(topic.as_ref()).is_some();
         if was_here || self.knows_of(topic) {
             let nothing = MessageRef {
                 topic: topic.as_ref(),
@@ -220,7 +244,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<RetainedChunk> {
         let is_search = query.filter.as_ref().is_wildcard();
-        if is_search && !self.search_budget.has_room(now) {
+        if is_search && !self.retained.search_budget.has_room(now) {
             return None;
         }
         let mut messages = Vec::new();
@@ -228,11 +252,11 @@ impl Engine {
             if !self.has_retained_for(&query.filter, now, out) {
                 return None;
             }
-            messages.extend(self.retained_system.matching(&query.filter));
+            messages.extend(self.retained.system.matching(&query.filter));
         }
         let (chunk, skipped) = self.scan_retained(query, messages, now);
         if is_search {
-            self.search_budget.skipped += skipped;
+            self.retained.search_budget.skipped += skipped;
         }
         Some(chunk)
     }
@@ -253,6 +277,7 @@ impl Engine {
         let (filter, limit) = (query.filter.as_ref(), RETAINED_CHUNK_MAX);
         let (last, skipped) =
             self.retained
+                .messages
                 .scan_counting(filter, &mut cursor, limit, now, &mut messages);
         let after = (!last).then_some(cursor);
         (RetainedChunk { messages, after }, skipped)
@@ -267,15 +292,18 @@ impl Engine {
     /// Removes expired retained messages, within a budget.
     pub(crate) fn sweep_retained(&mut self, now: Instant) {
         let mut gone = Vec::new();
-        let removed = self.retained.expire(now, TIMERS_PER_TURN_MAX, |message| {
-            gone.push(Arc::clone(message));
-        });
+        let removed = self
+            .retained
+            .messages
+            .expire(now, TIMERS_PER_TURN_MAX, |message| {
+                gone.push(Arc::clone(message));
+            });
         for message in gone {
-            if self.place.epochs.is_in_cluster() {
+            if self.info.epochs.is_in_cluster() {
                 self.expire_replica(&message, now);
-            } else if self.clients.journal.is_on() {
+            } else if self.clients.store.journal().is_on() {
                 let topic = message.topic().to_owned();
-                self.clients.journal.push(Operation::DropRetained(topic));
+                self.clients.store.push(Operation::DropRetained(topic));
             }
         }
         let removed = removed.max(self.sweep_removals(now));

@@ -30,22 +30,22 @@ impl Engine {
         subscription: Subscription,
     ) {
         let owners = if filter.as_ref().is_wildcard() {
-            (0..self.place.shards)
+            (0..self.info.shards)
                 .filter_map(|shard| u8::try_from(shard).ok().map(ShardId))
                 .collect()
         } else {
             let topic =
                 TopicRef::new(filter.as_str()).expect("a filter without wildcards is a topic");
-            ShardSet::one(TopicKey::new(topic, self.place.seed).owner(self.place.shards))
+            ShardSet::one(TopicKey::new(topic, self.info.seed).owner(self.info.shards))
         };
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
         };
         let is_stored = session.is_stored();
-        let is_ahead = self.place.epochs.is_in_cluster();
-        let feeds = session.replays_or_default();
-        feeds.remove(id);
-        feeds.push(RetainedReplay {
+        let is_ahead = self.info.epochs.is_in_cluster();
+        let replays = session.replays_or_default();
+        replays.remove(id);
+        replays.push(RetainedReplay {
             id,
             filter,
             subscription,
@@ -65,15 +65,15 @@ impl Engine {
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
         };
-        let Some(feeds) = session.replays_mut() else {
+        let Some(replays) = session.replays_mut() else {
             return;
         };
-        let replay = feeds.queue.pop_front();
-        if feeds.queue.is_empty() {
+        let replay = replays.queue.pop_front();
+        if replays.queue.is_empty() {
             session.end_replays();
         }
         if let Some(replay) = replay.filter(|replay| replay.is_noted) {
-            let text = text_as_indexed(self.index.target(replay.id), &replay.subscription);
+            let text = text_as_indexed(self.router.index().target(replay.id), &replay.subscription);
             self.clients
                 .write_subscription(key, text.into(), &replay.subscription, false);
         }
@@ -85,10 +85,10 @@ impl Engine {
             let Some(session) = self.clients.sessions.get_mut(key) else {
                 return;
             };
-            let Some(feeds) = session.replays_mut() else {
+            let Some(replays) = session.replays_mut() else {
                 return;
             };
-            let Some(replay) = feeds.queue.front_mut() else {
+            let Some(replay) = replays.queue.front_mut() else {
                 session.end_replays();
                 return;
             };
@@ -111,7 +111,7 @@ impl Engine {
 
     /// Asks the next owner for the next chunk.
     fn ask_chunk(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
-        let here = self.place.shard;
+        let here = self.info.shard;
         let Some(replay) = self.front_replay(key) else {
             return;
         };
@@ -128,7 +128,7 @@ impl Engine {
             return;
         }
         replay.asked = true;
-        let id = self.requests.insert(Request::Retained(key));
+        let id = self.rings.register(Request::Retained(key));
         self.rings
             .push(owner, RingMessage::RetainedQuery(id, Box::new(query)), out);
     }
@@ -200,7 +200,7 @@ impl Engine {
             .clients
             .connections
             .get(connection)
-            .is_none_or(|c| c.congested || c.line.as_ref().is_some_and(|line| line.promises()))
+            .is_none_or(|c| c.congested || c.acks.as_ref().is_some_and(|acks| acks.promises()))
         {
             return false;
         }

@@ -74,7 +74,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> ReasonCode {
         let none = ReasonCode::NoSubscriptionExisted;
-        let Some(id) = self.index.find(target) else {
+        let Some(id) = self.router.index().find(target) else {
             return none;
         };
         let Some(session) = self.clients.sessions.get(key) else {
@@ -97,8 +97,8 @@ impl Engine {
         if let Some(session) = self.clients.sessions.get_mut(key) {
             session.subscriptions.remove(id.to_bits());
             session.tell_tenant();
-            if let Some(feeds) = session.replays_mut() {
-                feeds.remove(id);
+            if let Some(replays) = session.replays_mut() {
+                replays.remove(id);
             }
             if let Some(group) = id.group() {
                 session.outbound.forget_group(group.to_bits());
@@ -133,7 +133,8 @@ impl Engine {
     ) -> Option<Interested> {
         let index = SessionIndex(key.index());
         let member = id.group().and_then(|group| {
-            self.index
+            self.router
+                .index()
                 .group(group)
                 .members()
                 .iter()
@@ -145,15 +146,14 @@ impl Engine {
         } else {
             Presence::Offline
         };
-        let interested = Interested::new(self.index.target(id), mark, presence);
-        let gone = self.index.unsubscribe(id, index)?;
+        let interested = Interested::new(self.router.index().target(id), mark, presence);
+        let gone = self.router.index_mut().unsubscribe(id, index)?;
         if gone.subscription.exclusive {
             self.give_back(interested.filter.clone(), index, out);
         }
-        self.subscriptions -= 1;
-        self.subscriptions_shared -= u64::from(id.group().is_some());
-        if is_system(interested.filter.as_ref()) {
-            self.subscriptions_system -= 1;
+        let (is_shared, is_system) = (id.group().is_some(), is_system(interested.filter.as_ref()));
+        self.router.count_unsubscribed(is_shared, is_system);
+        if is_system {
             self.tell_system();
         }
         Some(interested)
@@ -172,8 +172,13 @@ impl Engine {
         };
         for id in self.groups_of(key) {
             let group = id.group().expect("only shared subscriptions were taken");
-            if self.index.group_mut(group).set_online(index, online) {
-                let interested = Interested::new(self.index.target(id), mark, presence);
+            if self
+                .router
+                .index_mut()
+                .group_mut(group)
+                .set_online(index, online)
+            {
+                let interested = Interested::new(self.router.index().target(id), mark, presence);
                 self.tell_presence(&interested, out);
             }
             if online {
@@ -232,7 +237,8 @@ impl Engine {
                 continue;
             };
             let hash = self
-                .index
+                .router
+                .index()
                 .group(shard_topics::GroupId::from_bits(bits))
                 .hash();
             let gone = self.clients.move_away(key, number, delivery.record(), id);

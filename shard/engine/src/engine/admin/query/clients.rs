@@ -21,7 +21,7 @@ impl Engine {
     /// The shard that has the session of a client ID.
     #[must_use]
     pub fn home_of_client(&self, client: &str) -> ShardId {
-        ClientId::home(client, self.place.shards, self.place.seed)
+        ClientId::home(client, self.info.shards, self.info.seed)
     }
 
     pub(super) fn list_clients(&self, wanted: &PageRequest<ClientFilter>) -> ListPage<ClientView> {
@@ -84,7 +84,7 @@ impl Engine {
         }
         self.connection_of(session).is_some_and(|connection| {
             let listener = &self.clients.listeners.of(connection.listener).name;
-            let came = self.place.clock.at(connection.accepted_at);
+            let came = self.info.clock.at(connection.accepted_at);
             let names =
                 |it: &str| it == &**listener || it.ends_with(':') && listener.starts_with(it);
             filter.address.is_none_or(|it| it == connection.peer.ip())
@@ -100,7 +100,7 @@ impl Engine {
 
     fn view(&self, session: &Session) -> ClientView {
         let mqtt = self.clients.settings.zone(session.zone);
-        let clock = self.place.clock;
+        let clock = self.info.clock;
         let connection = self.connection_of(session).map(|connection| {
             let listener = self.clients.listeners.of(connection.listener);
             ConnectionView {

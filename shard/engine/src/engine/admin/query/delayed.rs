@@ -12,7 +12,7 @@ use crate::limits::INQUIRY_ROWS_MAX;
 impl Engine {
     /// The next ones, the first due first; fewer than [`INQUIRY_ROWS_MAX`]: there are no more.
     pub(super) fn list_delayed(&self, behind: DelayedId) -> Vec<DelayedView> {
-        let clock = self.place.clock;
+        let clock = self.info.clock;
         let view = |((due, number), message): ((Instant, u64), &Arc<Message>)| DelayedView {
             id: DelayedId { due, number },
             message: Arc::clone(message),
@@ -33,7 +33,7 @@ impl Engine {
         }
         if let Some(DelayedKey { due, number }) = self.delayed.take(place) {
             let operation = Operation::DropDelayed { due, number };
-            self.clients.journal.push(operation);
+            self.clients.store.push(operation);
         }
         true
     }

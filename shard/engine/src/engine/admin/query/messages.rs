@@ -13,7 +13,7 @@ impl Engine {
     pub(super) fn list_messages(&self, wanted: &MessagesOf) -> Option<Vec<MessageView>> {
         let key = self.clients.find(&wanted.client)?;
         let session = self.clients.sessions.get(key)?;
-        let clock = self.place.clock;
+        let clock = self.info.clock;
         let view = |delivery: &Delivery| MessageView {
             message: Arc::clone(delivery.message()),
             qos: delivery.qos(),

@@ -9,7 +9,7 @@ use crate::interface::{RetainedPage, RetainedQuery, RetainedView};
 
 impl Engine {
     pub(super) fn list_retained(&self, query: RetainedQuery, now: Instant) -> RetainedPage {
-        let clock = self.place.clock;
+        let clock = self.info.clock;
         let chunk = self.retained_chunk(query, now);
         let view = |message: Arc<Message>| RetainedView {
             since: clock.at(message.received_at()),

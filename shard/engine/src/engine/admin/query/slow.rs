@@ -6,33 +6,16 @@ use shard_session::Untaken;
 use wire_message::Instant;
 
 use super::{FAR, Search};
-use crate::clients::{Session, SlowSubscribers, topic_of, waited};
+use crate::clients::{Session, topic_of, waited};
 use crate::engine::Engine;
 use crate::interface::{ListCursor, ListPage, PageRequest, SlowState, SlowView};
-use crate::settings::{SlowKind, SlowSettings};
+use crate::settings::SlowKind;
 
 impl Engine {
-    /// Has slow clients be kept from now on, or not.
-    pub(super) fn keep_slow(&mut self, settings: Option<SlowSettings>) {
-        let known = self.clients.slow.as_ref().map(|slow| &slow.settings);
-        if known != settings.as_ref() {
-            self.clients.slow = settings.map(|settings| Box::new(SlowSubscribers::new(settings)));
-        }
-    }
-
-    /// Forgets those that are kept; false: none are.
-    pub(super) fn forget_slow(&mut self) -> bool {
-        let Some(slow) = &mut self.clients.slow else {
-            return false;
-        };
-        slow.forget();
-        true
-    }
-
     /// Those that are kept.
     pub(super) fn list_kept_slow(&self, now: Instant) -> Vec<SlowView> {
-        let slow = self.clients.slow.as_ref();
-        slow.map_or_else(Vec::new, |slow| slow.rows(now, self.place.clock))
+        let slow = self.clients.diagnostics.slow();
+        slow.map_or_else(Vec::new, |slow| slow.rows(now, self.info.clock))
     }
 
     /// Those that keep a message waiting for as long as is wanted.
@@ -53,14 +36,14 @@ impl Engine {
             {
                 search.found(|| SlowView {
                     client: session.client.clone(),
-                    topic: topic_of(&self.routes, oldest).into(),
+                    topic: topic_of(self.router.routes(), oldest).into(),
                     waits,
                     state: if is_sent {
                         SlowState::Sent
                     } else {
                         SlowState::Waiting
                     },
-                    at: self.place.clock.at(now),
+                    at: self.info.clock.at(now),
                 });
             }
             next = sessions.key_from(key.index() + 1);
@@ -80,8 +63,8 @@ impl Engine {
     ) -> Option<(Untaken<'a>, Duration, bool)> {
         let connection = self.clients.connections.get(session.connection?)?;
         let limits = &self.clients.settings.zone(session.zone).queue;
-        let kept = self.clients.slow.as_ref();
-        let kind = kept.map_or(SlowKind::Whole, |slow| slow.settings.kind);
+        let kept = self.clients.diagnostics.slow();
+        let kind = kept.map_or(SlowKind::Whole, |slow| slow.settings().kind);
         let queued = session.queue.peek(limits);
         let queued = queued.map(|delivery| (Untaken::Kept(delivery), None));
         let both = queued

@@ -80,13 +80,13 @@ impl Engine {
             search.work += 2 * FAR;
             let id = SubscriptionId::from_bits(*bits);
             let index = SessionIndex(place.session);
-            let Some(subscription) = self.index.subscription(id, index) else {
+            let Some(subscription) = self.router.index().subscription(id, index) else {
                 continue;
             };
             if filter.qos.is_some_and(|qos| qos != subscription.qos) {
                 continue;
             }
-            let target = self.index.target(id);
+            let target = self.router.index().target(id);
             if !is_of_group(target, filter.group.as_deref()) {
                 continue;
             }

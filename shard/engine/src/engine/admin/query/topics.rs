@@ -14,7 +14,11 @@ impl Engine {
     pub(super) fn list_topics(&self, wanted: &PageRequest<()>) -> ListPage<Box<str>> {
         let mut search = Search::new(wanted);
         let mut from = wanted.from.subscription;
-        while let Some((id, target)) = self.index.first_from(SubscriptionId::from_bits(from)) {
+        while let Some((id, target)) = self
+            .router
+            .index()
+            .first_from(SubscriptionId::from_bits(from))
+        {
             if search.is_over() {
                 search.part.next = Some(ListCursor {
                     session: 0,
@@ -34,13 +38,15 @@ impl Engine {
     /// Whether sessions of this shard want each of these.
     pub(super) fn want_topics(&self, texts: &[Box<str>]) -> Vec<bool> {
         let targets = texts.iter().map(|text| FilterTarget::parse(text));
-        let is_wanted = |target| self.index.find(target).is_some();
+        let is_wanted = |target| self.router.index().find(target).is_some();
         targets.map(|target| target.is_ok_and(is_wanted)).collect()
     }
 
     /// The other nodes that want this, as far as this shard knows.
     pub(super) fn wanted_far(&self, text: &str) -> PeerSet {
         let target = FilterTarget::parse(text);
-        target.map_or(PeerSet::EMPTY, |target| self.interest.far_wanting(target))
+        target.map_or(PeerSet::EMPTY, |target| {
+            self.router.interest().far_wanting(target)
+        })
     }
 }

@@ -52,7 +52,7 @@ impl Engine {
                     // What is undecided is decided by others.
                     *permission != Permission::Undecided
                         && (*permission == Permission::Allow) == is_allowed
-                        && clients.access.rests_on(rule, &who, intent)
+                        && clients.authorizer.policy().rests_on(rule, &who, intent)
                 });
                 let topics = wishes.map(|(intent, _)| intent.topic().into());
                 topics.collect::<Vec<Box<str>>>()
@@ -83,7 +83,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let judged = self.tracer.as_mut().and_then(|it| it.judged.take());
-        let Some(judged) = judged.filter(|_| step != Step::Held) else {
+        let Some(judged) = judged.filter(|_| step != Step::Parked) else {
             return;
         };
         for acl_trace in judged.acl_traces {
@@ -91,7 +91,7 @@ impl Engine {
                 client: Arc::clone(&judged.client),
                 peer: judged.peer,
                 version: judged.version,
-                at: self.place.clock.at(now),
+                at: self.info.clock.at(now),
                 is_from_client: true,
                 packets: packet.to_vec(),
                 topic: None,

@@ -118,7 +118,7 @@ impl Engine {
                     client: Arc::clone(&party.client),
                     peer: party.peer,
                     version: party.version,
-                    at: self.place.clock.at(now),
+                    at: self.info.clock.at(now),
                     is_from_client,
                     packets: packet.to_vec(),
                     topic: Some(topic),

@@ -10,8 +10,9 @@ use std::collections::BTreeMap;
 use wire_message::Instant;
 
 use super::Held;
+use crate::access::DeferringPolicy;
 use crate::access::{AclRequest, Permission};
-use crate::clients::{DeferringPolicy, TimerId, UNARMED};
+use crate::clients::{TimerId, UNARMED};
 use crate::engine::Engine;
 use crate::interface::{AclTrigger, ControlOutput, Output, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
@@ -19,7 +20,7 @@ use crate::limits::{REVIEWS_PER_TURN_MAX, SILENCE};
 
 /// Clients that have something that others have to judge: no more than there are sessions.
 #[derive(Debug)]
-pub(crate) struct ExternalRecheck {
+pub(super) struct ExternalRecheck {
     /// Each with the edition of rights under which it was judged last.
     waiting: BTreeMap<SessionKey, u64>,
     /// Those about whom nobody could tell everything. They wait again after [`SILENCE`].
@@ -89,19 +90,19 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        self.external_recheck.add(key, since);
+        self.recheck.external.add(key, since);
         self.ask_about_next(now, out);
     }
 
     /// Goes on with those about whom nobody could tell, or where it was too much for one turn.
     pub(crate) fn ask_again(&mut self, now: Instant, out: &mut Outputs) {
-        if now < self.external_recheck.armed {
+        if now < self.recheck.external.armed {
             // An entry that an earlier one has replaced.
             return;
         }
-        self.external_recheck.armed = UNARMED;
-        for (key, since) in core::mem::take(&mut self.external_recheck.silent) {
-            self.external_recheck.add(key, since);
+        self.recheck.external.armed = UNARMED;
+        for (key, since) in core::mem::take(&mut self.recheck.external.silent) {
+            self.recheck.external.add(key, since);
         }
         self.ask_about_next(now, out);
     }
@@ -109,16 +110,16 @@ impl Engine {
     /// Asks about the next client, unless an answer is awaited.
     fn ask_about_next(&mut self, now: Instant, out: &mut Outputs) {
         let mut looked_at = 0;
-        while self.external_recheck.asked.is_none() && now < self.external_recheck.armed {
+        while self.recheck.external.asked.is_none() && now < self.recheck.external.armed {
             if looked_at >= REVIEWS_PER_TURN_MAX {
                 return self.arm_external_recheck(now);
             }
-            let Some((key, since)) = self.external_recheck.take_next() else {
+            let Some((key, since)) = self.recheck.external.take_next() else {
                 return;
             };
             let session = self.clients.sessions.get(key);
             looked_at += 1 + session.map_or(0, |session| session.subscriptions.as_slice().len());
-            self.external_recheck.asked = self.ask_about(key, since, now, out);
+            self.recheck.external.asked = self.ask_about(key, since, now, out);
         }
     }
 
@@ -135,7 +136,12 @@ impl Engine {
         let connection = clients.sessions.get(key)?.connection?;
         let whose = (connection, clients.connections.get(connection)?.peer);
         // It may have asked for the same lately, or somebody was silent about something else.
-        let mut known = |wish: &AclRequest| clients.decisions.find(whose, &wish.intent(), now);
+        let mut known = |wish: &AclRequest| {
+            clients
+                .authorizer
+                .cache_mut()
+                .find(whose, &wish.intent(), now)
+        };
         things.retain(|(_, wish)| known(wish) != Some(Permission::Allow));
         if things.is_empty() {
             return None;
@@ -152,7 +158,7 @@ impl Engine {
             session: key,
             connection,
             since,
-            by: clients.asks(),
+            by: clients.authorizer.version(),
             things,
             is_discarded: false,
         })
@@ -167,7 +173,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let asked = &mut self.external_recheck.asked;
+        let asked = &mut self.recheck.external.asked;
         if let Some(asked) = asked.take_if(|asked| asked.connection == connection) {
             if !asked.is_discarded {
                 self.apply(asked, verdicts, until, now, out);
@@ -196,12 +202,17 @@ impl Engine {
         for ((thing, wish), verdict) in asked.things.into_iter().zip(verdicts) {
             let intent = wish.intent();
             // Meanwhile others may decide.
-            let counts = clients.counts(asked.by, &client.who(), iter::once(intent));
+            let counts = clients
+                .authorizer
+                .is_current(asked.by, &client.who(), iter::once(intent));
             if *verdict == Permission::Undecided || !counts {
                 is_open = true;
                 continue;
             }
-            clients.decisions.note(whose, &intent, *verdict, until, now);
+            clients
+                .authorizer
+                .cache_mut()
+                .note(whose, &intent, *verdict, until, now);
             if *verdict != Permission::Allow {
                 lost.push((thing, wish));
             }
@@ -210,15 +221,15 @@ impl Engine {
         lost.retain(|(thing, wish)| self.options_for(key, *thing, now).as_ref() == Some(wish));
         self.take_away(key, &lost, out);
         if is_open {
-            self.external_recheck.silent.push((key, asked.since));
+            self.recheck.external.silent.push((key, asked.since));
             self.arm_external_recheck(now + SILENCE);
         }
         Some(())
     }
 
     fn arm_external_recheck(&mut self, at: Instant) {
-        if at < self.external_recheck.armed {
-            self.external_recheck.armed = at;
+        if at < self.recheck.external.armed {
+            self.recheck.external.armed = at;
             let token = TimerId::ExternalRecheck.to_bits();
             self.clients.wheel.schedule(at, token);
         }

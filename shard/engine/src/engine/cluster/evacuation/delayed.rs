@@ -121,8 +121,8 @@ impl Engine {
         // Of wall time, so that it is higher than those of earlier runs; that may be set back in this one.
         let registry = self.cluster.registry.as_deref();
         let last = registry.map_or(0, |registry| registry.sending.last);
-        let number = self.place.clock.at(now).0.max(last + 1);
-        let to = self.arbiter_of(self.place.seed.hash(&number.to_le_bytes()));
+        let number = self.info.clock.at(now).0.max(last + 1);
+        let to = self.arbiter_of(self.info.seed.hash(&number.to_le_bytes()));
         Some(Batch {
             number,
             to: to.filter(|to| to.node.is_some() && !places.is_empty())?,
@@ -148,7 +148,7 @@ impl Engine {
         for place in batch.places {
             if let Some(DelayedKey { due, number }) = self.delayed.take(place) {
                 let operation = Operation::DropDelayed { due, number };
-                self.clients.journal.push(operation);
+                self.clients.store.push(operation);
             }
         }
     }
@@ -171,12 +171,12 @@ impl Engine {
         match registry.received.0.get_mut(&from) {
             Some(receipt) if receipt.number == number => receipt.is_told = false,
             Some(receipt) if receipt.number > number => return,
-            Some(_) | None if self.clients.journal.is_congested() => return,
+            Some(_) | None if self.clients.store.journal().is_congested() => return,
             Some(_) | None if takes => {
                 for delay in delays.delays {
                     self.take_delay(&delay, now);
                 }
-                self.clients.journal.hurry();
+                self.clients.store.journal_mut().hurry();
                 let receipt = Receipt {
                     number,
                     waits: self.clients.waits_written(),
@@ -225,7 +225,7 @@ impl Engine {
         };
         let mut durable = Vec::new();
         for (from, receipt) in &mut registry.received.0 {
-            if !receipt.is_told && self.clients.awaiting.unmet(&receipt.waits).is_none() {
+            if !receipt.is_told && self.clients.store.unmet(&receipt.waits).is_none() {
                 receipt.is_told = true;
                 durable.push((*from, receipt.number));
             }

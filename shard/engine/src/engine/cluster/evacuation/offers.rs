@@ -21,7 +21,7 @@ impl Engine {
     ) {
         let client = self.clients.hash_of(&offer.client);
         let is_here = self.clients.find(&offer.client).is_some();
-        let is_busy = self.clients.journal.is_congested() || self.stopping != Stopping::No;
+        let is_busy = self.clients.store.journal().is_congested() || self.stopping != Stopping::No;
         let Some(registry) = self.cluster.registry.as_deref() else {
             return;
         };

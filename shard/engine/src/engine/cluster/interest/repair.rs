@@ -153,7 +153,7 @@ impl Engine {
         };
         let announcers = &mut node.announcers;
         node.uncounted = node.uncounted.and_then(|from| {
-            self.interest.walk(from, |key, wish| {
+            self.router.interest().walk(from, |key, wish| {
                 count += 1;
                 for receiver in receivers(key, announcers.len()) {
                     announcers[receiver].learn(&wish);
@@ -190,7 +190,7 @@ impl Engine {
         if let Some(found) = self.cluster.scans.found.get_mut(&asker) {
             found.used_at = now;
             found.next = found.next.and_then(|from| {
-                self.interest.walk(from, |key, wish| {
+                self.router.interest().walk(from, |key, wish| {
                     count += 1;
                     if receivers(key, shards).contains(&shard.index()) {
                         found.filters.take(wish);

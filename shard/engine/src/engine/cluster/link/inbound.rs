@@ -85,7 +85,7 @@ impl Engine {
         inbound_link.partner = partner;
         inbound_link
             .tickets
-            .go_on_as(origin, &mut self.clients.journal);
+            .go_on_as(origin, self.clients.store.journal_mut());
         inbound_link.settled = hello.first.saturating_sub(1);
         inbound_link.progress = Progress::new(inbound_link.settled);
         inbound_link.unsettled.clear();
@@ -104,8 +104,8 @@ impl Engine {
             inbound_link.tickets.link_was_lost();
         }
         self.compare_replicas_anew(key.peer);
-        let shards = (0..=u8::MAX).map(ShardId).take(self.place.shards);
-        for shard in shards.filter(|shard| *shard != self.place.shard) {
+        let shards = (0..=u8::MAX).map(ShardId).take(self.info.shards);
+        for shard in shards.filter(|shard| *shard != self.info.shard) {
             self.rings.push(shard, RingMessage::NodeBack(key.peer), out);
         }
     }
@@ -132,9 +132,9 @@ impl Engine {
             return;
         };
         while let Some((number, waits)) = inbound_link.unsettled.front() {
-            if let Some(unmet) = self.clients.awaiting.unmet(waits) {
+            if let Some(unmet) = self.clients.store.unmet(waits) {
                 self.clients
-                    .awaiting
+                    .store
                     .register(unmet, DurableWaiter::InboundLink(key));
                 return;
             }
@@ -154,7 +154,7 @@ impl Engine {
         if inbound_links.all(|(_, inbound_link)| {
             inbound_link.arrivals.is_empty() && inbound_link.unsettled.is_empty()
         }) {
-            self.place.epochs.set_heard(self.place.shard, peer, now);
+            self.info.epochs.set_heard(self.info.shard, peer, now);
         }
     }
 
@@ -166,8 +166,8 @@ impl Engine {
 
     /// A frame's messages are on their way.
     pub(super) fn note_sent(&mut self, key: InboundLinkKey, number: u64, waits: Watermarks) {
-        if waits.shards().any(|shard| shard == self.place.shard) {
-            self.clients.journal.hurry();
+        if waits.shards().any(|shard| shard == self.info.shard) {
+            self.clients.store.journal_mut().hurry();
         }
         let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) else {
             return;
@@ -177,7 +177,7 @@ impl Engine {
             return;
         }
         let is_first = inbound_link.unsettled.is_empty();
-        if is_first && self.clients.awaiting.unmet(&waits).is_none() {
+        if is_first && self.clients.store.unmet(&waits).is_none() {
             inbound_link.settled = number;
             return;
         }

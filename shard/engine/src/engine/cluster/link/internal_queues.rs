@@ -18,7 +18,7 @@ const PRIORITY: u8 = 0;
 impl Clients {
     /// Begins a queue; its number.
     pub(super) fn begin_queue(&mut self, name: ClientId, is_arriving: bool) -> Number {
-        let session = self.journal.take_number();
+        let session = self.store.journal_mut().take_number();
         self.name_queue(session, name, is_arriving);
         session
     }
@@ -31,14 +31,14 @@ impl Clients {
             username: None,
             mount: Box::default(),
             expiry_s: u32::MAX,
-            detached_at: Some(self.journal.clock().at(self.now)),
+            detached_at: Some(self.store.clock().at(self.now)),
             epoch: 0,
             is_arriving,
             zone: Box::default(),
             lane: None,
             stays: None,
         };
-        self.journal.push(Operation::PutSession(Box::new(head)));
+        self.store.push(Operation::PutSession(Box::new(head)));
     }
 
     /// Writes a message into such a queue, perhaps for a `group`; where it is, and the batch that has it.
@@ -48,7 +48,7 @@ impl Clients {
         message: Arc<Message>,
         group: Option<NonZeroU64>,
     ) -> (EntryPlace, u64) {
-        let number = self.journal.take_number();
+        let number = self.store.journal_mut().take_number();
         let queued = Queued {
             session,
             priority: PRIORITY,
@@ -64,7 +64,7 @@ impl Clients {
             entries: vec![queued],
             receipt: None,
         };
-        let batch = self.journal.push(Operation::Enqueue(Box::new(enqueue)));
+        let batch = self.store.push(Operation::Enqueue(Box::new(enqueue)));
         let place = EntryPlace {
             session,
             priority: PRIORITY,
@@ -81,7 +81,7 @@ impl Engine {
     pub(crate) fn redispatch_stored(&mut self, message: Arc<Message>, group: u64) -> bool {
         let is_stored = message.qos() != Qos::AtMostOnce
             && self.cluster.is_joined()
-            && self.clients.journal.can_write();
+            && self.clients.store.journal().can_write();
         let mut after = Vec::new();
         if is_stored {
             let clients = &mut self.clients;

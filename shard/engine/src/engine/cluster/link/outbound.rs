@@ -235,7 +235,7 @@ impl Engine {
         let is_relied_on = entry.is_relied_on();
         let ticket = self.ticket_of(&entry, link.origin.run);
         if copy.is_none() && is_relied_on && (link.is_away() || self.is_keeping(peer)) {
-            entry.write_frame(ticket, self.place.clock, now, buffer);
+            entry.write_frame(ticket, self.info.clock, now, buffer);
             let kept = self.keep(peer, number, buffer, now);
             buffer.clear();
             if kept.is_some() {
@@ -246,7 +246,7 @@ impl Engine {
         if link.is_away() && !has_room {
             return Placed::Dropped;
         }
-        let (clock, expiry) = (self.place.clock, entry.expiry());
+        let (clock, expiry) = (self.info.clock, entry.expiry());
         let pushed = if let RingMessage::Packets(packets) = entry {
             link.sender.push_frame(packets.into_frame(ticket, clock))
         } else {

@@ -68,7 +68,7 @@ impl Engine {
                     shard: key.shard,
                     content,
                 };
-                if to == self.place.shard {
+                if to == self.info.shard {
                     self.hear(update, out);
                 } else {
                     let entry = RingMessage::NodeInterest(Box::new(update));
@@ -81,7 +81,7 @@ impl Engine {
             }
             Some(Freight::Message(freight)) => {
                 ticket = freight.ticket;
-                DecodedPayload::message(freight, self.place.clock, now)?
+                DecodedPayload::message(freight, self.info.clock, now)?
             }
             Some(Freight::Packets(freight))
                 if freight
@@ -92,7 +92,7 @@ impl Engine {
             }
             Some(Freight::Packets(freight)) => {
                 ticket = freight.ticket;
-                let packets = super::codec::packets(&freight, self.place.clock, now);
+                let packets = super::codec::packets(&freight, self.info.clock, now);
                 let Some(done) = self.deliver_at_once(key, number, &packets, now, out) else {
                     return Ok(());
                 };
@@ -107,10 +107,10 @@ impl Engine {
                 ticket,
                 waits: Watermarks::NONE,
             });
-            let (shard, end) = (self.place.shard, Instant::from_nanos(u64::MAX));
-            self.place.epochs.set_heard(shard, key.peer, end);
+            let (shard, end) = (self.info.shard, Instant::from_nanos(u64::MAX));
+            self.info.epochs.set_heard(shard, key.peer, end);
             if !core::mem::replace(&mut inbound_link.is_busy, true) {
-                self.backlog.wake(key);
+                self.internal.wake(key);
             }
         }
         Ok(())
@@ -171,14 +171,14 @@ impl Engine {
             }
             return;
         }
-        self.backlog.wake(key);
+        self.internal.wake(key);
     }
 
     /// The owners have told the route of a link's first message.
     pub(crate) fn inbound_routed(&mut self, key: InboundLinkKey, route: Box<Pending>) {
         if let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) {
             inbound_link.route = Some(route);
-            self.backlog.wake(key);
+            self.internal.wake(key);
         }
     }
 
@@ -309,7 +309,7 @@ impl Engine {
                 true
             }
             Routed::Behind | Routed::NoRoom(_) => {
-                self.backlog.block(key);
+                self.internal.block(key);
                 false
             }
             Routed::Unknown => {

@@ -70,7 +70,7 @@ impl Engine {
     /// there is being sent.
     pub(super) fn keeps(&self, peer: Peer, is_away: bool, is_read: bool) -> Option<bool> {
         let is_keeping = self.is_keeping(peer);
-        if !self.clients.journal.can_write() || !is_away && !is_keeping {
+        if !self.clients.store.journal().can_write() || !is_away && !is_keeping {
             return None;
         }
         let kept = &self.cluster.kept;
@@ -79,7 +79,7 @@ impl Engine {
         // Nobody adds to the last ones, so that they can be read before more has come.
         let is_last = is_read && !is_away && behind.is_some_and(|behind| behind <= CATCH_UP_MAX);
         let has_room = kept.bytes() < self.clients.settings.node_disk_bytes_max;
-        Some(has_room && !is_last && !self.clients.journal.is_congested())
+        Some(has_room && !is_last && !self.clients.store.journal().is_congested())
     }
 
     /// Writes an entry down for a node, and sends it if it is its turn; false if nothing is stored here.
@@ -93,8 +93,8 @@ impl Engine {
         let to = self.node_shard(peer);
         let is_away = self.cluster.failover.away.contains(peer);
         let is_next = !is_away && !self.is_keeping(peer) && self.rings.has_room(to);
-        let (clock, mut content) = (self.place.clock, Vec::new());
-        let ticket = self.ticket_of(entry, self.place.chance);
+        let (clock, mut content) = (self.info.clock, Vec::new());
+        let ticket = self.ticket_of(entry, self.info.chance);
         entry.write_frame(ticket, clock, now, &mut content);
         let message = Arc::new(message_of(&content, now));
         let copy = self.keep_message(peer, None, Arc::clone(&message), now);
@@ -125,13 +125,13 @@ impl Engine {
         now: Instant,
     ) -> Option<SpoolRef> {
         let node = self.node_of(peer)?;
-        if !self.clients.journal.can_write() {
+        if !self.clients.store.journal().can_write() {
             return None;
         }
         let session = self.growing(node, now);
         let bytes = message.cost_bytes() as u64;
         let (place, batch) = self.clients.put_in_queue(session, message, None);
-        self.clients.journal.hurry();
+        self.clients.store.journal_mut().hurry();
         let waiting = self.cluster.kept.nodes.get_mut(&node)?;
         waiting.unwritten.extend(entry.map(|entry| Unwritten {
             entry,
@@ -154,7 +154,7 @@ impl Engine {
         }
         let session = self
             .clients
-            .begin_queue(name_of_queue(node, &self.place), false);
+            .begin_queue(name_of_queue(node, &self.info), false);
         waiting.queues.push_back(Queue::new(session, Some(0)));
         session
     }
@@ -169,7 +169,7 @@ impl Engine {
 
     /// The first entry for a node that is not on the disk yet, and for which somebody may wait.
     pub(super) fn unwritten(&mut self, peer: Peer, now: Instant) -> Option<u64> {
-        let journal = &self.clients.journal;
+        let journal = self.clients.store.journal();
         let (durable, has_failed) = (journal.durable_through(), journal.has_failed());
         // By then those who waited have been refused.
         let patience = 2 * self.clients.settings.store_wait_max;
@@ -190,7 +190,7 @@ impl Engine {
     }
 
     fn remove_copy(&mut self, node: NodeId, SpoolRef { place, bytes }: SpoolRef) {
-        self.clients.journal.push(Operation::Remove(place));
+        self.clients.store.push(Operation::Remove(place));
         let waiting = self.cluster.kept.nodes.get_mut(&node);
         let mut queues = waiting.into_iter().flat_map(|it| it.queues.iter_mut());
         if let Some(queue) = queues.find(|queue| queue.session == place.session) {
@@ -203,9 +203,7 @@ impl Engine {
     fn tidy_spool(&mut self, node: NodeId) {
         let waiting = self.cluster.kept.nodes.get_mut(&node);
         for session in waiting.map(Waiting::tidy).unwrap_or_default() {
-            self.clients
-                .journal
-                .push(Operation::DropSession { session });
+            self.clients.store.push(Operation::DropSession { session });
         }
     }
 
@@ -301,10 +299,8 @@ impl Engine {
             .split_once('/')
             .and_then(|(node, _)| NodeId::parse(node));
         let session = stored.number;
-        let Some(node) = node.filter(|_| self.clients.journal.is_on()) else {
-            self.clients
-                .journal
-                .push(Operation::DropSession { session });
+        let Some(node) = node.filter(|_| self.clients.store.journal().is_on()) else {
+            self.clients.store.push(Operation::DropSession { session });
             return true;
         };
         let waiting = self.cluster.kept.nodes.entry(node);

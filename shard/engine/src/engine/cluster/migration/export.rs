@@ -44,7 +44,7 @@ impl Engine {
         let client = self.clients.hash_of(&fetch.client);
         let key = self.clients.find(&fetch.client);
         if fetch.part == Part::Done {
-            if let Some(key) = key.filter(|key| self.clients.epoch_of(*key) < fetch.epoch) {
+            if let Some(key) = key.filter(|key| self.clients.cluster.epoch(*key) < fetch.epoch) {
                 self.let_go(from, key, client, now, out);
             }
             return;
@@ -103,7 +103,7 @@ impl Engine {
             });
         }
         let key = self.clients.find(&fetch.client);
-        let epoch = key.map(|key| self.clients.epoch_of(key));
+        let epoch = key.map(|key| self.clients.cluster.epoch(key));
         let later = epoch
             .filter(|epoch| *epoch >= fetch.epoch)
             .map(Found::Later);
@@ -160,9 +160,9 @@ impl Engine {
             return Found::Nothing;
         };
         let id = session.client.clone();
-        let wills = self.backlog.wills.queued();
+        let wills = self.internal.wills.queued();
         let is_left = self.take_over(id.as_str(), is_clean, now, out).is_some();
-        if self.backlog.wills.queued() > wills {
+        if self.internal.wills.queued() > wills {
             // The other node retries shortly, so the will precedes what the new connection sends.
             return Found::Busy;
         }
@@ -173,11 +173,11 @@ impl Engine {
             return Found::Busy;
         }
         self.rejoin_for_now(client, now, out);
-        let next = self.clients.journal.take_number();
+        let next = self.clients.store.journal_mut().take_number();
         let Some(session) = self.session_as_stored(key, now) else {
             return Found::Nothing;
         };
-        found(session.to_records(self.place.clock), Some((0, next.0)))
+        found(session.to_records(self.info.clock), Some((0, next.0)))
     }
 
     /// Has a part read from the disk.
@@ -312,7 +312,7 @@ impl Engine {
         } else {
             0
         };
-        let clock = self.place.clock;
+        let clock = self.info.clock;
         let found = match answer {
             Answer::Flights(flights) => {
                 let records = flights.iter().map(|one| record_of(one.key, one.flight));
@@ -348,7 +348,7 @@ impl Engine {
         {
             if from.is_none() {
                 records.push(
-                    MigrationMetadata::Until(self.place.clock.at(export.asked_at)).to_record(),
+                    MigrationMetadata::Until(self.info.clock.at(export.asked_at)).to_record(),
                 );
                 let key = self.clients.find(&export.fetch.client);
                 let owed =

@@ -83,7 +83,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let journal = &mut self.clients.journal;
+        let journal = self.clients.store.journal_mut();
         let number = if journal.is_on() {
             journal.take_number_in(Some(lane_of(head.session.number)))
         } else {
@@ -209,16 +209,16 @@ impl Engine {
         let is_whole = !arrival.is_cut_off && !self.misses_nodes();
         let stays = arrival
             .past
-            .in_the_end(self.place.clock.at(now), cut, is_whole);
-        self.clients.stays.put(key, stays);
+            .in_the_end(self.info.clock.at(now), cut, is_whole);
+        self.clients.cluster.residencies_mut().put(key, stays);
         let mut waits = Watermarks::NONE;
         if arrival.is_stored() {
             arrival.release_lost();
             let session = arrival.session.number;
             for (_, packet_id, stage) in core::mem::take(&mut arrival.in_flight) {
-                let rank = self.clients.journal.take_number();
+                let rank = self.clients.store.journal_mut().take_number();
                 let flight = Flight { stage, rank };
-                self.clients.journal.push(Operation::PutFlight {
+                self.clients.store.push(Operation::PutFlight {
                     session,
                     packet_id,
                     flight,
@@ -228,20 +228,20 @@ impl Engine {
             self.take_passed_on(key, now, out);
             self.clients.take_aside(key, now, out);
             self.clients.write_head(key);
-            self.clients.journal.hurry();
+            self.clients.store.journal_mut().hurry();
             waits = self.clients.waits_written();
         } else {
             self.fill(key, arrival, now);
             self.take_passed_on(key, now, out);
             self.clients.take_aside(key, now, out);
         }
-        let unmet = self.clients.awaiting.unmet(&waits);
+        let unmet = self.clients.store.unmet(&waits);
         arrival.waits = waits;
         self.put_move(client, one);
         match unmet {
             Some(unmet) => {
                 let waiter = DurableWaiter::Arrival(client);
-                self.clients.awaiting.register(unmet, waiter);
+                self.clients.store.register(unmet, waiter);
             }
             None => self.arrival_durable(client, now, out),
         }
@@ -253,7 +253,7 @@ impl Engine {
         let one = registry.and_then(|registry| registry.migrations.get(&client));
         let is_whole = one.is_some_and(|one| match &one.stage {
             Stage::Arriving(arrival) => {
-                let unmet = self.clients.awaiting.unmet(&arrival.waits);
+                let unmet = self.clients.store.unmet(&arrival.waits);
                 arrival.wants == ImportNeeds::Durable && unmet.is_none()
             }
             Stage::Admitted
@@ -333,7 +333,7 @@ impl Engine {
             }
         } else if session != Number(0) {
             let operation = Operation::DropSession { session };
-            self.clients.journal.push(operation);
+            self.clients.store.push(operation);
         }
         epoch
     }

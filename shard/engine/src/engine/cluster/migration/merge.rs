@@ -101,7 +101,7 @@ impl Engine {
         let Some(key) = self.clients.find_hashed(client) else {
             return;
         };
-        let epoch = self.clients.epoch_of(key);
+        let epoch = self.clients.cluster.epoch(key);
         let Some(registry) = self.cluster.registry.as_deref_mut() else {
             return;
         };
@@ -115,7 +115,7 @@ impl Engine {
             }
             return;
         }
-        self.clients.dedup.begin_rest(key);
+        self.clients.cluster.dedup_mut().begin_rest(key);
         let halted = registry.take_halted(client, node);
         let one = Merge {
             epoch,
@@ -238,7 +238,7 @@ impl Engine {
             self.ask_late(client, now, out);
             return;
         }
-        self.clients.journal.hurry();
+        self.clients.store.journal_mut().hurry();
         let waits = self.clients.waits_written();
         self.end_when_durable(client, waits, now, out);
     }
@@ -251,7 +251,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let unmet = self.clients.awaiting.unmet(&waits);
+        let unmet = self.clients.store.unmet(&waits);
         let registry = self.cluster.registry.as_deref_mut();
         if let Some(one) = registry.and_then(|registry| registry.merges.get_mut(&client)) {
             one.waits = waits;
@@ -259,7 +259,7 @@ impl Engine {
         match unmet {
             Some(unmet) => {
                 let waiter = DurableWaiter::Arrival(client);
-                self.clients.awaiting.register(unmet, waiter);
+                self.clients.store.register(unmet, waiter);
             }
             None => self.merge_durable(client, now, out),
         }
@@ -300,7 +300,7 @@ impl Engine {
             let Some(body) = entry.body.filter(|_| is_new && place.number.0 < limit) else {
                 continue;
             };
-            let message = Arc::new(body.message(self.place.clock).to_message());
+            let message = Arc::new(body.message(self.info.clock).to_message());
             // Nobody knows whether the client has had one of QoS 0.
             if message.expiry().is_past(now) || message.qos() == Qos::AtMostOnce {
                 continue;
@@ -328,7 +328,7 @@ impl Engine {
         let registry = self.cluster.registry.as_deref();
         let one = registry.and_then(|registry| registry.merges.get(&client));
         let is_whole = |one: &&Merge| {
-            let unmet = self.clients.awaiting.unmet(&one.waits);
+            let unmet = self.clients.store.unmet(&one.waits);
             one.wants == Part::Done && unmet.is_none()
         };
         let Some(one) = one.filter(is_whole) else {

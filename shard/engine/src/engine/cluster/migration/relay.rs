@@ -137,7 +137,7 @@ impl Engine {
 
     /// A session has left `at` a time, and these nodes do not know. Whether there are any.
     pub(super) fn owe(&mut self, unaware: PeerSet, at: Instant) -> bool {
-        let (wall, known) = (self.place.clock.at(at).0, self.known_nodes());
+        let (wall, known) = (self.info.clock.at(at).0, self.known_nodes());
         let mut is_owed = false;
         for peer in unaware.iter().filter(|peer| known.contains(*peer)) {
             self.add_relay(peer, (wall, wall));
@@ -157,13 +157,13 @@ impl Engine {
         let before = relays.nodes.get(&peer).map(|relay| relay.left);
         let relay = relays.nodes.entry(peer).or_insert_with(|| RelayObligation {
             left: (from, until),
-            record: self.clients.journal.take_number(),
+            record: self.clients.store.journal_mut().take_number(),
             doubt: RelayProgress::Fresh,
         });
         relay.left = (relay.left.0.min(from), relay.left.1.max(until));
         relay.doubt = RelayProgress::Fresh;
         if before != Some(relay.left) {
-            let (shard, epochs) = (self.place.shard, &self.place.epochs);
+            let (shard, epochs) = (self.info.shard, &self.info.epochs);
             epochs.set_left(shard, peer, Some(relay.left));
             self.clients.write_relay(relay.record, node, relay.left);
         }
@@ -178,15 +178,15 @@ impl Engine {
         is_owed: bool,
     ) -> Option<MigrationMetadata> {
         let here = Stay {
-            node: self.clients.stays.own,
-            until: self.place.clock.at(at),
+            node: self.clients.cluster.residencies().own,
+            until: self.info.clock.at(at),
             is_whole: !is_owed,
             ..Stay::default()
         };
-        if here.is_whole && !self.clients.dedup.is_leaver(key) {
+        if here.is_whole && !self.clients.cluster.dedup().is_leaver(key) {
             return None;
         }
-        let former = self.clients.stays.former(key).iter();
+        let former = self.clients.cluster.residencies().former(key).iter();
         let former = former.filter(|stay| !stay.is_whole).cloned();
         Some(MigrationMetadata::Owed(Stays {
             former: former.chain([here]).collect(),
@@ -234,7 +234,7 @@ impl Engine {
     /// Nothing is passed on any more that comes from a node.
     pub(crate) fn end_relay(&mut self, peer: Peer) {
         if let Some(relay) = self.relays().and_then(|relays| relays.nodes.remove(&peer)) {
-            self.place.epochs.set_left(self.place.shard, peer, None);
+            self.info.epochs.set_left(self.info.shard, peer, None);
             self.clients.remove_relay(relay.record);
             self.tick_soon(self.clients.now);
         }
@@ -259,7 +259,7 @@ impl Engine {
         }
         // A fence that waits for a silent node keeps those of clients waiting.
         let mut back = relays.doubted(barriers.missed).without(absent).iter();
-        let is_back = back.any(|peer| is_speaking(&self.place.epochs, peer, now));
+        let is_back = back.any(|peer| is_speaking(&self.info.epochs, peer, now));
         if is_back && barriers.is_idle() && now.since(relays.asked_at) >= AGAIN {
             relays.asked_at = now;
             self.barrier(AfterBarrier::Measured, now, out);

@@ -61,7 +61,7 @@ impl Engine {
         }
         one.found.sort_by_key(|head| head.session.epoch);
         let own = self.clients.find(one.client.as_str());
-        let own = own.map(|key| self.clients.epoch_of(key));
+        let own = own.map(|key| self.clients.cluster.epoch(key));
         let latest = one.found.last();
         if let (Some(latest), Some(own)) = (latest, own)
             && own < latest.session.epoch
@@ -130,7 +130,7 @@ impl Engine {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return;
         };
-        connection.hold_mut().claimed = Some(one.claimed());
+        connection.pending_mut().claimed = Some(one.claimed());
         one.stage = Stage::Admitted;
         self.put_move(client, one);
         self.resume(key, Wait::Claimed, out);
@@ -228,7 +228,7 @@ impl Engine {
 
     /// Whoever was asked is out of reach.
     fn wait_no_longer(&mut self, client: u64, now: Instant, out: &mut Outputs) {
-        let wall = self.place.clock.at(now).0;
+        let wall = self.info.clock.at(now).0;
         let Some(mut one) = self.take_move(client) else {
             return;
         };

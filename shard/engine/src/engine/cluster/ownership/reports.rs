@@ -57,12 +57,12 @@ impl Engine {
                 continue;
             };
             let client = self.clients.hash_of(session.client.as_str());
-            let epoch = match self.clients.epoch_of(key) {
+            let epoch = match self.clients.cluster.epoch(key) {
                 // It connected before this shard knew that there is a cluster.
-                0 if session.connection.is_some() => self.place.clock.at(now).0,
+                0 if session.connection.is_some() => self.info.clock.at(now).0,
                 epoch => epoch.max(1),
             };
-            self.clients.epochs.insert(key.index(), epoch);
+            self.clients.cluster.set_epoch(key, epoch);
             // Of a client that waits to be connected the arbiter knows the claim, which is later.
             if self.move_of(client).is_none()
                 && let Some(arbiter) = self.arbiter_of(client)
@@ -110,7 +110,7 @@ impl Engine {
                 if let Some(key) = self.clients.find_hashed(client)
                     && let Some(to) = self.arbiter_of(client)
                 {
-                    let held = vec![(client, self.clients.epoch_of(key).max(1))];
+                    let held = vec![(client, self.clients.cluster.epoch(key).max(1))];
                     let voters = None;
                     self.send_letter(to, Letter::Report(Report { held, voters }), now, out);
                 }
@@ -176,7 +176,7 @@ impl Engine {
         let mut asked = self.cluster.asked.iter();
         let knows_all = !asked.any(|(peer, _)| up.contains(*peer));
         if knows_all && self.has_met_all() && self.unheard().is_empty() {
-            self.clients.delays.settled.count(now.since(since), 1);
+            self.clients.latencies.settled.count(now.since(since), 1);
             if let Some(registry) = self.cluster.registry.as_deref_mut() {
                 registry.unsettled_since = None;
             }

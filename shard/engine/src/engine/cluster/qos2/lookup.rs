@@ -56,9 +56,9 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        self.hold(key, Wait::Witnesses);
+        self.park(key, Wait::Witnesses);
         if let Some(connection) = self.clients.connections.get_mut(key) {
-            connection.hold_mut().witnesses = Some(Vec::new());
+            connection.pending_mut().witnesses = Some(Vec::new());
         }
         let dedup_lookups = &mut self.cluster.dedup_lookups;
         dedup_lookups
@@ -74,7 +74,7 @@ impl Engine {
         }
         let mut all = self.asked_by_barriers(now);
         all.insert(self.own_address());
-        let wall = self.place.clock.at(now).0;
+        let wall = self.info.clock.at(now).0;
         let dedup_lookups = &mut self.cluster.dedup_lookups;
         let mut sought = Vec::new();
         // Those of one connection stay together.
@@ -117,7 +117,7 @@ impl Engine {
         for (place, witness) in answer.found {
             let key = dedup_lookups.current.get(place as usize);
             let connection = key.and_then(|key| self.clients.connections.get_mut(*key));
-            let known = connection.and_then(|it| it.hold.as_mut()?.witnesses.as_mut());
+            let known = connection.and_then(|it| it.pending.as_mut()?.witnesses.as_mut());
             if let Some(known) = known.filter(|known| known.len() < WITNESSES_MAX) {
                 known.push(witness);
             }
@@ -170,13 +170,13 @@ impl Engine {
         if question.found.is_none() {
             question.found = self.find_witnesses(&question.search.sought);
             let waits = question.found.as_ref().map(|(_, waits)| waits);
-            if let Some(unmet) = waits.and_then(|waits| self.clients.awaiting.unmet(waits)) {
+            if let Some(unmet) = waits.and_then(|waits| self.clients.store.unmet(waits)) {
                 self.clients
-                    .awaiting
+                    .store
                     .register(unmet, DurableWaiter::DedupLookups);
             }
         }
-        let awaiting = &self.clients.awaiting;
+        let awaiting = &self.clients.store;
         let is_durable = |(_, waits): &mut (_, Watermarks)| awaiting.unmet(waits).is_none();
         if let Some((found, _)) = question.found.take_if(is_durable) {
             let number = question.search.number;

@@ -49,7 +49,7 @@ impl Journal {
 impl Clients {
     /// The lane of a session in a cluster.
     pub(crate) fn lane_of(&self, key: SessionKey) -> Lane {
-        let stored = self.lanes.get(&key).copied();
+        let stored = self.cluster.lane(key);
         let stored = stored.or_else(|| self.stored(key).map(lane_of));
         let lane = stored.or_else(|| self.sessions.get(key)?.outbound.lane());
         lane.unwrap_or(Lane::HOME)
@@ -58,7 +58,7 @@ impl Clients {
     /// The number under which a session goes to another node: one that says its lane; 0 if it is not stored.
     pub(crate) fn number_to_give(&self, key: SessionKey) -> Number {
         let number = self.stored(key).unwrap_or_default();
-        self.lanes.get(&key).map_or(number, |lane| {
+        self.cluster.lane(key).map_or(number, |lane| {
             let turn = u64::from(Lane::COUNT + lane.number());
             Number(turn * SHARDS_MAX as u64)
         })
@@ -68,16 +68,16 @@ impl Clients {
 impl Engine {
     /// Another node gets a session with its lane. If the one here stays, it has another.
     pub(crate) fn leave_lane(&mut self, key: SessionKey) {
-        let random = self.random.next();
+        let random = self.rng.next();
         let lane = self.clients.lane_of(key).other(random);
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
         };
         session.outbound.keep_to(lane, lane.id(random >> 32));
         if session.is_stored() {
-            self.clients.lanes.insert(key, lane);
+            self.clients.cluster.set_lane(key, lane);
             self.clients.write_head(key);
-            self.clients.journal.hurry();
+            self.clients.store.journal_mut().hurry();
         }
     }
 
@@ -90,15 +90,18 @@ impl Engine {
     ) -> (Number, Outbound) {
         let (mut lane, mut first) = (Lane::HOME, 0);
         if self.may_have_older(connection) {
-            let random = self.random.next();
+            let random = self.rng.next();
             (lane, first) = (Lane::HOME.other(random), random >> 32);
         }
         let mut outbound = Outbound::new(window);
-        if self.place.epochs.is_in_cluster() {
+        if self.info.epochs.is_in_cluster() {
             outbound.keep_to(lane, lane.id(first));
         }
         let number = if is_stored {
-            self.clients.journal.take_number_in(outbound.lane())
+            self.clients
+                .store
+                .journal_mut()
+                .take_number_in(outbound.lane())
         } else {
             Number(0)
         };

@@ -170,7 +170,7 @@ impl Engine {
 
     /// Begins what is to be repaired next, and gives up what gets no answer.
     pub(crate) fn tick_anti_entropy(&mut self, now: Instant, out: &mut Outputs) {
-        let is_congested = self.clients.journal.is_congested();
+        let is_congested = self.clients.store.journal().is_congested();
         let Some(replicas) = self.cluster.replicas.as_deref_mut() else {
             return;
         };
@@ -253,7 +253,7 @@ impl Engine {
         };
         // The node may have begun anew with other shards.
         let is_there = self.share_of(from).is_some();
-        let is_congested = self.clients.journal.is_congested();
+        let is_congested = self.clients.store.journal().is_congested();
         let Some(replicas) = self.cluster.replicas.as_deref_mut() else {
             return;
         };
@@ -353,7 +353,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        if told.number == 0 && self.clients.journal.is_congested() {
+        if told.number == 0 && self.clients.store.journal().is_congested() {
             // It is fetched when the store is not behind.
             self.compare_replicas(from.node);
             return;

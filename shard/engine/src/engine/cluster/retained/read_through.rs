@@ -81,7 +81,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
-        let seed = self.place.seed;
+        let seed = self.info.seed;
         let Some(lookups) = self.lookups() else {
             return true;
         };
@@ -131,7 +131,7 @@ impl Engine {
 
     /// Asks the next question of a lookup, or ends it.
     fn look_up(&mut self, key: u64, now: Instant, out: &mut Outputs) {
-        let is_congested = self.clients.journal.is_congested();
+        let is_congested = self.clients.store.journal().is_congested();
         let Some(lookups) = self.lookups() else {
             return;
         };
@@ -214,6 +214,7 @@ impl Engine {
         let limit = REPLICAS_PER_LETTER_MAX;
         let is_last = self
             .retained
+            .messages
             .scan(filter, &mut cursor, limit, now, &mut messages);
         let mut next = (!is_last).then(|| cursor.start());
         let mut page = Page::default();

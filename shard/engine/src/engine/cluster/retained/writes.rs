@@ -23,7 +23,7 @@ impl Engine {
     /// Writes down, in the name of a client or an operator here, what a topic of this shard has from now on, and has
     /// other nodes told. Without a payload it has nothing.
     pub(crate) fn write_replica(&mut self, message: &Arc<Message>, now: Instant) {
-        let wall = self.place.clock.at(now);
+        let wall = self.info.clock.at(now);
         let Some(replicas) = self.cluster.replicas.as_deref_mut() else {
             return;
         };
@@ -64,7 +64,7 @@ impl Engine {
 
     /// Takes what another node knows of a topic, if it is later than what is known here.
     pub(super) fn take_replica(&mut self, told: &link::Replica, now: Instant) {
-        let clock = self.place.clock;
+        let clock = self.info.clock;
         let Some(replicas) = self.cluster.replicas.as_deref_mut() else {
             return;
         };
@@ -84,7 +84,7 @@ impl Engine {
         replicas.news.remove(&place);
         self.clients.counters.messages_retained_nodes += 1;
         if told.payload.is_empty() || life == Some(Duration::ZERO) {
-            self.retained.clear(topic);
+            self.retained.messages.clear(topic);
             // A message that has expired just now is remembered as long as any.
             let life = life.filter(|life| !life.is_zero());
             let life = life.map_or(REMOVAL_LIFE, |life| life.min(REMOVAL_LIFE));
@@ -126,7 +126,7 @@ impl Engine {
             }
             return;
         }
-        if !is_removal && self.retained.set(Arc::clone(&message)).is_err() {
+        if !is_removal && self.retained.messages.set(Arc::clone(&message)).is_err() {
             self.refuse_replica(place, &message, (stamp, Excess::Full), now);
             return;
         }
@@ -153,10 +153,10 @@ impl Engine {
 
     /// Remembers what a topic has, here and on the disk.
     fn keep_replica(&mut self, place: u64, message: Arc<Message>, stamp: Stamp, now: Instant) {
-        if self.clients.journal.is_on() {
+        if self.clients.store.journal().is_on() {
             let message = Arc::clone(&message);
             let operation = Operation::PutReplica { message, stamp };
-            self.clients.journal.push(operation);
+            self.clients.store.push(operation);
         }
         let Some(replicas) = self.cluster.replicas.as_deref_mut() else {
             return;
@@ -183,7 +183,7 @@ impl Engine {
     ) {
         self.count_excess(excess);
         let topic = message.topic();
-        self.retained.clear(topic);
+        self.retained.messages.clear(topic);
         self.drop_stored_replica(topic);
         let Some(replicas) = self.cluster.replicas.as_deref_mut() else {
             return;
@@ -215,9 +215,9 @@ impl Engine {
     }
 
     fn drop_stored_replica(&mut self, topic: TopicRef<'_>) {
-        if self.clients.journal.is_on() {
+        if self.clients.store.journal().is_on() {
             let topic = topic.to_owned();
-            self.clients.journal.push(Operation::DropRetained(topic));
+            self.clients.store.push(Operation::DropRetained(topic));
         }
     }
 }

@@ -76,7 +76,7 @@ impl Engine {
     pub(crate) fn offer_frames(&mut self, link: &mut OutboundLink, now: Instant) {
         self.note_taken(link);
         for _ in 0..FRAMES_PER_RUN_MAX {
-            if !self.backlog.has_room() {
+            if !self.internal.has_room() {
                 return;
             }
             let peer = link.peer();
@@ -89,7 +89,7 @@ impl Engine {
             all.retain(|(message, _)| !offered.may_have_come || message.qos() != Qos::ExactlyOnce);
             for (message, group) in all {
                 let undelivered = Undelivered { peer, frame, group };
-                self.backlog.push_undelivered(message, undelivered);
+                self.internal.push_undelivered(message, undelivered);
             }
         }
     }
@@ -104,7 +104,7 @@ impl Engine {
             return Vec::new();
         }
         freight.expiry_s = expiry.remaining_s(now);
-        let decoded = DecodedPayload::message(freight, self.place.clock, now);
+        let decoded = DecodedPayload::message(freight, self.info.clock, now);
         let Ok(DecodedPayload::Message {
             message, groups, ..
         }) = decoded
@@ -204,7 +204,7 @@ impl Engine {
             return;
         }
         for key in core::mem::take(&mut failover.alone) {
-            self.backlog.make_ready(key);
+            self.internal.make_ready(key);
         }
     }
 
@@ -220,9 +220,9 @@ impl Engine {
     /// Throws away what an earlier run had of a session on its way. The node that it was coming from has all but what came here for
     /// shared subscriptions: that goes to whoever is a member.
     pub(crate) fn inherit_arriving(&mut self, session: Number) {
-        if !self.place.epochs.is_in_cluster() {
+        if !self.info.epochs.is_in_cluster() {
             let operation = Operation::DropSession { session };
-            self.clients.journal.push(operation);
+            self.clients.store.push(operation);
             return;
         }
         self.cluster.failover.queues.push_back(OrphanedQueue {
@@ -236,7 +236,7 @@ impl Engine {
     pub(crate) fn read_inherited(&mut self, now: Instant) {
         let failover = &mut self.cluster.failover;
         let is_early = failover.again_at.is_some_and(|at| now < at);
-        if failover.is_asking || is_early || !self.backlog.has_room() {
+        if failover.is_asking || is_early || !self.internal.has_room() {
             return;
         }
         if let Some(OrphanedQueue { session, after, .. }) = failover.queues.front().copied() {
@@ -284,7 +284,7 @@ impl Engine {
         if let Some((message, group)) = last {
             self.redispatch(message, group, end.into_iter().collect());
         } else if let Some(end) = end {
-            self.clients.journal.push(end);
+            self.clients.store.push(end);
         }
         true
     }

@@ -25,24 +25,26 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
-        let Some(item) = self.backlog.items.get(key) else {
+        let Some(item) = self.internal.items.get(key) else {
             return false;
         };
         let message = Arc::clone(&item.message);
         let retaining = item.will.unwrap_or(Retaining::Internal);
-        let owner = TopicKey::new(message.topic(), self.place.seed).owner(self.place.shards);
+        let owner = TopicKey::new(message.topic(), self.info.seed).owner(self.info.shards);
         let is_written = !message.topic().as_str().starts_with("$SYS/");
-        if is_written && (self.clients.journal.is_congested() || self.rings.is_behind(owner)) {
-            self.backlog.blocked.push(Ready::Item(key));
+        if is_written
+            && (self.clients.store.journal().is_congested() || self.rings.is_behind(owner))
+        {
+            self.internal.blocked.push(Ready::Item(key));
             return false;
         }
-        if owner != self.place.shard {
-            let id = self.requests.insert(Request::StoreItem(key));
+        if owner != self.info.shard {
+            let id = self.rings.register(Request::StoreItem(key));
             let entry = RingMessage::RetainedStore(id, message, retaining);
             self.rings.push(owner, entry, out);
             return false;
         }
-        let before = self.clients.journal.operations();
+        let before = self.clients.store.journal().operations();
         let stored = self.store_retained(&message, retaining, now, out);
         let stored = stored.map(|()| self.clients.waits_since(before));
         self.note_stored(key, stored, now)
@@ -56,7 +58,7 @@ impl Engine {
         now: Instant,
     ) {
         if self.note_stored(key, stored, now) {
-            self.backlog.make_ready(key);
+            self.internal.make_ready(key);
         }
     }
 
@@ -77,7 +79,7 @@ impl Engine {
                 return false;
             }
             Err(NotRetained::Superseded) => {
-                if let Some(item) = self.backlog.finish(key) {
+                if let Some(item) = self.internal.finish(key) {
                     let after = match item.once {
                         Some(once) => once.with_receipts(item.after, &Watermarks::NONE, self),
                         None => item.after,
@@ -87,7 +89,7 @@ impl Engine {
                 return false;
             }
         };
-        if let Some(item) = self.backlog.items.get_mut(key) {
+        if let Some(item) = self.internal.items.get_mut(key) {
             item.stored = true;
             item.waits.join(&waits);
         }

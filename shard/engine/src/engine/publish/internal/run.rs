@@ -18,8 +18,8 @@ impl Engine {
     /// Publishes in the engine's own name, unless the backlog is full: then the message is dropped
     /// and counted.
     pub(crate) fn publish_own(&mut self, message: Arc<Message>) {
-        if self.backlog.has_room() {
-            self.backlog.push(message, Vec::new());
+        if self.internal.has_room() {
+            self.internal.push(message, Vec::new());
         } else {
             self.clients.counters.messages_dropped += 1;
             self.clients.counters.messages_dropped_backlog_full += 1;
@@ -27,9 +27,9 @@ impl Engine {
     }
 
     /// Takes the engine's own publishes on as far as they go, within a budget.
-    pub(crate) fn run_backlog(&mut self, now: Instant, out: &mut Outputs) {
+    pub(crate) fn run_internal(&mut self, now: Instant, out: &mut Outputs) {
         for _ in 0..PUMP_MESSAGES_MAX {
-            let Some(turn) = self.backlog.ready.pop_front() else {
+            let Some(turn) = self.internal.ready.pop_front() else {
                 return;
             };
             match turn {
@@ -41,23 +41,23 @@ impl Engine {
     }
 
     /// Lets those go on that waited for room.
-    pub(crate) fn unblock_backlog(&mut self) {
-        let blocked = core::mem::take(&mut self.backlog.blocked);
-        self.backlog.ready.extend(blocked);
+    pub(crate) fn unblock_internal(&mut self) {
+        let blocked = core::mem::take(&mut self.internal.blocked);
+        self.internal.ready.extend(blocked);
     }
 
     /// Publishes that could go on now.
     #[inline]
-    pub(crate) fn ready_backlog(&self) -> usize {
-        self.backlog.ready.len()
+    pub(crate) fn ready_internal(&self) -> usize {
+        self.internal.ready.len()
     }
 
     fn run_item(&mut self, key: InternalKey, now: Instant, out: &mut Outputs) {
         if self.is_settling_in(now) {
-            self.backlog.blocked.push(Ready::Item(key));
+            self.internal.blocked.push(Ready::Item(key));
             return;
         }
-        let Some(item) = self.backlog.items.get_mut(key) else {
+        let Some(item) = self.internal.items.get_mut(key) else {
             return;
         };
         let message = Arc::clone(&item.message);
@@ -66,7 +66,7 @@ impl Engine {
         if !item.stored && !self.retain_item(key, now, out) {
             return;
         }
-        if scope != Scope::All && route.is_none() && !self.place.epochs.is_alone() {
+        if scope != Scope::All && route.is_none() && !self.info.epochs.is_alone() {
             // Whatever was known led to members that have gone. One shard alone knows its own.
             self.ask_route(
                 &message.topic().to_owned(),
@@ -87,13 +87,13 @@ impl Engine {
         }
         let mut envelope = Envelope::shared(&message, now);
         envelope.is_urgent = is_urgent;
-        let once = self.backlog.once(key).cloned();
+        let once = self.internal.once(key).cloned();
         envelope.taking = once.as_ref().map(|once| Box::new(once.taking(self, now)));
         // What is removed for it goes into the batch in which it is stored.
-        self.clients.journal.begin();
+        self.clients.store.journal_mut().begin();
         match self.route(&mut envelope, route.as_deref(), scope, now, out) {
             Routed::Sent(any, mut waits) => {
-                if let Some(item) = self.backlog.finish(key) {
+                if let Some(item) = self.internal.finish(key) {
                     let after = match once {
                         Some(once) => once.with_receipts(item.after, &waits, self),
                         None => item.after,
@@ -111,9 +111,9 @@ impl Engine {
                 self.note_published(message.topic(), any);
             }
             Routed::NoRoom(_) | Routed::Behind => {
-                if let Some(item) = self.backlog.items.get_mut(key) {
+                if let Some(item) = self.internal.items.get_mut(key) {
                     item.route = route;
-                    self.backlog.blocked.push(Ready::Item(key));
+                    self.internal.blocked.push(Ready::Item(key));
                 }
             }
             Routed::Unknown => {
@@ -131,13 +131,14 @@ impl Engine {
         if is_system {
             // Most of these topics name a client, and are published on once in its life; a remembered
             // route for each would cost more than the client itself.
-            self.routes.forget(TopicKey::new(topic, self.place.seed));
+            let (routes, _) = self.router.routes_mut();
+            routes.forget(TopicKey::new(topic, self.info.seed));
         }
     }
 
     /// Whether a publish is no other client's delivery, or not any more. Otherwise it is forgotten.
     fn is_free(&mut self, key: InternalKey, route: Option<&Pending>) -> bool {
-        let Some(item) = self.backlog.items.get_mut(key) else {
+        let Some(item) = self.internal.items.get_mut(key) else {
             return false;
         };
         if let Some(undelivered) = item.undelivered.take() {
@@ -145,7 +146,7 @@ impl Engine {
             if is_free {
                 self.clients.counters.delivery_redispatched += 1;
             } else {
-                self.backlog.items.remove(key);
+                self.internal.items.remove(key);
             }
             return is_free;
         }
@@ -155,27 +156,27 @@ impl Engine {
         let message = Arc::clone(&item.message);
         let is_wanted = self.has_other_member(group, route);
         let after = is_wanted.then(|| self.clients.part_with(&offer, &message));
-        let item = self.backlog.items.get_mut(key);
+        let item = self.internal.items.get_mut(key);
         if let (Some(after), Some(item)) = (after.flatten(), item) {
             item.after = after;
             self.clients.counters.delivery_redispatched += 1;
             return true;
         }
-        self.backlog.items.remove(key);
+        self.internal.items.remove(key);
         false
     }
 
     /// Since when nobody is known to whom a publish could go, which is so now.
     pub(crate) fn alone_since(&mut self, key: InternalKey, now: Instant) -> Option<Instant> {
-        let item = self.backlog.items.get_mut(key)?;
+        let item = self.internal.items.get_mut(key)?;
         Some(*item.alone_since.get_or_insert(now))
     }
 
     /// The owners have told an item's route.
     pub(crate) fn item_routed(&mut self, key: InternalKey, route: Box<PinnedRoute>) {
-        if let Some(item) = self.backlog.items.get_mut(key) {
+        if let Some(item) = self.internal.items.get_mut(key) {
             item.route = Some(route);
-            self.backlog.make_ready(key);
+            self.internal.make_ready(key);
         }
     }
 

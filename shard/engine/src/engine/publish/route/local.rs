@@ -36,24 +36,22 @@ impl Engine {
         let leavers = near
             .leavers
             .filter(|_| envelope.message().qos != Qos::AtMostOnce);
-        if leavers.is_some() && self.clients.journal.is_congested() {
+        if leavers.is_some() && self.clients.store.journal().is_congested() {
             return Routed::Behind;
         }
-        let key = TopicKey::new(envelope.message().topic, self.place.seed);
-        let mut matches = core::mem::take(&mut self.matches);
-        matches.clear();
-        let shards = self.place.shards;
+        let key = TopicKey::new(envelope.message().topic, self.info.seed);
+        let mut matches = self.router.take_matches();
+        let shards = self.info.shards;
         let part = |route: &Route| {
             let served = served(envelope.witnesses(), &route.groups);
             let onward = leavers.map(|leavers| (leavers, route.shards));
             (near.part(route, &served, shards), served, onward)
         };
         let route = if let Some(held) = held {
-            matches.extend_from_slice(self.routes.local_matches(key, &self.index));
+            matches.extend_from_slice(self.router.local_matches(key));
             Some(part(held.route()))
         } else {
-            let (epochs, interest) = (&self.place.epochs, &self.interest);
-            match self.routes.lookup(key, epochs, interest, &self.index) {
+            match self.router.lookup(key, &self.info) {
                 Lookup::Ask(_) => None,
                 Lookup::Known { route, local } => {
                     matches.extend_from_slice(local);
@@ -64,7 +62,7 @@ impl Engine {
         let routed = route.map_or(Routed::Unknown, |(route, served, onward)| {
             let mut routed = self.send_along(envelope, &route, &matches, Scope::All, now, out);
             if let Routed::Sent(_, waits) = &mut routed {
-                let before = self.clients.journal.operations();
+                let before = self.clients.store.journal().operations();
                 let wanted = near.groups.iter().filter(|group| !served.contains(group));
                 self.give_to_other_members(envelope, wanted.copied(), &route.groups);
                 if let Some(onward) = onward {
@@ -74,7 +72,7 @@ impl Engine {
             }
             routed
         });
-        self.matches = matches;
+        self.router.return_matches(matches);
         routed
     }
 

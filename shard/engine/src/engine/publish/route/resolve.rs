@@ -21,12 +21,17 @@ impl Engine {
         out: &mut Outputs,
     ) {
         self.clients.counters.route_misses += 1;
-        if !fresh && let Some(resolving) = self.requests.resolving_mut(topic.as_str()) {
+        if !fresh && let Some(resolving) = self.rings.requests_mut().resolving_mut(topic.as_str()) {
             resolving.later.push(waiter);
             return;
         }
-        let key = TopicKey::new(topic.as_ref(), self.place.seed);
-        let pending = Pending::new(key, self.place.seed, &self.place.epochs, &self.interest);
+        let key = TopicKey::new(topic.as_ref(), self.info.seed);
+        let pending = Pending::new(
+            key,
+            self.info.seed,
+            &self.info.epochs,
+            self.router.interest(),
+        );
         self.resolve(topic, pending, vec![waiter], !fresh, out);
     }
 
@@ -51,10 +56,11 @@ impl Engine {
             return;
         }
         let key = self
-            .requests
+            .rings
+            .requests_mut()
             .insert_resolving(topic.as_str(), resolving, listed);
         for owner in owners.iter() {
-            let id = self.requests.insert(Request::Route(key));
+            let id = self.rings.register(Request::Route(key));
             self.rings.push(
                 owner,
                 RingMessage::RouteQuery(id, Box::new(topic.clone())),
@@ -71,8 +77,8 @@ impl Engine {
         topic: &TopicName,
         out: &mut Outputs,
     ) {
-        let key = TopicKey::new(topic.as_ref(), self.place.seed);
-        let route = Box::new(self.interest.answer(key));
+        let key = TopicKey::new(topic.as_ref(), self.info.seed);
+        let route = Box::new(self.router.interest().answer(key));
         Self::answer(from, RingReply::Route(id, route), out);
     }
 
@@ -84,11 +90,11 @@ impl Engine {
         route: Route,
         out: &mut Outputs,
     ) {
-        let Some(resolving) = self.requests.resolving_by_key(key) else {
+        let Some(resolving) = self.rings.requests_mut().resolving_by_key(key) else {
             unreachable!("a question lives until every owner has answered");
         };
         if resolving.held.pending.merge(from, route) {
-            let resolving = self.requests.remove_resolving(key);
+            let resolving = self.rings.requests_mut().remove_resolving(key);
             self.resolved(resolving, out);
         }
     }
@@ -101,11 +107,10 @@ impl Engine {
             first,
             later,
         } = resolving;
-        let key = TopicKey::new(topic.as_ref(), self.place.seed);
-        self.routes.store(key, held.pending.clone(), &self.index);
-        let lookup = self
-            .routes
-            .lookup(key, &self.place.epochs, &self.interest, &self.index);
+        let key = TopicKey::new(topic.as_ref(), self.info.seed);
+        let (routes, index) = self.router.routes_mut();
+        routes.store(key, held.pending.clone(), index);
+        let lookup = self.router.lookup(key, &self.info);
         let current = matches!(lookup, Lookup::Known { .. });
         for waiter in first {
             self.tell_route(waiter, &held, out);
@@ -115,7 +120,12 @@ impl Engine {
                 self.tell_route(waiter, &held, out);
             }
         } else if !later.is_empty() {
-            let pending = Pending::new(key, self.place.seed, &self.place.epochs, &self.interest);
+            let pending = Pending::new(
+                key,
+                self.info.seed,
+                &self.info.epochs,
+                self.router.interest(),
+            );
             self.resolve(&topic, pending, later, true, out);
         }
     }
@@ -124,7 +134,7 @@ impl Engine {
         match waiter {
             RouteWaiter::Connection(key) => {
                 if let Some(connection) = self.clients.connections.get_mut(key) {
-                    connection.hold_mut().route = Some(Box::new(held.clone()));
+                    connection.pending_mut().route = Some(Box::new(held.clone()));
                 }
                 self.resume(key, Wait::Route, out);
             }

@@ -50,7 +50,7 @@ impl Engine {
             self.forget_connection(connection, how, "takenover", now, out);
         }
         self.change_members(key, false, out);
-        self.clients.epochs.remove(&key.index());
+        self.clients.cluster.take_epoch(key);
         for (message, group) in self.take_unshared(key, client) {
             self.redispatch_stored(message, group);
         }

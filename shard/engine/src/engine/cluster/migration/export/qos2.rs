@@ -29,7 +29,7 @@ impl Engine {
         };
         let mut awaited: BTreeSet<PacketId> = session.inbound.ids().collect();
         let (by_id, closed) = by_exchange(stored);
-        let closed = closed.max(self.clients.closed.get(&key).copied());
+        let closed = closed.max(self.clients.cluster.closed(key));
         let mut partial = Vec::new();
         for (id, receipts) in by_id {
             if is_taken_over(&receipts) {
@@ -41,7 +41,7 @@ impl Engine {
         if !self.leave_receipts(&partial, now) {
             return Found::Busy;
         }
-        let receipt = Receipt::only(self.place.clock.at(now));
+        let receipt = Receipt::only(self.info.clock.at(now));
         let records = awaited.into_iter().map(|id| record_of(id, receipt));
         let stays =
             MigrationMetadata::Stays(self.residency_to_export(key, closed, now)).to_record();
@@ -50,8 +50,8 @@ impl Engine {
 
     /// Where a session has been, with this node last. `closed`: the highest ticket of its exchanges that are over here.
     fn residency_to_export(&self, key: SessionKey, closed: Option<Number>, now: Instant) -> Stays {
-        let book = &self.clients.stays;
-        let mut former = book.former_to_give(key, self.place.clock.at(now));
+        let book = self.clients.cluster.residencies();
+        let mut former = book.former_to_give(key, self.info.clock.at(now));
         // As if it were read now.
         if closed.is_some() && self.clients.sessions.get(key).is_some_and(|it| it.unread) {
             end_doubt(&mut former);
@@ -61,8 +61,8 @@ impl Engine {
             node: book.own,
             session: session.unwrap_or_default(),
             since: book.since(key),
-            until: self.place.clock.at(now),
-            epoch: self.clients.epoch_of(key),
+            until: self.info.clock.at(now),
+            epoch: self.clients.cluster.epoch(key),
             closed: closed.or(session),
             ..Stay::default()
         });

@@ -32,8 +32,8 @@ impl Engine {
             username: None,
             mount: Box::default(),
             expiry_s: session.expiry.interval_s(),
-            detached_at: Some(self.place.clock.at(session.detached_at)),
-            epoch: self.clients.epoch_of(key),
+            detached_at: Some(self.info.clock.at(session.detached_at)),
+            epoch: self.clients.cluster.epoch(key),
             is_arriving: false,
             zone: self.clients.listeners.name_to_keep(session.zone).into(),
             lane: None,
@@ -49,10 +49,13 @@ impl Engine {
         key: SessionKey,
         id: SubscriptionId,
     ) -> Option<StoredSubscription> {
-        let subscription = self.index.subscription(id, SessionIndex(key.index()))?;
+        let subscription = self
+            .router
+            .index()
+            .subscription(id, SessionIndex(key.index()))?;
         let session = self.clients.sessions.get(key)?;
         Some(StoredSubscription {
-            filter: text_as_indexed(self.index.target(id), &subscription).into(),
+            filter: text_as_indexed(self.router.index().target(id), &subscription).into(),
             subscription: Subscription {
                 owes_retained: session.owes_retained(id),
                 ..to_record(&subscription)
@@ -102,7 +105,7 @@ impl Engine {
                 is_shared: false,
                 message: delivery.message().clone(),
             };
-            Some(entry.to_record(self.place.clock))
+            Some(entry.to_record(self.info.clock))
         });
         records.collect()
     }

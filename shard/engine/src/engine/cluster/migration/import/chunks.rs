@@ -25,13 +25,13 @@ impl Engine {
                 MigrationMetadata::Owed(stays) => {
                     arrival.past.is_owed = stays.former.last().is_some_and(|it| !it.is_whole);
                     if let Some(key) = self.clients.find(arrival.session.client.as_str()) {
-                        self.clients.dedup.begin_leaver(key);
+                        self.clients.cluster.dedup_mut().begin_leaver(key);
                     }
                 }
                 MigrationMetadata::Stays(stays) => arrival.past.hear(stays),
                 MigrationMetadata::Dedup(had) => {
                     if let Some(key) = self.clients.find(arrival.session.client.as_str()) {
-                        self.clients.dedup.inherit(key, &had);
+                        self.clients.cluster.dedup_mut().inherit(key, &had);
                     }
                 }
                 MigrationMetadata::Until(until) => arrival.past.prolong(until),
@@ -41,10 +41,10 @@ impl Engine {
 
     /// Notes which QoS 2 messages of the client were taken over.
     pub(super) fn take_receipts(&mut self, arrival: &mut Import, records: &[Record], now: Instant) {
-        let Some(part) = Home::new(self.place.shard, self.place.shards) else {
+        let Some(part) = Home::new(self.info.shard, self.info.shards) else {
             return;
         };
-        let taken_at = self.clients.journal.clock().at(now);
+        let taken_at = self.clients.store.clock().at(now);
         for (key, value) in records {
             let Ok(Stored::Receipt(receipt, _)) = Stored::decode(Family::Receipts, key, value)
             else {
@@ -55,7 +55,7 @@ impl Engine {
             };
             arrival.awaited.push(id);
             if arrival.is_stored() {
-                self.clients.journal.push(Operation::PutReceipt {
+                self.clients.store.push(Operation::PutReceipt {
                     origin: Origin {
                         number: arrival.session.number,
                         packet_id: Some(id),
@@ -75,7 +75,7 @@ impl Engine {
         records: &[Record],
         is_first: bool,
     ) {
-        let clock = self.place.clock;
+        let clock = self.info.clock;
         let session = self.clients.find(arrival.session.client.as_str());
         for (key, value) in records {
             let Ok(Stored::Entry(place, entry)) = Stored::decode(Family::Queue, key, value) else {
@@ -100,7 +100,7 @@ impl Engine {
                     *left -= 1;
                     numbers.take()
                 }
-                Some(_) | None => self.clients.journal.take_number(),
+                Some(_) | None => self.clients.store.journal_mut().take_number(),
             };
             let own = entry.packet_id.map(|id| (there, id));
             if let Some((rank, id)) = arrival.flights.remove(&there).or(own) {
@@ -126,7 +126,7 @@ impl Engine {
                     receipt: None,
                 };
                 let operation = Operation::Enqueue(Box::new(enqueue));
-                self.clients.journal.push(operation);
+                self.clients.store.push(operation);
             } else {
                 arrival.kept.push((queued, number, message));
             }
@@ -137,7 +137,7 @@ impl Engine {
     pub(super) fn fill(&mut self, key: SessionKey, arrival: &mut Import, now: Instant) {
         arrival.release_lost();
         let limits = self.clients.mqtt_of(key).queue.clone();
-        let random = self.random.next();
+        let random = self.rng.next();
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
         };

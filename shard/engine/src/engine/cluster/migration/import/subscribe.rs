@@ -16,7 +16,7 @@ use crate::routing::Request;
 impl Engine {
     /// The session gets messages of its own from here on. It goes on when all nodes know.
     pub(super) fn enter_arrival(&mut self, client: u64, now: Instant, out: &mut Outputs) {
-        let reserved = self.clients.journal.reserve(TAIL_NUMBERS);
+        let reserved = self.clients.store.journal_mut().reserve(TAIL_NUMBERS);
         let Some(one) = self.move_of(client) else {
             return;
         };
@@ -30,11 +30,11 @@ impl Engine {
             ..arrival.session.clone()
         };
         let (key, told) = self.take_in_session(&stored, now);
-        self.clients.dedup.begin_aside(key);
+        self.clients.cluster.dedup_mut().begin_aside(key);
         let shards = if stored.subscriptions.is_empty() {
             0
         } else {
-            self.place.shards
+            self.info.shards
         };
         if let Some(one) = self.move_of(client)
             && let Stage::Arriving(arrival) = &mut one.stage
@@ -45,8 +45,8 @@ impl Engine {
         self.tell_owners(told, request, out);
         // Owners answer this when all nodes know what they were just told.
         for shard in (0..=u8::MAX).map(ShardId).take(shards) {
-            let id = self.requests.insert(request);
-            if shard == self.place.shard {
+            let id = self.rings.register(request);
+            if shard == self.info.shard {
                 self.barrier(AfterBarrier::Known(shard, id), now, out);
             } else {
                 self.rings.push(shard, RingMessage::Fence(id), out);
@@ -63,7 +63,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         for (owner, restored) in told {
-            let id = self.requests.insert(request);
+            let id = self.rings.register(request);
             let entry = match restored {
                 Restored::Claim(filter, session) => {
                     RingMessage::ExclusiveClaim(id, Box::new(filter), session)
@@ -84,7 +84,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let wall = self.place.clock.at(now);
+        let wall = self.info.clock.at(now);
         let Some(arrival) = self.arrival_in(client, epoch) else {
             // Its client was not kept waiting for that.
             self.rest_known(client, epoch, now, out);
@@ -102,7 +102,7 @@ impl Engine {
         arrival.past.know(wall);
         let stays = arrival.past.so_far();
         if let Some(key) = self.clients.find_hashed(client) {
-            self.clients.stays.put(key, stays);
+            self.clients.cluster.residencies_mut().put(key, stays);
         }
         self.ask(client, now, out);
     }

@@ -123,7 +123,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> bool {
         let key = self.clients.find_hashed(client);
-        let Some(key) = key.filter(|key| self.clients.epoch_of(*key) == epoch) else {
+        let Some(key) = key.filter(|key| self.clients.cluster.epoch(*key) == epoch) else {
             return false;
         };
         let Some(registry) = self.cluster.registry.as_deref_mut() else {
@@ -147,7 +147,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        self.clients.epochs.insert(key.index(), later);
+        self.clients.cluster.set_epoch(key, later);
         self.clients.write_head(key);
         if let Some(to) = self.arbiter_of(client) {
             let held = vec![(client, later)];
@@ -167,7 +167,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let head = head.iter().map(|(key, value)| (&key[..], &value[..]));
-        let older = StoredSession::from_records(head, self.place.clock);
+        let older = StoredSession::from_records(head, self.info.clock);
         let registry = self.cluster.registry.as_deref();
         let from = registry.and_then(|registry| registry.merges.get(&client));
         let (Some(older), Some(one), Some(key)) = (older, from, self.clients.find_hashed(client))
@@ -175,7 +175,11 @@ impl Engine {
             return;
         };
         let node = self.hash_of_node(one.from);
-        let left = self.clients.stays.left_behind(key, node, older.epoch);
+        let left = self
+            .clients
+            .cluster
+            .residencies()
+            .left_behind(key, node, older.epoch);
         let taken = left.map_or(AlreadyMerged::NOTHING, |stay| AlreadyMerged {
             below: stay.below,
             is_whole: stay.is_whole,
@@ -184,8 +188,8 @@ impl Engine {
         if let Some(one) = registry.and_then(|registry| registry.merges.get_mut(&client)) {
             one.taken = taken;
         }
-        if !taken.is_whole && self.clients.lanes.contains_key(&key) {
-            let later = self.clients.epoch_of(key) + 1;
+        if !taken.is_whole && self.clients.cluster.lane(key).is_some() {
+            let later = self.clients.cluster.epoch(key) + 1;
             self.raise_epoch((client, key), later, now, out);
         }
     }
@@ -194,9 +198,12 @@ impl Engine {
     pub(super) fn inherit_residency(&mut self, key: SessionKey, records: &[Record], now: Instant) {
         for note in records.iter().filter_map(MigrationMetadata::from_record) {
             if let MigrationMetadata::Owed(stays) = note {
-                let wall = self.place.clock.at(now);
-                self.clients.stays.inherit(key, &stays.former, wall);
-                self.clients.dedup.begin_leaver(key);
+                let wall = self.info.clock.at(now);
+                self.clients
+                    .cluster
+                    .residencies_mut()
+                    .inherit(key, &stays.former, wall);
+                self.clients.cluster.dedup_mut().begin_leaver(key);
                 self.clients.write_head(key);
             }
         }
@@ -215,7 +222,7 @@ impl Engine {
     /// All of an older session is here. What was sent to the present one as well may still be on its way.
     pub(crate) fn end_dedup(&mut self, client: u64, now: Instant, out: &mut Outputs) {
         let key = self.clients.find_hashed(client);
-        let is_newcomer = key.is_some_and(|key| self.clients.dedup.is_newcomer(key));
+        let is_newcomer = key.is_some_and(|key| self.clients.cluster.dedup().is_newcomer(key));
         if is_newcomer || self.dedup_to_forget(client).is_some() {
             self.barrier(AfterBarrier::Dedup(client), now, out);
         }
@@ -224,24 +231,24 @@ impl Engine {
     /// All that others had sent when an older session was here has come, too.
     pub(crate) fn forget_dedup(&mut self, client: u64) {
         if let Some(key) = self.dedup_to_forget(client) {
-            self.clients.dedup.forget(key);
+            self.clients.cluster.dedup_mut().forget(key);
         } else if let Some(key) = self.clients.find_hashed(client) {
-            self.clients.dedup.settle(key);
+            self.clients.cluster.dedup_mut().settle(key);
         }
     }
 
     /// The session of a client that remembers what has come, if no older one is known of which more will.
     fn dedup_to_forget(&self, client: u64) -> Option<SessionKey> {
         let key = self.clients.find_hashed(client)?;
-        let is_over = self.clients.dedup.is_lasting(key) == Some(false);
+        let is_over = self.clients.cluster.dedup().is_lasting(key) == Some(false);
         (is_over && !self.awaits_older(client)).then_some(key)
     }
 
     /// What a session that leaves has got, if an older one may bring that again.
     pub(crate) fn dedup_to_export(&self, client: u64) -> Option<Vec<u64>> {
         let key = self.clients.find_hashed(client)?;
-        let is_needed = self.clients.dedup.is_lasting(key)? || self.awaits_older(client);
-        is_needed.then(|| self.clients.dedup.had(key))
+        let is_needed = self.clients.cluster.dedup().is_lasting(key)? || self.awaits_older(client);
+        is_needed.then(|| self.clients.cluster.dedup().had(key))
     }
 
     /// Whether more may come of an older session, from a node that is not gone for good.
@@ -260,16 +267,16 @@ impl Engine {
 
     /// Has those forget, too, of whose older sessions nobody has heard, if all nodes have been there for long enough.
     pub(crate) fn schedule_dedup_expiry(&mut self, now: Instant) {
-        let has_any = self.clients.dedup.sessions().next().is_some();
+        let has_any = self.clients.cluster.dedup().sessions().next().is_some();
         if has_any {
-            self.clients.dedup.is_forgetting = true;
+            self.clients.cluster.dedup_mut().is_forgetting = true;
             self.tick_soon(now);
         }
     }
 
     /// Has the next ones forget.
     pub(crate) fn expire_dedup(&mut self, now: Instant) {
-        let is_forgetting = core::mem::take(&mut self.clients.dedup.is_forgetting);
+        let is_forgetting = core::mem::take(&mut self.clients.cluster.dedup_mut().is_forgetting);
         let registry = self.cluster.registry.as_deref();
         let Some(registry) = registry.filter(|_| is_forgetting) else {
             return;
@@ -285,7 +292,7 @@ impl Engine {
             client.is_none_or(|client| !self.awaits_older(client))
         };
         let mut room = TWINS_FORGOTTEN_MAX;
-        let over = self.clients.dedup.sessions().filter(is_over);
+        let over = self.clients.cluster.dedup().sessions().filter(is_over);
         let over = over.take_while(|(_, messages)| {
             let has_room = room > 0;
             room = room.saturating_sub(messages + 1);
@@ -293,10 +300,10 @@ impl Engine {
         });
         let over: Vec<SessionKey> = over.map(|(key, _)| key).collect();
         for key in over {
-            self.clients.dedup.forget(key);
+            self.clients.cluster.dedup_mut().forget(key);
         }
         if room == 0 {
-            self.clients.dedup.is_forgetting = true;
+            self.clients.cluster.dedup_mut().is_forgetting = true;
             self.tick_soon(now);
         }
     }

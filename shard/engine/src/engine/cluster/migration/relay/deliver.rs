@@ -27,13 +27,14 @@ impl Engine {
         }
         let may_be_meant = |clients: &Clients, session| {
             let key = clients.session_key(session);
-            clients.stays.is_among(key, leavers) || clients.dedup.awaits_rest(key)
+            clients.cluster.residencies().is_among(key, leavers)
+                || clients.cluster.dedup().awaits_rest(key)
         };
         for copy in self.copies(envelope.message(), matches, may_be_meant).1 {
             let (key, wish) = (copy.session, copy.wish());
-            let is_meant = self.clients.stays.is_among(key, leavers);
+            let is_meant = self.clients.cluster.residencies().is_among(key, leavers);
             let passed_on = || (wish.delivery(envelope), leavers);
-            let dedup = &mut self.clients.dedup;
+            let dedup = self.clients.cluster.dedup_mut();
             if !dedup.puts_behind_rest(key, is_meant, passed_on) && is_meant {
                 self.deliver_passed_on((key, leavers.node), &wish, envelope, now, out);
             }
@@ -43,8 +44,8 @@ impl Engine {
     /// The rest of a session has come from another node, and with it the word when it has left; or it does not come now. What was
     /// passed on meanwhile follows, if it is meant.
     pub(crate) fn take_passed_on(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
-        for (delivery, leavers) in self.clients.dedup.end_rest(key) {
-            if self.clients.stays.is_among(key, leavers) {
+        for (delivery, leavers) in self.clients.cluster.dedup_mut().end_rest(key) {
+            if self.clients.cluster.residencies().is_among(key, leavers) {
                 let message = Arc::clone(delivery.message());
                 let ids: Vec<u32> = delivery.subscription_ids().collect();
                 let (wish, mut envelope) = (

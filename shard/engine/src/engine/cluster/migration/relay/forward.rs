@@ -13,8 +13,8 @@ use crate::routing::Envelope;
 impl Engine {
     /// For whom else it is what comes from a node, if any shard is in debt to that.
     pub(crate) fn leavers_of(&self, peer: Peer) -> Option<Leavers> {
-        let (from, until) = self.place.epochs.left(peer)?;
-        let node = self.clients.stays.own;
+        let (from, until) = self.info.epochs.left(peer)?;
+        let node = self.clients.cluster.residencies().own;
         Some(Leavers { node, from, until })
     }
 
@@ -67,7 +67,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
-        if self.clients.journal.can_write() {
+        if self.clients.store.journal().can_write() {
             let bytes_max = self.clients.settings.node_disk_bytes_max.saturating_mul(2);
             return self.spooled_for_nodes() < bytes_max
                 && self.send_spooled(peer, &entry, now, out);

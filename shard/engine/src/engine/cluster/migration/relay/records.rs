@@ -35,15 +35,15 @@ impl RecoveredObligation {
 impl Clients {
     /// Writes a debt down, before the session for which it is made is removed.
     pub(super) fn write_relay(&mut self, record: Number, node: NodeId, (from, until): (u64, u64)) {
-        if self.journal.can_write() {
+        if self.store.journal().can_write() {
             let name = format!("{NAME}{node}/{from}/{until}");
             self.name_queue(record, ClientId::new(&name), true);
         }
     }
 
     pub(super) fn remove_relay(&mut self, session: Number) {
-        if self.journal.can_write() {
-            self.journal.push(Operation::DropSession { session });
+        if self.store.journal().can_write() {
+            self.store.push(Operation::DropSession { session });
         }
     }
 }
@@ -52,7 +52,7 @@ impl Engine {
     /// Takes a debt of an earlier run back, on whatever shard; false if the session is none.
     pub(crate) fn restore_relay(&mut self, stored: &StoredSession, now: Instant) -> bool {
         let relay = RecoveredObligation::parse(stored.client.as_str(), stored.number, now);
-        let relay = relay.filter(|_| self.place.epochs.is_in_cluster());
+        let relay = relay.filter(|_| self.info.epochs.is_in_cluster());
         self.cluster.recovered_relays.extend(relay);
         relay.is_some()
     }

@@ -10,9 +10,9 @@ use shard_session::{Charge, Limiter, Rate};
 use wire_message::{ClientId, Instant, TopicRef};
 use wire_mqtt::{Connect, Publish, ReasonCode, Will};
 
-use super::Clients;
-use super::timer::TimerId;
 use crate::access::{AclAction, Granted};
+use crate::clients::Clients;
+use crate::clients::timer::TimerId;
 use crate::interface::{
     ControlOutput, Denial, DeniedAction, DenyReason, Output, Outputs, OwnedPrincipal,
 };
@@ -22,7 +22,7 @@ use crate::settings::ListenerId;
 
 /// How many may be told, and how many were not.
 #[derive(Debug, Default)]
-pub(crate) struct Denials {
+pub(super) struct Denials {
     limiter: Limiter,
     /// For connections whose clients were not heard, so that no crowd of them hides what others may not.
     listener_limiter: Limiter,
@@ -109,22 +109,18 @@ impl Clients {
         out: &mut Outputs,
     ) {
         let rate = Rate::per_second(DENIALS_PER_S_MAX, DENIALS_PER_S_MAX);
-        let Denials {
-            limiter,
-            listener_limiter,
-            untold,
-        } = &mut self.denials;
+        let denials = &mut self.diagnostics.denials;
         let limiter = if deny_reason == DenyReason::Door {
-            listener_limiter
+            &mut denials.listener_limiter
         } else {
-            limiter
+            &mut denials.limiter
         };
         if limiter.charge(1, rate, self.now) != Charge::Passed {
-            if *untold == 0 {
+            if denials.untold == 0 {
                 let later = self.now + Duration::from_secs(1);
                 self.wheel.schedule(later, TimerId::Denials.to_bits());
             }
-            *untold += 1;
+            denials.untold += 1;
             return;
         }
         let denial = asker(self).map(|asker| Denial {
@@ -188,7 +184,7 @@ impl Clients {
 
     /// Tells how many denials were not told.
     pub(crate) fn tell_untold(&mut self, out: &mut Outputs) {
-        let untold = core::mem::take(&mut self.denials.untold);
+        let untold = core::mem::take(&mut self.diagnostics.denials.untold);
         if untold > 0 {
             let denied = ControlOutput::DeniedMore(untold);
             out.actions.push(Output::Control(Box::new(denied)));

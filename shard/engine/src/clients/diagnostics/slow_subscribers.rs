@@ -9,9 +9,10 @@ use shard_session::{Delivery, Untaken};
 use shard_topics::RouteCache;
 use store_model::WallClock;
 use wire_message::{ClientId, Instant, Qos};
+use wire_mqtt::PacketId;
 
-use super::Clients;
-use super::connection::Connection;
+use crate::clients::Clients;
+use crate::clients::connection::Connection;
 use crate::interface::{SlowState, SlowView};
 use crate::key::ConnectionKey;
 use crate::limits::TROUBLE_TOPIC_BYTES_MAX;
@@ -20,7 +21,7 @@ use crate::settings::SlowSettings;
 /// The slowest clients of a shard.
 #[derive(Debug)]
 pub(crate) struct SlowSubscribers {
-    pub(crate) settings: SlowSettings,
+    settings: SlowSettings,
     /// One for each client and topic, in no order.
     rows: Vec<Row>,
     /// All places are taken by those that took longer, until one of them is free again.
@@ -37,7 +38,7 @@ struct Row {
 }
 
 impl SlowSubscribers {
-    pub(crate) const fn new(settings: SlowSettings) -> Self {
+    pub(super) const fn new(settings: SlowSettings) -> Self {
         Self {
             settings,
             rows: Vec::new(),
@@ -45,13 +46,17 @@ impl SlowSubscribers {
         }
     }
 
+    pub(crate) const fn settings(&self) -> &SlowSettings {
+        &self.settings
+    }
+
     /// Whether something that took so long may find a place.
-    pub(crate) fn wants(&self, took: Duration, now: Instant) -> bool {
+    fn wants(&self, took: Duration, now: Instant) -> bool {
         let is_full = |(least, until): (Duration, Instant)| took <= least && now < until;
         took >= self.settings.threshold && !self.full.is_some_and(is_full)
     }
 
-    pub(crate) fn note(&mut self, client: &ClientId, topic: &str, took: Duration, now: Instant) {
+    fn note(&mut self, client: &ClientId, topic: &str, took: Duration, now: Instant) {
         let SlowSettings { keep, rows_max, .. } = self.settings;
         self.rows.retain(|row| now.since(row.at) < keep);
         let topic = &topic[..topic.floor_char_boundary(TROUBLE_TOPIC_BYTES_MAX)];
@@ -96,7 +101,7 @@ impl SlowSubscribers {
     }
 
     /// Begins anew.
-    pub(crate) fn forget(&mut self) {
+    pub(super) fn forget(&mut self) {
         *self = Self::new(self.settings.clone());
     }
 }
@@ -122,16 +127,38 @@ pub(crate) fn topic_of<'a>(routes: &'a RouteCache, message: Untaken<'a>) -> &'a 
 }
 
 impl Clients {
+    /// Records how long a client took for the message that it acknowledges, if it was slow.
+    #[inline(never)]
+    pub(crate) fn measure_ack(
+        &mut self,
+        key: ConnectionKey,
+        id: PacketId,
+        routes: &RouteCache,
+    ) -> Option<()> {
+        let now = self.now;
+        let slow = self.diagnostics.slow.as_mut()?;
+        let connection = self.connections.get(key)?;
+        let session = self.sessions.get(connection.session?)?;
+        let (message, sent) = session.outbound.untaken_under(id, now)?;
+        let waits = waited(message, connection, now);
+        let took = slow.settings.kind.measure(waits, sent);
+        if slow.wants(took, now) {
+            let topic = topic_of(routes, message);
+            slow.note(&session.client, topic, took, now);
+        }
+        Some(())
+    }
+
     /// The same of a message that is sent now and is acknowledged by nobody.
-    pub(super) fn note_sending(
+    pub(crate) fn note_sending(
         &mut self,
         key: ConnectionKey,
         delivery: &Delivery,
         now: Instant,
     ) -> Option<()> {
-        self.slow.as_ref()?;
+        self.diagnostics.slow.as_ref()?;
         let waits = self.waited(key, delivery.message().arrived_at(), now);
-        let slow = self.slow.as_mut()?;
+        let slow = self.diagnostics.slow.as_mut()?;
         let took = slow.settings.kind.measure(waits, None);
         if delivery.qos() == Qos::AtMostOnce && slow.wants(took, now) {
             let session = self.connections.get(key)?.session?;
@@ -155,7 +182,7 @@ impl Clients {
         send(self);
         let count = self.counters.messages_sent - before;
         if count > 0 {
-            self.delays.delivery.count(waited, count);
+            self.latencies.delivery.count(waited, count);
         }
     }
 

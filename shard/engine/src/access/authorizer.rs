@@ -1,0 +1,104 @@
+//! A shard's current access policy, and the cached answers of the control plane.
+
+use std::sync::Arc;
+
+use wire_message::Seed;
+
+use super::cache::AclCache;
+use super::{Access, AclAction, Principal};
+use crate::key::ConnectionKey;
+
+/// Owns the access policy and the ACL cache, and keeps the two consistent.
+#[derive(Debug)]
+pub(crate) struct Authorizer {
+    policy: Arc<dyn Access>,
+    /// How often the policy has been replaced.
+    policy_version: u32,
+    /// How often operators have invalidated the cache. Answers to earlier requests are stale.
+    cache_generation: u32,
+    /// Whether the policy can deny anything that connected clients do.
+    is_restricted: bool,
+    /// Whether an operator traces ACL decisions, which the fast paths do not report.
+    is_traced: bool,
+    cache: AclCache,
+}
+
+/// Identifies the policy that deferred a decision to the control plane, to detect stale answers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DeferringPolicy {
+    policy_version: u32,
+    pub(crate) edition: u64,
+    cache_generation: u32,
+}
+
+impl Authorizer {
+    pub(crate) fn new(policy: Arc<dyn Access>, seed: Seed) -> Self {
+        Self {
+            policy_version: 0,
+            cache_generation: 0,
+            is_restricted: !policy.permits_all(),
+            is_traced: false,
+            cache: AclCache::new(seed, &*policy),
+            policy,
+        }
+    }
+
+    pub(crate) fn policy(&self) -> &dyn Access {
+        &*self.policy
+    }
+
+    pub(crate) const fn cache_mut(&mut self) -> &mut AclCache {
+        &mut self.cache
+    }
+
+    pub(crate) const fn is_restricted(&self) -> bool {
+        self.is_restricted
+    }
+
+    pub(crate) const fn is_traced(&self) -> bool {
+        self.is_traced
+    }
+
+    pub(crate) const fn set_traced(&mut self, is_traced: bool) {
+        self.is_traced = is_traced;
+    }
+
+    /// Installs another policy, and returns the former one.
+    pub(crate) fn replace(&mut self, policy: Arc<dyn Access>) -> Arc<dyn Access> {
+        self.is_restricted = !policy.permits_all();
+        self.policy_version = self.policy_version.wrapping_add(1);
+        self.cache.change(&*policy);
+        core::mem::replace(&mut self.policy, policy)
+    }
+
+    /// Invalidates the cached answers about one connection, or about all.
+    pub(crate) fn invalidate(&mut self, connection: Option<ConnectionKey>) {
+        self.cache_generation = self.cache_generation.wrapping_add(1);
+        match connection {
+            Some(connection) => self.cache.forget(connection),
+            None => self.cache.clear(&*self.policy),
+        }
+    }
+
+    /// What to keep with a request to the control plane, for [`Self::is_current`].
+    pub(crate) fn version(&self) -> DeferringPolicy {
+        DeferringPolicy {
+            policy_version: self.policy_version,
+            edition: self.policy.edition(),
+            cache_generation: self.cache_generation,
+        }
+    }
+
+    /// Whether the answer to a request still applies: no change since then affects it. Otherwise a policy that changes
+    /// faster than the backend answers would have it repeated for ever.
+    pub(crate) fn is_current<'i>(
+        &self,
+        asked_by: DeferringPolicy,
+        who: &Principal<'_>,
+        mut intents: impl Iterator<Item = AclAction<'i>>,
+    ) -> bool {
+        let keeps = |intent| self.policy.keeps(asked_by.edition, who, &intent);
+        asked_by == self.version()
+            || asked_by.cache_generation == self.cache_generation && intents.all(keeps)
+    }
+}

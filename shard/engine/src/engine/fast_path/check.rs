@@ -1,0 +1,198 @@
+//! The admission check that all fast paths share: whether the packet is a simple PUBLISH, and the client may send it now.
+
+use shard_session::{Arrival, InboundLimits};
+use shard_topics::Current;
+use wire_message::{Instant, Qos, TopicRef};
+use wire_mqtt::{PlainPublish, Version};
+
+use crate::access::{AclAction, Authorizer, DecisionReason, Permission};
+use crate::clients::{Backpressure, Clients, Connection, Listeners, Session};
+use crate::interface::BatchOrigin;
+use crate::key::{ConnectionKey, SessionKey};
+use crate::limits::SHARED_PAYLOAD_MIN;
+use crate::settings::MqttSettings;
+
+/// A PUBLISH whose connection and form suit a fast path. The path looks at its route, and then calls [`Self::admit`].
+pub(super) struct FastCheck<'a> {
+    keys: (ConnectionKey, SessionKey),
+    connection: &'a mut Connection,
+    pub(super) session: &'a mut Session,
+    pub(super) mqtt: &'a MqttSettings,
+    listeners: &'a Listeners,
+    authorizer: &'a mut Authorizer,
+    backpressure: &'a mut Backpressure,
+    now: Instant,
+}
+
+impl Clients {
+    /// Parses the PUBLISH at the start of `input`, if it is a simple one and the connection `is_ready`. Changes nothing.
+    #[expect(
+        clippy::inline_always,
+        reason = "the references must stay in registers"
+    )]
+    #[inline(always)]
+    pub(super) fn check_fast<'p>(
+        &mut self,
+        key: ConnectionKey,
+        input: &'p [u8],
+        is_ready: impl FnOnce(&Connection) -> bool,
+    ) -> Option<(FastCheck<'_>, PlainPublish<'p>, &'p [u8])> {
+        let connection = self.connections.get_mut(key)?;
+        let session = connection.session?;
+        if !connection.is_free() || !is_ready(connection) || connection.mounted || !self.fast {
+            return None;
+        }
+        let (plain, size) = PlainPublish::parse(input, connection.version)?;
+        let mqtt = self.settings.zone(connection.zone);
+        if is_special(&plain, size, mqtt) {
+            return None;
+        }
+        let check = FastCheck {
+            keys: (key, session),
+            connection,
+            session: self.sessions.get_mut(session)?,
+            mqtt,
+            listeners: &self.listeners,
+            authorizer: &mut self.authorizer,
+            backpressure: &mut self.backpressure,
+            now: self.now,
+        };
+        Some((check, plain, input.get(..size as usize)?))
+    }
+}
+
+impl FastCheck<'_> {
+    /// Whether a subscriber to the topic blocks publishers.
+    #[inline]
+    pub(super) fn is_blocked(&mut self, current: &Current<'_>) -> bool {
+        self.backpressure.block_of(current.topic).is_some()
+    }
+
+    /// Whether acknowledgements wait until the message is durable.
+    pub(super) const fn is_strict(&self) -> bool {
+        self.connection.strict
+    }
+
+    /// Accepts the PUBLISH if the ACL allows it and the receive window has room. The ACL decision is still to be counted.
+    #[expect(clippy::inline_always, reason = "as above")]
+    #[inline(always)]
+    pub(super) fn admit(
+        self,
+        plain: &PlainPublish<'_>,
+        current: &Current<'_>,
+    ) -> Option<(SessionKey, BatchOrigin, DecisionReason)> {
+        let (session, connection, now) = (self.session, self.connection, self.now);
+        let basis = if self.authorizer.is_restricted() {
+            let (client, topic) = ((self.keys.0, &*connection), (current.topic, current.hash));
+            session.may_publish(
+                plain.qos,
+                topic,
+                client,
+                self.authorizer,
+                self.listeners,
+                now,
+            )?
+        } else {
+            DecisionReason::Freedom
+        };
+        if !session.admits(plain, connection, self.mqtt, now) {
+            return None;
+        }
+        connection.keep_alive.packet_received(now);
+        let sender = BatchOrigin::new(session.publisher, connection.version, now);
+        Some((self.keys.1, sender, basis))
+    }
+}
+
+/// Whether a publish is too large for the short way, or to a topic of the broker.
+#[inline]
+pub(super) fn is_special(plain: &PlainPublish<'_>, size: u32, mqtt: &MqttSettings) -> bool {
+    size > mqtt.connect.packet_bytes_max
+        || plain.payload.len() >= SHARED_PAYLOAD_MIN
+        || plain.topic.first() == Some(&b'$')
+}
+
+impl Connection {
+    /// Whether it has neither a parked packet nor a rate limit.
+    #[inline]
+    pub(super) const fn is_free(&self) -> bool {
+        self.pending.is_none() && self.throttle.is_none()
+    }
+}
+
+impl Session {
+    /// On what the client's right to publish a usual message rests; if it has none, or if that has to be
+    /// asked, it is no usual one.
+    #[inline(never)]
+    fn may_publish(
+        &self,
+        qos: Qos,
+        (topic, hash): (TopicRef<'_>, u64),
+        (key, connection): (ConnectionKey, &Connection),
+        authorizer: &mut Authorizer,
+        listeners: &Listeners,
+        now: Instant,
+    ) -> Option<DecisionReason> {
+        let intent = AclAction::Publish {
+            topic: topic.as_str(),
+            qos,
+            retain: false,
+        };
+        let whose = (key, connection.peer);
+        // Others are asked only where the rules say nothing, so their answer spares the rules. It does not if the rules may
+        // see another client by now.
+        let known = authorizer
+            .cache_mut()
+            .find_hashed(whose, &intent, hash, now);
+        if let Some(known) = known.filter(|_| !connection.renewed) {
+            return (known == Permission::Allow).then_some(DecisionReason::Remembered);
+        }
+        let who = self.who(connection, listeners);
+        match authorizer.policy().judge(&who, &intent) {
+            (Permission::Allow, _) if who.grant.is_some_and(|grant| grant.superuser) => {
+                Some(DecisionReason::Superuser)
+            }
+            (Permission::Allow, true) => Some(DecisionReason::Rule),
+            (Permission::Allow, false) => Some(DecisionReason::NoMatch),
+            (Permission::Undecided, _) if known == Some(Permission::Allow) => {
+                Some(DecisionReason::Remembered)
+            }
+            (Permission::Deny | Permission::Disconnect | Permission::Undecided, _) => None,
+        }
+    }
+
+    /// Whether a usual publish is taken from the client as a new one; a QoS 2 one is awaited from
+    /// here on.
+    #[expect(clippy::inline_always, reason = "as above")]
+    #[inline(always)]
+    pub(super) fn admits(
+        &mut self,
+        plain: &PlainPublish<'_>,
+        connection: &Connection,
+        mqtt: &MqttSettings,
+        now: Instant,
+    ) -> bool {
+        let Some((_, id)) = plain.packet_id else {
+            return true;
+        };
+        // The answer of a client that takes nothing is not put off here.
+        if connection.congested || plain.qos > mqtt.connect.qos_max {
+            return false;
+        }
+        // 3.x knows no Receive Maximum.
+        let receive_max = if connection.version == Version::V5 {
+            mqtt.inbound.receive_max
+        } else {
+            u16::MAX
+        };
+        let limits = InboundLimits {
+            receive_max,
+            ..mqtt.inbound
+        };
+        if plain.qos == Qos::AtLeastOnce {
+            self.inbound.allows_qos1(&limits)
+        } else {
+            self.inbound.publish_qos2(id, &limits, now) == Arrival::New
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! A shard's routing tables.
+
+use std::sync::Arc;
+
+use shard_topics::{
+    Current, Cursors, FilterId, Index, Interest, Lookup, RouteCache, RouteCacheLimits, TopicKey,
+};
+
+use crate::limits::ROUTE_BYTES_PER_TOPIC;
+use crate::settings::ShardInfo;
+
+/// The local subscriptions, this shard's slice of all filters, and the routes cached from both.
+#[derive(Debug)]
+pub(crate) struct Router {
+    index: Index,
+    interest: Interest,
+    routes: RouteCache,
+    /// The round-robin positions of shared subscriptions.
+    cursors: Cursors,
+    /// The filters that match the current topic; kept for its allocation.
+    matches: Vec<FilterId>,
+    counts: SubscriptionCounts,
+}
+
+/// The number of subscriptions of a shard's sessions.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct SubscriptionCounts {
+    pub(crate) all: u64,
+    pub(crate) shared: u64,
+    /// Those below `$SYS`.
+    pub(crate) system: u32,
+}
+
+impl Router {
+    pub(crate) fn new(info: &ShardInfo, cached_topics_max: usize) -> Self {
+        let limits = RouteCacheLimits {
+            entries_max: cached_topics_max,
+            bytes_max: cached_topics_max.saturating_mul(ROUTE_BYTES_PER_TOPIC),
+        };
+        Self {
+            index: Index::new(info.seed),
+            interest: Interest::new(info.shard, info.seed, Arc::clone(&info.epochs)),
+            routes: RouteCache::new(info.seed, limits),
+            cursors: Cursors::new(info.seed),
+            matches: Vec::new(),
+            counts: SubscriptionCounts::default(),
+        }
+    }
+
+    pub(crate) const fn index(&self) -> &Index {
+        &self.index
+    }
+
+    pub(crate) const fn index_mut(&mut self) -> &mut Index {
+        &mut self.index
+    }
+
+    pub(crate) const fn interest(&self) -> &Interest {
+        &self.interest
+    }
+
+    pub(crate) const fn interest_mut(&mut self) -> &mut Interest {
+        &mut self.interest
+    }
+
+    pub(crate) const fn routes(&self) -> &RouteCache {
+        &self.routes
+    }
+
+    /// The route cache, with the index that it refreshes its local matches from.
+    pub(crate) const fn routes_mut(&mut self) -> (&mut RouteCache, &Index) {
+        (&mut self.routes, &self.index)
+    }
+
+    pub(crate) const fn cursors_mut(&mut self) -> &mut Cursors {
+        &mut self.cursors
+    }
+
+    /// The cached route of a topic if the fast paths may use it, with the index that has its filters.
+    #[expect(clippy::inline_always, reason = "it only splits a borrow")]
+    #[inline(always)]
+    pub(crate) fn current(
+        &mut self,
+        topic: &[u8],
+        info: &ShardInfo,
+    ) -> Option<(Current<'_>, &Index)> {
+        let (interest, index) = (&self.interest, &self.index);
+        Some((
+            self.routes.current(topic, &info.epochs, interest, index)?,
+            index,
+        ))
+    }
+
+    /// The route of a topic, or whom to ask for it.
+    #[inline]
+    pub(crate) fn lookup(&mut self, key: TopicKey<'_>, info: &ShardInfo) -> Lookup<'_> {
+        let (interest, index) = (&self.interest, &self.index);
+        self.routes.lookup(key, &info.epochs, interest, index)
+    }
+
+    /// The filters of this shard that match a topic.
+    #[inline]
+    pub(crate) fn local_matches(&mut self, key: TopicKey<'_>) -> &[FilterId] {
+        self.routes.local_matches(key, &self.index)
+    }
+
+    /// Lends an empty buffer for matching filters, to be given back by [`Self::return_matches`].
+    pub(crate) fn take_matches(&mut self) -> Vec<FilterId> {
+        self.matches.clear();
+        core::mem::take(&mut self.matches)
+    }
+
+    pub(crate) fn return_matches(&mut self, matches: Vec<FilterId>) {
+        self.matches = matches;
+    }
+
+    /// The index, with that buffer.
+    pub(crate) const fn index_and_matches(&mut self) -> (&Index, &mut Vec<FilterId>) {
+        (&self.index, &mut self.matches)
+    }
+
+    pub(crate) const fn counts(&self) -> SubscriptionCounts {
+        self.counts
+    }
+
+    pub(crate) fn count_subscribed(&mut self, is_shared: bool, is_system: bool) {
+        self.counts.all += 1;
+        self.counts.shared += u64::from(is_shared);
+        self.counts.system += u32::from(is_system);
+    }
+
+    pub(crate) fn count_unsubscribed(&mut self, is_shared: bool, is_system: bool) {
+        self.counts.all -= 1;
+        self.counts.shared -= u64::from(is_shared);
+        self.counts.system -= u32::from(is_system);
+    }
+}
