@@ -1,6 +1,6 @@
-//! The connections and sessions of a shard, and what is done to one of them at a time.
+//! A shard's connections and sessions, and the operations on one of them at a time.
 //!
-//! Apart from the engine so that topics and routes can be walked while clients change.
+//! Separate from the engine, so that routing tables can be borrowed while clients change.
 
 mod admission;
 mod alias;
@@ -73,7 +73,7 @@ pub(crate) use self::session::{Identity, Redispatch, Session};
 pub(crate) use self::tap::{Dropped, EventClient, Hooked, describe};
 pub(crate) use self::timer::TimerId;
 
-/// Connections and sessions.
+/// A shard's connections and sessions, with the state that operations on them need.
 #[derive(Debug)]
 pub(crate) struct Clients {
     pub(crate) settings: Arc<Settings>,
@@ -98,7 +98,7 @@ pub(crate) struct Clients {
     /// Whose queues hold publishers back.
     pub(crate) backpressure: Backpressure,
     pub(crate) memory: MemoryGuard,
-    /// Answers to usual packets of the connection at hand; see [`Self::send_answers`]. Empty between
+    /// Answers to simple packets of the connection at hand; see [`Self::send_answers`]. Empty between
     /// calls.
     pub(crate) answers: Vec<u8>,
     /// Who does not get publishes together that others do. Empty between calls.
@@ -217,9 +217,14 @@ impl Clients {
         self.connections.get(key)?.pending.as_deref()
     }
 
-    /// The same for changing it; it is created if the connection has none.
-    pub(crate) fn pending_mut(&mut self, key: ConnectionKey) -> Option<&mut Pending> {
-        self.connections.get_mut(key).map(Connection::pending_mut)
+    /// The connection of a session whose client is connected.
+    pub(crate) fn connection_of(&self, key: SessionKey) -> Option<ConnectionKey> {
+        self.sessions.get(key)?.connection
+    }
+
+    /// Arms a timer. Timers are never cancelled.
+    pub(crate) fn schedule(&mut self, at: Instant, timer: TimerId) {
+        self.wheel.schedule(at, timer.to_bits());
     }
 
     /// Has the connection's timer fire at `at`, or earlier if it would anyway.
@@ -290,7 +295,7 @@ impl Clients {
         let Some(connection) = self.connections.get_mut(key) else {
             return;
         };
-        // What is still in line was not promised yet, and never will be.
+        // What is still in the ack queue was not promised yet, and never will be.
         connection.acks = None;
         if connection.silent {
             if connection.version == Version::V5 && reason == ReasonCode::QuotaExceeded {
@@ -311,7 +316,7 @@ impl Clients {
         }
     }
 
-    /// Sends what was encoded from `start` on, behind what stands in line; `waiting`: as what it stands there.
+    /// Sends what was encoded from `start` on, behind what waits in the ack queue; `waiting`: as what it stands there.
     fn sent(
         &mut self,
         key: ConnectionKey,
@@ -336,7 +341,7 @@ impl Clients {
         self.add_unsent(key, bytes);
     }
 
-    /// Sends the answers to usual packets, which were put aside to go together.
+    /// Sends the answers to simple packets, which were put aside to go together.
     pub(crate) fn send_answers(&mut self, key: ConnectionKey, out: &mut Outputs) {
         let start = index(out.bytes.len());
         out.bytes.extend_from_slice(&self.answers);

@@ -1,4 +1,4 @@
-//! The driver's name for a connection.
+//! The keys of connections, sessions and other table entries.
 
 use cluster_link::Peer;
 use shard_table::Key;
@@ -18,7 +18,7 @@ pub(crate) enum OfSession {}
 /// A session of this shard.
 pub(crate) type SessionKey = Key<OfSession>;
 
-/// Marks keys of the backlog's publishes.
+/// Marks keys of internal publishes.
 #[derive(Debug)]
 pub(crate) enum OfInternal {}
 
@@ -30,7 +30,7 @@ pub(crate) enum OfSubscribe {}
 
 pub(crate) type SubscribeKey = Key<OfSubscribe>;
 
-/// Marks keys of what other nodes have asked for.
+/// Marks keys of session exports to other nodes.
 #[derive(Debug)]
 pub(crate) enum OfExport {}
 

@@ -1,14 +1,14 @@
-//! One shard of the broker, whole, as a state machine without I/O.
+//! One shard of the broker as a state machine without I/O.
 //!
-//! The driver feeds bytes, entries of other shards and the time into an [`Engine`] and does what
-//! its [`Outputs`] say. Everything a shard knows is in here: connections, sessions, the index of
-//! their subscriptions, the shard's slice of all filters, its retained messages.
+//! The driver feeds bytes, ring messages of other shards and the time into an [`Engine`], and performs its [`Outputs`].
 //!
-//! Invariants: a packet is applied whole or not at all, and one that must wait stays in the
-//! driver's buffer ([`Next::Paused`]); every call does a bounded amount of work; nothing here
-//! reads a clock, does I/O or draws chance but from its seed.
+//! Invariants: a packet is applied completely or not at all, and one that must wait stays in the driver's buffer
+//! ([`Next::Paused`]); every call does a bounded amount of work; nothing reads a clock or does I/O; all randomness is seeded.
 //!
-//! Start with [`RingMessage`], which is what shards tell each other, then [`Engine`].
+//! A module imports only earlier ones: `key`, [`limits`], `rng`, `metrics`, `admission` (connection limits, overload), `access`
+//! (policy, ACL cache), `rules`, `settings`, `interface` (inputs, outputs, ring messages), `persistence` (journal, durability),
+//! `routing` (subscriptions, routes, rings), `clients` (connections, sessions), and `engine`, which has the protocol handlers
+//! and all `impl Engine` blocks. Start with [`RingMessage`], then [`Engine`].
 
 mod access;
 mod admission;

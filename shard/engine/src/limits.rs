@@ -46,7 +46,7 @@ pub const STREAMS_ASIDE_MAX: u32 = 1 << 15;
 /// Slow clients of which a shard remembers since when they are. Full: others are not counted among those that are slow for long.
 pub const CONGESTED_MAX: usize = 10_000;
 
-/// Packets that wait for the disk in line with one connection: half as many as there are packet ids. Full: the
+/// Packets that wait for the disk in the ack queue of one connection: half as many as there are packet ids. Full: the
 /// client is not read until some have gone.
 pub const LINE_PACKETS_MAX: usize = 1 << 15;
 
@@ -83,13 +83,13 @@ pub const OFFERS_MAX: usize = 256;
 /// Retained messages of which other nodes are told at once. Full: the next tick, 20 ms later, goes on.
 pub const NEWS_PER_TICK_MAX: usize = 2048;
 
-/// Retained messages in one letter to another node. Full: the next letter takes the rest.
+/// Retained messages in one RPC to another node. Full: the next RPC takes the rest.
 pub const REPLICAS_PER_LETTER_MAX: usize = 256;
 
-/// Bytes of retained messages in one letter to another node; a single message may be larger. Full: as above.
+/// Bytes of retained messages in one RPC to another node; a single message may be larger. Full: as above.
 pub const REPLICAS_BYTES_MAX: usize = 256 << 10;
 
-/// Topics that are looked at for one letter with what another node has missed. Full: it asks for the rest.
+/// Topics that are looked at for one RPC with what another node has missed. Full: it asks for the rest.
 pub const REPLICA_LOOKS_MAX: usize = 4096;
 
 /// Topics that a node says to know when it asks for what it has missed; those of one slice go together. Full: it asks
@@ -106,7 +106,7 @@ pub const LOOKED_UP_MAX: usize = 1 << 16;
 /// is forgotten, and a node that was away may bring back what was removed.
 pub const REMOVALS_MAX: usize = 1 << 18;
 
-/// Topics of retained messages delivered as they were published that a subscription's feed remembers in a cluster. Full: an
+/// Topics of retained messages delivered as they were published that a subscription's replay remembers in a cluster. Full: an
 /// older message that is on its way from another node's disk may follow.
 pub const SUPERSEDED_MAX: usize = 4096;
 
@@ -168,14 +168,14 @@ pub const INQUIRY_WORK_MAX: usize = 4096;
 /// Rows in the answer to one inquiry. Full: as above.
 pub const INQUIRY_ROWS_MAX: usize = 256;
 
-/// Groups of places for troubles of clients, and places in each: some 120 KB for a shard, once there was one. Full: the
+/// Groups of places for diagnostics of clients, and places in each: some 120 KB for a shard, once there was one. Full: the
 /// oldest in the client's group makes place.
 pub const TROUBLE_GROUPS: usize = 256;
 
 /// See [`TROUBLE_GROUPS`]. Full: the oldest makes place.
 pub const TROUBLES_PER_GROUP: usize = 8;
 
-/// Bytes of a topic that are noted with a trouble. Full: the rest is cut off.
+/// Bytes of a topic that are noted with a diagnostic. Full: the rest is cut off.
 pub const TROUBLE_TOPIC_BYTES_MAX: usize = 256;
 
 /// Bytes of packets of watched clients that are told in a second. Full: the rest of the second is not shown, and counted.
@@ -211,7 +211,7 @@ pub const COUNT_STEPS_MAX: usize = 1024;
 /// takes until the next tick.
 pub const UNTOLD_BYTES_MAX: usize = 64 * 1024;
 
-/// Bytes of usual publishes that go to another shard as one entry. Full: the next entry takes the
+/// Bytes of simple publishes that go to another shard as one entry. Full: the next entry takes the
 /// rest.
 pub const PACKETS_BYTES_MAX: usize = 16 * 1024;
 
@@ -305,7 +305,7 @@ const _: () = assert!(
 );
 const _: () = assert!(
     NEWS_PER_TICK_MAX >= REPLICAS_PER_LETTER_MAX,
-    "a tick has a letter"
+    "a tick has a RPC"
 );
 const _: () = assert!(
     RING_RESERVE * 4 <= RING_ENTRIES,

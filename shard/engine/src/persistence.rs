@@ -1,14 +1,10 @@
-//! What outlasts the process: the engine's side of the store.
+//! The engine's side of the store.
 //!
-//! The engine writes down, as operations of a [`Journal`], what it does to sessions that outlive
-//! their connections, to retained and to delayed messages; the driver hands each turn's operations
-//! to the store as one batch. What promises something to a client waits ([`Watermarks`]) until the store
-//! has said that it is durable: here for batches of this shard, and by way of the shard that
-//! wrote them for others. Packets that wait stand in line with their connection ([`AckQueue`]), so
-//! their order is kept.
+//! Changes to persistent sessions, retained and delayed messages are appended to a [`Journal`]; the driver hands each turn's
+//! operations to the store as one batch. An acknowledgement waits until its [`Watermarks`] are durable, which the store reports
+//! for this shard's batches, and other shards for theirs. Waiting packets keep their order in an [`AckQueue`].
 //!
-//! A stored session without a connection has nothing but its entry in memory: what waits for it is
-//! on the disk, and is read again, in pieces, when its client comes back.
+//! An offline persistent session has only its entry in memory. Its queue is on the disk, and is paged in when it resumes.
 
 mod ack_queue;
 mod bodies;

@@ -1,4 +1,4 @@
-//! Chance from a seed: assigned client ids, the random strategy of shared groups.
+//! Seeded random numbers, for assigned client ids and the random strategy of shared subscriptions.
 
 /// A small generator (`SplitMix64`); not for secrets.
 #[derive(Clone, Debug)]

@@ -1,4 +1,4 @@
-//! What an engine is told once, at start: checked values, units applied.
+//! An engine's settings: validated values, fixed at startup.
 
 mod listener;
 mod mqtt;
@@ -116,7 +116,7 @@ impl Default for Settings {
     }
 }
 
-/// Who this shard is.
+/// A shard's identity: its number, seeds, clock and store.
 #[derive(Clone, Debug)]
 pub struct ShardInfo {
     /// This shard.
@@ -135,7 +135,7 @@ pub struct ShardInfo {
     pub chance: u64,
 }
 
-/// Which time counts.
+/// Which latency makes a subscriber slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SlowKind {
     /// Until the client was sent the message.
@@ -158,7 +158,7 @@ impl SlowKind {
     }
 }
 
-/// Which clients are kept.
+/// The settings for tracking slow subscribers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlowSettings {
     /// Which time counts.

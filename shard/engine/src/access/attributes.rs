@@ -1,10 +1,10 @@
-//! What is known of a client beside its names: its tenant, its region, its model.
+//! Client attributes from authentication, such as tenant, region or model.
 
 use core::fmt;
 
 use crate::limits::{ATTRIBUTE_BYTES_MAX, ATTRIBUTE_NAME_BYTES_MAX, ATTRIBUTES_MAX};
 
-/// Texts by name, which a client has from its authentication until it goes. Most have none, which takes no memory.
+/// Named strings that a client has from authentication until it disconnects. Most have none, which takes no memory.
 ///
 /// Invariant: each name and each text is there and ends with a zero, which none of them has in it.
 #[derive(Clone, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use wire_mqtt::ReasonCode;
 
 use super::{Access, AclAction, AclRules, AuthDecision, CredentialKind, Permission, Principal};
 
-/// The control side decides.
+/// A policy that defers to the control plane.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ExternalAccess {
     /// Who may connect; anybody otherwise.
@@ -46,7 +46,7 @@ impl Access for ExternalAccess {
     }
 }
 
-/// Nobody may connect.
+/// A policy that denies all clients.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Closed;
 
@@ -70,7 +70,7 @@ impl Access for Closed {
     }
 }
 
-/// Anybody may connect and do anything.
+/// A policy that allows all clients everything.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Open;
 

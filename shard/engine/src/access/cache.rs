@@ -1,5 +1,4 @@
-//! What the control side has said lately about the rights of connections, so that it need not be asked for each
-//! message.
+//! The ACL cache: recent decisions of the control plane, so that it is not asked for every message.
 
 use core::hash::BuildHasher as _;
 
@@ -11,7 +10,7 @@ use super::transport_info::PeerAddress;
 use crate::key::ConnectionKey;
 use crate::limits::{DECISIONS_MAX, NEVER_JUDGED};
 
-/// One table for all connections: most never have anything in it.
+/// The cached ACL decisions of all connections, in one table because most have none.
 #[derive(Debug)]
 pub(crate) struct AclCache {
     seed: Seed,
@@ -33,7 +32,7 @@ type Whose = (ConnectionKey, PeerAddress);
 /// What was asked, but for the topic: whose right, from which address, and everything else.
 type Question = (ConnectionKey, u128, u8);
 
-/// So many decisions, and until when they count.
+/// The number of decisions cached for one connection, and until when they count.
 #[derive(Clone, Copy, Debug)]
 struct Share {
     count: u32,

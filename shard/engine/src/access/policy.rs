@@ -1,8 +1,7 @@
-//! Who may connect and what clients may do: the questions, and what answers them on the shard.
+//! The access policy interface: authentication and ACL requests, and their decisions.
 //!
-//! The engine holds one [`Access`], an immutable snapshot that all shards share and that is swapped
-//! whole. What a snapshot can't know (a password takes time to check, a rule may stand in somebody's
-//! database) it leaves undecided, and the control side is asked.
+//! The engine holds one [`Access`], an immutable snapshot that all shards share and that is swapped whole. What a snapshot
+//! cannot decide (a password hash to check, a rule in an external database) it defers to the control plane.
 
 use core::fmt;
 use core::net::IpAddr;
@@ -17,7 +16,7 @@ use super::transport_info::Certificate;
 use crate::admission::TenantPermit;
 use crate::limits::DECISIONS_PER_CLIENT_MAX;
 
-/// A client, as far as rules may ask about it.
+/// A client as ACL rules see it.
 #[derive(Clone, Copy, Debug)]
 pub struct Principal<'a> {
     /// Client id.
@@ -72,7 +71,7 @@ pub enum AclAction<'a> {
     },
 }
 
-/// Whether a client may do something.
+/// An ACL decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Permission {
     /// It may.
@@ -85,7 +84,7 @@ pub enum Permission {
     Undecided,
 }
 
-/// What a client that wants to connect brings to prove who it is.
+/// The kind of credentials that a connecting client presents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CredentialKind {
     /// Its transport has proved a name of it, and there is a password besides.
@@ -132,7 +131,7 @@ pub trait AclRules: fmt::Debug + Send + Sync {
     }
 }
 
-/// Everything that a shard decides by itself about clients.
+/// An immutable snapshot of the access policy, by which a shard decides without the control plane.
 pub trait Access: AclRules {
     /// Whether the client may connect.
     fn welcome(&self, who: &Principal<'_>, proof: CredentialKind, now: UnixMillis) -> AuthDecision;
@@ -171,7 +170,7 @@ pub trait Access: AclRules {
     }
 }
 
-/// What the authentication of a client brought. The default is a client that may connect.
+/// The result of a successful authentication. The default is a client that may connect.
 #[derive(Clone, Debug, Default)]
 pub struct Grant {
     /// The client is the user that it calls itself.
@@ -212,7 +211,7 @@ impl Grant {
     }
 }
 
-/// What is kept of a [`Grant`]: most have nothing that needs memory.
+/// A compact [`Grant`]: most need no allocation.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Granted {
     pub(crate) is_user: bool,
@@ -311,7 +310,7 @@ impl AclRequest {
     }
 }
 
-/// Something a client wants to do to a topic: [`crate::AclAction`], to be kept.
+/// An owned [`crate::AclAction`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AclRequest {
     /// Publish a message, or have it published as a will.

@@ -1,8 +1,8 @@
-//! On what the rights of clients rest, to be counted once, when their packets are done with.
+//! The reasons for ACL decisions, which are counted once, when their packet is consumed.
 
 use crate::metrics::Counters;
 
-/// On what the right to a usual publish rests.
+/// Why a publish on a fast path was allowed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum DecisionReason {
     /// Everybody may do everything: there is nothing to count.
@@ -18,7 +18,7 @@ pub(crate) enum DecisionReason {
     Superuser,
 }
 
-/// How many of a packet's wishes were decided how.
+/// The ACL decisions of one packet, counted by outcome and source.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DecisionCounts {
     pub(crate) allowed: u64,
@@ -59,7 +59,7 @@ impl Counters {
         self.authorization_nomatch += decision_counts.unmatched;
     }
 
-    /// Counts so many usual publishes that were allowed.
+    /// Counts so many simple publishes that were allowed.
     #[inline]
     pub(crate) fn count_right(&mut self, basis: DecisionReason, count: u32) {
         if matches!(basis, DecisionReason::Freedom) {

@@ -1,4 +1,4 @@
-//! What a transport finds out about a client.
+//! What TLS, the PROXY protocol, WebSocket or a Unix socket reveal about a client.
 
 use core::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use wire_mqtt::Connect;
 
 use super::tls_suite::TlsSuite;
 
-/// Who a client is by its transport. Of use for CONNECT only, and gone after it.
+/// A client's identity according to its transport. Of use for CONNECT only, and gone after it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransportInfo {
     /// The client's address, if somebody else connected for it.

@@ -1,7 +1,7 @@
-//! How often each client may connect: who comes back again and again has to wait, and nobody is banned for it.
+//! Connect rate limits per client and per address. Exceeding one refuses the CONNECT, but bans nobody.
 //!
-//! A client is its id at its address, so that nobody uses up what another one may who says the same id elsewhere. Behind that
-//! counts the address, whoever comes from it. All shards look into one table, for clients of one address live on many.
+//! A client is its id at its address, so that the same id elsewhere cannot use up its rate. The address as a whole is charged
+//! after that. All shards share one table, because the clients of one address live on many shards.
 
 use core::fmt;
 use core::sync::atomic::{AtomicU64, Ordering};
@@ -12,7 +12,7 @@ use wire_message::Instant;
 
 use crate::limits::{CONNECT_RATE_GROUPS, CONNECT_RATES_PER_GROUP};
 
-/// How many connections clients and addresses have left. There is no table before the first one that is counted.
+/// The connect rate buckets of clients and addresses. There is no table before the first one that is counted.
 #[derive(Default)]
 pub(super) struct ConnectRates(OnceLock<Box<[Counted]>>);
 

@@ -1,4 +1,4 @@
-//! Whether a listener, or a tenant, takes another connection.
+//! Connection limits and shared rate limits of a listener or a tenant.
 
 use core::sync::atomic::{AtomicU32, Ordering};
 
@@ -22,7 +22,7 @@ pub struct ConnectionLimiter {
     connect_rates: ConnectRates,
 }
 
-/// What several clients have left together.
+/// Token buckets that several clients share.
 #[derive(Debug, Default)]
 struct Buckets {
     messages: SharedLimiter,
@@ -30,7 +30,7 @@ struct Buckets {
     bytes: SharedLimiter,
 }
 
-/// What a packet has to be paid for.
+/// What a packet is charged against rate limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cost {
     pub(crate) messages: u64,
@@ -38,7 +38,7 @@ pub(crate) struct Cost {
     pub(crate) bytes: u64,
 }
 
-/// How much of each may come from several clients together.
+/// Rate limits that several clients share.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Rates {
     pub(crate) messages: Option<Rate>,
@@ -157,7 +157,7 @@ impl ConnectionLimiter {
     }
 }
 
-/// Why a connection is not taken.
+/// Why a connection is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
     /// The listener has as many connections as it may, or the tenant.
@@ -168,7 +168,7 @@ pub enum Refused {
     Stopping,
 }
 
-/// How many messages may go to clients.
+/// Rate limits for deliveries to clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeliveryRates {
     /// Messages.

@@ -1,13 +1,10 @@
-//! Clients that come and go too often stay outside for a while.
+//! Flapping detection: clients that disconnect too often are banned for a while.
 //!
-//! Each return costs a handshake, a password, a session: a device that fails at once, or two that have one client id and take
-//! the connection from each other, cost as much as thousands that stay. Who is connected stays: of two that fight for a
-//! client id the last one wins.
+//! Every reconnect costs a handshake, a password check and a session, so one failing device, or two that share a client id,
+//! cost as much as thousands that stay. A ban disconnects nobody: of two clients with one id, the last one wins.
 //!
-//! Any user may come with the client id of another. So each has a count of his own, and what others do to his connections
-//! is not counted: nobody keeps him outside but himself.
-//!
-//! The zone that a client leaves says whether it was once too often, and every zone where that is watched keeps it outside.
+//! Any user can present another's client id, so disconnects are counted per client id and user, and a takeover by another user
+//! is not counted. The zone that a client leaves decides on the ban; every zone with flapping detection enforces it.
 
 use core::time::Duration;
 
@@ -16,7 +13,7 @@ use wire_message::{Instant, Seed};
 
 use crate::limits::DEPARTURES_MAX;
 
-/// When a client comes and goes too often.
+/// The thresholds of flapping detection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FlappingSettings {
     /// So many connections that end
@@ -27,7 +24,7 @@ pub struct FlappingSettings {
     pub ban: Duration,
 }
 
-/// Clients that have gone lately. A client's session always lives on the same shard, so that one sees all of them.
+/// Recent disconnects by client. A client's session always lives on the same shard, so that one sees all of them.
 #[derive(Debug)]
 pub(crate) struct Flapping {
     seed: Seed,

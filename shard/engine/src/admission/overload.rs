@@ -1,12 +1,10 @@
-//! A shard that can't keep up takes no new clients.
+//! Overload protection: a shard that cannot keep up refuses new clients.
 //!
-//! What a client sends waits until the driver's loop comes round, so the time that a turn of the loop takes is what everybody
-//! waits for. A late turn now and then means nothing: somebody else had the processor, or a message went to a hundred
-//! thousand clients. So time in late turns is added up, all other time is taken off, and the shard is overloaded once the sum
-//! has reached its bound, until it is back at nothing.
+//! The duration of a turn of the driver's loop is the latency that all clients see. A single late turn means nothing: the
+//! thread was preempted, or a message had a large fan-out. So time in late turns is added up and all other time subtracted. The
+//! shard is overloaded from when the sum reaches its bound until it is back at zero.
 //!
-//! It begins quickly, before those who are connected notice much, and ends slowly, or the door would open and close with each
-//! crowd that it lets in.
+//! Overload begins quickly, before connected clients notice much, and ends slowly, so that admission does not oscillate.
 
 use core::time::Duration;
 
@@ -31,7 +29,7 @@ pub(crate) const RETRY_S_MIN: u64 = 5;
 /// Over how many seconds clients are spread, so that they don't all come back at once.
 pub(crate) const RETRY_S_SPREAD: u64 = 25;
 
-/// When a shard is overloaded.
+/// The thresholds of overload protection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OverloadSettings {
     /// A turn that takes longer is late. While the shard is overloaded, one that takes longer than half of it is.

@@ -1,4 +1,4 @@
-//! What the clients of one tenant, or of one zone, may do together, on all shards.
+//! Limits that the clients of one tenant or zone share across all shards.
 
 use core::sync::atomic::{AtomicU32, Ordering};
 use std::sync::Arc;
@@ -50,7 +50,7 @@ pub struct Tenant {
     subscriptions: AtomicU32,
 }
 
-/// A client's place among those of its tenant. It is free again when this is dropped.
+/// A client's connection slot in its tenant. It is free again when this is dropped.
 #[derive(Debug)]
 pub struct TenantPermit {
     tenant: Arc<Tenant>,
@@ -275,9 +275,8 @@ mod tests {
             let permit = own.beside(Some(Arc::new(other)));
             assert!(permit.is_limited());
             assert!(permit.add_subscription() && !permit.add_subscription());
-            let subscriptions = tenants
-                .each_ref()
-                .map(|it| it.subscriptions.load(Ordering::Relaxed));
+            let subscriptions = tenants.each_ref();
+            let subscriptions = subscriptions.map(|it| it.subscriptions.load(Ordering::Relaxed));
             assert_eq!(subscriptions, [1, 1]);
             assert_eq!(permit.reserve(publish(1), now), None);
             assert_eq!(

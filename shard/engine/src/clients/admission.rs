@@ -40,7 +40,7 @@ impl Clients {
     ) -> bool {
         let is_watched = self.mqtt_at(connection).flapping.is_some();
         let pending = self.pending(connection);
-        if !is_watched || pending.is_some_and(|pending| pending.succeeds) {
+        if !is_watched || pending.is_some_and(|it| it.succeeds) {
             return false;
         }
         let flapping = self.admission.flapping_mut();

@@ -12,7 +12,7 @@ use wire_message::{FilterTarget, Instant, Seed, TopicRef};
 use crate::interface::{Block, BlockNotice};
 use crate::key::{ConnectionKey, SessionKey};
 
-/// The time for which a session of this shard blocks.
+/// A period during which a session of this shard blocks publishers.
 #[derive(Debug)]
 pub(crate) struct Episode {
     pub(crate) notice: BlockNotice,
@@ -20,7 +20,7 @@ pub(crate) struct Episode {
     pub(crate) deadline: Instant,
 }
 
-/// Who blocks what, and who waits.
+/// The filters that slow subscribers block, and the publishers that wait for them.
 #[derive(Debug)]
 pub(crate) struct Backpressure {
     seed: Seed,
@@ -111,9 +111,8 @@ impl Backpressure {
         let blocker = SessionIndex(notice.block as u32);
         for filter in notice.filters.iter() {
             let target = FilterTarget::Plain(filter.as_ref());
-            let id = filters
-                .subscribe(target, blocker, Subscription::default())
-                .id;
+            let id = filters.subscribe(target, blocker, Subscription::default());
+            let id = id.id;
             let count = self.counts.entry((id, notice.block)).or_default();
             *count = if notice.is_on { *count + 1 } else { *count - 1 };
             if *count == 0 {

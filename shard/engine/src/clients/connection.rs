@@ -1,4 +1,4 @@
-//! What the engine keeps of one connection: a small entry, with boxes for what few need.
+//! The state of one connection: a small entry, with rarely needed parts boxed.
 
 use core::net::SocketAddr;
 use std::sync::Arc;
@@ -8,14 +8,14 @@ use wire_message::Instant;
 use wire_mqtt::Version;
 
 use super::delivery_rate::DeliveryLimiter;
-use super::pending::Pending;
+use super::pending::{Pending, Wait};
 use crate::access::{PeerAddress, TlsSuite};
 use crate::admission::{Cost, Rates, TenantPermit};
 use crate::key::SessionKey;
 use crate::persistence::AckQueue;
 use crate::settings::{ListenerId, ListenerSettings, Zone};
 
-/// One connection, from accept or adoption to close.
+/// One connection, from accept or handover to close.
 #[derive(Debug)]
 #[expect(
     clippy::struct_excessive_bools,
@@ -79,7 +79,7 @@ pub(crate) struct Throttle {
     subscriptions: Limiter,
     bytes: Limiter,
     /// Those for what it gets, if that is limited.
-    pub(super) pace: Option<Box<DeliveryLimiter>>,
+    pub(super) deliveries: Option<Box<DeliveryLimiter>>,
     /// With whom it shares others.
     pub(super) tenant: Option<Arc<TenantPermit>>,
 }
@@ -132,7 +132,7 @@ impl Connection {
         if sending || getting {
             let throttle = self.throttle.get_or_insert_default();
             if getting {
-                throttle.pace.get_or_insert_default();
+                throttle.deliveries.get_or_insert_default();
             }
         }
     }
@@ -148,9 +148,12 @@ impl Connection {
 
     /// Whether the packet at the front waits for something.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.pending
-            .as_ref()
-            .is_some_and(|pending| pending.waiting.is_some())
+        self.waiting().is_some()
+    }
+
+    /// What its parked packet waits for.
+    pub(crate) fn waiting(&self) -> Option<Wait> {
+        self.pending.as_ref()?.waiting
     }
 }
 

@@ -1,14 +1,12 @@
-//! Messages that come to a session by two ways: for itself, and from an older session of its client on another node.
+//! Duplicate filtering while two sessions of one client merge across nodes.
 //!
-//! As long as an older session is not gone, it goes on to get what is published, and the present one gets the same. Either
-//! copy may be the first. So the present session remembers what has come by one way only, and leaves out the second copy.
+//! Until the older session is gone, both receive what is published, and either copy may arrive first. So the present session
+//! remembers messages that came from one source only, and drops the second copy. While the older session is being migrated, the
+//! present one's own messages are set aside, because they belong behind it. A session that migrates again before an older one
+//! is found takes its filter along.
 //!
-//! While the older one is on its way, what comes for the session itself is put aside: it belongs behind that.
-//!
-//! A session that goes on to another node before an older one is found takes along what it remembers.
-//!
-//! A third way is that a node which the session has left passes a message on (`leavers.rs`). Several nodes may do that, so
-//! their copies are counted apart: `twins/passed_on.rs`.
+//! A third source is a former node of the session that relays a message (`engine/cluster/migration/relay.rs`). Several nodes
+//! may do so, and their copies are counted separately in `dedup/relayed.rs`.
 
 mod relayed;
 #[cfg(test)]

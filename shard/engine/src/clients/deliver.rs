@@ -125,11 +125,8 @@ impl Clients {
             let Some(connection) = session.connection else {
                 return false;
             };
-            if self
-                .connections
-                .get(connection)
-                .is_none_or(|connection| connection.congested)
-            {
+            let state = self.connections.get(connection);
+            if state.is_none_or(|connection| connection.congested) {
                 return false;
             }
             if session.outbound.has_resends() {
@@ -159,11 +156,8 @@ impl Clients {
                     .count_drop(DropReason::Expired, delivery.qos());
                 let topic = delivery.message().topic().as_str();
                 self.note(key, Cause::Expired, Some(topic));
-                self.raise_delivery_dropped(
-                    key,
-                    &(**delivery.message()).as_ref(),
-                    DropReason::Expired,
-                );
+                let message = (**delivery.message()).as_ref();
+                self.raise_delivery_dropped(key, &message, DropReason::Expired);
                 if delivery.record().is_some() {
                     self.write_removal(number, &delivery, None);
                 }
@@ -196,11 +190,8 @@ impl Clients {
         let mut envelope = Envelope::shared(&message, now);
         let ids: Vec<u32> = delivery.subscription_ids().collect();
         let wish = DeliveryOptions {
-            qos: delivery.qos(),
-            retain: delivery.retain(),
-            ids: &ids,
             group: delivery.group(),
-            group_hash: 0,
+            ..DeliveryOptions::of(&delivery, &ids)
         };
         let stored = self.stored(key).filter(|_| delivery.record().is_some());
         let is_dropped = self.is_too_large(connection, &wish, &envelope);

@@ -1,7 +1,7 @@
-//! How fast clients get messages, where that has a limit.
+//! Delivery rate limits.
 //!
-//! What may not go yet waits in the session's queue, under the bounds that hold for every client that does not keep up. Only
-//! clients with such a limit have a pace, and a timer while something waits for it.
+//! Messages over the limit wait in the session's queue, within the usual queue bounds. Only clients with such a limit have a
+//! limiter, and a timer while something waits.
 
 use shard_session::{Charge, Limiter};
 use wire_message::{Instant, MessageRef, Qos};
@@ -15,7 +15,7 @@ use crate::key::{ConnectionKey, SessionKey};
 use crate::metrics::Counters;
 use crate::settings::ListenerSettings;
 
-/// What a client has left.
+/// A client's token buckets for deliveries.
 #[derive(Debug, Default)]
 pub(crate) struct DeliveryLimiter {
     messages: Limiter,
@@ -90,7 +90,7 @@ impl Connection {
         now: Instant,
     ) -> Option<Instant> {
         let throttle = self.throttle.as_deref_mut()?;
-        let pace = throttle.pace.as_deref_mut()?;
+        let pace = throttle.deliveries.as_deref_mut()?;
         if now < pace.until {
             return Some(pace.until);
         }
@@ -109,12 +109,12 @@ impl Connection {
     /// Whether the client has a pace.
     pub(crate) fn is_paced(&self) -> bool {
         let throttle = self.throttle.as_ref();
-        throttle.is_some_and(|throttle| throttle.pace.is_some())
+        throttle.is_some_and(|throttle| throttle.deliveries.is_some())
     }
 
     /// When the client may get the next message, if that has to wait.
     pub(crate) fn paced_until(&self, now: Instant) -> Option<Instant> {
-        let pace = self.throttle.as_ref()?.pace.as_ref()?;
+        let pace = self.throttle.as_ref()?.deliveries.as_ref()?;
         (now < pace.until).then_some(pace.until)
     }
 }

@@ -95,7 +95,7 @@ struct Entry {
 #[derive(Debug)]
 pub(crate) struct RecentDiagnostics {
     seed: Seed,
-    /// Groups of places, one after the other; none before the first trouble.
+    /// Groups of places, one after the other; none before the first problem.
     places: Vec<Option<Entry>>,
 }
 
@@ -105,7 +105,7 @@ impl RecentDiagnostics {
         Self { seed, places }
     }
 
-    /// Notes a trouble of a client.
+    /// Notes a problem of a client.
     #[cold]
     pub(crate) fn note(
         &mut self,
@@ -149,10 +149,8 @@ impl RecentDiagnostics {
         let may_go = |entry: &Option<Entry>| !has_many || entry.as_ref().is_some_and(is_same);
         let age = |entry: &&mut Option<Entry>| entry.as_ref().map(|entry| entry.last);
         // An empty place is older than all others.
-        let oldest = places
-            .iter_mut()
-            .filter(|entry| may_go(entry))
-            .min_by_key(age);
+        let oldest = places.iter_mut().filter(|entry| may_go(entry));
+        let oldest = oldest.min_by_key(age);
         if let Some(place) = oldest {
             *place = Some(Entry {
                 client,
@@ -218,7 +216,7 @@ fn shortened(topic: &str) -> &str {
 }
 
 impl Clients {
-    /// Notes a trouble of a session's client.
+    /// Notes a problem of a session's client.
     #[cold]
     pub(crate) fn note(&mut self, key: SessionKey, cause: Cause, topic: Option<&str>) {
         if let Some(session) = self.sessions.get(key) {
@@ -247,10 +245,8 @@ impl Clients {
 
     /// Notes why a session's connection ended, by the word that events have for it.
     pub(crate) fn note_end(&mut self, key: SessionKey, connection: &Connection, word: &str) {
-        let limit = connection
-            .pending
-            .as_ref()
-            .and_then(|pending| pending.limit);
+        let limit = connection.pending.as_ref();
+        let limit = limit.and_then(|it| it.limit);
         if let Some(session) = limit.and_then(|_| self.sessions.get(key)) {
             let (client, cause) = (session.client.as_str(), (Cause::LimitExceeded, None));
             let recent = &mut self.diagnostics.recent;

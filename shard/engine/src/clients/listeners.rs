@@ -1,4 +1,4 @@
-//! Listeners that come, change and go while the shard runs.
+//! The listeners of a shard, which can be added, changed and stopped at run time.
 
 use crate::settings::{ListenerId, ListenerSettings, Zone};
 

@@ -1,6 +1,6 @@
 //! What a shard does while the process is near its memory limit.
 //!
-//! The control side measures the whole process, so everything counts and no message pays for book-keeping. It tells the shards
+//! The control plane measures the whole process, so everything counts and no message pays for book-keeping. It tells the shards
 //! how near the limit is. They refuse what would grow, and look for the sessions that hold the most.
 
 use wire_message::{ClientId, Instant};

@@ -1,4 +1,4 @@
-//! What a packet that stays unconsumed waits for, and what it has been granted.
+//! Parked packets: what an unconsumed packet waits for, and the results kept for its retry.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::key::SessionKey;
 use crate::persistence::Watermarks;
 use crate::routing::PinnedRoute;
 
-/// The note on a connection whose front packet is not applied yet.
+/// The state of a connection whose front packet is parked.
 ///
 /// Grants stay until the packet is consumed, so that each wait happens once for each packet.
 #[derive(Debug, Default)]
@@ -67,7 +67,7 @@ pub(crate) struct Pending {
     pub(crate) exchange: Option<Box<EnhancedAuth>>,
 }
 
-/// What the control side has said about a packet's wishes.
+/// The control plane's ACL decisions for a packet.
 #[derive(Clone, Debug)]
 pub(crate) struct Authorized {
     /// In the order it was asked.
@@ -178,7 +178,7 @@ impl Cause {
     }
 }
 
-/// The right to a client id.
+/// A granted claim to a client id in a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Claimed {
     /// Its place among all claims to the id.
@@ -199,7 +199,7 @@ impl Claimed {
     }
 }
 
-/// What the control side was asked about a session that a client comes back to.
+/// The request to re-authorize a resumed session's subscriptions, and its answer.
 #[derive(Debug)]
 pub(crate) struct ResumeCheck {
     /// Which subscriptions, in order. An id alone may be that of another one by now.
@@ -210,7 +210,7 @@ pub(crate) struct ResumeCheck {
     pub(crate) verdicts: Option<Vec<Permission>>,
 }
 
-/// How far a client has come that proves who it is in several steps.
+/// The state of an enhanced authentication in progress.
 #[derive(Debug, Default)]
 pub(crate) struct EnhancedAuth {
     /// Its CONNECT, once that is consumed; `None`: it is at the front, or the client is connected.
@@ -223,7 +223,7 @@ pub(crate) struct EnhancedAuth {
     pub(crate) memory: Option<AuthState>,
 }
 
-/// What a packet's client may do of what the packet wants.
+/// The outcome of authorizing a packet's actions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Authorization {
     /// The control side is being asked.

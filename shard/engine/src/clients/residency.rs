@@ -1,7 +1,7 @@
-//! Where sessions have been lately, and so which of them have a QoS 2 message that comes again.
+//! The nodes on which sessions have recently resided, to tell which already have a repeated QoS 2 message.
 //!
-//! A [`Witness`] says that a message came to a place at a time. A session has the message if it was there then: on this node,
-//! or on one that it has left since. Where that is not known any more, twice is better than never.
+//! A [`Witness`] is evidence that a message reached a node at a time. A session has the message if it resided there then. Where
+//! that is no longer known, the message is delivered: a duplicate is better than a loss.
 
 #[cfg(test)]
 mod tests;

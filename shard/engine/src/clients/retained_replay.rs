@@ -9,12 +9,11 @@ use wire_message::{Instant, Message, Qos, ShardSet, TopicFilter, TopicName, Topi
 
 use crate::limits::SUPERSEDED_MAX;
 
-/// The feeds of one session, in the order of its subscriptions. As many as it has subscriptions
-/// at the most.
+/// The retained replays of one session, in the order of its subscriptions. As many as it has subscriptions at the most.
 #[derive(Debug, Default)]
 pub(crate) struct RetainedReplays {
     pub(crate) queue: VecDeque<RetainedReplay>,
-    /// Every subscription that has had a feed in `queue`, so that a SUBSCRIBE with many filters does
+    /// Every subscription that has had a replay in `queue`, so that a SUBSCRIBE with many filters does
     /// not search the queue for each. Empty until the queue exceeds [`UNINDEXED_MAX`].
     indexed: BTreeSet<SubscriptionId>,
 }
@@ -53,7 +52,7 @@ impl RetainedReplays {
         }
     }
 
-    /// The subscription is written down anew: what its feed would note about its end is out of date.
+    /// The subscription is written down anew: what its replay would note about its end is out of date.
     pub(crate) fn replace(&mut self, id: SubscriptionId) {
         if !self.may_have(id) {
             return;
@@ -67,7 +66,7 @@ impl RetainedReplays {
         if !self.may_have(id) {
             return;
         }
-        // The answer to a question under way is for the first feed: it must stay until then.
+        // The answer to a question under way is for the first replay: it must stay until then.
         self.queue.retain_mut(|replay| {
             if replay.id == id {
                 replay.chunk.clear();
@@ -107,7 +106,7 @@ impl RetainedReplay {
     }
 }
 
-/// How long a feed waits at first and at most before it asks an owner again that was not ready.
+/// How long a replay waits at first and at most before it asks an owner again that was not ready.
 pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(4);
 pub(crate) const PAUSE_MAX: Duration = Duration::from_millis(256);
 

@@ -1,4 +1,4 @@
-//! The broker's name for what a client names: rewriting, then the listener's mount point.
+//! A client's effective topics: topic rewrite, then the listener's mount point.
 
 mod placeholders;
 
@@ -132,13 +132,8 @@ impl Clients {
             return Cow::Borrowed(text);
         };
         let client = (session.client.as_str(), session.username().unwrap_or(""));
-        named(
-            &self.settings.rewrite,
-            session.mount(),
-            text,
-            action,
-            client,
-        )
+        let rules = &self.settings.rewrite;
+        named(rules, session.mount(), text, action, client)
     }
 }
 

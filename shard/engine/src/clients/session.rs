@@ -1,4 +1,4 @@
-//! What the engine keeps of one session: a small entry, with boxes for what few need.
+//! The state of one session: a small entry, with rarely needed parts boxed.
 
 use std::sync::Arc;
 
@@ -50,7 +50,7 @@ pub(crate) struct Session {
     pub(crate) unread: bool,
 }
 
-/// What only some clients have.
+/// Session fields that few clients need, boxed.
 #[derive(Debug, Default)]
 pub(crate) struct SessionExtras {
     /// Retained messages on their way to new subscriptions.
@@ -212,10 +212,8 @@ impl Session {
 
     /// Whether retained messages are still to be sent for a subscription, and are part of the session's state.
     pub(crate) fn owes_retained(&self, id: SubscriptionId) -> bool {
-        let replays = self
-            .extras
-            .as_ref()
-            .and_then(|extras| extras.replays.as_ref());
+        let extras = self.extras.as_ref();
+        let replays = extras.and_then(|extras| extras.replays.as_ref());
         replays.is_some_and(|replays| replays.owe(id))
     }
 
@@ -245,7 +243,7 @@ impl Session {
     }
 }
 
-/// Whose delivery a publish of the engine's own is.
+/// The unacknowledged delivery that an internal publish redispatches.
 #[derive(Debug)]
 pub(crate) struct Redispatch {
     pub(crate) session: SessionKey,

@@ -127,12 +127,8 @@ impl Tap {
 
     /// Selects the rules for a topic; false if there are none.
     pub(crate) fn select(&mut self, topic: TopicRef<'_>) -> bool {
-        let TapState {
-            set,
-            selected,
-            filters,
-            ..
-        } = &mut *self.state;
+        let state = &mut *self.state;
+        let (set, selected, filters) = (&state.set, &mut state.selected, &mut state.filters);
         set.topics.owners(topic, filters, selected);
         if !set.options.sees_system && topic.as_str().starts_with("$SYS/") {
             selected.clear();
@@ -181,16 +177,12 @@ impl Tap {
         }
         if is_dropped && self.wants(EventKind::Dropped) {
             let reason = "no_subscribers";
-            self.raise(
-                &Event::Dropped {
-                    client,
-                    message,
-                    reason,
-                },
-                client.id,
-                journal,
-                now,
-            );
+            let event = Event::Dropped {
+                client,
+                message,
+                reason,
+            };
+            self.raise(&event, client.id, journal, now);
         }
     }
 
@@ -205,13 +197,8 @@ impl Tap {
         let state = &mut *self.state;
         state.prepare(journal, now);
         let (rules, lineage) = (state.set.selecting(event.kind()), Lineage::default());
-        state.runner.run(
-            &state.set,
-            rules,
-            (event, client),
-            lineage,
-            &mut state.pending,
-        );
+        let (runner, effects) = (&mut state.runner, &mut state.pending);
+        runner.run(&state.set, rules, (event, client), lineage, effects);
         self.is_dirty |= !state.pending.is_empty();
         if state.set.hook_events.contains(event.kind()) {
             self.observe(event, journal.clock(), now);

@@ -1,4 +1,4 @@
-//! What a timer of the wheel is for.
+//! The ids of timers in the timer wheel.
 
 use shard_table::Key;
 

@@ -1,4 +1,4 @@
-//! Whose limits hold for a client: those of the zone of its listener.
+//! The zone settings that apply to a connection or session.
 
 use std::sync::Arc;
 

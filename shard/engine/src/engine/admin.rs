@@ -1,4 +1,4 @@
-//! What the control side says, done.
+//! Handling inputs from the control plane.
 
 mod diagnostics;
 mod query;
@@ -13,7 +13,7 @@ use wire_mqtt::ReasonCode;
 use super::Engine;
 use crate::access::{Grant, Granted, Permission};
 use crate::clients::{Authorized, Wait};
-use crate::interface::{AclTrigger, ControlInput, ControlOutput, Output, Outputs, QuestionId};
+use crate::interface::{AclTrigger, ControlInput, ControlOutput, Outputs, QuestionId};
 use crate::key::ConnectionKey;
 use crate::metrics::Gauges;
 
@@ -56,8 +56,7 @@ impl Engine {
             } => self.hear_hook(connection, verdict, out),
             ControlInput::Inquire { question, inquiry } => {
                 let finding = self.admin_query(inquiry, now, out);
-                let found = ControlOutput::Found { question, finding };
-                out.actions.push(Output::Control(Box::new(found)));
+                out.control(ControlOutput::Found { question, finding });
             }
             ControlInput::Kick { client, reason } => {
                 let session = self.clients.find(client.as_str());
@@ -88,13 +87,12 @@ impl Engine {
     }
 
     fn report(&self, question: QuestionId, out: &mut Outputs) {
-        let report = ControlOutput::Report {
+        out.control(ControlOutput::Report {
             question,
             counters: Box::new(self.clients.counters.clone()),
             gauges: self.gauges(),
             delays: Box::new(self.clients.latencies.completed(&self.clients.counters)),
-        };
-        out.actions.push(Output::Control(Box::new(report)));
+        });
     }
 
     fn authenticated_as(

@@ -1,7 +1,6 @@
-//! What clients may do: decided by the shard's snapshot, and by the control side where that can't.
+//! Authorization of publishes, subscriptions and wills: by the shard's policy, or else by the control plane.
 //!
-//! Everything is judged by the name that the broker gives it, so that no prefix and no rewriting
-//! leads around a rule.
+//! The ACL sees the effective topic, so that no prefix and no topic rewrite can bypass a rule.
 
 mod purge;
 mod recheck;
@@ -13,7 +12,7 @@ use super::Engine;
 use crate::access::{AclAction, AclRequest, DecisionCounts, Granted, Permission};
 use crate::clients::{Authorization, Clients, Wait, rewritten, split_prefix};
 use crate::interface::{
-    AclTrigger, ControlOutput, DeniedAction, DenyReason, Output, Outputs, OwnedPrincipal,
+    AclTrigger, ControlOutput, DeniedAction, DenyReason, Outputs, OwnedPrincipal,
 };
 use crate::key::{ConnectionKey, SessionKey};
 use crate::settings::RewriteAction;
@@ -126,11 +125,8 @@ impl Engine {
         granted: &Granted,
         out: &mut Outputs,
     ) -> Authorization {
-        let Some(will) = connect
-            .will
-            .as_ref()
-            .filter(|_| self.clients.authorizer.is_restricted())
-        else {
+        let is_restricted = self.clients.authorizer.is_restricted();
+        let Some(will) = connect.will.as_ref().filter(|_| is_restricted) else {
             return Authorization::ALL;
         };
         let settings = self.clients.settings.clone();
@@ -215,10 +211,8 @@ impl Engine {
         for (intent, _) in judged {
             if let Some(edition) = clients.authorizer.cache_mut().earlier(whose, intent)
                 && let Some(asker) = asker(clients)
-                && clients
-                    .authorizer
-                    .policy()
-                    .keeps(edition, &asker.who(), intent)
+                && let who = asker.who()
+                && clients.authorizer.policy().keeps(edition, &who, intent)
             {
                 clients.authorizer.cache_mut().renew(whose, intent);
             }
@@ -233,14 +227,13 @@ impl Engine {
         judged: &[(AclAction<'_>, Permission)],
     ) -> bool {
         let pending = self.clients.pending(key);
-        let Some(pending) = pending.filter(|pending| pending.authorized.is_some()) else {
+        let Some(pending) = pending.filter(|it| it.authorized.is_some()) else {
             return false;
         };
         asker(&self.clients).is_some_and(|asker| {
             let intents = judged.iter().map(|(intent, _)| *intent);
-            self.clients
-                .authorizer
-                .is_current(pending.asked_by, &asker.who(), intents)
+            let authorizer = &self.clients.authorizer;
+            authorizer.is_current(pending.asked_by, &asker.who(), intents)
         })
     }
 
@@ -251,29 +244,21 @@ impl Engine {
         judged: &[(AclAction<'_>, Permission)],
         is_answered: bool,
     ) -> Option<Result<Vec<Permission>, Vec<AclRequest>>> {
-        let Clients {
-            connections,
-            authorizer,
-            now,
-            ..
-        } = &mut self.clients;
-        let (connection, decisions) = (connections.get_mut(key)?, authorizer.cache_mut());
+        let connection = self.clients.connections.get_mut(key)?;
+        let (decisions, now) = (self.clients.authorizer.cache_mut(), self.clients.now);
         let whose = (key, connection.peer);
         let mut permissions: Vec<_> = judged.iter().map(|(_, permission)| *permission).collect();
         let mut open = Vec::new();
         for ((intent, _), permission) in judged.iter().zip(&mut permissions) {
             if *permission == Permission::Undecided {
-                match decisions.find(whose, intent, *now) {
+                match decisions.find(whose, intent, now) {
                     Some(known) => *permission = known,
                     None => open.push((intent, permission)),
                 }
             }
         }
-        let answers = connection
-            .pending
-            .as_mut()
-            .filter(|_| is_answered)
-            .and_then(|pending| pending.authorized.take());
+        let answers = connection.pending.as_mut().filter(|_| is_answered);
+        let answers = answers.and_then(|it| it.authorized.take());
         // A snapshot that is gone may have asked about other wishes of the packet, and whoever answered it is gone, too.
         let answers = answers.filter(|answers| answers.verdicts.len() == open.len());
         let Some(answers) = answers else {
@@ -287,7 +272,7 @@ impl Engine {
         };
         for ((intent, permission), verdict) in open.into_iter().zip(&answers.verdicts) {
             *permission = *verdict;
-            decisions.note(whose, intent, *verdict, answers.until, *now);
+            decisions.note(whose, intent, *verdict, answers.until, now);
         }
         // The packet may be held for something else and come again.
         connection.pending_mut().authorized = Some(answers);
@@ -310,13 +295,12 @@ impl Engine {
             connection.pending_mut().asked_by = asked_by;
         }
         self.clients.counters.client_authorize += 1;
-        let question = ControlOutput::Authorize {
+        out.control(ControlOutput::Authorize {
             connection: key,
             asker,
             wishes,
             occasion: AclTrigger::Packet,
-        };
-        out.actions.push(Output::Control(Box::new(question)));
+        });
         Authorization::Asked
     }
 
@@ -339,12 +323,11 @@ impl Engine {
                 (all - denied, denied)
             }
         };
-        let undecided = judged
-            .iter()
-            .filter(|(_, permission)| *permission == Permission::Undecided);
+        let undecided = judged.iter();
+        let undecided = undecided.filter(|(_, permission)| *permission == Permission::Undecided);
         let undecided = undecided.count() as u64;
         let pending = self.clients.pending(key);
-        let answers = pending.and_then(|pending| pending.authorized.as_ref());
+        let answers = pending.and_then(|it| it.authorized.as_ref());
         let asked = answers.map_or(0, |answers| answers.verdicts.len() as u64);
         let asked = asked.min(undecided);
         let grant = self.clients.sessions.get(session).and_then(|it| it.grant());

@@ -1,4 +1,4 @@
-//! CONNECT: judged, brought home, authenticated, and given a session.
+//! CONNECT: validation, handover to the home shard, authentication, and the session.
 
 mod accept;
 mod authenticate;
@@ -156,7 +156,7 @@ impl Engine {
         client: &ClientId,
     ) -> bool {
         let pending = self.clients.pending(key);
-        let exchange = pending.and_then(|pending| pending.exchange.as_ref());
+        let exchange = pending.and_then(|it| it.exchange.as_ref());
         let answer = exchange.and_then(|exchange| exchange.answer.as_deref());
         let limits = &self.clients.mqtt_at(key).connect;
         let connack = Packet::Connack(Connack {
@@ -293,8 +293,7 @@ impl Engine {
         self.clients
             .raise_connack(key, (connect, client.as_str()), reason);
         let cause = (Cause::ConnectRefused, Some(reason));
-        let connection = self.clients.connections.get(key);
-        let limit = connection.and_then(|connection| connection.pending.as_ref()?.limit);
+        let limit = self.clients.pending(key).and_then(|it| it.limit);
         let limit = limit.or(limit::behind(reason));
         let limit = limit.or(limit::of_authentication(reason));
         let diagnostics = self.clients.diagnostics.recent_mut();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use shard_rules::{Client, Event, EventKind};
 use shard_session::Negotiated;
-use shard_topics::{SessionIndex, Subscription, SubscriptionId};
+use shard_topics::{Subscription, SubscriptionId};
 use wire_message::{
     Expiry, FilterRef, FilterTarget, Message, MessageRef, PublisherId, Qos, TopicRef,
 };
@@ -36,35 +36,29 @@ impl Engine {
         connect: &Connect<'_>,
         terms: &Negotiated<'_>,
     ) {
-        let Some((to_rules, to_system)) =
-            self.audience(EventKind::Connected, self.clients.settings.events.connected)
-        else {
+        let is_enabled = self.clients.settings.events.connected;
+        let Some((to_rules, to_system)) = self.audience(EventKind::Connected, is_enabled) else {
             return;
         };
         let (now_s, clients) = (self.unix_s(), &mut self.clients);
-        let (Some(connection), Some(session)) = (
-            clients.connections.get(connection),
-            clients.sessions.get(key),
-        ) else {
+        let connection = clients.connections.get(connection);
+        let Some((connection, session)) = connection.zip(clients.sessions.get(key)) else {
             return;
         };
         let view = EventClient::new(session, Some(connection));
-        let (client, since) = (view.client(), self.info.clock.at(connection.accepted_at));
+        let client = view.client();
         let connection = shard_rules::Connection {
             keep_alive_s: terms.keep_alive_s,
             session_expiry_s: terms.session_expiry.interval_s(),
             receive_maximum: terms.window,
             mountpoint: Some(session.mount()).filter(|mount| !mount.is_empty()),
             properties: Some(&connect.properties),
-            ..clients
-                .rules
-                .connection(&client, connection, &clients.listeners, since.0)
+            ..clients.event_connection(&client, connection)
         };
         let event = Event::Connected(&connection);
         if to_rules {
-            clients
-                .rules
-                .raise(&event, client.id, clients.store.journal(), clients.now);
+            let journal = clients.store.journal();
+            clients.rules.raise(&event, client.id, journal, clients.now);
         }
         let notice = to_system.then(|| notice(&event, now_s)).flatten();
         self.tell(key, notice);
@@ -78,10 +72,8 @@ impl Engine {
         properties: Option<&DisconnectProperties<'_>>,
     ) {
         self.clients.rules.take_subscribe_properties(key);
-        let Some((to_rules, to_system)) = self.audience(
-            EventKind::Disconnected,
-            self.clients.settings.events.disconnected,
-        ) else {
+        let is_enabled = self.clients.settings.events.disconnected;
+        let Some((to_rules, to_system)) = self.audience(EventKind::Disconnected, is_enabled) else {
             return;
         };
         let (now_s, clients) = (self.unix_s(), &mut self.clients);
@@ -89,20 +81,16 @@ impl Engine {
             return;
         };
         let view = EventClient::new(session, Some(connection));
-        let (client, since) = (view.client(), self.info.clock.at(connection.accepted_at));
-        let connection =
-            &clients
-                .rules
-                .connection(&client, connection, &clients.listeners, since.0);
+        let client = view.client();
+        let connection = &clients.event_connection(&client, connection);
         let event = Event::Disconnected {
             connection,
             reason,
             properties,
         };
         if to_rules {
-            clients
-                .rules
-                .raise(&event, client.id, clients.store.journal(), clients.now);
+            let journal = clients.store.journal();
+            clients.rules.raise(&event, client.id, journal, clients.now);
         }
         let notice = to_system.then(|| notice(&event, now_s)).flatten();
         self.tell(key, notice);
@@ -119,17 +107,12 @@ impl Engine {
             return;
         }
         let clients = &self.clients;
-        let (Some(connection), Some(session)) = (
-            clients.connections.get(connection),
-            clients.sessions.get(key),
-        ) else {
+        let connection = clients.connections.get(connection);
+        let Some((connection, session)) = connection.zip(clients.sessions.get(key)) else {
             return;
         };
         let view = EventClient::new(session, Some(connection));
-        let mut fields =
-            who(&clients
-                .rules
-                .connection(&view.client(), connection, &clients.listeners, 0));
+        let mut fields = who(&clients.event_connection(&view.client(), connection));
         let port = SocketAddr::from(connection.peer).port();
         let _ = write!(fields, ",\"port\":{port},\"before\":\"{before}\"");
         self.tell(key, Some(("moved", fields)));
@@ -142,10 +125,8 @@ impl Engine {
         subscription: Subscription,
         properties: &[(&str, &str)],
     ) {
-        if let Some(audience) = self.audience(
-            EventKind::Subscribed,
-            self.clients.settings.events.subscribed,
-        ) {
+        let is_enabled = self.clients.settings.events.subscribed;
+        if let Some(audience) = self.audience(EventKind::Subscribed, is_enabled) {
             let properties = SubscribeProperties {
                 subscription_id: subscription.identifier.map(Into::into),
                 user_properties: UserProperties::new(properties),
@@ -166,16 +147,9 @@ impl Engine {
         id: SubscriptionId,
         (topic, properties): (FilterTarget<'_>, UserProperties<'_>),
     ) {
-        if let Some(audience) = self.audience(
-            EventKind::Unsubscribed,
-            self.clients.settings.events.unsubscribed,
-        ) {
-            let qos = self
-                .router
-                .index()
-                .subscription(id, SessionIndex(key.index()))
-                .unwrap_or_default()
-                .qos;
+        let is_enabled = self.clients.settings.events.unsubscribed;
+        if let Some(audience) = self.audience(EventKind::Unsubscribed, is_enabled) {
+            let qos = self.router.subscription(id, key).unwrap_or_default().qos;
             let event = Event::Unsubscribed {
                 client: &Client::default(),
                 topic: &text_of(topic),
@@ -195,21 +169,15 @@ impl Engine {
     ) {
         let (now_s, clients) = (self.unix_s(), &mut self.clients);
         if to_rules && let Some(session) = clients.sessions.get(key) {
-            let view = EventClient::new(
-                session,
-                session
-                    .connection
-                    .and_then(|key| clients.connections.get(key)),
-            );
+            let view = EventClient::of_session(session, &clients.connections);
             let (own, mut event) = (view.client(), event);
             if let Event::Subscribed { client, .. } | Event::Unsubscribed { client, .. } =
                 &mut event
             {
                 *client = &own;
             }
-            clients
-                .rules
-                .raise(&event, own.id, clients.store.journal(), clients.now);
+            let journal = clients.store.journal();
+            clients.rules.raise(&event, own.id, journal, clients.now);
         }
         self.tell(key, to_system.then(|| notice(&event, now_s)).flatten());
     }
@@ -222,9 +190,8 @@ impl Engine {
 
     /// Tells the other shards whether sessions of this one want to know.
     pub(super) fn tell_system(&self) {
-        self.info
-            .epochs
-            .set_system(self.info.shard, self.router.counts().system);
+        let count = self.router.counts().system;
+        self.info.epochs.set_system(self.info.shard, count);
     }
 
     /// Publishes an event, if the client's id can stand in a topic.
@@ -273,11 +240,8 @@ fn notice(event: &Event<'_>, now_s: u64) -> Option<Notice> {
             let mut fields = who(connection);
             let _ = write!(
                 fields,
-                ",\"keepalive\":{keep_alive_s},\"clean_start\":{clean_start}"
-            );
-            let _ = write!(
-                fields,
-                ",\"expiry_interval\":{session_expiry_s},\"connected_at\":{now_s}"
+                ",\"keepalive\":{keep_alive_s},\"clean_start\":{clean_start},\
+                 \"expiry_interval\":{session_expiry_s},\"connected_at\":{now_s}"
             );
             if !connection.client.attributes.is_empty() {
                 push_attributes(&mut fields, connection.client.attributes);

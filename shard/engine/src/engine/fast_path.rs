@@ -1,10 +1,8 @@
-//! Usual packets: publishes without flags and properties, on topics without shared subscriptions,
-//! and the acknowledgements that mean success, without anything to decide on their way.
+//! The fast paths: for simple publishes (no flags, properties or shared subscriptions) and plain acknowledgements.
 //!
-//! A short cut through `publish.rs`, `route.rs`, `deliver.rs` and `acknowledge.rs` that leaves out
-//! what such packets never meet. Whatever it does not know it leaves to them, before anything is
-//! done. What follows from the usual packets of one call goes together: the answers to their client,
-//! and the publishes for another shard.
+//! They bypass `publish.rs`, `publish/route.rs`, `publish/delivery_ack.rs` and `clients/deliver.rs`, and leave any other packet
+//! to those before changing anything. The results of one call are batched: the acknowledgements to the client, and the
+//! publishes for each other shard.
 
 mod batch;
 mod check;
@@ -29,7 +27,7 @@ use crate::key::{ConnectionKey, SessionKey};
 use crate::routing::{DeliveryOptions, Envelope, index};
 use crate::settings::Settings;
 
-/// A usual publish, or [several that go together](run), and what was done for their receivers so far.
+/// A simple publish or a [batch](batch) of them, with the progress of its fan-out.
 struct FastPublish<'m, 'a> {
     packet: &'a [u8],
     /// The first of them.
@@ -51,7 +49,7 @@ struct FastPublish<'m, 'a> {
 }
 
 impl Settings {
-    /// Whether a publish without flags and properties can be a usual one.
+    /// Whether a publish without flags and properties can be a simple one.
     pub(crate) fn allows_fast_path(&self) -> bool {
         let mqtt = &self.mqtt;
         self.rewrite.is_empty()
@@ -62,7 +60,7 @@ impl Settings {
 }
 
 impl Engine {
-    /// Takes the packet at the start of `input` if it is a usual one, and gives its size; `None` if
+    /// Takes the packet at the start of `input` if it is a simple one, and gives its size; `None` if
     /// it is not, and nothing was done.
     #[inline]
     pub(super) fn take_fast(
@@ -99,7 +97,7 @@ impl Engine {
         is_in_cluster.then(|| self.forward_fast(key, input, out))?
     }
 
-    /// Sends what follows from the usual packets that were taken; before anything else is done.
+    /// Sends what follows from the simple packets that were taken; before anything else is done.
     #[inline]
     pub(super) fn end_fast(&mut self, key: ConnectionKey, out: &mut Outputs) {
         self.rings.send_packets(out);
@@ -122,7 +120,7 @@ impl Clients {
     /// only who gets them as they came has them after this; the others are set [apart](Self::apart).
     #[expect(
         clippy::inline_always,
-        reason = "the call would take 25 of the thousand instructions of a usual publish"
+        reason = "the call would take 25 of the thousand instructions of a simple publish"
     )]
     #[inline(always)]
     fn deliver_fast<const SEVERAL: bool>(
@@ -219,7 +217,7 @@ impl Clients {
         });
     }
 
-    /// Counts the receivers of a usual publish's copy.
+    /// Counts the receivers of a simple publish's copy.
     fn count_fast_deliveries(&mut self, fast: &FastPublish<'_, '_>) {
         let counters = &mut self.counters;
         counters.messages_delivered += fast.sent;
@@ -234,7 +232,7 @@ impl Clients {
     }
 }
 
-/// Whether a usual publish of one version is one of the other.
+/// Whether a simple publish of one version is one of the other.
 #[inline]
 const fn are_alike(one: Version, other: Version) -> bool {
     one as u8 == other as u8 || !matches!(one, Version::V5) && !matches!(other, Version::V5)

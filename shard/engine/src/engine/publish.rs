@@ -88,13 +88,8 @@ impl Engine {
                 let topic = Some(topic.as_ref().as_str());
                 self.clients.note_limit(session, limit::AWAITING_REL, topic);
                 self.clients.counters.packets_publish_quota_exceeded += 1;
-                self.acknowledge(
-                    key,
-                    publish,
-                    ReasonCode::QuotaExceeded,
-                    Watermarks::NONE,
-                    out,
-                );
+                let reason = ReasonCode::QuotaExceeded;
+                self.acknowledge(key, publish, reason, Watermarks::NONE, out);
                 Step::Done
             }
             Arrival::Violation(reason) => {
@@ -223,10 +218,8 @@ impl Engine {
     }
 
     fn publisher(&self, key: SessionKey) -> PublisherId {
-        self.clients
-            .sessions
-            .get(key)
-            .map_or(PublisherId::BROKER, |session| session.publisher)
+        let session = self.clients.sessions.get(key);
+        session.map_or(PublisherId::BROKER, |session| session.publisher)
     }
 
     /// A PUBLISH that is allowed goes to the delayed ones, or to its retained store and its
@@ -307,13 +300,8 @@ impl Engine {
     }
 
     fn held_route(&mut self, key: ConnectionKey) -> Option<Box<PinnedRoute>> {
-        self.clients
-            .connections
-            .get_mut(key)?
-            .pending
-            .as_mut()?
-            .route
-            .take()
+        let connection = self.clients.connections.get_mut(key)?;
+        connection.pending.as_mut()?.route.take()
     }
 
     /// The topic, through its alias if the packet has one.

@@ -57,7 +57,7 @@ impl Engine {
 
     #[expect(
         clippy::inline_always,
-        reason = "the call would take a twentieth of the instructions of a usual publish"
+        reason = "the call would take a twentieth of the instructions of a simple publish"
     )]
     #[inline(always)]
     fn receive(
@@ -82,32 +82,24 @@ impl Engine {
                 continue;
             }
             self.end_fast(key, out);
+            let stop = |next| Received { consumed, next };
             let Some(connection) = self.clients.connections.get(key) else {
-                return Received {
-                    consumed,
-                    next: Next::Gone,
-                };
+                return stop(Next::Gone);
             };
             if connection.is_waiting() {
-                return Received {
-                    consumed,
-                    next: Next::Paused,
-                };
+                return stop(Next::Paused);
             }
             let connected = connection.session.is_some();
             if rest.is_empty() {
-                let next = Next::More { wanted: 2 };
-                return Received { consumed, next };
+                return stop(Next::More { wanted: 2 });
             }
             match self.first_of(key, rest, connected, now, out) {
                 Ok(size) => consumed += size,
-                Err(next) => return Received { consumed, next },
+                Err(next) => return stop(next),
             }
         }
-        Received {
-            consumed,
-            next: Next::Again,
-        }
+        let next = Next::Again;
+        Received { consumed, next }
     }
 
     /// Applies the packet at the start of `rest` and gives its size, or what the driver does next.
@@ -136,13 +128,8 @@ impl Engine {
                     && self.clients.lacks_memory(MemoryPressure::High) =>
             {
                 if connected {
-                    self.disconnect_over_limit(
-                        key,
-                        ReasonCode::QuotaExceeded,
-                        limit::MEMORY,
-                        now,
-                        out,
-                    );
+                    let reason = ReasonCode::QuotaExceeded;
+                    self.disconnect_over_limit(key, reason, limit::MEMORY, now, out);
                 } else {
                     self.close(key, now, out);
                 }
@@ -152,9 +139,8 @@ impl Engine {
                 if connected {
                     self.part_received(key, now);
                 }
-                return Err(Next::More {
-                    wanted: wanted as usize,
-                });
+                let wanted = wanted as usize;
+                return Err(Next::More { wanted });
             }
             Err(error) => {
                 self.malformed(key, rest, error, now, out);
@@ -328,11 +314,7 @@ impl Engine {
         let Some(throttle) = connection.throttle.as_mut() else {
             return true;
         };
-        if connection
-            .pending
-            .as_ref()
-            .is_some_and(|pending| pending.charged)
-        {
+        if connection.pending.as_ref().is_some_and(|it| it.charged) {
             return true;
         }
         let settings = self.clients.listeners.of(connection.listener);
@@ -372,11 +354,8 @@ impl Engine {
         if !connection.congested {
             return true;
         }
-        let deliveries = self
-            .clients
-            .listeners
-            .of(connection.listener)
-            .unsent_bytes_max;
+        let listener = self.clients.listeners.of(connection.listener);
+        let deliveries = listener.unsent_bytes_max;
         let packet = self.clients.mqtt_at(key).connect.packet_bytes_max;
         let limit = deliveries.saturating_mul(2).saturating_add(packet);
         if connection.unsent <= limit {
@@ -388,10 +367,8 @@ impl Engine {
 
     /// Whether the client speaks 5.0, and so can be told reasons.
     pub(super) fn is_v5(&self, key: ConnectionKey) -> bool {
-        self.clients
-            .connections
-            .get(key)
-            .is_some_and(|c| c.version == Version::V5)
+        let connection = self.clients.connections.get(key);
+        connection.is_some_and(|c| c.version == Version::V5)
     }
 
     /// Leaves the front packet of a connection where it is until [`Self::resume`].
@@ -407,10 +384,9 @@ impl Engine {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return;
         };
-        let Some(pending) = connection.pending.as_mut() else {
-            return;
-        };
-        if pending.waiting == Some(wait) {
+        if let Some(pending) = connection.pending.as_mut()
+            && pending.waiting == Some(wait)
+        {
             pending.waiting = None;
             // It was not read: only from here on is its silence its own.
             connection.keep_alive.packet_received(self.clients.now);

@@ -1,4 +1,4 @@
-//! Answers of other shards, brought to what waits for them.
+//! Dispatching the replies of other shards to the requests that wait for them.
 
 use wire_message::{Instant, ShardId};
 

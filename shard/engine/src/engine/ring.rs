@@ -18,7 +18,9 @@ impl Engine {
     ) {
         self.clients.store.count_received(from);
         match entry {
-            RingMessage::Adopt(_) => unreachable!("the driver passes adoptions to `adopted`"),
+            RingMessage::Adopt(_) => {
+                unreachable!("the driver passes handovers to `accept_handover`")
+            }
             RingMessage::Backpressure(notice) => self.apply_block(&notice, out),
             RingMessage::ExclusiveClaim(id, filter, session) => {
                 let claimed = self.claim(&filter, from, session);

@@ -1,4 +1,4 @@
-//! The end of the engine: wills first, then every client is told to go.
+//! Graceful shutdown: wills are published first, then all clients are disconnected.
 //!
 //! In between nothing more is taken from those who are connected, and what was taken gets its acknowledgements. Who
 //! publishes sends the rest again after the start, or to another node.
@@ -10,10 +10,10 @@ use wire_mqtt::ReasonCode;
 
 use super::Engine;
 use crate::clients::TimerId;
-use crate::interface::{ControlOutput, Output, Outputs};
+use crate::interface::{ControlOutput, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 
-/// How far the end is.
+/// The phase of a shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stopping {
     /// Not begun.
@@ -44,9 +44,7 @@ impl Engine {
             }
         }
         self.run_internal(now, out);
-        self.clients
-            .wheel
-            .schedule(now + LOOK, TimerId::Stop.to_bits());
+        self.clients.schedule(now + LOOK, TimerId::Stop);
     }
 
     /// Whether a will outlasts the process, because its delay is not over.
@@ -70,18 +68,12 @@ impl Engine {
             || !self.rings.is_idle(self.info.shards)
             || !self.clients.store.is_settled();
         if busy && now < latest {
-            self.clients
-                .wheel
-                .schedule(now + LOOK, TimerId::Stop.to_bits());
+            self.clients.schedule(now + LOOK, TimerId::Stop);
             return;
         }
         self.stopping = Stopping::Over;
-        let connections: Vec<_> = self
-            .clients
-            .connections
-            .iter()
-            .map(|(key, _)| key)
-            .collect();
+        let connections = self.clients.connections.iter();
+        let connections: Vec<_> = connections.map(|(key, _)| key).collect();
         for connection in connections {
             // [v5 4.13.2-1].
             if self.is_connected(connection) {
@@ -90,7 +82,6 @@ impl Engine {
                 self.close(connection, now, out);
             }
         }
-        out.actions
-            .push(Output::Control(Box::new(ControlOutput::Stopped)));
+        out.control(ControlOutput::Stopped);
     }
 }

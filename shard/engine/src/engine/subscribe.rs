@@ -13,7 +13,7 @@ use core::num::NonZeroU32;
 use core::time::Duration;
 
 use shard_table::Slab;
-use shard_topics::{RetainHandling, SessionIndex, Subscription, SubscriptionId};
+use shard_topics::{Presence, RetainHandling, SessionIndex, Subscription, SubscriptionId};
 use wire_message::{FilterTarget, Instant, Qos};
 use wire_mqtt::{FilterRequest, PacketId, ReasonCode, Subscribe, Version};
 
@@ -149,9 +149,8 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let items = asked
-            .iter()
-            .map(|asked| self.check_subscription(session, asked, Ok(())));
+        let items = asked.iter();
+        let items = items.map(|asked| self.check_subscription(session, asked, Ok(())));
         let items = items.collect();
         self.start_subscribing(key, session, None, items, now, out);
     }
@@ -310,9 +309,7 @@ impl Engine {
         }
         if end < count {
             let next = now + Duration::from_nanos(1);
-            self.clients
-                .wheel
-                .schedule(next, TimerId::Subscribe(key).to_bits());
+            self.clients.schedule(next, TimerId::Subscribe(key));
         } else {
             // Only now can the last answer be the last.
             self.subscribe_answered(key, now, out);
@@ -342,11 +339,8 @@ impl Engine {
         } else {
             self.await_answer(key);
             let id = self.rings.register(Request::Claim(key, place));
-            self.rings.push(
-                owner,
-                RingMessage::ExclusiveClaim(id, Box::new(filter), index),
-                out,
-            );
+            let request = RingMessage::ExclusiveClaim(id, Box::new(filter), index);
+            self.rings.push(owner, request, out);
         }
     }
 }
@@ -371,4 +365,12 @@ fn wanted(request: &FilterRequest<'_>, identifier: Option<NonZeroU32>) -> Subscr
 /// A text that was checked.
 fn target(text: &str) -> FilterTarget<'_> {
     FilterTarget::parse(text).expect("the text was checked before")
+}
+
+const fn presence(is_online: bool) -> Presence {
+    if is_online {
+        Presence::Online
+    } else {
+        Presence::Offline
+    }
 }

@@ -1,4 +1,4 @@
-//! What is due: looked at when a timer fires, not when it was armed.
+//! Handling timers. What is due is decided when a timer fires, not when it is armed.
 
 use core::time::Duration;
 
@@ -80,10 +80,7 @@ impl Engine {
         let in_grace = now < self.grace_until;
         let is_refused = !in_grace && connection.check_store_wait(now);
         let paced = connection.session.filter(|_| connection.is_paced());
-        let waiting = connection
-            .pending
-            .as_ref()
-            .and_then(|pending| pending.waiting);
+        let waiting = connection.waiting();
         if let Some(wait @ (Wait::Rate(until) | Wait::Will(until))) = waiting
             && until <= now
         {
@@ -162,23 +159,15 @@ impl Engine {
             });
         }
         // Silence is not the client's while it is not read.
-        let silent = connection
-            .keep_alive
-            .due(now)
-            .filter(|_| !connection.is_waiting());
-        let waiting = connection
-            .keep_alive
-            .due(now)
-            .filter(|_| connection.is_waiting());
+        let silent = connection.keep_alive.due(now);
+        let silent = silent.filter(|_| !connection.is_waiting());
+        let waiting = connection.keep_alive.due(now);
+        let waiting = waiting.filter(|_| connection.is_waiting());
         let stall_max = settings.zone(connection.zone).connect_timeout;
         let packet = connection.keep_alive.stalled_at(stall_max, now);
         let packet = packet.filter(|_| !connection.is_waiting());
         let again = waiting.map(|due| due.max(now + HELD_CHECK));
-        let rate = match connection
-            .pending
-            .as_ref()
-            .and_then(|pending| pending.waiting)
-        {
+        let rate = match connection.waiting() {
             Some(Wait::Rate(until) | Wait::Will(until)) => Some(until),
             _ => None,
         };
@@ -223,9 +212,8 @@ impl Engine {
         self.clients.backpressure.recheck(key);
         if session.connection.is_none() {
             let session_end = session.expiry.ends_at(session.detached_at);
-            let will_due = session
-                .will()
-                .map(|will| will.due(session.detached_at, session_end));
+            let will_due = session.will();
+            let will_due = will_due.map(|will| will.due(session.detached_at, session_end));
             if session_end.is_some_and(|end| end <= now) {
                 self.end_session(key, now, out);
                 return;
@@ -270,9 +258,8 @@ impl Engine {
             return released.into_iter().chain(retry).min();
         }
         let session_end = session.expiry.ends_at(session.detached_at);
-        let will_due = session
-            .will()
-            .map(|will| will.due(session.detached_at, session_end));
+        let will_due = session.will();
+        let will_due = will_due.map(|will| will.due(session.detached_at, session_end));
         session_end.into_iter().chain(will_due).min()
     }
 
@@ -299,12 +286,8 @@ impl Engine {
         let is_behind = |connection: &Connection| {
             connection.congested || connection.acks.as_ref().is_some_and(|acks| acks.delivers())
         };
-        if self
-            .clients
-            .connections
-            .get(connection)
-            .is_none_or(is_behind)
-        {
+        let state = self.clients.connections.get(connection);
+        if state.is_none_or(is_behind) {
             return;
         }
         let mut again: Vec<(PacketId, Option<shard_session::Delivery>)> = Vec::new();
@@ -357,10 +340,7 @@ impl Clients {
     /// The limits for what the session's client sends.
     pub(super) fn inbound_limits(&self, key: SessionKey) -> shard_session::InboundLimits {
         let limits = self.mqtt_of(key).inbound;
-        let connection = self
-            .sessions
-            .get(key)
-            .and_then(|session| session.connection);
+        let connection = self.connection_of(key);
         let connection = connection.and_then(|connection| self.connections.get(connection));
         let v5 = connection.is_some_and(|connection| connection.version == Version::V5);
         if v5 {

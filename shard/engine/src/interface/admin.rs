@@ -22,7 +22,7 @@ pub use self::messages::{
     DelayedId, DelayedView, MessageView, MessagesOf, RetainedPage, RetainedView,
 };
 
-/// Something an operator wants to know or to be done.
+/// An operator's query or command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminQuery {
     /// A delayed message is to be forgotten. Answered with [`AdminReply::Done`].
@@ -94,7 +94,7 @@ pub enum AdminReply {
     KeptSlow(Vec<SlowView>),
     /// The next ones, [`INQUIRY_ROWS_MAX`] at the most; `None`: there is no such client here.
     Messages(Option<Vec<MessageView>>),
-    /// How many messages were taken, from the first on: the others found no room in the backlog.
+    /// How many messages were taken, from the first on: the others found no room in the internal publishes.
     Published(usize),
     /// Those that match.
     Retained(RetainedPage),
@@ -126,7 +126,7 @@ pub struct ListCursor {
     pub subscription: u32,
 }
 
-/// Which part of a list is wanted.
+/// A request for one page of a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PageRequest<F> {
     /// Where to begin.
@@ -139,7 +139,7 @@ pub struct PageRequest<F> {
     pub filter: F,
 }
 
-/// A part of a list.
+/// One page of a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListPage<T> {
     /// What fits, in the order of places. May be empty though more follows.

@@ -1,4 +1,4 @@
-//! Usual publishes that go together: collected once, and from there on read where they stand.
+//! Batches of raw PUBLISH packets for one destination: collected once, then read in place.
 
 use cluster_link::link::PacketsFreight;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef, append};
@@ -66,7 +66,7 @@ impl BatchBuffer {
     }
 }
 
-/// Usual publishes of one client, wherever they stand.
+/// Simple publishes of one client, wherever they stand.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PublishBatchRef<'a> {
     /// Who published them, and when.
@@ -136,7 +136,7 @@ impl BatchOrigin {
 /// Where the first byte of a PUBLISH has its quality of service.
 pub(crate) const QOS_BITS: u8 = 6;
 
-/// Usual publishes of one client for the receiver's sessions, in order: without RETAIN and
+/// Simple publishes of one client for the receiver's sessions, in order: without RETAIN and
 /// properties, and for no shared subscription.
 #[derive(Clone, Debug)]
 pub struct PublishBatch {

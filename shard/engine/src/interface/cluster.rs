@@ -6,7 +6,7 @@ use store_model::EntryPlace;
 use wire_message::ShardId;
 use wire_mqtt::ReasonCode;
 
-/// Another node, in one of its runs.
+/// Another node in one incarnation, from a start to the next stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerIncarnation {
     /// Its number, the same on all shards of this process.
@@ -17,7 +17,7 @@ pub struct PeerIncarnation {
     pub shards: u16,
 }
 
-/// What a shard of this node and one of another tell each other about filters.
+/// An update about subscribed filters between a shard of this node and one of another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InterestUpdate {
     /// The other node.
@@ -37,7 +37,7 @@ pub struct Address {
     pub shard: ShardId,
 }
 
-/// A letter on its way.
+/// An RPC between shards, with its addressing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RpcEnvelope {
     /// To whom it goes; once it is there, from whom it comes.
@@ -46,14 +46,14 @@ pub struct RpcEnvelope {
     pub letter: Letter,
 }
 
-/// Where a frame is on the disk, and how much it takes there.
+/// The position and size of a spooled frame on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpoolRef {
     pub(crate) place: EntryPlace,
     pub(crate) bytes: u64,
 }
 
-/// How a node gives its clients away.
+/// The terms on which a node redirects its clients to others.
 ///
 /// # Specification
 ///

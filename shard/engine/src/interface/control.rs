@@ -1,7 +1,7 @@
-//! What the engine and the control side tell each other.
+//! The messages between an engine and the control plane.
 //!
 //! Rare by nature: each is boxed, and none is on the path of a message unless the shard's
-//! [`crate::Access`] leaves decisions to the control side.
+//! [`crate::Access`] leaves decisions to the control plane.
 
 use core::any::Any;
 use core::fmt;
@@ -25,11 +25,11 @@ use crate::key::ConnectionKey;
 use crate::metrics::{Counters, Gauges, Latencies};
 use crate::rules::{RuleEffects, RuleReport, RuleSet};
 
-/// The control side's number for a question, given back in the reply.
+/// The control plane's id for a request, returned in the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QuestionId(pub u64);
 
-/// Something the control side wants.
+/// A message from the control plane.
 #[derive(Debug)]
 pub enum ControlInput {
     /// From now on this decides about clients, those included that are connected.
@@ -85,7 +85,7 @@ pub enum ControlInput {
         reason: ReasonCode,
     },
     /// Publish in the broker's name, retained if the message says so. Never refused; if the
-    /// backlog is full the message is dropped and counted.
+    /// queue of internal publishes is full the message is dropped and counted.
     Publish(Arc<Message>),
     /// Apply what rules have produced on another thread. Answered with [`ControlOutput::Found`] when it is durable.
     RuleEffects(QuestionId, RuleEffects),
@@ -100,7 +100,7 @@ pub enum ControlInput {
     Report(QuestionId),
 }
 
-/// Something the control side is asked or told.
+/// A request or report to the control plane.
 #[derive(Debug)]
 pub enum ControlOutput {
     /// May this client connect? The connection waits, in its table entry only.
@@ -161,7 +161,7 @@ pub enum ControlOutput {
     Stopped,
 }
 
-/// Why the control side is asked what a client may do.
+/// Why the control plane is asked what a client may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AclTrigger {
     /// The client wants to do it. The connection waits, in its table entry only.
@@ -173,7 +173,7 @@ pub enum AclTrigger {
     Review,
 }
 
-/// A client about whose rights the control side is asked.
+/// An owned [`Principal`](crate::Principal), for requests to the control plane.
 #[derive(Clone, Debug)]
 pub struct OwnedPrincipal {
     /// The client id.
@@ -225,7 +225,7 @@ impl OwnedPrincipal {
     }
 }
 
-/// Who a client says it is.
+/// The credentials of a connecting client.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
     /// The client id, assigned if it brought none.
@@ -269,7 +269,7 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// What a client says in one step of an authentication that takes several.
+/// The client's part of one step of an enhanced authentication.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AuthenticationStep {
     /// How it wants to prove who it is.
@@ -289,7 +289,7 @@ impl fmt::Debug for AuthenticationStep {
     }
 }
 
-/// What the control side wants back with a client's next step. The shard keeps it and does not look at it.
+/// The control plane's state between the steps of an enhanced authentication. The shard keeps it and does not look at it.
 #[derive(Clone)]
 pub struct AuthState(pub Arc<dyn Any + Send + Sync>);
 

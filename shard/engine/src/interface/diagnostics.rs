@@ -1,4 +1,4 @@
-//! What operators are told about denials and slow or troubled clients.
+//! Denials and client diagnostics as the control plane gets them.
 
 use store_model::UnixMillis;
 use wire_mqtt::ReasonCode;
@@ -7,7 +7,7 @@ use super::cause::Cause;
 use super::control::OwnedPrincipal;
 use crate::access::AclRequest;
 
-/// What a client wanted.
+/// The action that was denied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeniedAction {
     /// To come in.
@@ -22,7 +22,7 @@ pub enum DeniedAction {
     Wish(AclRequest),
 }
 
-/// What stood against it.
+/// What denied it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DenyReason {
     /// The snapshot that decides about clients, or whoever was asked instead.
@@ -49,7 +49,7 @@ pub enum DenyReason {
     Topic,
 }
 
-/// Something that a client may not.
+/// A denied action of a client.
 #[derive(Clone, Debug)]
 pub struct Denial {
     /// Who.

@@ -1,4 +1,4 @@
-//! What the driver tells the engine.
+//! The driver's inputs to an engine.
 
 use core::net::SocketAddr;
 
@@ -40,7 +40,7 @@ pub enum Input {
     Durable {
         /// Which shard.
         from: ShardId,
-        /// The number of the last of the entries, counted from 1 without adoptions.
+        /// The number of the last of the entries, counted from 1 without handovers.
         through: u64,
     },
     /// A shard sent an entry. [`RingMessage::Adopt`] does not come this way: see

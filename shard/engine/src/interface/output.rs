@@ -1,4 +1,4 @@
-//! What the engine wants done.
+//! An engine's outputs, which the driver performs.
 
 use core::ops::Range;
 use std::sync::Arc;
@@ -99,6 +99,11 @@ impl Outputs {
     pub fn clear(&mut self) {
         self.actions.clear();
         self.bytes.clear();
+    }
+
+    /// Sends something to the control plane.
+    pub(crate) fn control(&mut self, output: ControlOutput) {
+        self.actions.push(Output::Control(Box::new(output)));
     }
 
     /// Has bytes sent to a connection; with those before them at once if these follow them.

@@ -1,4 +1,4 @@
-//! What shards tell each other: reading this file is reading the architecture.
+//! The messages between shards, and so an outline of the architecture.
 //!
 //! Between each ordered pair of shards run two rings. *Entries* are messages and requests; the
 //! ring is bounded, and a full one holds back the connections that would add to it. *Answers*
@@ -6,7 +6,7 @@
 //! ring is never full and two shards can't block each other. Each ring is FIFO; that is the only
 //! order shards promise each other.
 //!
-//! To those who publish, another node of the cluster is one more shard: see `cluster.rs`.
+//! To those who publish, another node of the cluster is one more shard: see `engine/cluster.rs`.
 
 use core::net::SocketAddr;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ pub struct Handover {
     pub(crate) granted: Option<Granted>,
 }
 
-/// One entry in the ring from one shard to another.
+/// One message in the ring from one shard to another.
 #[derive(Debug)]
 pub enum RingMessage {
     /// A connection whose session lives here. The driver fills in the transport and passes it to
@@ -81,7 +81,7 @@ pub enum RingMessage {
     NodeInterest(Box<InterestUpdate>),
     /// A member of a shared subscription came or went; the presence is the new one.
     Presence(Box<Interested>),
-    /// Deliver usual publishes to the receiver's sessions.
+    /// Deliver simple publishes to the receiver's sessions.
     Packets(Box<PublishBatch>),
     /// Deliver to the receiver's sessions.
     Publish(Publish),
@@ -237,7 +237,7 @@ pub struct RetainedChunk {
     pub after: Option<RetainedCursor>,
 }
 
-/// An answer in the ring of answers.
+/// A reply in the ring of replies.
 #[derive(Debug)]
 pub enum RingReply {
     /// Whether the exclusive right was given.
@@ -260,7 +260,7 @@ pub enum RingReply {
 /// Two entries share a cache line; 4096 entries are 128 KiB per pair of shards.
 const _: () = assert!(size_of::<RingMessage>() <= 32);
 
-/// What goes with a QoS 2 message of a stored session to every shard that stores it.
+/// The deduplication identity that goes with a stored session's QoS 2 message to every shard that stores it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DedupTag {
     /// Which message.

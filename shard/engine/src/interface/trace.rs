@@ -7,7 +7,7 @@ use store_model::UnixMillis;
 use wire_message::{TopicFilter, TopicName};
 use wire_mqtt::Version;
 
-/// Whom to watch.
+/// What a packet trace covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TraceTarget {
     /// Everybody at this address.
@@ -49,7 +49,7 @@ impl TraceTarget {
     }
 }
 
-/// Packets that went between the broker and a client that is watched.
+/// Packets between the broker and a traced client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceEvent {
     /// The client id; empty before its CONNECT is accepted.
@@ -72,7 +72,7 @@ pub struct TraceEvent {
     pub missed: u64,
 }
 
-/// What a rule that is watched has decided about a packet.
+/// A traced ACL rule's decision about a packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AclTrace {
     /// The rule, as [`TraceTarget::Rule`] has it.

@@ -1,111 +1,63 @@
-//! What there is on a shard, declared once.
+//! A shard's gauges, each declared once: field, metric name, description.
 
-/// What there is on one shard now.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Gauges {
+macro_rules! gauges {
+    ($($(#[$doc:meta])* $field:ident = $name:literal, $about:literal;)*) => {
+        /// The current values of one shard's gauges.
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+        pub struct Gauges {
+            $($(#[$doc])* pub $field: u64,)*
+        }
+
+        impl Gauges {
+            /// Every gauge: its metric name, its description, its value.
+            pub fn iter(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
+                [$(($name, $about, self.$field),)*].into_iter()
+            }
+
+            /// Adds another shard's gauges to these. Of memory pressure, the higher one counts.
+            pub fn add(&mut self, other: &Self) {
+                let memory_pressure = self.memory_pressure.max(other.memory_pressure);
+                $(self.$field += other.$field;)*
+                self.memory_pressure = memory_pressure;
+            }
+        }
+    };
+}
+
+gauges! {
     /// Connections, from accept on.
-    pub connections: u64,
+    connections = "connections.count", "Open connections, including those before CONNECT";
     /// Clients connected.
-    pub live_connections: u64,
+    live_connections = "live_connections.count", "Clients connected";
     /// Clients that have taken less than they are sent for as long as operators have patience.
-    pub congested_connections: u64,
+    congested_connections = "congested_connections.count", "Clients that have been reading too slowly for longer than alarms.client_congestion";
     /// Sessions, with and without a client.
-    pub sessions: u64,
+    sessions = "sessions.count", "Sessions, connected and offline";
     /// Subscriptions, shared ones included.
-    pub subscriptions: u64,
+    subscriptions = "subscriptions.count", "Subscriptions, shared ones included";
     /// Shared subscriptions.
-    pub subscriptions_shared: u64,
+    subscriptions_shared = "subscriptions.shared.count", "Shared subscriptions";
     /// Distinct filters with a session here.
-    pub topics: u64,
+    topics = "topics.count", "Distinct subscribed topic filters";
     /// Retained messages held here.
-    pub retained: u64,
+    retained = "retained.count", "Retained messages";
     /// Delayed messages waiting here.
-    pub delayed: u64,
+    delayed = "delayed.count", "Delayed messages waiting";
     /// Topics with a remembered route.
-    pub routes_cached: u64,
+    routes_cached = "routes.count", "Topics in the route cache";
     /// Messages in queues.
-    pub queued_messages: u64,
+    queued_messages = "queued_messages.count", "Messages in sessions' queues";
     /// Bytes on the disk that wait for absent clients.
-    pub waiting_bytes: u64,
+    waiting_bytes = "waiting.bytes", "Bytes queued on disk for offline clients";
     /// How near the process is to its memory limit: 0 normal, 1 high, 2 critical.
-    pub memory_pressure: u64,
+    memory_pressure = "memory.pressure", "Memory pressure by node.max_memory: 0 normal, 1 high, 2 critical";
     /// Filters of other nodes that are known here.
-    pub nodes_filters: u64,
+    nodes_filters = "nodes.filters.count", "Topic filters that other nodes subscribe to";
     /// Other nodes whose filters are not all known, so that they are sent everything.
-    pub nodes_unknown: u64,
+    nodes_unknown = "nodes.unknown.count", "Other nodes that get all messages because their subscriptions are not known yet, counted once per shard";
 }
 
 impl Gauges {
-    /// Every gauge: its name in the field's form, its meaning, its value.
-    pub fn iter(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
-        [
-            (
-                "connections.count",
-                "Open connections, including those before CONNECT",
-                self.connections,
-            ),
-            (
-                "live_connections.count",
-                "Clients connected",
-                self.live_connections,
-            ),
-            (
-                "congested_connections.count",
-                "Clients that have been reading too slowly for longer than alarms.client_congestion",
-                self.congested_connections,
-            ),
-            (
-                "sessions.count",
-                "Sessions, connected and offline",
-                self.sessions,
-            ),
-            (
-                "subscriptions.count",
-                "Subscriptions, shared ones included",
-                self.subscriptions,
-            ),
-            (
-                "subscriptions.shared.count",
-                "Shared subscriptions",
-                self.subscriptions_shared,
-            ),
-            (
-                "topics.count",
-                "Distinct subscribed topic filters",
-                self.topics,
-            ),
-            ("retained.count", "Retained messages", self.retained),
-            ("delayed.count", "Delayed messages waiting", self.delayed),
-            (
-                "routes.count",
-                "Topics in the route cache",
-                self.routes_cached,
-            ),
-            (
-                "queued_messages.count",
-                "Messages in sessions' queues",
-                self.queued_messages,
-            ),
-            (
-                "waiting.bytes",
-                "Bytes queued on disk for offline clients",
-                self.waiting_bytes,
-            ),
-            ("memory.pressure", "Memory pressure by node.max_memory: 0 normal, 1 high, 2 critical", self.memory_pressure),
-            (
-                "nodes.filters.count",
-                "Topic filters that other nodes subscribe to",
-                self.nodes_filters,
-            ),
-            (
-                "nodes.unknown.count",
-                "Other nodes that get all messages because their subscriptions are not known yet, counted once per shard",
-                self.nodes_unknown,
-            ),
-        ]
-        .into_iter()
-    }
-
     /// Those of which the most is told, if these are the most that there was: name, meaning, value.
     pub fn highest(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
         let about = "Highest sampled value since startup";
@@ -137,25 +89,6 @@ impl Gauges {
         ] {
             *most = now.max(*most);
         }
-    }
-
-    /// Adds another shard's gauges to these.
-    pub fn add(&mut self, other: &Self) {
-        self.connections += other.connections;
-        self.live_connections += other.live_connections;
-        self.congested_connections += other.congested_connections;
-        self.sessions += other.sessions;
-        self.subscriptions += other.subscriptions;
-        self.subscriptions_shared += other.subscriptions_shared;
-        self.topics += other.topics;
-        self.retained += other.retained;
-        self.delayed += other.delayed;
-        self.routes_cached += other.routes_cached;
-        self.queued_messages += other.queued_messages;
-        self.waiting_bytes += other.waiting_bytes;
-        self.memory_pressure = self.memory_pressure.max(other.memory_pressure);
-        self.nodes_filters += other.nodes_filters;
-        self.nodes_unknown += other.nodes_unknown;
     }
 }
 

@@ -1,4 +1,4 @@
-//! Times told apart finely: eight steps for each doubling.
+//! A latency histogram with eight buckets per doubling.
 
 use core::f64::consts::SQRT_2;
 use core::time::Duration;
@@ -21,8 +21,8 @@ const FRACTION: u64 = (1 << 52) - 1;
 /// The exponent of [`Histogram::LEAST_S`] as numbers have it.
 const LEAST_EXPONENT: usize = 1023 - 20;
 
-/// How often something took how long, in steps of 9 %. They are those of Prometheus' native histograms with schema 3: the
-/// step `n` ends at 2^(n/8) seconds, which belong to it.
+/// A latency histogram with buckets 9 % apart. They are those of Prometheus' native histograms with schema 3: the step `n` ends
+/// at 2^(n/8) seconds, which belong to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Histogram(Box<[u64]>);
 

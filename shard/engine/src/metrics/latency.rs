@@ -1,4 +1,4 @@
-//! How long messages and clients wait, counted by what they waited for.
+//! Latency metrics of messages and clients, by what they waited for.
 
 use core::time::Duration;
 
@@ -11,7 +11,7 @@ const BOUNDS_US: [u64; 15] = [
     1_000_000, 2_500_000, 10_000_000,
 ];
 
-/// How often something took how long.
+/// A latency distribution.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Durations {
     /// Each once; the last place is for those above all bounds.

@@ -1,4 +1,4 @@
-//! Packets that stand in line with their connection until what they promise is durable.
+//! A connection's outgoing packets that wait until what they acknowledge is durable.
 
 use std::collections::VecDeque;
 
@@ -28,7 +28,7 @@ pub(crate) struct AckQueue {
     since: Instant,
 }
 
-/// A packet in line.
+/// A packet in an [`AckQueue`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum QueuedPacket {
     /// An encoded packet of so many bytes.

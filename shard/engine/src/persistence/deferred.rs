@@ -1,5 +1,4 @@
-//! Operations that follow from others: what is removed in one place once it is durable in
-//! another.
+//! Operations that wait for other writes: a record is removed in one place once it is durable in another.
 
 use shard_table::{Key, Slab};
 use store_model::Operation;

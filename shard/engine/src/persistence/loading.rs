@@ -1,4 +1,4 @@
-//! What was read of a session so far for a client that connects, and what of it is in flight.
+//! The partly loaded state of a session that is being resumed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! How much waits for clients that are away, in all sessions of this shard together.
+//! The quota for the stored queues of all offline sessions of a shard.
 
 use store_model::limits::SHARED_ENTRY_BYTES_MAX;
 use wire_message::Message;

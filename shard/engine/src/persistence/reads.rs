@@ -1,4 +1,4 @@
-//! Questions to the store, and what each is for.
+//! Outstanding store reads, and what each is for.
 
 use std::collections::VecDeque;
 
@@ -12,8 +12,8 @@ use super::bodies::Bodies;
 use crate::key::{ExportKey, InboundLinkKey, InternalKey, SessionKey};
 use crate::limits::COUNTS_MAX;
 
-/// Questions under way, and those that wait for their turn. As many as there are sessions that are
-/// being read, times three; and one for each session of an earlier run that gets a message.
+/// Store reads that are outstanding or queued. As many as there are sessions that are being read, times three; and one for each
+/// session of an earlier run that gets a message.
 #[derive(Debug)]
 pub(crate) struct PendingReads {
     asked: Slab<(Reader, Priority)>,
@@ -27,14 +27,14 @@ pub(crate) struct PendingReads {
     bodies: Bodies,
 }
 
-/// Whether somebody waits for an answer.
+/// Whether a client waits for a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Priority {
     Foreground,
     Background,
 }
 
-/// Who asks.
+/// What a read is for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Reader {
     /// Another node, for a session that goes there.
@@ -50,7 +50,7 @@ pub(crate) enum Reader {
     Session(SessionKey, ReadKind),
 }
 
-/// What is asked about a session. Numbers tell late answers from those that are awaited.
+/// What is read of a session. Numbers tell late answers from those that are awaited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadKind {
     /// Entries in flight that stand behind those that were read.

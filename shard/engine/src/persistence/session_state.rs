@@ -1,4 +1,4 @@
-//! What a stored session has beside its memory, while there is something.
+//! The on-disk part of a persistent session's state.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

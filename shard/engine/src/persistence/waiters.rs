@@ -1,4 +1,4 @@
-//! Who waits for what to be durable, here and on other shards.
+//! Durability watermarks of this and other shards, and what waits for them.
 
 use std::collections::VecDeque;
 
@@ -73,12 +73,12 @@ impl Watermarks {
     }
 }
 
-/// Who is told when what it waits for is durable.
+/// What is resumed when a watermark is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DurableWaiter {
     /// A session that has come from another node, or what waited there; by the hash of its client id.
     Arrival(u64),
-    /// The packets that stand in line with a connection.
+    /// The packets that wait in the ack queue of a connection.
     Connection(ConnectionKey),
     /// Operations that follow from others.
     Deferred(DeferredKey),
@@ -138,10 +138,8 @@ impl DurableWaiters {
     /// The next one who waited for what `shard` has reached by now.
     pub(crate) fn next_ready(&mut self, shard: ShardId) -> Option<DurableWaiter> {
         let progress = &mut self.shards[shard.index()];
-        let ready = progress
-            .queue
-            .front()
-            .is_some_and(|(mark, _)| *mark <= progress.reached);
+        let ready = progress.queue.front();
+        let ready = ready.is_some_and(|(mark, _)| *mark <= progress.reached);
         ready.then(|| progress.queue.pop_front().map(|(_, waiter)| waiter))?
     }
 

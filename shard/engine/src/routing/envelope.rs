@@ -1,4 +1,4 @@
-//! One message on its way to many sessions: encoded once for each form, copied at most once.
+//! A message during fan-out: encoded once per form, copied at most once.
 
 use std::sync::Arc;
 
@@ -45,7 +45,7 @@ pub(crate) struct Encoded {
     pub(crate) packet_bytes: u32,
 }
 
-/// What is particular to a receiver.
+/// The options of a delivery that differ by subscriber.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DeliveryOptions<'a> {
     pub(crate) qos: Qos,

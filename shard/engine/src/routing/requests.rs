@@ -7,7 +7,7 @@ use wire_message::{Map, Seed, TopicName};
 use crate::interface::RequestId;
 use crate::key::{ConnectionKey, InboundLinkKey, InternalKey, SessionKey, SubscribeKey};
 
-/// Marks keys of questions for routes.
+/// Marks keys of route queries.
 #[derive(Debug)]
 pub(crate) enum OfResolving {}
 
@@ -27,7 +27,7 @@ pub(crate) enum Request {
     Interest(SubscribeKey),
     /// Nothing: nobody waits for the answer.
     Nobody,
-    /// Retained messages for a session's feed.
+    /// Retained messages for a session's replay.
     Retained(SessionKey),
     /// A part of a route.
     Route(ResolvingKey),
@@ -62,10 +62,8 @@ impl Requests {
 
     /// The request that an answer is to.
     pub(crate) fn take(&mut self, id: RequestId) -> Request {
-        let key = self
-            .asked
-            .key_from(id.0)
-            .expect("a shard answers what it was asked, once");
+        let key = self.asked.key_from(id.0);
+        let key = key.expect("a shard answers what it was asked, once");
         self.asked.remove(key).expect("the key was just found")
     }
 
@@ -94,10 +92,8 @@ impl Requests {
     }
 
     pub(crate) fn remove_resolving(&mut self, key: ResolvingKey) -> Resolving {
-        let (resolving, listed) = self
-            .resolving
-            .remove(key)
-            .expect("the question is under way");
+        let removed = self.resolving.remove(key);
+        let (resolving, listed) = removed.expect("the question is under way");
         if listed {
             self.by_topic.remove(resolving.topic());
         }
@@ -110,12 +106,12 @@ impl Requests {
     }
 }
 
-/// A route that was asked for one message. It is good for that even if it is outdated by now, unless a fence has passed: then a
+/// A route that was asked for one message. It is good for that even if it is outdated by now, unless a barrier has passed: then a
 /// session may be about to leave a node, and rely on all that follows going to its new one, too.
 #[derive(Clone, Debug)]
 pub(crate) struct PinnedRoute {
     pub(crate) pending: Pending,
-    /// How many fences had passed this shard when it was asked for.
+    /// How many barriers had passed this shard when it was asked for.
     pub(crate) barriers: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The rings to the other shards as the engine sees them: room, requests under way, who waits.
+//! The engine's view of the rings to other shards: free slots, outstanding requests, waiting connections.
 
 use std::collections::VecDeque;
 
@@ -12,7 +12,7 @@ use crate::interface::{
 use crate::key::ConnectionKey;
 use crate::limits::{PACKETS_BYTES_MAX, REQUESTS_PER_PEER_MAX, RING_RESERVE};
 
-/// The ring of entries to one shard.
+/// The ring to one shard.
 #[derive(Debug, Default)]
 struct Ring {
     /// Free slots, less what was pushed since the driver last said.
@@ -23,19 +23,19 @@ struct Ring {
     outbox: VecDeque<RingMessage>,
     /// Connections that hold a packet until there is room.
     waiting: Vec<ConnectionKey>,
-    /// Usual publishes that go together, and have their slot; empty between calls.
+    /// Simple publishes that go together, and have their slot; empty between calls.
     packets: BatchBuffer,
     /// The first bytes of them, all in one: that tells their qualities of service.
     firsts: u8,
     /// Whether one of them is acknowledged only when the other end has it.
     is_awaited: bool,
-    /// Entries pushed so far, without adoptions: the number of the last one.
+    /// Entries pushed so far, without handovers: the number of the last one.
     pushed: u64,
     /// The shard has as much to write as it may.
     is_behind: bool,
 }
 
-/// The rings of entries to all shards, one's own included and unused.
+/// The rings to all shards (this shard's own is unused), and the requests that await replies.
 #[derive(Debug)]
 pub(crate) struct Rings {
     rings: Vec<Ring>,
@@ -43,7 +43,7 @@ pub(crate) struct Rings {
     requests: Requests,
 }
 
-/// Publishes of one client that follow each other.
+/// The batch of one client's consecutive publishes that is being collected.
 #[derive(Debug, Default)]
 struct OpenBatch {
     /// Whose packets are being collected.
@@ -115,7 +115,7 @@ impl Rings {
         link.room -= 1;
     }
 
-    /// Puts a usual publish with others that go to the same shards, to each of which
+    /// Puts a simple publish with others that go to the same shards, to each of which
     /// [`Self::has_room`] has promised a slot; their number. [`Self::send_packets`] must follow before
     /// anything else is pushed.
     #[inline]
@@ -222,7 +222,7 @@ impl Rings {
         link.pushed + 1
     }
 
-    /// Pushes the usual publishes that were collected.
+    /// Pushes the simple publishes that were collected.
     #[inline]
     pub(crate) fn send_packets(&mut self, out: &mut Outputs) {
         if self.run.sender.is_some() {

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use shard_topics::{
-    Current, Cursors, FilterId, Index, Interest, Lookup, RouteCache, RouteCacheLimits, TopicKey,
+    Current, Cursors, FilterId, GroupId, Index, Interest, Lookup, Pending, RouteCache,
+    RouteCacheLimits, SessionIndex, Subscription, SubscriptionId, TopicKey,
 };
 
+use crate::key::SessionKey;
 use crate::limits::ROUTE_BYTES_PER_TOPIC;
 use crate::settings::ShardInfo;
 
@@ -85,10 +87,8 @@ impl Router {
         info: &ShardInfo,
     ) -> Option<(Current<'_>, &Index)> {
         let (interest, index) = (&self.interest, &self.index);
-        Some((
-            self.routes.current(topic, &info.epochs, interest, index)?,
-            index,
-        ))
+        let current = self.routes.current(topic, &info.epochs, interest, index)?;
+        Some((current, index))
     }
 
     /// The route of a topic, or whom to ask for it.
@@ -96,6 +96,21 @@ impl Router {
     pub(crate) fn lookup(&mut self, key: TopicKey<'_>, info: &ShardInfo) -> Lookup<'_> {
         let (interest, index) = (&self.interest, &self.index);
         self.routes.lookup(key, &info.epochs, interest, index)
+    }
+
+    /// Begins a route with what this shard knows; the owners of the topic's keys add the rest.
+    pub(crate) fn begin_resolving(&self, key: TopicKey<'_>, info: &ShardInfo) -> Pending {
+        Pending::new(key, info.seed, &info.epochs, &self.interest)
+    }
+
+    /// The options of one of a session's subscriptions.
+    pub(crate) fn subscription(&self, id: SubscriptionId, key: SessionKey) -> Option<Subscription> {
+        self.index.subscription(id, SessionIndex(key.index()))
+    }
+
+    /// The hash by which other shards know a shared subscription, given its local id.
+    pub(crate) fn group_hash(&self, group: u32) -> u64 {
+        self.index.group(GroupId::from_bits(group)).hash()
     }
 
     /// The filters of this shard that match a topic.

@@ -1,4 +1,4 @@
-//! Counters that shards share with the control side: those of a rule, and the level of an action's buffer.
+//! Counters that shards share with the control plane: those of a rule, and the level of an action's buffer.
 
 use core::sync::atomic::Ordering::Relaxed;
 use core::sync::atomic::{AtomicI64, AtomicU64};

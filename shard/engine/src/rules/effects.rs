@@ -63,7 +63,7 @@ impl Lineage {
     }
 }
 
-/// Something that a shard tells the control side about rules.
+/// Something that a shard tells the control plane about rules.
 #[derive(Debug)]
 pub enum RuleReport {
     /// An entry for an action's buffer, on a node without a store.

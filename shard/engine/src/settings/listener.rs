@@ -1,4 +1,4 @@
-//! What holds for the connections of one listener.
+//! The settings of one listener.
 
 use core::time::Duration;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What the broker does with topics of its own accord.
+//! Settings for retained and delayed messages, shared subscriptions, events, auto-subscribe and topic rewrite.
 
 use core::time::Duration;
 

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
-    Access, AclAction, AclRules, AclTrigger, AuthDecision, ControlInput, ControlOutput,
-    CredentialKind, ExternalAccess, Input, Permission, Principal, Settings, TransportInfo,
+    Access, AclAction, AclRules, AuthDecision, ControlOutput, CredentialKind, Input, Permission,
+    Principal, Settings, TransportInfo,
 };
 use store_model::UnixMillis;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, ReasonCode, Version};
 
+use super::clients::{EXTERNAL_ACL, acl_answer};
 use super::harness::Broker;
 
 const HOME: &str = "127.0.0.1:4001";
@@ -117,10 +118,7 @@ fn a_page_from_elsewhere_is_not_on_this_machine() {
 
 #[test]
 fn what_was_said_about_a_right_holds_for_the_address_that_it_was_said_about() {
-    let mut broker = broker(Arc::new(ExternalAccess {
-        connecting: false,
-        acting: true,
-    }));
+    let mut broker = broker(Arc::new(EXTERNAL_ACL));
     let client = broker.client(Version::V5, "c");
     // The address that was asked about, if anybody was.
     let publish = |broker: &mut Broker| {
@@ -131,12 +129,7 @@ fn what_was_said_about_a_right_holds_for_the_address_that_it_was_said_about() {
         else {
             return None;
         };
-        let answer = ControlInput::Authorized {
-            connection,
-            occasion: AclTrigger::Packet,
-            verdicts: vec![Permission::Allow],
-            lasts: Duration::from_secs(10),
-        };
+        let answer = acl_answer(connection, vec![Permission::Allow], Duration::from_secs(10));
         broker.input(0, Input::Control(Box::new(answer)));
         Some(asker.peer.ip().to_string())
     };

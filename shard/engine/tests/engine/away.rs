@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use wire_message::Qos;
-use wire_mqtt::{Packet, Publish};
+use wire_mqtt::Packet;
 
-use super::clients::{id, topic};
+use super::clients::publish_packet;
 use super::nodes::Nodes;
 
 /// Bytes that a node has on its disk for others.
@@ -124,11 +124,7 @@ fn what_expires_on_its_way_to_a_node_that_is_away_does_not_come() {
     let (client, _) = nodes.resume(1, "s");
     nodes.subscribe(1, client, "t", Qos::AtLeastOnce);
     for (number, (payload, expiry_s)) in (1..).zip([("a", 100), ("short", 1), ("long", 100)]) {
-        let mut publish = Publish {
-            qos: Qos::AtLeastOnce,
-            packet_id: Some(id(number)),
-            ..Publish::new(topic("t"), payload.as_bytes())
-        };
+        let mut publish = publish_packet("t", payload.as_bytes(), Qos::AtLeastOnce, number);
         publish.properties.expiry_interval_s = Some(expiry_s);
         nodes.brokers[0].send(publisher, &Packet::Publish(publish));
     }

@@ -1,9 +1,16 @@
 //! Shorthands for what clients send.
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use shard_engine::{
+    Access, AclTrigger, ConnectionKey, ControlInput, ExternalAccess, ListenerSettings, Permission,
+    Settings,
+};
 use wire_message::{Qos, TopicRef};
 use wire_mqtt::{
     Ack, FilterRequest, FilterRequests, Packet, PacketId, Publish, ReasonCode, Subscribe,
-    SubscribeProperties,
+    SubscribeProperties, Will, WillProperties,
 };
 
 use super::harness::{Broker, Client};
@@ -16,6 +23,91 @@ pub(crate) fn id(value: u16) -> PacketId {
 /// A topic.
 pub(crate) fn topic(text: &str) -> TopicRef<'_> {
     TopicRef::new(text).expect("a test's topic is valid")
+}
+
+/// The control plane decides what clients may do.
+pub(crate) const EXTERNAL_ACL: ExternalAccess = ExternalAccess {
+    connecting: false,
+    acting: true,
+};
+
+/// The control plane decides who may connect.
+pub(crate) const EXTERNAL_AUTHENTICATION: ExternalAccess = ExternalAccess {
+    connecting: true,
+    acting: false,
+};
+
+/// The default settings with another access policy.
+pub(crate) fn settings_with_access(access: impl Access + 'static) -> Settings {
+    Settings {
+        access: Arc::new(access),
+        ..Settings::default()
+    }
+}
+
+/// The default settings with another listener.
+pub(crate) fn settings_with_listener(listener: ListenerSettings) -> Settings {
+    Settings {
+        listeners: vec![listener],
+        ..Settings::default()
+    }
+}
+
+/// The control plane's answer about a packet.
+pub(crate) const fn acl_answer(
+    connection: ConnectionKey,
+    verdicts: Vec<Permission>,
+    lasts: Duration,
+) -> ControlInput {
+    ControlInput::Authorized {
+        connection,
+        occasion: AclTrigger::Packet,
+        verdicts,
+        lasts,
+    }
+}
+
+/// A SUBSCRIBE without properties.
+pub(crate) fn subscribe_packet<'a>(
+    packet_id: u16,
+    requests: &'a [FilterRequest<'a>],
+) -> Subscribe<'a> {
+    Subscribe {
+        packet_id: id(packet_id),
+        properties: SubscribeProperties::default(),
+        requests: FilterRequests::new(requests),
+    }
+}
+
+/// A PUBLISH that is acknowledged.
+pub(crate) fn publish_packet<'a>(
+    to: &'a str,
+    payload: &'a [u8],
+    qos: Qos,
+    packet_id: u16,
+) -> Publish<'a> {
+    Publish {
+        qos,
+        packet_id: Some(id(packet_id)),
+        ..Publish::new(topic(to), payload)
+    }
+}
+
+/// A will without properties that is not retained.
+pub(crate) fn plain_will<'a>(to: &'a str, payload: &'a [u8], qos: Qos) -> Will<'a> {
+    Will {
+        topic: topic(to),
+        payload,
+        qos,
+        retain: false,
+        properties: WillProperties::default(),
+    }
+}
+
+/// The payloads that a client has received since the last call.
+pub(crate) fn payloads(broker: &mut Broker, client: Client) -> Vec<String> {
+    let messages = broker.messages(client);
+    messages.into_iter().map(|(_, payload)| payload).collect()
 }
 
 impl Broker {

@@ -6,9 +6,9 @@ use shard_engine::{ControlInput, ControlOutput, Durations, Input, QuestionId};
 use wire_message::Qos;
 use wire_mqtt::{Ack, Packet, ReasonCode, Version};
 
-use super::clients::id;
+use super::clients::{id, payloads};
 use super::harness::Broker;
-use super::stored::{payloads, persistent, stored};
+use super::stored::{persistent, stored};
 
 const SECOND: Duration = Duration::from_secs(1);
 

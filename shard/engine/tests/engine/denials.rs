@@ -9,9 +9,9 @@ use shard_engine::{
     RewriteRule, Settings,
 };
 use wire_message::{Qos, TopicFilter};
-use wire_mqtt::{Connect, ReasonCode, Version, Will, WillProperties};
+use wire_mqtt::{Connect, ReasonCode, Version};
 
-use super::clients::topic;
+use super::clients::{plain_will, settings_with_listener};
 use super::harness::Broker;
 use super::overloads;
 use super::rights::{change, forbidding};
@@ -48,13 +48,7 @@ fn every_denial_is_told_and_nothing_else() {
     broker.publish(client, "no/2", "x", Qos::AtMostOnce);
     broker.subscribe(client, "no/#", Qos::AtMostOnce);
     assert_eq!(told(&mut broker), ["c do no/1", "c do no/2", "c do no/#"]);
-    let will = Will {
-        topic: topic("no/will"),
-        payload: b"x",
-        qos: Qos::AtMostOnce,
-        retain: false,
-        properties: WillProperties::default(),
-    };
+    let will = plain_will("no/will", b"x", Qos::AtMostOnce);
     broker.connect(&Connect {
         will: Some(will),
         ..Connect::new(Version::V5, "d")
@@ -88,13 +82,7 @@ fn what_nobody_may_is_told_of_like_what_rules_deny() {
     }
     assert_eq!(told(&mut broker), topics.map(|it| format!("c do {it}")));
     for name in ["$SYS/x", "a", "b"] {
-        let will = Will {
-            topic: topic(name),
-            payload: b"x",
-            qos: Qos::AtMostOnce,
-            retain: false,
-            properties: WillProperties::default(),
-        };
+        let will = plain_will(name, b"x", Qos::AtMostOnce);
         broker.connect(&Connect {
             will: Some(will),
             ..Connect::new(Version::V5, "d")
@@ -113,13 +101,7 @@ fn a_client_without_a_place_is_told_of() {
         mountpoint: "${username}/".into(),
         ..ListenerSettings::default()
     };
-    let mut broker = Broker::with(
-        Settings {
-            listeners: vec![mounted],
-            ..Settings::default()
-        },
-        1,
-    );
+    let mut broker = Broker::with(settings_with_listener(mounted), 1);
     broker.connect(&Connect {
         username: Some("+"),
         ..Connect::new(Version::V5, "c")
@@ -151,13 +133,7 @@ fn a_connection_that_its_listener_refuses_is_told_of() {
         connections_max: 1,
         ..ListenerSettings::default()
     };
-    let mut broker = Broker::with(
-        Settings {
-            listeners: vec![listener],
-            ..Settings::default()
-        },
-        1,
-    );
+    let mut broker = Broker::with(settings_with_listener(listener), 1);
     broker.open(0);
     let refused = broker.try_open().expect_err("there is one");
     let peer = "192.0.2.1:4000".parse().expect("valid");

@@ -7,6 +7,7 @@ use shard_session::Aside;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, PacketId, Publish, Version};
 
+use super::clients::payloads;
 use super::harness::{Broker, Client};
 
 impl Broker {
@@ -43,11 +44,6 @@ fn divided(broker: &mut Broker) -> Client {
     assert_eq!(division.aside.window, 2);
     broker.take(client);
     client
-}
-
-fn payloads(broker: &mut Broker, client: Client) -> Vec<String> {
-    let messages = broker.messages(client).into_iter();
-    messages.map(|(_, payload)| payload).collect()
 }
 
 #[test]

@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
-    Access, AclAction, AclRules, AclTrigger, AdminQuery, AuthDecision, ControlInput, ControlOutput,
-    CredentialKind, Input, Permission, Principal, QuestionId, Settings,
+    Access, AclAction, AclRules, AdminQuery, AuthDecision, ControlInput, ControlOutput,
+    CredentialKind, Input, Permission, Principal, QuestionId,
 };
 use store_model::UnixMillis;
 use wire_message::Qos;
 use wire_mqtt::{ReasonCode, Version};
 
+use super::clients::{acl_answer, settings_with_access};
 use super::harness::Broker;
 
 /// Rules that say the same about everything. Their last change was about what begins with a word.
@@ -47,12 +48,7 @@ impl AclRules for Edition {
 }
 
 impl Access for Edition {
-    fn welcome(
-        &self,
-        _who: &Principal<'_>,
-        _proof: CredentialKind,
-        _now: UnixMillis,
-    ) -> AuthDecision {
+    fn welcome(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
         AuthDecision::Accept
     }
 
@@ -77,11 +73,7 @@ impl Access for Edition {
 
 #[test]
 fn a_change_of_rules_has_only_that_asked_again_that_it_is_about() {
-    let settings = Settings {
-        access: Arc::new(Edition::new(1, "")),
-        ..Settings::default()
-    };
-    let mut broker = Broker::with(settings, 1);
+    let mut broker = Broker::with(settings_with_access(Edition::new(1, "")), 1);
     let clients = ["c", "d"].map(|name| broker.client(Version::V5, name));
     // About which client and topic the control side was asked.
     let asked = |broker: &mut Broker| {
@@ -91,12 +83,8 @@ fn a_change_of_rules_has_only_that_asked_again_that_it_is_about() {
                 broker.publish(client, topic, "x", Qos::AtLeastOnce);
                 if let Some(ControlOutput::Authorize { connection, .. }) = broker.control.pop() {
                     asked.push(format!("{name}/{topic}"));
-                    let answer = ControlInput::Authorized {
-                        connection,
-                        occasion: AclTrigger::Packet,
-                        verdicts: vec![Permission::Allow],
-                        lasts: Duration::from_mins(1),
-                    };
+                    let answer =
+                        acl_answer(connection, vec![Permission::Allow], Duration::from_mins(1));
                     broker.input(0, Input::Control(Box::new(answer)));
                     broker.settle();
                 }

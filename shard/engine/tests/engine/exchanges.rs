@@ -9,28 +9,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
-    Access, AclAction, AclRules, AclTrigger, AuthDecision, AuthState, AuthenticationStep,
-    Certificate, ConnectionKey, ControlInput, ControlOutput, CredentialKind, DenyReason,
-    ExternalAccess, Grant, Input, ListenerId, ListenerSettings, MqttSettings, Permission,
-    Principal, Settings, TransportInfo, Zone,
+    Access, AclAction, AclRules, AuthDecision, AuthState, AuthenticationStep, Certificate,
+    ConnectionKey, ControlInput, ControlOutput, CredentialKind, DenyReason, ExternalAccess, Grant,
+    Input, ListenerId, ListenerSettings, MqttSettings, Permission, Principal, Settings,
+    TransportInfo, Zone,
 };
 use store_model::UnixMillis;
 use wire_message::Qos;
 use wire_mqtt::{Auth, AuthProperties, Connect, Packet, ReasonCode, Version};
 
+use super::clients::{EXTERNAL_AUTHENTICATION, acl_answer, settings_with_access};
 use super::harness::{Broker, Client};
 
 const METHOD: &str = "M";
 
 fn settings() -> Settings {
-    let access = ExternalAccess {
-        connecting: true,
-        acting: false,
-    };
-    Settings {
-        access: Arc::new(access),
-        ..Settings::default()
-    }
+    settings_with_access(EXTERNAL_AUTHENTICATION)
 }
 
 fn connect(client: &str) -> Connect<'_> {
@@ -287,12 +281,7 @@ impl AclRules for NotUsers {
 }
 
 impl Access for NotUsers {
-    fn welcome(
-        &self,
-        _who: &Principal<'_>,
-        _proof: CredentialKind,
-        _now: UnixMillis,
-    ) -> AuthDecision {
+    fn welcome(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
         AuthDecision::Ask
     }
 
@@ -307,11 +296,7 @@ impl Access for NotUsers {
 
 #[test]
 fn rules_about_who_a_client_is_now_count_more_than_what_was_said_of_it_before() {
-    let settings = Settings {
-        access: Arc::new(NotUsers),
-        ..Settings::default()
-    };
-    let mut broker = Broker::with(settings, 1);
+    let mut broker = Broker::with(settings_with_access(NotUsers), 1);
     let client = broker.connect(&connect("c"));
     let (connection, _) = asked(&mut broker);
     let_in(&mut broker, connection, Grant::default());
@@ -322,12 +307,7 @@ fn rules_about_who_a_client_is_now_count_more_than_what_was_said_of_it_before() 
         let question = broker.control.pop();
         assert_eq!(question.is_some(), is_asked, "{question:?}");
         if let Some(ControlOutput::Authorize { connection, .. }) = question {
-            let answer = ControlInput::Authorized {
-                connection,
-                occasion: AclTrigger::Packet,
-                verdicts: vec![Permission::Allow],
-                lasts: Duration::from_mins(1),
-            };
+            let answer = acl_answer(connection, vec![Permission::Allow], Duration::from_mins(1));
             say(&mut broker, answer);
         }
         assert_eq!(broker.messages(client).len(), 1);
@@ -375,11 +355,7 @@ fn what_the_transport_has_proved_outlasts_what_is_proved_anew() {
         connecting: true,
         acting: true,
     };
-    let settings = Settings {
-        access: Arc::new(access),
-        ..Settings::default()
-    };
-    let mut broker = Broker::with(settings, 1);
+    let mut broker = Broker::with(settings_with_access(access), 1);
     let client = broker.connect(&connect("c"));
     let (connection, _) = asked(&mut broker);
     let known = Grant {

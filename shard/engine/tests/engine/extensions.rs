@@ -14,7 +14,7 @@ use shard_topics::{RetainHandling, Strategy, TopicKey};
 use wire_message::{Expiry, MessageRef, PublisherId, Qos, TopicFilter};
 use wire_mqtt::{Connect, Version};
 
-use super::clients::topic;
+use super::clients::{settings_with_listener, topic};
 use super::harness::{Broker, SEED};
 
 #[test]
@@ -81,10 +81,7 @@ fn clients_of_a_mounted_listener_live_below_their_mount_point() {
         mountpoint,
         ..ListenerSettings::default()
     };
-    let settings = Settings {
-        listeners: vec![listener],
-        ..Settings::default()
-    };
+    let settings = settings_with_listener(listener);
     for shards in [1, 2] {
         let mut broker = Broker::with(settings.clone(), shards);
         let (one, two) = (

@@ -15,10 +15,10 @@ use store_model::UnixMillis;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicFilter};
 use wire_mqtt::{Connect, ReasonCode, Version};
 
-use super::clients::topic;
+use super::clients::{payloads, topic};
 use super::harness::{Broker, Client};
 use super::inquiries::clients;
-use super::rights::{change, forbidding, payloads};
+use super::rights::{change, forbidding};
 
 /// Says to the control side's oldest question that the client may connect.
 pub(crate) fn answer(broker: &mut Broker, grant: Grant) {

@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
-    Access, AclAction, AclRules, AclTrigger, AuthDecision, ControlInput, ControlOutput, Counters,
-    CredentialKind, ExternalAccess, Grant, Input, Permission, Principal, Settings,
+    Access, AclAction, AclRules, AuthDecision, ControlInput, ControlOutput, Counters,
+    CredentialKind, Grant, Input, Permission, Principal, Settings,
 };
 use store_model::UnixMillis;
 use wire_message::Qos;
 use wire_mqtt::{Connect, ReasonCode, Version};
 
+use super::clients::{EXTERNAL_AUTHENTICATION, acl_answer, settings_with_access};
 use super::grants::{answer, with_password};
 use super::harness::{Broker, Client};
 
@@ -148,12 +149,7 @@ fn what_others_decide_is_counted_as_asked_and_then_as_known() {
         let Some(ControlOutput::Authorize { connection, .. }) = broker.control.pop() else {
             unreachable!("the control side is asked")
         };
-        let answer = ControlInput::Authorized {
-            connection,
-            occasion: AclTrigger::Packet,
-            verdicts: vec![Permission::Allow],
-            lasts: Duration::from_secs(9),
-        };
+        let answer = acl_answer(connection, vec![Permission::Allow], Duration::from_secs(9));
         broker.input(0, Input::Control(Box::new(answer)));
         broker.settle();
         publish(broker, client, "e");
@@ -204,15 +200,8 @@ fn who_is_let_in_is_counted_by_what_it_has_proved() {
 
 #[test]
 fn nothing_is_counted_where_nobody_is_asked() {
-    let outside = ExternalAccess {
-        connecting: true,
-        acting: false,
-    };
-    let settings = Settings {
-        access: Arc::new(outside),
-        ..Settings::default()
-    };
-    let mut broker = Broker::with(settings, 1);
+    let outside = EXTERNAL_AUTHENTICATION;
+    let mut broker = Broker::with(settings_with_access(outside), 1);
     broker.connect(&Connect::new(Version::V5, "c"));
     answer(&mut broker, Grant::default());
     let client = broker.connect(&Connect::new(Version::V5, "p"));

@@ -9,10 +9,11 @@ use shard_rules::{
     Reply, Verdict,
 };
 use wire_message::Qos;
-use wire_mqtt::{Packet, ReasonCode, Version};
+use wire_mqtt::{ReasonCode, Version};
 
+use super::clients::payloads;
 use super::harness::{Broker, Client};
-use super::rights::payloads;
+use super::rules::acks;
 
 fn interest(filter: &str) -> HookInterest {
     HookInterest {
@@ -75,16 +76,6 @@ fn subscriber(broker: &mut Broker, id: &str, filter: &str) -> Client {
     client
 }
 
-fn reasons(broker: &mut Broker, client: Client) -> Vec<ReasonCode> {
-    let mut reasons = Vec::new();
-    broker.take_with(client, |packet| {
-        if let Packet::Puback(ack) | Packet::Pubrec(ack) = packet {
-            reasons.push(ack.reason);
-        }
-    });
-    reasons
-}
-
 #[test]
 fn hooks_run_once_and_in_order_whatever_path_the_topic_took_before() {
     for (shards, qos) in [
@@ -126,7 +117,7 @@ fn a_publisher_is_told_what_hooks_have_made_of_its_message() {
         ReasonCode::ImplementationSpecificError,
     );
     assert_eq!(
-        reasons(&mut broker, publisher),
+        acks(&mut broker, publisher),
         [ReasonCode::Success, none, failed, ReasonCode::Success]
     );
     // The plugin's own message does not pass the hooks.
@@ -198,7 +189,7 @@ fn a_parked_packet_keeps_its_verdict_and_holds_up_only_its_own_connection() {
         broker.input(shard, Input::Control(Box::new(answer)));
         assert_eq!(payloads(&mut broker, reader), expected);
         assert_eq!(
-            (reasons(&mut broker, waiting).len(), first.counts().calls),
+            (acks(&mut broker, waiting).len(), first.counts().calls),
             (1, 1)
         );
     }

@@ -19,7 +19,7 @@ use store_model::UnixMillis;
 use wire_message::Qos;
 use wire_mqtt::{Ack, Connect, Packet, ReasonCode, Version};
 
-use super::clients::id;
+use super::clients::{id, payloads, settings_with_access, settings_with_listener};
 use super::harness::{Broker, Client};
 use super::nodes::Nodes;
 
@@ -47,12 +47,7 @@ impl AclRules for Own {
 }
 
 impl Access for Own {
-    fn welcome(
-        &self,
-        _who: &Principal<'_>,
-        _proof: CredentialKind,
-        _now: UnixMillis,
-    ) -> AuthDecision {
+    fn welcome(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
         AuthDecision::Accept
     }
 
@@ -66,10 +61,7 @@ impl Access for Own {
 }
 
 fn own(others: Permission) -> Settings {
-    Settings {
-        access: Arc::new(Own { others }),
-        ..Settings::default()
-    }
+    settings_with_access(Own { others })
 }
 
 fn lasting<'a>(client: &'a str, username: &'a str) -> Connect<'a> {
@@ -81,11 +73,6 @@ fn lasting<'a>(client: &'a str, username: &'a str) -> Connect<'a> {
 
 fn come_back(broker: &mut Broker, username: &str) -> Client {
     broker.connect(&lasting("c", username))
-}
-
-fn payloads(broker: &mut Broker, client: Client) -> Vec<String> {
-    let messages = broker.messages(client).into_iter();
-    messages.map(|(_, payload)| payload).collect()
 }
 
 fn subscriptions(broker: &Broker) -> u64 {
@@ -363,11 +350,7 @@ fn a_session_does_not_lead_into_another_users_place() {
         mountpoint: "${username}/".into(),
         ..ListenerSettings::default()
     };
-    let settings = Settings {
-        listeners: vec![mounted],
-        ..Settings::default()
-    };
-    let mut broker = Broker::with(settings, 1);
+    let mut broker = Broker::with(settings_with_listener(mounted), 1);
     let alice = come_back(&mut broker, "alice");
     broker.subscribe(alice, "#", Qos::AtLeastOnce);
     broker.publish(alice, "t", "sent", Qos::AtLeastOnce);

@@ -11,12 +11,9 @@ use shard_engine::{
 };
 use shard_topics::Subscription;
 use wire_message::{Qos, TopicFilter, TopicName};
-use wire_mqtt::{
-    Connect, ConnectProperties, FilterRequest, FilterRequests, Packet, ReasonCode, Subscribe,
-    SubscribeProperties, Version, Will, WillProperties,
-};
+use wire_mqtt::{Connect, ConnectProperties, FilterRequest, Packet, ReasonCode, Version};
 
-use super::clients::{id, topic};
+use super::clients::{plain_will, subscribe_packet};
 use super::harness::Broker;
 
 pub(crate) fn inquire(broker: &mut Broker, shard: usize, inquiry: AdminQuery) -> AdminReply {
@@ -302,13 +299,7 @@ fn an_end_is_one_for_clients_that_are_there_and_for_those_that_are_not() {
             session_expiry_interval_s: Some(1_000),
             ..ConnectProperties::default()
         },
-        will: Some(Will {
-            topic: topic("will"),
-            payload: b"gone",
-            qos: Qos::AtMostOnce,
-            retain: false,
-            properties: WillProperties::default(),
-        }),
+        will: Some(plain_will("will", b"gone", Qos::AtMostOnce)),
         ..Connect::new(Version::V5, "c")
     };
     let client = broker.connect(&connect);
@@ -354,11 +345,7 @@ fn a_posting_is_published_to_all_shards_and_ends_in_time() {
         broker.pass(Duration::from_secs(wait));
         let late = broker.client(Version::V5, &format!("late{wait}"));
         let wish = [FilterRequest::new("news", Qos::AtMostOnce)];
-        let subscribe = Subscribe {
-            packet_id: id(1),
-            properties: SubscribeProperties::default(),
-            requests: FilterRequests::new(&wish),
-        };
+        let subscribe = subscribe_packet(1, &wish);
         broker.send(late, &Packet::Subscribe(subscribe));
         assert_eq!(broker.messages(late).len(), retained);
     }

@@ -3,22 +3,15 @@
 use std::time::Duration;
 
 use wire_message::Qos;
-use wire_mqtt::{
-    Connect, FilterRequest, FilterRequests, Packet, Subscribe, SubscribeProperties, UserProperties,
-    Version,
-};
+use wire_mqtt::{Connect, FilterRequest, Packet, UserProperties, Version};
 
-use super::clients::id;
+use super::clients::subscribe_packet;
 use super::harness::Client;
 use super::nodes::Nodes;
 
 /// A SUBSCRIBE, for those who look at all that follows it.
 pub(crate) fn subscribe<'a>(requests: &'a [FilterRequest<'a>]) -> Packet<'a> {
-    Packet::Subscribe(Subscribe {
-        packet_id: id(5),
-        properties: SubscribeProperties::default(),
-        requests: FilterRequests::new(requests),
-    })
+    Packet::Subscribe(subscribe_packet(5, requests))
 }
 
 impl Nodes {

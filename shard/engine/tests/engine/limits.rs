@@ -8,7 +8,7 @@ use shard_session::Overflow;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{id, topic};
+use super::clients::{id, settings_with_listener, topic};
 use super::harness::Broker;
 
 fn with(change: impl FnOnce(&mut Settings)) -> Broker {
@@ -128,11 +128,7 @@ fn v5_3_1_2_24_a_client_gets_no_packet_larger_than_it_accepts() {
         broker.publish(publisher, "t", &payload, qos);
     }
     broker.publish(publisher, "t", "small", Qos::AtLeastOnce);
-    let payloads: Vec<_> = broker
-        .messages(subscriber)
-        .into_iter()
-        .map(|(_, p)| p)
-        .collect();
+    let payloads = super::clients::payloads(&mut broker, subscriber);
     assert_eq!(payloads, ["small"]);
     assert_eq!(broker.engines[0].counters().delivery_dropped_too_large, 2);
 }
@@ -368,13 +364,7 @@ fn a_listener_takes_as_many_connections_as_it_may() {
         connections_max: 2,
         ..ListenerSettings::default()
     };
-    let mut broker = Broker::with(
-        Settings {
-            listeners: vec![listener],
-            ..Settings::default()
-        },
-        1,
-    );
+    let mut broker = Broker::with(settings_with_listener(listener), 1);
     let first = broker.open(0);
     broker.open(0);
     assert_eq!(broker.try_open(), Err(Refused::Connections));

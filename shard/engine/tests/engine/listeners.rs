@@ -7,16 +7,13 @@ use shard_session::Rate;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{id, topic};
+use super::clients::{id, settings_with_listener, topic};
 use super::harness::Broker;
 
 const FIRST: ListenerId = ListenerId(0);
 
 fn with(listener: ListenerSettings, shards: usize) -> Broker {
-    let settings = Settings {
-        listeners: vec![listener],
-        ..Settings::default()
-    };
+    let settings = settings_with_listener(listener);
     Broker::with(settings, shards)
 }
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use shard_engine::Counters;
 use wire_message::Qos;
-use wire_mqtt::{Ack, Connect, Packet, Publish, ReasonCode, Version};
+use wire_mqtt::{Ack, Connect, Packet, ReasonCode, Version};
 
-use super::clients::{id, topic};
+use super::clients::{id, publish_packet};
 use super::harness::{Broker, Client};
 use super::nodes::{Nodes, PATIENCE};
 
@@ -521,11 +521,7 @@ fn wander(seed: u64, filter: &str, may_crash: bool) {
         });
         publishers[node] = Some(publisher);
         let payload = number.to_string();
-        let publish = Publish {
-            qos: Qos::AtLeastOnce,
-            packet_id: Some(id(number)),
-            ..Publish::new(topic("t"), payload.as_bytes())
-        };
+        let publish = publish_packet("t", payload.as_bytes(), Qos::AtLeastOnce, number);
         nodes.brokers[node].send(publisher, &Packet::Publish(publish));
         for _ in 0..chance.below(8) {
             let choice = chance.below(100);

@@ -9,9 +9,9 @@ use store_memory::Disk;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{id, topic};
+use super::clients::{id, payloads, topic};
 use super::harness::{Broker, Client};
-use super::stored::{payloads, persistent, resume};
+use super::stored::{persistent, resume};
 use super::stored_queue::{drain, numbers};
 
 fn broker_with(shards: usize, change: impl FnOnce(&mut QueueLimits)) -> Broker {

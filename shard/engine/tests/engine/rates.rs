@@ -11,14 +11,11 @@ use wire_mqtt::{
     Version,
 };
 
-use super::clients::id;
+use super::clients::{id, settings_with_listener};
 use super::harness::{Broker, Client};
 
 fn with(listener: ListenerSettings) -> Broker {
-    let settings = Settings {
-        listeners: vec![listener],
-        ..Settings::default()
-    };
+    let settings = settings_with_listener(listener);
     Broker::with(settings, 3)
 }
 

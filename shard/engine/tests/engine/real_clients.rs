@@ -9,11 +9,11 @@ use shard_engine::{
 };
 use wire_message::Qos;
 use wire_mqtt::{
-    Ack, Connect, FilterRequest, FilterRequests, Filters, Packet, Publish, ReasonCode, Subscribe,
-    SubscribeProperties, Unsubscribe, UserProperties, Version, Will, WillProperties,
+    Ack, Connect, FilterRequest, Filters, Packet, Publish, ReasonCode, Unsubscribe, UserProperties,
+    Version, Will, WillProperties,
 };
 
-use super::clients::{id, topic};
+use super::clients::{id, publish_packet, subscribe_packet, topic};
 use super::harness::{Broker, Client};
 
 pub(crate) fn troubles(broker: &mut Broker, client: &str) -> Vec<Diagnostic> {
@@ -63,11 +63,7 @@ impl Broker {
             .iter()
             .map(|it| FilterRequest::new(it, Qos::AtMostOnce));
         let requests: Vec<_> = requests.collect();
-        let subscribe = Subscribe {
-            packet_id: id(1),
-            properties: SubscribeProperties::default(),
-            requests: FilterRequests::new(&requests),
-        };
+        let subscribe = subscribe_packet(1, &requests);
         self.send(client, &Packet::Subscribe(subscribe));
     }
 
@@ -166,11 +162,7 @@ fn a_3_x_publisher_may_leave_any_number_of_exchanges_open() {
     broker.subscribe(reader, "t", Qos::AtMostOnce);
     let writer = broker.client(Version::V311, "writer");
     for number in 1..=2_000 {
-        let publish = Publish {
-            qos: Qos::ExactlyOnce,
-            packet_id: Some(id(number)),
-            ..Publish::new(topic("t"), b"x")
-        };
+        let publish = publish_packet("t", b"x", Qos::ExactlyOnce, number);
         broker.send(writer, &Packet::Publish(publish));
     }
     assert_eq!(broker.take(writer).len(), 2_000);

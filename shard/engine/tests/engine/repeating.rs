@@ -5,7 +5,7 @@ use std::time::Duration;
 use wire_message::Qos;
 use wire_mqtt::{Ack, Connect, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{id, topic};
+use super::clients::{id, publish_packet, topic};
 use super::harness::Client;
 use super::moving::{is_present, lasting};
 use super::nodes::Nodes;
@@ -170,11 +170,7 @@ fn publishes_that_go_together_are_known_one_by_one() {
     assert!(nodes.publish(0, publisher, "t", "first"));
     let mut bytes = Vec::new();
     for number in 1..=3 {
-        let publish = Publish {
-            qos: Qos::ExactlyOnce,
-            packet_id: Some(id(number)),
-            ..Publish::new(topic("t"), b"same")
-        };
+        let publish = publish_packet("t", b"same", Qos::ExactlyOnce, number);
         let encoded = Packet::Publish(publish).encode(Version::V5, &mut bytes);
         encoded.expect("it is short");
     }

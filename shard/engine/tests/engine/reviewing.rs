@@ -6,25 +6,19 @@ use std::time::Duration;
 
 use shard_engine::{
     AclRequest, AclTrigger, AdminQuery, AdminReply, ConnectionKey, ControlInput, ControlOutput,
-    Input, Permission, QuestionId, Settings,
+    Input, Permission, QuestionId,
 };
 use wire_message::Qos;
-use wire_mqtt::{
-    Connect, FilterRequest, FilterRequests, Packet, Subscribe, SubscribeProperties, Version, Will,
-    WillProperties,
-};
+use wire_mqtt::{Connect, FilterRequest, Packet, Version};
 
-use super::clients::{id, topic};
+use super::clients::{plain_will, settings_with_access, subscribe_packet};
 use super::editions::Edition;
 use super::harness::{Broker, Client};
 
 const LATER: Duration = Duration::from_millis(100);
 
 fn broker() -> Broker {
-    let settings = Settings {
-        access: Arc::new(Edition::new(1, "")),
-        ..Settings::default()
-    };
+    let settings = settings_with_access(Edition::new(1, ""));
     Broker::with(settings, 1)
 }
 
@@ -83,11 +77,7 @@ fn review(broker: &mut Broker, verdicts: &[Permission]) -> String {
 fn subscribe(broker: &mut Broker, client: Client, filters: &[&str]) {
     for filter in filters {
         let wanted = [FilterRequest::new(filter, Qos::AtMostOnce)];
-        let subscribe = Subscribe {
-            packet_id: id(1),
-            properties: SubscribeProperties::default(),
-            requests: FilterRequests::new(&wanted),
-        };
+        let subscribe = subscribe_packet(1, &wanted);
         broker.send(client, &Packet::Subscribe(subscribe));
         let (connection, occasion, _) = question(broker).expect("it asks");
         assert_eq!(occasion, AclTrigger::Packet);
@@ -200,13 +190,7 @@ fn wills_are_judged_as_well() {
     subscribe(&mut broker, watcher, &["#"]);
     for (verdict, published) in [(Permission::Allow, 1), (Permission::Deny, 0)] {
         let mut connect = Connect::new(Version::V5, "c");
-        connect.will = Some(Will {
-            topic: topic("w"),
-            payload: b"gone",
-            qos: Qos::AtMostOnce,
-            retain: false,
-            properties: WillProperties::default(),
-        });
+        connect.will = Some(plain_will("w", b"gone", Qos::AtMostOnce));
         let client = broker.connect(&connect);
         let (connection, occasion, _) = question(&mut broker).expect("it asks");
         answer(&mut broker, (connection, occasion), &[Permission::Allow]);

@@ -5,20 +5,19 @@ use std::time::Duration;
 
 use regex::Regex;
 use shard_engine::{
-    Access, AclAction, AclRules, AclTrigger, AuthDecision, ControlInput, ControlOutput,
-    CredentialKind, DelayedSettings, ExternalAccess, Input, ListenerSettings, Permission,
-    Principal, RewriteAction, RewriteRule, Settings,
+    Access, AclAction, AclRules, AuthDecision, ControlInput, ControlOutput, CredentialKind,
+    DelayedSettings, Input, ListenerSettings, Permission, Principal, RewriteAction, RewriteRule,
+    Settings,
 };
 use store_memory::Disk;
 use store_model::UnixMillis;
 use wire_message::{Qos, TopicFilter};
-use wire_mqtt::{
-    Connect, FilterRequest, FilterRequests, Packet, ReasonCode, Subscribe, SubscribeProperties,
-    Version, Will, WillProperties,
-};
+use wire_mqtt::{Connect, FilterRequest, Packet, ReasonCode, Version};
 
-use super::clients::{id, topic};
-use super::harness::{Broker, Client};
+use super::clients::{
+    EXTERNAL_ACL, acl_answer, payloads, plain_will, settings_with_access, subscribe_packet,
+};
+use super::harness::Broker;
 
 /// Denies what begins with one of these words; who touches `trap` has to go, and so has who is called
 /// `mallory`.
@@ -69,10 +68,7 @@ impl Access for Forbidden {
 }
 
 pub(crate) fn forbidding(words: &[&'static str]) -> Settings {
-    Settings {
-        access: Arc::new(Forbidden(words.to_vec())),
-        ..Settings::default()
-    }
+    settings_with_access(Forbidden(words.to_vec()))
 }
 
 /// Has every shard decide anew.
@@ -85,11 +81,6 @@ pub(crate) fn change(broker: &mut Broker, words: &[&'static str]) {
         );
     }
     broker.pass(Duration::from_millis(100));
-}
-
-pub(crate) fn payloads(broker: &mut Broker, client: Client) -> Vec<String> {
-    let messages = broker.messages(client).into_iter();
-    messages.map(|(_, payload)| payload).collect()
 }
 
 #[test]
@@ -168,11 +159,7 @@ fn who_tries_what_costs_the_connection_is_told_and_goes() {
         let client = broker.client(Version::V5, "c");
         if subscribes {
             let wanted = [FilterRequest::new("trap", Qos::AtMostOnce)];
-            let subscribe = Subscribe {
-                packet_id: id(1),
-                properties: SubscribeProperties::default(),
-                requests: FilterRequests::new(&wanted),
-            };
+            let subscribe = subscribe_packet(1, &wanted);
             broker.send(client, &Packet::Subscribe(subscribe));
         } else {
             broker.publish(client, "trap", "x", Qos::AtMostOnce);
@@ -253,13 +240,7 @@ fn rules_are_about_rewritten_topics() {
 
 pub(crate) fn with_will<'a>(client: &'a str, text: &'a str) -> Connect<'a> {
     let mut connect = Connect::new(Version::V5, client);
-    connect.will = Some(Will {
-        topic: topic(text),
-        payload: b"gone",
-        qos: Qos::AtMostOnce,
-        retain: false,
-        properties: WillProperties::default(),
-    });
+    connect.will = Some(plain_will(text, b"gone", Qos::AtMostOnce));
     connect
 }
 
@@ -277,14 +258,7 @@ fn a_will_needs_the_right_to_publish_it() {
 #[test]
 fn the_control_side_can_be_asked_about_a_will() {
     for allowed in [false, true] {
-        let settings = Settings {
-            access: Arc::new(ExternalAccess {
-                connecting: false,
-                acting: true,
-            }),
-            ..Settings::default()
-        };
-        let mut broker = Broker::with(settings, 1);
+        let mut broker = Broker::with(settings_with_access(EXTERNAL_ACL), 1);
         let client = broker.connect(&with_will("c", "t"));
         assert!(broker.take(client).is_empty() && broker.is_paused(client));
         let Some(ControlOutput::Authorize { connection, .. }) = broker.control.pop() else {
@@ -295,12 +269,7 @@ fn the_control_side_can_be_asked_about_a_will() {
         } else {
             Permission::Deny
         };
-        let answer = ControlInput::Authorized {
-            connection,
-            occasion: AclTrigger::Packet,
-            verdicts: vec![verdict],
-            lasts: Duration::ZERO,
-        };
+        let answer = acl_answer(connection, vec![verdict], Duration::ZERO);
         broker.input(0, Input::Control(Box::new(answer)));
         let connack = broker.take(client).remove(0);
         assert_eq!(connack.contains("NotAuthorized"), !allowed, "{connack}");
@@ -309,13 +278,7 @@ fn the_control_side_can_be_asked_about_a_will() {
 
 #[test]
 fn a_right_to_subscribe_is_none_to_publish() {
-    let settings = Settings {
-        access: Arc::new(ExternalAccess {
-            connecting: false,
-            acting: true,
-        }),
-        ..Settings::default()
-    };
+    let settings = settings_with_access(EXTERNAL_ACL);
     // Some of the filters are another shard's, so that SUBSCRIBE waits after it is consumed.
     let mut broker = Broker::with(settings, 2);
     let client = broker.client(Version::V5, "c");
@@ -324,11 +287,7 @@ fn a_right_to_subscribe_is_none_to_publish() {
         for subscribes in [true, false] {
             if subscribes {
                 let wanted = [FilterRequest::new(filter, Qos::AtMostOnce)];
-                let subscribe = Subscribe {
-                    packet_id: id(1),
-                    properties: SubscribeProperties::default(),
-                    requests: FilterRequests::new(&wanted),
-                };
+                let subscribe = subscribe_packet(1, &wanted);
                 broker.send(client, &Packet::Subscribe(subscribe));
             } else {
                 broker.publish(client, filter, "x", Qos::AtMostOnce);
@@ -336,12 +295,7 @@ fn a_right_to_subscribe_is_none_to_publish() {
             let Some(ControlOutput::Authorize { connection, .. }) = broker.control.pop() else {
                 panic!("the control side is asked for each: {filter} {subscribes}");
             };
-            let answer = ControlInput::Authorized {
-                connection,
-                occasion: AclTrigger::Packet,
-                verdicts: vec![Permission::Allow],
-                lasts: Duration::ZERO,
-            };
+            let answer = acl_answer(connection, vec![Permission::Allow], Duration::ZERO);
             broker.input(shard, Input::Control(Box::new(answer)));
             broker.settle();
         }
@@ -351,15 +305,7 @@ fn a_right_to_subscribe_is_none_to_publish() {
 /// What was asked for by rules that are gone may have been another wish of the same packet.
 #[test]
 fn an_answer_that_new_rules_have_overtaken_counts_for_nothing() {
-    let access = ExternalAccess {
-        connecting: false,
-        acting: true,
-    };
-    let settings = Settings {
-        access: Arc::new(access),
-        ..Settings::default()
-    };
-    let mut broker = Broker::with(settings, 1);
+    let mut broker = Broker::with(settings_with_access(EXTERNAL_ACL), 1);
     let client = broker.client(Version::V5, "c");
     broker.publish(client, "t", "x", Qos::AtLeastOnce);
     for (is_overtaken, verdict) in [(true, Permission::Allow), (false, Permission::Deny)] {
@@ -367,15 +313,10 @@ fn an_answer_that_new_rules_have_overtaken_counts_for_nothing() {
             panic!("the control side is asked");
         };
         if is_overtaken {
-            let access = ControlInput::Access(Arc::new(access));
+            let access = ControlInput::Access(Arc::new(EXTERNAL_ACL));
             broker.input(0, Input::Control(Box::new(access)));
         }
-        let answer = ControlInput::Authorized {
-            connection,
-            occasion: AclTrigger::Packet,
-            verdicts: vec![verdict],
-            lasts: Duration::from_secs(10),
-        };
+        let answer = acl_answer(connection, vec![verdict], Duration::from_secs(10));
         broker.input(0, Input::Control(Box::new(answer)));
         broker.settle();
     }
@@ -385,15 +326,7 @@ fn an_answer_that_new_rules_have_overtaken_counts_for_nothing() {
 
 #[test]
 fn an_answer_about_a_right_lasts_as_long_as_it_says() {
-    let access = ExternalAccess {
-        connecting: false,
-        acting: true,
-    };
-    let settings = Settings {
-        access: Arc::new(access),
-        ..Settings::default()
-    };
-    let mut broker = Broker::with(settings, 1);
+    let mut broker = Broker::with(settings_with_access(EXTERNAL_ACL), 1);
     let client = broker.client(Version::V5, "c");
     let other = broker.client(Version::V5, "d");
     // Whether the control side was asked; it allows `t` for ten seconds, and denies everything else.
@@ -411,12 +344,7 @@ fn an_answer_about_a_right_lasts_as_long_as_it_says() {
         } else {
             Permission::Deny
         };
-        let answer = ControlInput::Authorized {
-            connection,
-            occasion: AclTrigger::Packet,
-            verdicts: vec![verdict],
-            lasts: Duration::from_secs(10),
-        };
+        let answer = acl_answer(connection, vec![verdict], Duration::from_secs(10));
         broker.input(0, Input::Control(Box::new(answer)));
         true
     };
@@ -441,7 +369,7 @@ fn an_answer_about_a_right_lasts_as_long_as_it_says() {
     broker.pass(Duration::from_secs(11));
     assert!(publish(&mut broker, client, "t", one), "it is over");
     assert!(!publish(&mut broker, client, "t", one));
-    let access = ControlInput::Access(Arc::new(access));
+    let access = ControlInput::Access(Arc::new(EXTERNAL_ACL));
     broker.input(0, Input::Control(Box::new(access)));
     assert!(
         publish(&mut broker, client, "t", one),

@@ -13,11 +13,12 @@ use shard_rules::{Republish, RepublishSettings, Rule};
 use store_memory::Disk;
 use store_model::{BufferKey, Number, walk_buffer};
 use wire_message::Qos;
-use wire_mqtt::{Connect, Disconnect, Packet, Publish, ReasonCode, Version};
+use wire_mqtt::{Disconnect, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{id, topic};
+use super::clients::{id, payloads, topic};
 use super::harness::{Broker, Client};
-use super::rights::{forbidding, payloads, with_will};
+use super::moving::lasting;
+use super::rights::{forbidding, with_will};
 
 fn rule(id: &str, sql: &str, actions: impl Into<Arc<[RuleAction]>>) -> RuleEntry {
     RuleEntry {
@@ -73,16 +74,7 @@ fn subscriber(broker: &mut Broker, id: &str, filter: &str, qos: Qos) -> Client {
     client
 }
 
-fn persistent(id: &str) -> Connect<'_> {
-    let mut connect = Connect {
-        clean_start: false,
-        ..Connect::new(Version::V5, id)
-    };
-    connect.properties.session_expiry_interval_s = Some(3_600);
-    connect
-}
-
-fn acks(broker: &mut Broker, client: Client) -> Vec<ReasonCode> {
+pub(crate) fn acks(broker: &mut Broker, client: Client) -> Vec<ReasonCode> {
     let mut reasons = Vec::new();
     broker.take_with(client, |packet| {
         if let Packet::Puback(ack) | Packet::Pubrec(ack) = packet {
@@ -258,7 +250,7 @@ fn an_acknowledgement_waits_until_the_outputs_are_durable() {
             &mut broker,
             &[&rule("r", r#"SELECT payload FROM "t""#, [action])],
         );
-        let away = broker.connect(&persistent("away"));
+        let away = broker.connect(&lasting("away"));
         broker.subscribe(away, "out", Qos::AtLeastOnce);
         broker.lose(away);
         let publisher = broker.client(Version::V5, "p");
@@ -270,7 +262,7 @@ fn an_acknowledgement_waits_until_the_outputs_are_durable() {
         assert_eq!(acks(&mut broker, publisher).len(), 1);
         let disk = broker.store.take().expect("there is one").crash();
         let mut broker = Broker::stored(Settings::default(), shards, disk);
-        let back = broker.connect(&persistent("away"));
+        let back = broker.connect(&lasting("away"));
         let found = (stored_entries(&broker), payloads(&mut broker, back).len());
         assert_eq!(found, if is_buffered { (1, 0) } else { (0, 1) });
     }
@@ -284,11 +276,11 @@ fn a_repeated_qos_2_message_is_seen_again_only_after_a_restart() {
         ..Settings::default()
     };
     let mut broker = Broker::stored(settings(), 1, Disk::new());
-    let away = broker.connect(&persistent("away"));
+    let away = broker.connect(&lasting("away"));
     broker.subscribe(away, "t", Qos::ExactlyOnce);
     broker.lose(away);
     let send = |broker: &mut Broker, dup| {
-        let publisher = broker.connect(&persistent("p"));
+        let publisher = broker.connect(&lasting("p"));
         let publish = Publish {
             qos: Qos::ExactlyOnce,
             packet_id: Some(id(1)),
@@ -303,7 +295,7 @@ fn a_repeated_qos_2_message_is_seen_again_only_after_a_restart() {
     let disk = broker.store.take().expect("there is one").crash();
     let mut broker = Broker::stored(settings(), 1, disk);
     assert_eq!(send(&mut broker, true), 2);
-    let back = broker.connect(&persistent("away"));
+    let back = broker.connect(&lasting("away"));
     assert_eq!(payloads(&mut broker, back), ["x"]);
 }
 
@@ -418,7 +410,7 @@ fn a_delivery_that_a_full_queue_drops_raises_an_event() {
     settings.listeners[0].durability = shard_engine::Durability::Memory;
     let mut broker = Broker::with(settings, 1);
     let out = subscriber(&mut broker, "out", "out", Qos::AtMostOnce);
-    let away = broker.connect(&persistent("away"));
+    let away = broker.connect(&lasting("away"));
     broker.subscribe(away, "t", Qos::AtLeastOnce);
     broker.lose(away);
     let action = republish("out", "${clientid} ${payload} ${reason}", "0");

@@ -6,7 +6,7 @@ use store_model::{Answer, Read, Reader, WallClock};
 use wire_message::Qos;
 use wire_mqtt::{Ack, Connect, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{id, topic};
+use super::clients::{id, payloads, topic};
 use super::harness::{Broker, CLOCK, Client};
 
 impl Broker {
@@ -76,11 +76,6 @@ pub(crate) fn resume(broker: &mut Broker, id: &str) -> (Client, bool) {
         }
     });
     (client, present.expect("a CONNECT is answered"))
-}
-
-pub(crate) fn payloads(broker: &mut Broker, client: Client) -> Vec<String> {
-    let messages = broker.messages(client);
-    messages.into_iter().map(|(_, payload)| payload).collect()
 }
 
 #[test]

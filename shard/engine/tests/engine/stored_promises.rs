@@ -5,14 +5,11 @@ use shard_engine::{Durability, Input, ListenerId, Settings};
 use store_memory::Disk;
 use store_model::{Event, StoreState};
 use wire_message::Qos;
-use wire_mqtt::{
-    Connect, FilterRequest, FilterRequests, Packet, Publish, ReasonCode, Subscribe,
-    SubscribeProperties, Version,
-};
+use wire_mqtt::{Connect, FilterRequest, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{id, topic};
+use super::clients::{id, payloads, publish_packet, subscribe_packet, topic};
 use super::harness::{Broker, Client};
-use super::stored::{payloads, persistent, restarted, resume, stored};
+use super::stored::{persistent, restarted, resume, stored};
 
 fn waiting() -> Settings {
     Settings {
@@ -64,11 +61,7 @@ fn messages_that_come_at_once_are_acknowledged_in_their_order_whoever_gets_them(
     let mut bytes = Vec::new();
     let topics = ["passed", "kept", "passed", "kept", "kept", "passed"];
     for (number, name) in (1..).zip(topics) {
-        let publish = Packet::Publish(Publish {
-            qos: Qos::AtLeastOnce,
-            packet_id: Some(id(number)),
-            ..Publish::new(topic(name), b"x")
-        });
+        let publish = Packet::Publish(publish_packet(name, b"x", Qos::AtLeastOnce, number));
         let encoded = publish.encode(Version::V5, &mut bytes);
         encoded.expect("it is a valid packet");
     }
@@ -119,11 +112,12 @@ fn a_client_without_a_receive_maximum_is_not_read_while_too_many_of_its_answers_
     let publisher = broker.client(Version::V311, "p");
     let mut bytes = Vec::new();
     for number in 0..=LINE_PACKETS_MAX {
-        let publish = Packet::Publish(Publish {
-            qos: Qos::AtLeastOnce,
-            packet_id: Some(id(9)),
-            ..Publish::new(topic(if number == 0 { "t" } else { "free" }), b"x")
-        });
+        let publish = Packet::Publish(publish_packet(
+            if number == 0 { "t" } else { "free" },
+            b"x",
+            Qos::AtLeastOnce,
+            9,
+        ));
         let encoded = publish.encode(Version::V311, &mut bytes);
         encoded.expect("it is a valid packet");
     }
@@ -180,14 +174,7 @@ fn connack_and_suback_of_a_stored_session_wait_for_the_disk() {
     broker.store_rests = true;
     let client = broker.connect(&persistent(Version::V5, "s"));
     let requests = [FilterRequest::new("t", Qos::AtLeastOnce)];
-    broker.send(
-        client,
-        &Packet::Subscribe(Subscribe {
-            packet_id: id(7),
-            properties: SubscribeProperties::default(),
-            requests: FilterRequests::new(&requests),
-        }),
-    );
+    broker.send(client, &Packet::Subscribe(subscribe_packet(7, &requests)));
     broker.send(client, &Packet::Pingreq);
     assert_eq!(broker.take(client), Vec::<String>::new());
     broker.store_rests = false;
@@ -363,11 +350,7 @@ fn retained_messages_come_after_the_suback_that_promises_them() {
     let requests = [FilterRequest::new("r", Qos::AtLeastOnce)];
     broker.send(
         subscriber,
-        &Packet::Subscribe(Subscribe {
-            packet_id: id(7),
-            properties: SubscribeProperties::default(),
-            requests: FilterRequests::new(&requests),
-        }),
+        &Packet::Subscribe(subscribe_packet(7, &requests)),
     );
     let packets = broker.take(subscriber);
     let names: Vec<&str> = packets.iter().map(|packet| &packet[..4]).collect();

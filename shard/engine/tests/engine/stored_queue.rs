@@ -12,9 +12,9 @@ use store_model::{Answer, Event, RequestId};
 use wire_message::{Expiry, MessageRef, PublisherId, Qos, ShardId};
 use wire_mqtt::{Ack, Connect, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{id, topic};
+use super::clients::{id, payloads, topic};
 use super::harness::{Broker, Client};
-use super::stored::{payloads, persistent, restarted, resume, stored};
+use super::stored::{persistent, restarted, resume, stored};
 
 /// Takes QoS 1 deliveries and acknowledges them until none comes.
 pub(crate) fn drain(broker: &mut Broker, client: Client) -> Vec<String> {

@@ -8,8 +8,9 @@ use store_model::{Answer, Event};
 use wire_message::{Qos, ShardId};
 use wire_mqtt::{Connect, Version};
 
+use super::clients::payloads;
 use super::harness::Broker;
-use super::stored::{payloads, persistent, resume};
+use super::stored::{persistent, resume};
 use super::stored_queue::{drain, numbers};
 
 impl Broker {

@@ -1,21 +1,19 @@
 //! What waits, and that nothing is lost by it.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::limits::RING_RESERVE;
 use shard_engine::{
-    AclRequest, AclTrigger, ControlInput, ControlOutput, ExternalAccess, Grant, Input,
-    ListenerSettings, Permission, Settings,
+    AclRequest, ControlInput, ControlOutput, Grant, Input, ListenerSettings, Permission, Settings,
 };
 use shard_session::Rate;
 use wire_message::{Qos, ShardId};
-use wire_mqtt::{
-    Connect, FilterRequest, FilterRequests, Packet, Publish, ReasonCode, Subscribe,
-    SubscribeProperties, Version,
-};
+use wire_mqtt::{Connect, FilterRequest, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{id, topic};
+use super::clients::{
+    EXTERNAL_ACL, EXTERNAL_AUTHENTICATION, acl_answer, settings_with_access,
+    settings_with_listener, subscribe_packet, topic,
+};
 use super::harness::Broker;
 
 /// Two shards, a subscriber on the one and a publisher on the other.
@@ -52,11 +50,7 @@ fn a_full_ring_stops_the_publisher_and_loses_nothing() {
     assert!(broker.messages(subscriber).is_empty());
     broker.set_room(4096);
     assert!(!broker.is_paused(publisher));
-    let payloads: Vec<_> = broker
-        .messages(subscriber)
-        .into_iter()
-        .map(|(_, p)| p)
-        .collect();
+    let payloads = super::clients::payloads(&mut broker, subscriber);
     assert_eq!(payloads, ["1", "2", "3", "4", "5", "6", "7", "8", "9"]);
 }
 
@@ -74,11 +68,7 @@ fn a_publisher_that_waits_for_the_answers_of_others_goes_on_when_they_have_come(
     let wanted: Vec<_> = wanted
         .map(|filter| FilterRequest::new(filter, Qos::AtMostOnce))
         .collect();
-    let subscribe = Packet::Subscribe(Subscribe {
-        packet_id: id(1),
-        properties: SubscribeProperties::default(),
-        requests: FilterRequests::new(&wanted),
-    });
+    let subscribe = Packet::Subscribe(subscribe_packet(1, &wanted));
     let publish = Packet::Publish(Publish::new(topic("t"), b"1"));
     let before = broker.engines[1].counters().ring_full;
     broker.send_at_once(&[(greedy, &subscribe), (publisher, &publish)]);
@@ -130,11 +120,7 @@ fn a_client_above_its_rate_is_read_later_and_loses_nothing() {
         messages_rate: Some(rate),
         ..ListenerSettings::default()
     };
-    let settings = Settings {
-        listeners: vec![listener],
-        ..Settings::default()
-    };
-    let mut broker = Broker::with(settings, 1);
+    let mut broker = Broker::with(settings_with_listener(listener), 1);
     let subscriber = broker.client(Version::V5, "s");
     broker.subscribe(subscriber, "t", Qos::AtMostOnce);
     let publisher = broker.client(Version::V5, "p");
@@ -157,10 +143,7 @@ fn a_subscribe_that_waits_pays_for_no_publish() {
         messages_rate: Some(rate),
         ..ListenerSettings::default()
     };
-    let settings = Settings {
-        listeners: vec![listener],
-        ..Settings::default()
-    };
+    let settings = settings_with_listener(listener);
     // Half of the filters are another shard's, so that SUBSCRIBE waits after it is consumed.
     let mut broker = Broker::with(settings, 2);
     let subscriber = broker.client(Version::V5, "s");
@@ -169,11 +152,7 @@ fn a_subscribe_that_waits_pays_for_no_publish() {
     for number in 0..20 {
         let filter = format!("f{number}");
         let wanted = [FilterRequest::new(&filter, Qos::AtMostOnce)];
-        let subscribe = Subscribe {
-            packet_id: id(1),
-            properties: SubscribeProperties::default(),
-            requests: FilterRequests::new(&wanted),
-        };
+        let subscribe = subscribe_packet(1, &wanted);
         broker.send(publisher, &Packet::Subscribe(subscribe));
         broker.publish(publisher, "t", "x", Qos::AtMostOnce);
     }
@@ -235,13 +214,7 @@ fn a_client_that_was_not_read_because_of_its_rate_was_not_silent() {
 
 #[test]
 fn the_control_side_decides_who_may_connect() {
-    let settings = Settings {
-        access: Arc::new(ExternalAccess {
-            connecting: true,
-            acting: false,
-        }),
-        ..Settings::default()
-    };
+    let settings = settings_with_access(EXTERNAL_AUTHENTICATION);
     for refused in [false, true] {
         let mut broker = Broker::with(settings.clone(), 1);
         let mut connect = Connect::new(Version::V5, "c");
@@ -275,14 +248,7 @@ fn the_control_side_decides_who_may_connect() {
 
 #[test]
 fn the_control_side_decides_who_may_publish_and_subscribe() {
-    let settings = Settings {
-        access: Arc::new(ExternalAccess {
-            connecting: false,
-            acting: true,
-        }),
-        ..Settings::default()
-    };
-    let mut broker = Broker::with(settings, 1);
+    let mut broker = Broker::with(settings_with_access(EXTERNAL_ACL), 1);
     let client = broker.client(Version::V5, "c");
     broker.publish(client, "t", "x", Qos::AtLeastOnce);
     let Some(ControlOutput::Authorize {
@@ -298,12 +264,7 @@ fn the_control_side_decides_who_may_publish_and_subscribe() {
     };
     assert_eq!(wishes, [wish]);
     let verdicts = vec![Permission::Deny];
-    let answer = ControlInput::Authorized {
-        connection,
-        occasion: AclTrigger::Packet,
-        verdicts,
-        lasts: Duration::ZERO,
-    };
+    let answer = acl_answer(connection, verdicts, Duration::ZERO);
     broker.input(0, Input::Control(Box::new(answer)));
     assert!(broker.take(client)[0].contains("NotAuthorized"));
     assert_eq!(broker.engines[0].counters().client_authorize, 1);

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use shard_engine::{AdminQuery, AdminReply, AdminSubscription, ControlInput, Input, Settings};
+use shard_engine::{AdminQuery, AdminReply, AdminSubscription, ControlInput, Input};
 use shard_topics::Subscription;
 use wire_mqtt::{Connect, ReasonCode, Version};
 
+use super::clients::settings_with_access;
 use super::editions::Edition;
 use super::harness::Broker;
 use super::inquiries::inquire;
@@ -29,11 +30,7 @@ fn change(broker: &mut Broker, number: u64, about: &'static str) {
 
 #[test]
 fn what_an_operator_has_subscribed_to_ends_with_a_change_that_is_about_it() {
-    let settings = Settings {
-        access: Arc::new(Edition::strict(1, "")),
-        ..Settings::default()
-    };
-    let mut broker = Broker::with(settings, 1);
+    let mut broker = Broker::with(settings_with_access(Edition::strict(1, "")), 1);
     let connect = Connect {
         clean_start: false,
         ..Connect::new(Version::V311, "c")

@@ -1,4 +1,4 @@
-//! What a session remembers because a node that it has left may pass messages on to it.
+//! Duplicate filtering for messages that a session's former nodes relay to it.
 
 use cluster_link::link::Leavers;
 use shard_session::Delivery;
@@ -86,10 +86,8 @@ impl MergeDedup {
         self.count_up(key, message ^ PASSED_ON);
         // Of where it was before only deliveries count: what was passed on there may still wait, and come along as one.
         let name = message ^ DELIVERED;
-        let before = self
-            .sessions
-            .get(&key)
-            .and_then(|it| it.inherited.get(&name));
+        let memory = self.sessions.get(&key);
+        let before = memory.and_then(|it| it.inherited.get(&name));
         copies <= self.copies(key, name).max(before.copied().unwrap_or(0))
     }
 

@@ -1,4 +1,4 @@
-//! Copies that come by several ways.
+//! Duplicates from several sources.
 
 use shard_table::Slab;
 use shard_topics::Epochs;

@@ -37,14 +37,8 @@ impl Clients {
             ..envelope.form(version, &wish)
         };
         let encoded = envelope.encode(&form, mount, &mut out.bytes);
-        self.emit(
-            connection,
-            encoded,
-            Some(id),
-            &mut envelope,
-            delivery.qos(),
-            out,
-        );
+        let qos = delivery.qos();
+        self.emit(connection, encoded, Some(id), &mut envelope, qos, out);
         true
     }
 
@@ -122,10 +116,8 @@ impl Clients {
 
     /// Bytes of the client's mount point, which its deliveries leave out of their topics.
     pub(crate) fn mount_bytes(&self, key: ConnectionKey) -> usize {
-        let session = self
-            .connections
-            .get(key)
-            .and_then(|connection| connection.session);
+        let session = self.connections.get(key);
+        let session = session.and_then(|connection| connection.session);
         let session = session.and_then(|session| self.sessions.get(session));
         session.map_or(0, |session| session.mount().len())
     }

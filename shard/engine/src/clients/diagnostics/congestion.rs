@@ -1,4 +1,4 @@
-//! Clients that take less than they are sent, for so long that an operator wants to know.
+//! Detecting clients that read more slowly than they are sent to, for the congestion alarm.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use crate::limits::CONGESTED_MAX;
 /// Who caught up may have been sent more in the same moment, and is as far behind as before.
 const RESPITE: Duration = Duration::from_secs(1);
 
-/// Connections that have more unsent than they may, or had a moment ago.
+/// Connections that have more unsent bytes than allowed, or had a moment ago.
 #[derive(Debug, Default)]
 pub(crate) struct Congestion(BTreeMap<ConnectionKey, Stretch>);
 

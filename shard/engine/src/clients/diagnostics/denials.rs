@@ -1,7 +1,6 @@
-//! What clients may not, told to operators: who wanted what, and what stood against it.
+//! Reporting denied actions to operators: the client, the action and the reason.
 //!
-//! Nothing of this runs while everybody does what he may. If very much is denied, the rest of a second is counted and told
-//! as a number.
+//! Nothing here runs unless something is denied. Beyond a rate limit, denials are only counted, and reported as a number.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -13,14 +12,12 @@ use wire_mqtt::{Connect, Publish, ReasonCode, Will};
 use crate::access::{AclAction, Granted};
 use crate::clients::Clients;
 use crate::clients::timer::TimerId;
-use crate::interface::{
-    ControlOutput, Denial, DeniedAction, DenyReason, Output, Outputs, OwnedPrincipal,
-};
+use crate::interface::{ControlOutput, Denial, DeniedAction, DenyReason, Outputs, OwnedPrincipal};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::DENIALS_PER_S_MAX;
 use crate::settings::ListenerId;
 
-/// How many may be told, and how many were not.
+/// Rate limits for reporting denials, and the number of unreported ones.
 #[derive(Debug, Default)]
 pub(super) struct Denials {
     limiter: Limiter,
@@ -52,12 +49,8 @@ impl Clients {
                 grant: None,
             })
         };
-        self.tell_denial(
-            asker,
-            DeniedAction::Connect,
-            (DenyReason::Door, reason),
-            out,
-        );
+        let why = (DenyReason::Door, reason);
+        self.tell_denial(asker, DeniedAction::Connect, why, out);
     }
 
     /// A connected client as the control side knows it.
@@ -78,12 +71,8 @@ impl Clients {
     ) -> Option<OwnedPrincipal> {
         let who = self.newcomer(key, connect, client, granted)?;
         let peer = self.connections.get(key)?.peer.into();
-        Some(OwnedPrincipal::new(
-            client,
-            &who,
-            peer,
-            granted.more.as_ref(),
-        ))
+        let grant = granted.more.as_ref();
+        Some(OwnedPrincipal::new(client, &who, peer, grant))
     }
 
     /// Tells what a connected client may not.
@@ -130,8 +119,7 @@ impl Clients {
             reason,
         });
         if let Some(denial) = denial {
-            let denied = ControlOutput::Denied(Box::new(denial));
-            out.actions.push(Output::Control(Box::new(denied)));
+            out.control(ControlOutput::Denied(Box::new(denial)));
         }
     }
 
@@ -151,10 +139,8 @@ impl Clients {
             retain: publish.retain,
         };
         if is_about_topic(reason) {
-            let (act, why) = (
-                DeniedAction::Wish(intent.to_request()),
-                (DenyReason::Topic, reason),
-            );
+            let act = DeniedAction::Wish(intent.to_request());
+            let why = (DenyReason::Topic, reason);
             self.tell_denial(|clients| clients.asker(key), act, why, out);
         }
     }
@@ -174,10 +160,8 @@ impl Clients {
             retain: will.retain,
         };
         if is_about_topic(reason) {
-            let (act, why) = (
-                DeniedAction::Will(intent.to_request()),
-                (DenyReason::Topic, reason),
-            );
+            let act = DeniedAction::Will(intent.to_request());
+            let why = (DenyReason::Topic, reason);
             self.tell_denial(asker, act, why, out);
         }
     }
@@ -186,8 +170,7 @@ impl Clients {
     pub(crate) fn tell_untold(&mut self, out: &mut Outputs) {
         let untold = core::mem::take(&mut self.diagnostics.denials.untold);
         if untold > 0 {
-            let denied = ControlOutput::DeniedMore(untold);
-            out.actions.push(Output::Control(Box::new(denied)));
+            out.control(ControlOutput::DeniedMore(untold));
         }
     }
 }

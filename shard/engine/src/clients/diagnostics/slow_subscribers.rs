@@ -1,7 +1,6 @@
-//! Clients that took long for a message, kept for a while so that operators see who was slow.
+//! Slow subscribers: the clients with the highest recent delivery latency.
 //!
-//! Nothing is kept unless somebody wants it, and then only of those that are slow: others cost a look at the message when they
-//! acknowledge it.
+//! Nothing is tracked unless an operator enables it. Clients that are not slow then cost one check per acknowledgement.
 
 use core::time::Duration;
 

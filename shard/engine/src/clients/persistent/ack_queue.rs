@@ -36,7 +36,7 @@ impl Clients {
         self.enqueue_packet(key, waits, packet, start, out);
     }
 
-    /// Puts a PUBACK of success to the last packet in line, if that is another one and waits for the same; false if it needs
+    /// Puts a PUBACK of success to the last packet in the ack queue, if that is another one and waits for the same; false if it needs
     /// a place of its own.
     #[inline]
     pub(crate) fn join_ack_queue(
@@ -76,10 +76,7 @@ impl Clients {
         let Some(connection) = self.connections.get_mut(key) else {
             return false;
         };
-        let Some(acks) = connection.acks.as_ref() else {
-            return false;
-        };
-        let Some(ids) = acks.promised() else {
+        let Some(ids) = connection.acks.as_ref().and_then(|acks| acks.promised()) else {
             return false;
         };
         if connection.version != Version::V5 {
@@ -97,14 +94,14 @@ impl Clients {
         true
     }
 
-    /// So many PUBACKs leave the line: the client may send as many more.
+    /// So many PUBACKs leave the ack queue: the client may send as many more.
     pub(crate) fn count_acknowledged(&mut self, key: ConnectionKey, count: u32) {
         if let Some((_, session)) = self.session_of(key) {
             (0..count).for_each(|_| session.inbound.acknowledged());
         }
     }
 
-    /// Puts a packet, whose bytes were encoded from `start` on, in line; sends it if nobody stands
+    /// Puts a packet, whose bytes were encoded from `start` on, in the ack queue; sends it if nobody stands
     /// there and it waits for nothing.
     pub(crate) fn enqueue_packet(
         &mut self,
@@ -189,13 +186,7 @@ impl Clients {
             return;
         };
         let ids: Vec<u32> = delivery.subscription_ids().collect();
-        let wish = DeliveryOptions {
-            qos: delivery.qos(),
-            retain: delivery.retain(),
-            ids: &ids,
-            group: None,
-            group_hash: 0,
-        };
+        let wish = DeliveryOptions::of(&delivery, &ids);
         let mut envelope = Envelope::shared(delivery.message(), now);
         self.send_publish(key, &wish, Some(id), &mut envelope, out);
     }

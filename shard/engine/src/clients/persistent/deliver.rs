@@ -1,4 +1,4 @@
-//! Deliveries to stored sessions whose clients are there.
+//! Deliveries to persistent sessions whose clients are connected.
 
 use std::sync::Arc;
 
@@ -78,7 +78,7 @@ impl Clients {
         }
     }
 
-    /// Sends a message of quality of service 0 in line: when its removal is durable, so that it does
+    /// Sends a message of quality of service 0 through the ack queue: when its removal is durable, so that it does
     /// not come a second time after a crash, \[v5 4.3.1\], and behind others for which that holds.
     pub(crate) fn send_once(
         &mut self,
@@ -118,13 +118,8 @@ impl Clients {
     /// Sends the delivery under a packet id after those that wait.
     fn publish_behind(&mut self, connection: ConnectionKey, id: PacketId, out: &mut Outputs) {
         let end = out.bytes.len();
-        self.enqueue_packet(
-            connection,
-            Watermarks::NONE,
-            QueuedPacket::Publish(id),
-            end,
-            out,
-        );
+        let packet = QueuedPacket::Publish(id);
+        self.enqueue_packet(connection, Watermarks::NONE, packet, end, out);
     }
 
     /// The batch that what is being written is in.

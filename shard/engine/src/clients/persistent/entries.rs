@@ -174,9 +174,7 @@ impl Clients {
                 .push(Operation::DropFlight { session, packet_id });
         }
     }
-}
 
-impl Clients {
     /// Writes down that the client has taken a QoS 2 delivery over: PUBREL is sent from now on.
     /// False if it is not stored.
     pub(crate) fn write_release(
@@ -218,9 +216,7 @@ impl Clients {
             None => {}
         }
     }
-}
 
-impl Clients {
     /// An entry that was given away is removed: what is being read may still show it.
     pub(crate) fn moved_away(&mut self, place: &EntryPlace) {
         let number = place.number.0;

@@ -139,11 +139,8 @@ impl Clients {
         let (number, is_connected) = (session.number, session.connection.is_some());
         for victim in victims {
             self.counters.count_drop(DropReason::Full, victim.qos());
-            self.note(
-                key,
-                Cause::QueueFull,
-                Some(victim.message().topic().as_str()),
-            );
+            let topic = victim.message().topic().as_str();
+            self.note(key, Cause::QueueFull, Some(topic));
             self.raise_delivery_dropped(key, &(**victim.message()).as_ref(), DropReason::Full);
             self.queued -= 1;
             self.write_removal(number, &victim, None);

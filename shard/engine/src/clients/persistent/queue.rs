@@ -190,9 +190,7 @@ impl Clients {
         }
         self.note_growth(key);
     }
-}
 
-impl Clients {
     /// Entries have come to a session that may stand before the last one that it has lost.
     pub(crate) fn forget_dropped(&mut self, key: SessionKey) {
         if let Some(disk) = self.disk_of(key) {

@@ -1,4 +1,4 @@
-//! Sessions, subscriptions and wills as they are written down.
+//! Writing the records of sessions, subscriptions and wills.
 
 use std::sync::Arc;
 
@@ -42,7 +42,7 @@ impl Clients {
             epoch: self.cluster.epoch(key),
             is_arriving,
             zone: self.listeners.name_to_keep(session.zone).into(),
-            lane: self.cluster.lane(key).map(|lane| lane.number()),
+            lane: self.cluster.lane(key).map(shard_session::Lane::number),
             stays: self.cluster.residencies().of(key).cloned(),
         };
         self.store.push(Operation::PutSession(Box::new(head)));
@@ -125,9 +125,7 @@ impl Clients {
             self.store.push(operation);
         }
     }
-}
 
-impl Clients {
     /// Writes down a session that begins to come from another node.
     pub(crate) fn write_arriving(&mut self, stored: &StoredSession) {
         let session = stored.number;

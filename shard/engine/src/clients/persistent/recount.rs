@@ -1,4 +1,4 @@
-//! What earlier runs left for clients that are away: counted in the background after a start.
+//! Measuring the stored queues of offline sessions in the background after a restart.
 
 use store_model::Read;
 

@@ -1,4 +1,4 @@
-//! Who was where, and what becomes of that when it is forgotten.
+//! Residency intervals and their expiry.
 
 use shard_table::Slab;
 

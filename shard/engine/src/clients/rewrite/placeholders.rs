@@ -1,4 +1,4 @@
-//! What a client puts into templates of topics.
+//! A client's values for the placeholders in topic templates.
 
 use core::net::SocketAddr;
 use std::borrow::Cow;
@@ -55,11 +55,8 @@ impl Placeholders<'_> {
             _ => {
                 let name = name.strip_prefix(ATTRIBUTE)?;
                 let grant = self.grant;
-                Cow::Borrowed(
-                    grant
-                        .and_then(|grant| grant.attributes.find(name))
-                        .unwrap_or(""),
-                )
+                let value = grant.and_then(|grant| grant.attributes.find(name));
+                Cow::Borrowed(value.unwrap_or(""))
             }
         })
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use shard_rules::{Client, Delivery, Event, EventKind};
 use shard_session::DropReason;
+use shard_table::Slab;
 use wire_message::{MessageRef, PublisherId, Qos};
 use wire_mqtt::{Connect, ReasonCode, ReasonProperties, Subscribe, Version};
 
@@ -12,10 +13,9 @@ use super::{OwnedProperties, Tap, describe};
 use crate::access::{DecisionCounts, Grant};
 use crate::clients::Clients;
 use crate::clients::connection::Connection;
-use crate::clients::listeners::Listeners;
 use crate::clients::pending::Authorization;
 use crate::clients::session::Session;
-use crate::key::{ConnectionKey, SessionKey};
+use crate::key::{ConnectionKey, OfConnection, SessionKey};
 use crate::rules::{FROM_MESSAGE_EVENT, Publisher};
 
 /// The parts of a [`Client`].
@@ -28,6 +28,14 @@ pub(crate) struct EventClient<'a> {
 }
 
 impl<'a> EventClient<'a> {
+    /// A session's client, with its connection if it has one.
+    pub(crate) fn of_session(
+        session: &'a Session,
+        all: &'a Slab<Connection, OfConnection>,
+    ) -> Self {
+        Self::new(session, session.connection.and_then(|key| all.get(key)))
+    }
+
     pub(crate) fn new(session: &'a Session, connection: Option<&Connection>) -> Self {
         Self::of(
             (session.client.as_str(), session.username()),
@@ -87,15 +95,25 @@ enum Outcome<'a> {
 }
 
 impl Tap {
+    /// Takes the user properties that [`Clients::raise_subscribe`] kept.
+    pub(crate) fn take_subscribe_properties(&mut self, key: SessionKey) -> OwnedProperties {
+        self.state
+            .subscribe_properties
+            .remove(&key)
+            .unwrap_or_default()
+    }
+}
+
+impl Clients {
     /// What is known of a connection without its CONNECT packet and its session.
-    pub(crate) fn connection<'a>(
+    pub(crate) fn event_connection<'a>(
         &self,
         client: &'a Client<'a>,
         connection: &Connection,
-        listeners: &Listeners,
-        connected_at_ms: u64,
     ) -> shard_rules::Connection<'a> {
-        let listener = &listeners.of(connection.listener).name;
+        let listener = &self.listeners.of(connection.listener).name;
+        let connected_at = self.store.clock().at(connection.accepted_at);
+        let local = &self.rules.state.set.options.listeners;
         let mqtt = if connection.version == Version::V31 {
             "MQIsdp"
         } else {
@@ -112,7 +130,7 @@ impl Tap {
             .find(|(prefix, _)| listener.starts_with(prefix));
         shard_rules::Connection {
             client,
-            local: self.state.set.options.listeners.get(listener).copied(),
+            local: local.get(listener).copied(),
             protocol_name: gateway.map_or(mqtt, |(_, name)| name),
             protocol_version: match connection.version {
                 Version::V31 => 3,
@@ -125,21 +143,11 @@ impl Tap {
             receive_maximum: u16::MAX,
             is_bridge: connection.is_bridge,
             mountpoint: None,
-            connected_at_ms: connected_at_ms.cast_signed(),
+            connected_at_ms: connected_at.0.cast_signed(),
             properties: None,
         }
     }
 
-    /// Takes the user properties that [`Clients::raise_subscribe`] kept.
-    pub(crate) fn take_subscribe_properties(&mut self, key: SessionKey) -> OwnedProperties {
-        self.state
-            .subscribe_properties
-            .remove(&key)
-            .unwrap_or_default()
-    }
-}
-
-impl Clients {
     /// A delivery is sent for the first time.
     #[inline]
     pub(crate) fn raise_delivered(
@@ -203,14 +211,9 @@ impl Clients {
             return;
         };
         let publisher = self.publisher_of(message.publisher);
-        let publisher = publisher
-            .as_deref()
-            .map(Publisher::client)
-            .unwrap_or_default();
-        let view = EventClient::new(
-            session,
-            session.connection.and_then(|key| self.connections.get(key)),
-        );
+        let publisher = publisher.as_deref().map(Publisher::client);
+        let publisher = publisher.unwrap_or_default();
+        let view = EventClient::of_session(session, &self.connections);
         let delivery = Delivery {
             publisher: &publisher,
             client: &view.client(),
@@ -236,10 +239,7 @@ impl Clients {
                 .find_hashed(hash.0)
                 .or_else(|| self.find_hashed(hash.0 & !1))?;
             let session = self.sessions.get(key)?;
-            let view = EventClient::new(
-                session,
-                session.connection.and_then(|key| self.connections.get(key)),
-            );
+            let view = EventClient::of_session(session, &self.connections);
             Some(Arc::new(Publisher::new(hash, &view.client())))
         })
     }
@@ -251,21 +251,16 @@ impl Clients {
             && let Some(session) = connection.session.and_then(|key| self.sessions.get(key))
         {
             let view = EventClient::new(session, Some(connection));
-            let (client, since) = (view.client(), self.store.clock().at(connection.accepted_at));
+            let client = view.client();
             let percent = self.settings.zone(connection.zone).keep_alive_percent;
             let connection = shard_rules::Connection {
                 keep_alive_s: connection.keep_alive.interval_s(percent),
                 session_expiry_s: session.expiry.interval_s(),
-                ..self
-                    .rules
-                    .connection(&client, connection, &self.listeners, since.0)
+                ..self.event_connection(&client, connection)
             };
-            self.rules.raise(
-                &Event::Ping(&connection),
-                view.id,
-                self.store.journal(),
-                self.now,
-            );
+            let event = Event::Ping(&connection);
+            self.rules
+                .raise(&event, view.id, self.store.journal(), self.now);
         }
     }
 
@@ -280,26 +275,20 @@ impl Clients {
             && let Some(connection) = self.connections.get(key)
         {
             let view = EventClient::of((id, connect.username), Some(connection), None);
-            let (client, since) = (view.client(), self.store.clock().at(connection.accepted_at));
+            let client = view.client();
             let connection = &shard_rules::Connection {
                 keep_alive_s: connect.keep_alive_s,
                 clean_start: connect.clean_start,
                 session_expiry_s: connect.properties.session_expiry_interval_s.unwrap_or(0),
                 properties: Some(&connect.properties),
-                ..self
-                    .rules
-                    .connection(&client, connection, &self.listeners, since.0)
+                ..self.event_connection(&client, connection)
             };
             let reason_code = &reason_name(reason);
-            self.rules.raise(
-                &Event::Connack {
-                    connection,
-                    reason_code,
-                },
-                id,
-                self.store.journal(),
-                self.now,
-            );
+            let event = Event::Connack {
+                connection,
+                reason_code,
+            };
+            self.rules.raise(&event, id, self.store.journal(), self.now);
         }
     }
 
@@ -340,10 +329,7 @@ impl Clients {
                 Authorization::Forfeited => false,
                 Authorization::Known(verdicts) => verdicts.get(place).is_none_or(Result::is_ok),
             };
-            let view = EventClient::new(
-                session,
-                session.connection.and_then(|key| self.connections.get(key)),
-            );
+            let view = EventClient::of_session(session, &self.connections);
             let event = Event::Authorization {
                 client: &view.client(),
                 topic,

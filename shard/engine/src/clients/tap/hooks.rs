@@ -141,9 +141,8 @@ impl Clients {
         self.rules.with_hooks((clock, now), |hooks, caller| {
             let (mut changed, mut pending) = (None::<Box<HookMessage>>, None);
             for (place, hook) in hooks[first..].iter().enumerate() {
-                let topic = changed
-                    .as_ref()
-                    .map_or(message.topic, |it| it.topic.as_ref());
+                let topic = changed.as_ref();
+                let topic = topic.map_or(message.topic, |it| it.topic.as_ref());
                 if place > 0 && !wants(&**hook, topic) {
                     continue;
                 }
@@ -211,11 +210,8 @@ impl Clients {
         let Some(session) = self.sessions.get(key) else {
             return false;
         };
-        let connection = session.connection.and_then(|key| self.connections.get(key));
-        let (view, filter) = (
-            EventClient::new(session, connection),
-            split_prefix(&named).1,
-        );
+        let view = EventClient::of_session(session, &self.connections);
+        let filter = split_prefix(&named).1;
         let time = (self.store.clock(), self.now);
         self.rules.with_hooks(time, |hooks, caller| {
             let mut wanting = hooks.iter().filter(|hook| hook.interest().subscribe);
@@ -238,8 +234,7 @@ impl Clients {
     #[cold]
     fn signal_hooks(&mut self, key: SessionKey, signal: Signal<'_>) {
         if let Some(session) = self.sessions.get(key) {
-            let connection = session.connection.and_then(|key| self.connections.get(key));
-            let view = EventClient::new(session, connection);
+            let view = EventClient::of_session(session, &self.connections);
             let time = (self.store.clock(), self.now);
             self.rules.signal(&view.client(), signal, time);
         }
@@ -278,9 +273,8 @@ impl Clients {
             keep_alive_s: connect.keep_alive_s,
             clean_start: connect.clean_start,
             properties: Some(&connect.properties),
-            ..self
-                .rules
-                .connection(&client, connection, &self.listeners, 0)
+            connected_at_ms: 0,
+            ..self.event_connection(&client, connection)
         };
         let time = (self.store.clock(), self.now);
         self.rules

@@ -1,8 +1,7 @@
-//! What operators ask and want of one shard: lists of clients, subscriptions and retained messages,
-//! an end, a publish.
+//! Admin queries on one shard: listing clients, subscriptions and messages, ending a session, publishing.
 //!
-//! Each inquiry costs a shard a bounded amount of work. A list that is longer comes in parts: who asks again from
-//! [`ListPage::next`] gets the next one, and the shard serves its clients in between. It keeps nothing for whoever asks.
+//! Each query does a bounded amount of work. Longer lists are paginated: the caller continues from [`ListPage::next`], and the
+//! shard serves its clients in between. It keeps no state for the caller.
 
 mod clients;
 mod delayed;
@@ -21,7 +20,7 @@ use crate::engine::subscribe::Requested;
 use crate::interface::{AdminQuery, AdminReply, ListPage, Outputs, PageRequest, PublishRequest};
 use crate::limits::{INQUIRY_ROWS_MAX, INQUIRY_WORK_MAX, NEVER_JUDGED};
 
-/// A part that is being put together.
+/// A page of a list that is being collected.
 struct Search<T> {
     part: ListPage<T>,
     skip: u32,
@@ -126,8 +125,7 @@ impl Engine {
         let Some(key) = self.clients.find(client) else {
             return false;
         };
-        let session = self.clients.sessions.get(key);
-        if let Some(connection) = session.and_then(|session| session.connection) {
+        if let Some(connection) = self.clients.connection_of(key) {
             self.clients.authorizer.invalidate(Some(connection));
             self.review_anew(key, now, out);
         }
@@ -138,8 +136,7 @@ impl Engine {
         let Some(key) = self.clients.find(client) else {
             return false;
         };
-        let session = self.clients.sessions.get(key);
-        if let Some(connection) = session.and_then(|session| session.connection) {
+        if let Some(connection) = self.clients.connection_of(key) {
             self.disconnect(connection, ReasonCode::AdministrativeAction, now, out);
         }
         // It may have ended with its connection.

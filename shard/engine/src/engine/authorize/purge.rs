@@ -1,7 +1,7 @@
-//! What waits for a client that may not have it any more: messages that came through subscriptions whose right has ended.
+//! Purging queued messages of subscriptions that have been revoked.
 //!
-//! They are known by matching none of the client's subscriptions, so that nothing has to be remembered of those, and what
-//! is read from the disk later is dropped as well.
+//! They are recognized by matching none of the client's subscriptions. So revoked subscriptions need not be remembered, and
+//! what is read from the disk later is dropped as well.
 
 use shard_topics::{FilterId, Index, SubscriptionId, TopicKey};
 use wire_message::{Qos, TopicRef};

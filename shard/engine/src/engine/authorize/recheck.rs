@@ -1,14 +1,13 @@
-//! New rules for clients that are there: who is banned goes, subscriptions that are no longer allowed
-//! end, wills are taken back.
+//! Rechecking sessions after a policy change: banned clients are disconnected, denied subscriptions and wills removed.
 //!
-//! What clients send is judged by the new rules at once. Their sessions are looked at a few at a time.
+//! New packets are checked against the new policy at once. Sessions are rechecked a few per turn.
 
 mod external;
 
 use core::iter;
 use std::sync::Arc;
 
-use shard_topics::{SessionIndex, SubscriptionId};
+use shard_topics::SubscriptionId;
 use wire_message::{FilterTarget, Instant, Qos};
 use wire_mqtt::{ReasonCode, UserProperties};
 
@@ -16,9 +15,7 @@ use crate::access::{Access, AclRequest, Permission};
 use crate::clients::{Connection, Placeholders, TimerId, named};
 use crate::engine::Engine;
 use crate::engine::events::text_as_indexed;
-use crate::interface::{
-    Cause, ControlOutput, DeniedAction, DenyReason, Output, Outputs, OwnedPrincipal,
-};
+use crate::interface::{Cause, ControlOutput, DeniedAction, DenyReason, Outputs, OwnedPrincipal};
 use crate::key::SessionKey;
 use crate::limits::{NEVER_JUDGED, REVIEWS_PER_TURN_MAX};
 use crate::settings::RewriteAction;
@@ -47,14 +44,14 @@ struct Round {
     from_first: u64,
 }
 
-/// Something that a client has, and needs a right to.
+/// A subscription or will that needs authorization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Held {
     Subscription(SubscriptionId),
     Will,
 }
 
-/// What a client may not have any more, and what others have to judge.
+/// What a recheck has denied, and what it defers to the control plane.
 #[derive(Debug, Default)]
 struct RecheckVerdict {
     lost: Vec<(Held, AclRequest)>,
@@ -71,8 +68,7 @@ impl Engine {
     ) {
         let former = self.clients.authorizer.replace(access);
         self.review_all(former.edition(), now);
-        let replaced = ControlOutput::Replaced(former);
-        out.actions.push(Output::Control(Box::new(replaced)));
+        out.control(ControlOutput::Replaced(former));
     }
 
     /// Has all sessions looked at, which were judged last under the rights of that edition.
@@ -85,7 +81,7 @@ impl Engine {
                 since,
                 from_first: self.clients.authorizer.policy().edition(),
             });
-            self.clients.wheel.schedule(now, TimerId::Review.to_bits());
+            self.clients.schedule(now, TimerId::Review);
             return;
         };
         // It has another round before it, from where it is: if rules change all the time, the last sessions are looked at as
@@ -127,7 +123,7 @@ impl Engine {
             looked_at += 1 + session.map_or(0, |session| session.subscriptions.as_slice().len());
             self.review(key, round.since, now, out);
         }
-        self.clients.wheel.schedule(now, TimerId::Review.to_bits());
+        self.clients.schedule(now, TimerId::Review);
     }
 
     /// Judges a client that is connected as if nobody had done so before: it is another one to rules.
@@ -200,12 +196,8 @@ impl Engine {
         let Some((asker, wish)) = session.and_then(|session| session.author()) else {
             return;
         };
-        match self
-            .clients
-            .authorizer
-            .policy()
-            .permit(&asker.who(), &wish.intent())
-        {
+        let policy = self.clients.authorizer.policy();
+        match policy.permit(&asker.who(), &wish.intent()) {
             Permission::Allow | Permission::Undecided => return,
             Permission::Deny | Permission::Disconnect => {}
         }
@@ -284,10 +276,7 @@ impl Engine {
 
     /// A client's subscription as the broker calls it, if it has it.
     fn subscription(&self, key: SessionKey, id: SubscriptionId) -> Option<(String, Qos)> {
-        let subscription = self
-            .router
-            .index()
-            .subscription(id, SessionIndex(key.index()))?;
+        let subscription = self.router.subscription(id, key)?;
         let text = text_as_indexed(self.router.index().target(id), &subscription);
         Some((text, subscription.qos))
     }

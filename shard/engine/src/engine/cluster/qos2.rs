@@ -14,7 +14,7 @@ mod window;
 use cluster_link::NodeId;
 use cluster_link::arbiter::OWN;
 use cluster_link::link::{Sought, Ticket, Witness};
-use store_model::{Answer, Number, Origin, Receipt, StoredReceipt};
+use store_model::{Answer, Number, Origin, Read, Receipt, StoredReceipt};
 use wire_message::{Instant, Qos, Seed, ShardId};
 
 use self::window::{DedupEntry, Reading};
@@ -24,7 +24,7 @@ use crate::engine::Engine;
 use crate::engine::publish::LocalScope;
 use crate::interface::{DedupTag, Outputs, RingMessage};
 use crate::key::InboundLinkKey;
-use crate::persistence::Watermarks;
+use crate::persistence::{Reader, Watermarks};
 use crate::routing::Envelope;
 
 pub(crate) use self::lookup::DedupLookups;
@@ -193,7 +193,8 @@ impl Engine {
         let (reading, origin) = (tickets.reading, tickets.origin());
         if reading == Reading::NotBegun {
             tickets.reading = Reading::Asked;
-            self.clients.ask_tickets(key, origin);
+            self.clients
+                .ask_for(Reader::InboundLink(key), Read::Receipts { origin });
         }
         reading == Reading::Done
     }

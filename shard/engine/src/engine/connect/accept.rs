@@ -1,4 +1,4 @@
-//! A CONNECT that is accepted: what was there ends or is resumed, CONNACK is sent.
+//! Accepting a CONNECT: the former session is ended or resumed, and CONNACK is sent.
 
 use shard_rules::Signal;
 use shard_session::{ConnectLimits, Inbound, KeepAlive, Negotiated, Queue, Subscriptions};
@@ -106,11 +106,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<SessionKey> {
         let session = self.clients.find(client)?;
-        let connection = self
-            .clients
-            .sessions
-            .get(session)
-            .and_then(|s| s.connection);
+        let connection = self.clients.connection_of(session);
         if clean_start {
             self.clients.signal(session, Signal::Discarded);
         } else if connection.is_some() {

@@ -1,4 +1,4 @@
-//! Whether a client may connect: the shard's snapshot says so, or the control side is asked.
+//! Authentication: by the shard's policy, or else by the control plane.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use wire_mqtt::{Connect, ReasonCode, UserProperties};
 use crate::access::{AuthDecision, Certificate, CredentialKind, Granted, Principal, TransportInfo};
 use crate::clients::{Authorization, Clients, Wait, limit};
 use crate::engine::Engine;
-use crate::interface::{ControlOutput, Credentials, DeniedAction, DenyReason, Output, Outputs};
+use crate::interface::{ControlOutput, Credentials, DeniedAction, DenyReason, Outputs};
 use crate::key::ConnectionKey;
 use crate::limits::USER_PROPERTY_BYTES_MAX;
 
@@ -41,13 +41,8 @@ impl Engine {
         // Whoever calls himself so can spare us the look at his password.
         let name = connect.username;
         if name.is_some() && self.clients.is_flapping(key, client.as_str(), name) {
-            return Some(Err(self.turn_away(
-                key,
-                connect,
-                nobody,
-                (DenyReason::Flapping, ReasonCode::Banned),
-                out,
-            )));
+            let why = (DenyReason::Flapping, ReasonCode::Banned);
+            return Some(Err(self.turn_away(key, connect, nobody, why, out)));
         }
         let granted = match self.authenticated(key, connect, client, transport_info, out)? {
             Ok(granted) => granted,
@@ -62,13 +57,8 @@ impl Engine {
         let user = connect.username.filter(|_| granted.is_user);
         let newcomer = (client, &granted);
         if self.clients.is_flapping(key, client.as_str(), user) {
-            return Some(Err(self.turn_away(
-                key,
-                connect,
-                newcomer,
-                (DenyReason::Flapping, ReasonCode::Banned),
-                out,
-            )));
+            let why = (DenyReason::Flapping, ReasonCode::Banned);
+            return Some(Err(self.turn_away(key, connect, newcomer, why, out)));
         }
         if !self.clients.can_be_placed(key, connect, newcomer) {
             let why = (DenyReason::Place, ReasonCode::NotAuthorized);
@@ -116,7 +106,7 @@ impl Engine {
         let time = self.info.clock.at(self.clients.now);
         let is_named = transport_info.is_some_and(|known| known.username.is_some());
         let pending = self.clients.connections.get(key)?.pending.as_ref();
-        match pending.and_then(|pending| pending.authenticated.clone()) {
+        match pending.and_then(|it| it.authenticated.clone()) {
             None => {}
             Some(Err(reason)) => return Some(Err(reason)),
             Some(Ok(mut granted)) => {
@@ -177,19 +167,17 @@ impl Engine {
         (client, granted): (&ClientId, &Granted),
     ) {
         let pending = self.clients.pending(key);
-        let is_introduced = pending.is_some_and(|pending| pending.transport_info.is_some());
+        let is_introduced = pending.is_some_and(|it| it.transport_info.is_some());
         // Listeners may take clients whatever password they have.
-        let is_judged = pending.is_some_and(|pending| pending.authenticated.is_some());
+        let is_judged = pending.is_some_and(|it| it.authenticated.is_some());
         let has_proof =
             connect.password.is_some() || connect.properties.authentication_method.is_some();
         let is_known = granted.is_user || is_introduced || is_judged && has_proof;
         let counters = &mut self.clients.counters;
         counters.authentication_success += 1;
         counters.authentication_success_anonymous += u64::from(!is_known);
-        let (names, verdict) = (
-            (client.as_str(), connect.username),
-            (granted.more.as_deref(), !is_known),
-        );
+        let names = (client.as_str(), connect.username);
+        let verdict = (granted.more.as_deref(), !is_known);
         self.clients.raise_authentication(key, names, Ok(verdict));
     }
 
@@ -232,11 +220,10 @@ impl Engine {
             known: None,
             user_properties,
         };
-        let question = ControlOutput::Authenticate {
+        out.control(ControlOutput::Authenticate {
             connection: key,
             credentials,
-        };
-        out.actions.push(Output::Control(Box::new(question)));
+        });
     }
 }
 
@@ -265,7 +252,7 @@ impl Clients {
     pub(crate) fn certificate_of(&self, key: ConnectionKey) -> Option<Arc<Certificate>> {
         let connection = self.connections.get(key)?;
         let pending = connection.pending.as_ref();
-        let shown = pending.and_then(|pending| pending.certificate.clone());
+        let shown = pending.and_then(|it| it.certificate.clone());
         let session = connection.session.and_then(|key| self.sessions.get(key));
         shown.or_else(|| session?.grant()?.certificate.clone())
     }

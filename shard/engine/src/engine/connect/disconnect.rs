@@ -55,13 +55,8 @@ impl Engine {
             connection: key,
             goodbye: true,
         });
-        self.end_connection(
-            key,
-            Detach::Lost,
-            ("normal", Some(&disconnect.properties)),
-            now,
-            out,
-        );
+        let why = ("normal", Some(&disconnect.properties));
+        self.end_connection(key, Detach::Lost, why, now, out);
         Step::Last
     }
 
@@ -166,14 +161,11 @@ impl Engine {
         let Some(connection) = self.clients.connections.remove(key) else {
             return;
         };
-        self.clients
-            .listeners
-            .of(connection.listener)
-            .limiter
-            .leave();
+        let listener = self.clients.listeners.of(connection.listener);
+        listener.limiter.leave();
         self.clients.diagnostics.congestion_mut().end(key);
         let Some(session_key) = connection.session else {
-            if let Some(session) = connection.pending.and_then(|pending| pending.returns_to) {
+            if let Some(session) = connection.pending.and_then(|it| it.returns_to) {
                 self.stayed_away(session, out);
             }
             return;

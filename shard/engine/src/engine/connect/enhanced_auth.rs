@@ -1,7 +1,7 @@
-//! Authentication in several steps, MQTT 5.0 section 4.12: a client and the control side talk through its shard.
+//! Enhanced authentication, MQTT 5.0 section 4.12: the shard relays AUTH between a client and the control plane.
 //!
-//! CONNECT is consumed with the first step and kept until the last, which stands for it from then on. A client that is
-//! connected may prove itself anew by the same method; meanwhile everything goes on as before.
+//! CONNECT is consumed with the first step and kept until the last. A connected client may re-authenticate by the same method,
+//! and is served as usual meanwhile.
 
 use wire_message::Instant;
 use wire_mqtt::{Auth, AuthProperties, Packet, PacketType, ReasonCode, Side, Version};
@@ -11,7 +11,7 @@ use crate::clients::{Clients, EnhancedAuth, Wait};
 use crate::engine::Engine;
 use crate::engine::receive::Step;
 use crate::interface::{
-    AuthenticationStep, ControlOutput, Credentials, DeniedAction, DenyReason, Output, Outputs,
+    AuthenticationStep, ControlOutput, Credentials, DeniedAction, DenyReason, Outputs,
 };
 use crate::key::ConnectionKey;
 
@@ -22,8 +22,8 @@ impl Engine {
     ///
     /// \[v5 3.1.0-1\], \[v311 3.1.0-1\]; \[v5 3.1.2-30\]: AUTH and DISCONNECT only, once there is a method.
     pub(crate) fn is_expected(&self, key: ConnectionKey, first: u8) -> bool {
-        let connection = self.clients.connections.get(key);
-        let exchange = connection.and_then(|c| c.pending.as_ref()?.exchange.as_ref());
+        let exchange = self.clients.pending(key);
+        let exchange = exchange.and_then(|it| it.exchange.as_ref());
         let kind = first >> 4;
         if exchange.is_some_and(|exchange| exchange.connect.is_some()) {
             kind == PacketType::Auth as u8 || kind == PacketType::Disconnect as u8
@@ -248,11 +248,10 @@ impl Engine {
             step.memory = memory.filter(|_| !is_first);
         }
         self.clients.counters.client_authenticate += 1;
-        let question = ControlOutput::Authenticate {
+        out.control(ControlOutput::Authenticate {
             connection: key,
             credentials,
-        };
-        out.actions.push(Output::Control(Box::new(question)));
+        });
         Step::Parked
     }
 

@@ -63,7 +63,7 @@ impl Engine {
     /// they are told to go, a share in each turn, and those whose CONNECT is still on its way are refused.
     pub fn stop_listening(&mut self, listener: ListenerId, now: Instant) {
         if self.clients.listeners.dismiss(listener) {
-            self.clients.wheel.schedule(now, TimerId::Dismiss.to_bits());
+            self.clients.schedule(now, TimerId::Dismiss);
         }
     }
 
@@ -74,7 +74,7 @@ impl Engine {
                 let left = self.dismiss_from(number, index, now, out);
                 *self.clients.listeners.dismissal_mut(number) = Some(left);
                 if left != Dismissal::Over {
-                    self.clients.wheel.schedule(now, TimerId::Dismiss.to_bits());
+                    self.clients.schedule(now, TimerId::Dismiss);
                 }
             }
         }

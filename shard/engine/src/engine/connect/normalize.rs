@@ -1,4 +1,4 @@
-//! What common clients put into CONNECT without meaning it.
+//! Removing from CONNECT what common clients send unintentionally.
 
 use wire_mqtt::Connect;
 

@@ -1,8 +1,7 @@
-//! What a client inherits that comes back to a session, which may have been another user's.
+//! Re-authorizing the subscriptions of a resumed session, which may have been another user's.
 //!
-//! Each subscription is judged again before the client is told that it is connected, by the control side where the shard
-//! can't. What it may not have ends, and so does what waits for it. If nobody can say, the client is told to come again:
-//! it would never learn that a subscription of a session that is present is gone.
+//! Each is checked before CONNACK, by the control plane if necessary. A denied one ends, and its queued messages are dropped.
+//! If there is no decision, the client is told to retry: it would never learn that a subscription of a present session is gone.
 
 use shard_topics::{SessionIndex, SubscriptionId};
 use wire_message::{ClientId, Instant};
@@ -13,10 +12,10 @@ use crate::clients::{Placeholders, ResumeCheck, Wait};
 use crate::engine::Engine;
 use crate::engine::events::text_as_indexed;
 use crate::engine::receive::Step;
-use crate::interface::{AclTrigger, ControlOutput, Output, Outputs};
+use crate::interface::{AclTrigger, ControlOutput, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 
-/// Subscriptions that a newcomer may not have, and those that the shard can't judge.
+/// The subscriptions of a resumed session that are denied, and those deferred to the control plane.
 #[derive(Debug, Default)]
 struct ResumeVerdict {
     lost: Vec<SubscriptionId>,
@@ -74,7 +73,7 @@ impl Engine {
             return Some(Ok(lost));
         }
         let pending = self.clients.connections.get(key)?.pending.as_ref();
-        let answer = pending.and_then(|pending| pending.inherited.as_ref());
+        let answer = pending.and_then(|it| it.inherited.as_ref());
         // Meanwhile others may decide, or the session may have other subscriptions.
         let who = self
             .clients
@@ -170,23 +169,19 @@ impl Engine {
         let wishes = open.iter().map(|(_, wish)| wish.clone()).collect();
         let asked_by = self.clients.authorizer.version();
         self.park(key, Wait::Inherited);
-        self.clients
-            .connections
-            .get_mut(key)?
-            .pending_mut()
-            .inherited = Some(Box::new(ResumeCheck {
+        let pending = self.clients.connections.get_mut(key)?.pending_mut();
+        pending.inherited = Some(Box::new(ResumeCheck {
             asked: open,
             asked_by,
             verdicts: None,
         }));
         self.clients.counters.client_authorize += 1;
-        let question = ControlOutput::Authorize {
+        out.control(ControlOutput::Authorize {
             connection: key,
             asker,
             wishes,
             occasion: AclTrigger::Return,
-        };
-        out.actions.push(Output::Control(Box::new(question)));
+        });
         Some(())
     }
 

@@ -23,7 +23,7 @@ use crate::settings::RewriteAction;
 /// The due time that marks a delayed record as the will of a live connection.
 pub(crate) const RECORD_DUE: UnixMillis = UnixMillis(0);
 
-/// Wills that are due and not routed yet, by client. At most one entry per will in the backlog.
+/// Wills that are due and not routed yet, by client. At most one entry per queued will.
 #[derive(Debug, Default)]
 pub(crate) struct PendingWills {
     clients: BTreeMap<PublisherId, PendingWill>,
@@ -224,15 +224,12 @@ impl Engine {
 
     /// Reads a connection again if [`Self::hold_behind_will`] still holds it.
     pub(crate) fn resume_behind_will(&mut self, key: ConnectionKey, out: &mut Outputs) {
-        let connection = self.clients.connections.get(key);
-        let waiting = connection.and_then(|connection| connection.pending.as_ref()?.waiting);
+        let waiting = self.clients.pending(key).and_then(|it| it.waiting);
         if let Some(wait @ Wait::Will(_)) = waiting {
             self.resume(key, wait, out);
             if let Some(connection) = self.clients.connections.get_mut(key) {
                 // No packet was looked at meanwhile, and an idle connection keeps no note.
-                connection
-                    .pending
-                    .take_if(|pending| pending.exchange.is_none());
+                connection.pending.take_if(|it| it.exchange.is_none());
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Usual publishes of one client on one topic that follow each other: their subscribers get them together.
+//! Consecutive simple publishes of one client on one topic, delivered as one batch.
 
 use shard_topics::Entry;
 use wire_message::Qos;

@@ -104,7 +104,7 @@ impl FastCheck<'_> {
     }
 }
 
-/// Whether a publish is too large for the short way, or to a topic of the broker.
+/// Whether a publish is too large for the fast path, or to a topic of the broker.
 #[inline]
 pub(super) fn is_special(plain: &PlainPublish<'_>, size: u32, mqtt: &MqttSettings) -> bool {
     size > mqtt.connect.packet_bytes_max
@@ -121,8 +121,8 @@ impl Connection {
 }
 
 impl Session {
-    /// On what the client's right to publish a usual message rests; if it has none, or if that has to be
-    /// asked, it is no usual one.
+    /// On what the client's right to publish a simple message rests; if it has none, or if that has to be
+    /// asked, it is no simple one.
     #[inline(never)]
     fn may_publish(
         &self,
@@ -141,9 +141,8 @@ impl Session {
         let whose = (key, connection.peer);
         // Others are asked only where the rules say nothing, so their answer spares the rules. It does not if the rules may
         // see another client by now.
-        let known = authorizer
-            .cache_mut()
-            .find_hashed(whose, &intent, hash, now);
+        let known = authorizer.cache_mut();
+        let known = known.find_hashed(whose, &intent, hash, now);
         if let Some(known) = known.filter(|_| !connection.renewed) {
             return (known == Permission::Allow).then_some(DecisionReason::Remembered);
         }
@@ -161,7 +160,7 @@ impl Session {
         }
     }
 
-    /// Whether a usual publish is taken from the client as a new one; a QoS 2 one is awaited from
+    /// Whether a simple publish is taken from the client as a new one; a QoS 2 one is awaited from
     /// here on.
     #[expect(clippy::inline_always, reason = "as above")]
     #[inline(always)]

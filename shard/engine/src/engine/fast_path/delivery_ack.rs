@@ -1,4 +1,4 @@
-//! The usual acknowledgement: of something that is in flight, in four bytes.
+//! The fast path for four-byte acknowledgements of in-flight messages.
 
 use shard_rules::EventKind;
 use shard_session::Acknowledged;
@@ -10,7 +10,7 @@ use crate::interface::Outputs;
 use crate::key::ConnectionKey;
 
 impl Engine {
-    /// Takes the acknowledgement at the start of `input` if it is a usual one, and gives its size;
+    /// Takes the acknowledgement at the start of `input` if it is a simple one, and gives its size;
     /// `None` if it is not, and nothing was done.
     #[inline]
     pub(super) fn acknowledge_fast(

@@ -1,7 +1,7 @@
-//! The usual publish to sessions of other nodes, which say when they have it.
+//! The fast path for publishes to other nodes.
 //!
-//! Publishes of one call go together in one frame. Their acknowledgements stand in line until the other nodes are done
-//! with it, so what comes behind such a publish is taken here, too, while its client has a line.
+//! The publishes of one call share a frame. Their acknowledgements wait in the connection's ack queue until those nodes have
+//! confirmed it, so this path also takes the publishes that follow while that queue exists.
 
 use shard_topics::Current;
 use wire_message::{Qos, ShardId};

@@ -1,4 +1,4 @@
-//! The usual publish of quality of service 1 to sessions of this shard that are stored.
+//! The fast path for QoS 1 publishes to persistent sessions of this shard.
 
 use shard_topics::Entry;
 use wire_message::Qos;
@@ -12,7 +12,7 @@ use crate::key::{ConnectionKey, SessionKey};
 
 impl Engine {
     /// Takes the PUBLISH at the start of `input` if it is such a one, and gives its size; `None` if it
-    /// is not, and nothing was done. After [`Self::end_fast`]: its answer stands in line.
+    /// is not, and nothing was done. After [`Self::end_fast`]: its answer waits in the ack queue.
     pub(crate) fn store_fast(
         &mut self,
         key: ConnectionKey,

@@ -1,4 +1,4 @@
-//! The usual publish.
+//! The fast path for publishes to non-persistent sessions of this node.
 
 use shard_topics::Entry;
 use wire_message::Qos;
@@ -11,7 +11,7 @@ use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
 
 impl Engine {
-    /// Takes the PUBLISH at the start of `input` if it is a usual one, with those like it that follow, and gives their size;
+    /// Takes the PUBLISH at the start of `input` if it is a simple one, with those like it that follow, and gives their size;
     /// `None` if it is not, and nothing was done.
     #[inline]
     pub(super) fn publish_fast(
@@ -88,7 +88,7 @@ impl Clients {
         }
     }
 
-    /// Answers a usual publish, and counts it and what became of it.
+    /// Answers a simple publish, and counts it and what became of it.
     #[expect(clippy::inline_always, reason = "as above")]
     #[inline(always)]
     fn end_fast_publish(&mut self, session: SessionKey, fast: &FastPublish<'_, '_>) {
@@ -119,13 +119,13 @@ impl Clients {
         encode_ack(kind, id, ReasonCode::Success, version, &mut self.answers);
     }
 
-    /// Counts a usual publish.
+    /// Counts a simple publish.
     #[inline]
     pub(super) fn count_fast_publish(&mut self, fast: &FastPublish<'_, '_>) {
         self.count_fast_transit(fast.packet.len(), fast.plain.qos, 1);
     }
 
-    /// Counts so many usual publishes, which have so many bytes.
+    /// Counts so many simple publishes, which have so many bytes.
     #[inline]
     pub(super) fn count_fast_transit(&mut self, bytes: usize, qos: Qos, count: u32) {
         let (counters, count) = (&mut self.counters, u64::from(count));

@@ -1,4 +1,4 @@
-//! Usual publishes that another shard or another node passed on.
+//! The fast path for batches of publishes from another shard or node.
 
 use wire_message::{Instant, Qos, ShardId};
 use wire_mqtt::PlainPublish;

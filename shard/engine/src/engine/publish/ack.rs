@@ -1,4 +1,4 @@
-//! What a publisher is told.
+//! Acknowledging or refusing a PUBLISH.
 
 use wire_message::{Instant, MessageRef, Qos, TopicRef};
 use wire_mqtt::{AckKind, PacketId, Publish, ReasonCode};
@@ -93,7 +93,7 @@ impl Engine {
         }
         // One that has been retained already is not taken back.
         let pending = self.clients.connections.get(key)?.pending.as_ref();
-        if pending.is_some_and(|pending| pending.stored.is_some()) {
+        if pending.is_some_and(|it| it.stored.is_some()) {
             return None;
         }
         let lasts =
@@ -162,13 +162,8 @@ impl Engine {
             reason,
         };
         if self.clients.rules.is_active() && !self.is_for_later(message.topic) {
-            self.tap_publish(
-                (key, session),
-                (message, publish.dup),
-                (ack, waits),
-                now,
-                out,
-            );
+            let message = (message, publish.dup);
+            self.tap_publish((key, session), message, (ack, waits), now, out);
         } else {
             self.send_acknowledgement(key, ack, waits, out);
         }
@@ -189,16 +184,12 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let (qos, packet_id) = (publish.qos, publish.packet_id);
-        self.send_acknowledgement(
-            key,
-            Ack {
-                qos,
-                packet_id,
-                reason,
-            },
-            waits,
-            out,
-        );
+        let ack = Ack {
+            qos,
+            packet_id,
+            reason,
+        };
+        self.send_acknowledgement(key, ack, waits, out);
     }
 
     /// The same when the packet is gone.

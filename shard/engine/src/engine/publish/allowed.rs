@@ -7,7 +7,7 @@ use wire_mqtt::{Publish, ReasonCode};
 use crate::clients::{Hooked, Wait, keeps_limits, split_prefix};
 use crate::engine::Engine;
 use crate::engine::receive::Step;
-use crate::interface::{ControlOutput, Output, Outputs};
+use crate::interface::{ControlOutput, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::Watermarks;
 
@@ -101,11 +101,10 @@ impl Engine {
         };
         self.clients.keep_hooked(key, hooked);
         self.park(key, Wait::Hook);
-        let question = ControlOutput::Hook {
+        out.control(ControlOutput::Hook {
             connection: key,
             verdict,
-        };
-        out.actions.push(Output::Control(Box::new(question)));
+        });
         Err(Step::Parked)
     }
 

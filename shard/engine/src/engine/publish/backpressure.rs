@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use shard_session::Overflow;
-use shard_topics::{SessionIndex, SubscriptionId};
+use shard_topics::SubscriptionId;
 use wire_message::{Instant, Qos, ShardId, TopicFilter};
 use wire_mqtt::ReasonCode;
 
@@ -102,7 +102,7 @@ impl Engine {
             let episode = Episode { notice, deadline };
             self.clients.backpressure.episodes.insert(key, episode);
             // Its acknowledgements may stand behind a publish of its own that is paused.
-            if let Some(connection) = self.clients.sessions.get(key).and_then(|it| it.connection) {
+            if let Some(connection) = self.clients.connection_of(key) {
                 self.resume(connection, Wait::Subscriber, out);
             }
         }
@@ -118,21 +118,14 @@ impl Engine {
             return Arc::new([]);
         };
         let is_blocking = |id: &SubscriptionId| {
-            let subscription = self
-                .router
-                .index()
-                .subscription(*id, SessionIndex(key.index()));
+            let subscription = self.router.subscription(*id, key);
             subscription.is_some_and(|subscription| subscription.qos != Qos::AtMostOnce)
                 && (id.group().is_none() || session.connection.is_some())
         };
-        let ids = session
-            .subscriptions
-            .as_slice()
-            .iter()
-            .take(BLOCKING_FILTERS_MAX);
-        let ids = ids
-            .map(|bits| SubscriptionId::from_bits(*bits))
-            .filter(is_blocking);
+        let ids = session.subscriptions.as_slice().iter();
+        let ids = ids.take(BLOCKING_FILTERS_MAX);
+        let ids = ids.map(|bits| SubscriptionId::from_bits(*bits));
+        let ids = ids.filter(is_blocking);
         ids.map(|id| self.router.index().target(id).filter().to_owned())
             .collect()
     }

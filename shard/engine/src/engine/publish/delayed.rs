@@ -126,7 +126,7 @@ impl Engine {
         let first = self.delayed.next_due().is_none_or(|next| due < next);
         self.delayed.insert(due, message, record);
         if first {
-            self.clients.wheel.schedule(due, TimerId::Delayed.to_bits());
+            self.clients.schedule(due, TimerId::Delayed);
         }
     }
 
@@ -144,7 +144,7 @@ impl Engine {
         }
     }
 
-    /// Publishes the delayed messages that are due, as far as the backlog has room.
+    /// Publishes the delayed messages that are due, as far as the queue of internal publishes has room.
     pub(crate) fn publish_delayed(&mut self, now: Instant) {
         for _ in 0..TIMERS_PER_TURN_MAX {
             if !self.internal.has_room() {
@@ -159,9 +159,7 @@ impl Engine {
             };
         }
         if let Some(due) = self.delayed.next_due() {
-            self.clients
-                .wheel
-                .schedule(due.max(now), TimerId::Delayed.to_bits());
+            self.clients.schedule(due.max(now), TimerId::Delayed);
         }
     }
 }

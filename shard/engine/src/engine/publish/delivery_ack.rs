@@ -200,11 +200,8 @@ impl Engine {
             return;
         }
         connection.stalled = now;
-        let limit = self
-            .clients
-            .listeners
-            .of(connection.listener)
-            .unsent_bytes_max;
+        let listener = self.clients.listeners.of(connection.listener);
+        let limit = listener.unsent_bytes_max;
         if connection.unsent > limit / 2 {
             return;
         }

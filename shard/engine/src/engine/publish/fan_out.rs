@@ -1,4 +1,4 @@
-//! From matching filters to sessions: plain subscriptions and shared ones.
+//! Fan-out from matching filters to sessions, for plain and shared subscriptions.
 
 use shard_session::Overflow;
 use shard_topics::{FilterId, SessionIndex, Subscriber, Subscription};
@@ -148,9 +148,8 @@ impl Engine {
         let (any, copies) = self.copies(envelope.message(), matches, |_, _| true);
         let clients = &mut self.clients;
         if stored {
-            let stored = copies
-                .iter()
-                .filter(|copy| clients.stored(copy.session).is_some());
+            let stored = copies.iter();
+            let stored = stored.filter(|copy| clients.stored(copy.session).is_some());
             clients.begin_message(stored.take(2).count());
         }
         for copy in copies {
@@ -199,14 +198,11 @@ impl Engine {
             let name: Box<str> = self.router.index().group(id).name().into();
             let choice = self.pick(envelope.message(), &name);
             let clients = &self.clients;
-            let member = self
-                .router
-                .index_mut()
-                .group_mut(id)
-                .pick(&choice, |session| {
-                    let session = clients.sessions.get(clients.session_key(session));
-                    session.map_or(0, |session| saturate(session.outbound.len()))
-                });
+            let group = self.router.index_mut().group_mut(id);
+            let member = group.pick(&choice, |session| {
+                let session = clients.sessions.get(clients.session_key(session));
+                session.map_or(0, |session| saturate(session.outbound.len()))
+            });
             let Some(member) = member else { continue };
             let subscriber = Subscriber {
                 session: member.session,
@@ -253,11 +249,7 @@ impl Engine {
                 self.shed(session, Shedding::QueueLimit, now, out);
                 continue;
             }
-            let connection = self
-                .clients
-                .sessions
-                .get(session)
-                .and_then(|s| s.connection);
+            let connection = self.clients.connection_of(session);
             if let Some(connection) = connection {
                 self.disconnect(connection, ReasonCode::QuotaExceeded, now, out);
             }
@@ -307,23 +299,18 @@ impl Clients {
         };
         // [v5 3.3.1-12], [v5 3.3.1-13], [v311 3.3.1-9].
         let retain = retain_as_published && message.retain;
-        Some((
-            key,
-            DeliveryOptions {
-                qos,
-                retain,
-                ids: &[],
-                group: None,
-                group_hash: 0,
-            },
-        ))
+        let options = DeliveryOptions {
+            qos,
+            retain,
+            ids: &[],
+            group: None,
+            group_hash: 0,
+        };
+        Some((key, options))
     }
 
     fn is_v3(&self, key: SessionKey) -> bool {
-        let connection = self
-            .sessions
-            .get(key)
-            .and_then(|session| session.connection);
+        let connection = self.connection_of(key);
         let connection = connection.and_then(|key| self.connections.get(key));
         connection.is_some_and(|connection| connection.version != Version::V5)
     }

@@ -111,9 +111,7 @@ impl Engine {
     fn arm_group_backlog(&mut self, at: Instant) {
         let backlog = &mut self.group_backlog;
         if !backlog.pulls.is_empty() && !core::mem::replace(&mut backlog.is_armed, true) {
-            self.clients
-                .wheel
-                .schedule(at, TimerId::GroupBacklog.to_bits());
+            self.clients.schedule(at, TimerId::GroupBacklog);
         }
     }
 
@@ -154,10 +152,8 @@ impl Engine {
     /// Whether one of the first connected members on this shard has an empty queue; `None` if none
     /// is connected.
     fn member_has_room(&self, group: u64) -> Option<bool> {
-        let group = self
-            .router
-            .index()
-            .group(self.router.index().group_by_hash(group)?);
+        let index = self.router.index();
+        let group = index.group(index.group_by_hash(group)?);
         let online = group.members()[..group.online()].iter().take(STEPS_MAX);
         let sessions = online.filter_map(|member| self.clients.sessions.at(member.session.0));
         let connected = sessions.filter(|(_, session)| session.connection.is_some());
@@ -240,9 +236,8 @@ impl Engine {
             .iter()
             .map(|it| it.session);
         let later = absent.filter(|index| index.0 >= query.member);
-        let next = later
-            .filter(may_have_messages)
-            .min_by_key(|index| index.0)?;
+        let next = later.filter(may_have_messages);
+        let next = next.min_by_key(|index| index.0)?;
         Some((id, self.clients.session_key(next)))
     }
 }

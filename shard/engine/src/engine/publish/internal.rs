@@ -1,7 +1,6 @@
-//! Publishes of the engine itself: wills, delayed messages, events, redispatched ones.
+//! The broker's own publishes: wills, delayed messages, events and redispatched messages.
 //!
-//! They take the way of a client's publish; where that would hold the client's packet, these wait
-//! here, each for itself.
+//! They take the path of a client's publish. Where that would park the packet, each waits here on its own.
 
 mod retain;
 mod run;
@@ -65,7 +64,7 @@ pub(crate) struct InternalPublishes {
     pub(crate) wills: PendingWills,
 }
 
-/// What goes on when it may.
+/// Work that can continue.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Ready {
     /// A connection that waited for its predecessor's will.

@@ -1,11 +1,11 @@
-//! Shared deliveries whose client has gone before it acknowledged them.
+//! Redispatching shared deliveries whose client disconnected before acknowledging them.
 //!
 //! They are offered to the other members of their groups. If there are none they stay in flight, and the client gets them
 //! again, under their packet ids, when it is back: MQTT 5.0 section 4.8.2 allows both.
 
 use std::sync::Arc;
 
-use shard_topics::{GroupId, GroupRoute, Pending};
+use shard_topics::{GroupRoute, Pending};
 
 use crate::clients::Redispatch;
 use crate::engine::Engine;
@@ -38,7 +38,7 @@ impl Engine {
             let Some(bits) = delivery.group() else {
                 continue;
             };
-            let group = self.router.index().group(GroupId::from_bits(bits)).hash();
+            let group = self.router.group_hash(bits);
             let offer = Redispatch {
                 session: key,
                 since: session.detached_at,

@@ -1,4 +1,4 @@
-//! Publishes that the broker keeps: for later, or as retained messages.
+//! Storing a client's publish as a delayed or retained message.
 
 use shard_topics::TopicKey;
 use wire_message::{Instant, MessageRef};
@@ -37,13 +37,8 @@ impl Engine {
             Ok(false) => return None,
             Ok(true) => {}
             Err(DelayError::Full) => {
-                return Some(self.refuse_over_limit(
-                    key,
-                    publish,
-                    limit::DELAYED_MESSAGES,
-                    now,
-                    out,
-                ));
+                let limit = limit::DELAYED_MESSAGES;
+                return Some(self.refuse_over_limit(key, publish, limit, now, out));
             }
             Err(error @ (DelayError::TooLong | DelayError::Topic)) => {
                 let (clients, reason) = (&mut self.clients, ReasonCode::TopicNameInvalid);
@@ -81,10 +76,10 @@ impl Engine {
     ) -> Result<Watermarks, Step> {
         let connection = self.clients.connections.get(key).ok_or(Step::Gone)?;
         let pending = connection.pending.as_ref();
-        if let Some(waits) = pending.and_then(|pending| pending.stored.clone()) {
+        if let Some(waits) = pending.and_then(|it| it.stored.clone()) {
             return Ok(waits);
         }
-        if let Some(why) = pending.and_then(|pending| pending.not_retained) {
+        if let Some(why) = pending.and_then(|it| it.not_retained) {
             return Err(self.refuse_unretained(key, publish, why, now, out));
         }
         let topic = TopicKey::new(envelope.message().topic, self.info.seed);

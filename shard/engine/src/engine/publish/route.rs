@@ -1,4 +1,4 @@
-//! From a topic to shards, and from there to sessions.
+//! Routing a message: from its topic to shards, and from there to sessions.
 
 mod local;
 mod resolve;
@@ -135,10 +135,8 @@ impl Engine {
         let mut waits = Watermarks::NONE;
         for shard in targets.iter() {
             let stored = storing.contains(shard);
-            let picked = picks
-                .iter()
-                .filter(|(to, _)| *to == shard)
-                .map(|(_, pick)| *pick);
+            let picked = picks.iter().filter(|(to, _)| *to == shard);
+            let picked = picked.map(|(_, pick)| *pick);
             let picked: Vec<GroupPick> = picked.collect();
             let plain = plain && route.shards.contains(shard);
             if shard == here {

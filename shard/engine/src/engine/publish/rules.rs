@@ -1,7 +1,7 @@
 //! Applying what rules produce: the engine's side of the tap.
 //!
 //! The messages that follow from one publish form a job. They are routed one after the other, at once if possible and
-//! otherwise through the backlog. While a client's job waits, its connection is not read and its acknowledgement is held
+//! otherwise through the internal publishes. While a client's job waits, its connection is not read and its acknowledgement is held
 //! back, which keeps the order per publisher and bounds the number of jobs.
 
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::route::{Routed, Scope};
 use crate::clients::{Clients, EventClient, Wait, describe, keeps_limits, limit};
 use crate::engine::Engine;
 use crate::engine::receive::Step;
-use crate::interface::{ControlOutput, Output, Outputs, QuestionId};
+use crate::interface::{ControlOutput, Outputs, QuestionId};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::PUMP_MESSAGES_MAX;
 use crate::persistence::Watermarks;
@@ -38,7 +38,7 @@ pub(crate) struct Job {
     effects: RuleEffects,
     /// What must be durable for all that has been done so far.
     waits: Watermarks,
-    /// Of the message that is in the backlog.
+    /// Of the message that is in the internal publishes.
     current: Option<(Arc<str>, Lineage)>,
     requester: Requester,
 }
@@ -85,8 +85,7 @@ impl Clients {
             }
         }
         for report in effects.reports.drain(..) {
-            out.actions
-                .push(Output::Control(Box::new(ControlOutput::Rule(report))));
+            out.control(ControlOutput::Rule(report));
         }
         self.waits_since(before)
     }
@@ -98,8 +97,7 @@ impl Engine {
         let former = RuleReport::Replaced(self.clients.rules.replace(set));
         self.update_tapped_topics();
         self.clients.update_fast_path();
-        out.actions
-            .push(Output::Control(Box::new(ControlOutput::Rule(former))));
+        out.control(ControlOutput::Rule(former));
     }
 
     /// Selects the rules for a client's message before it is routed. Holds or refuses it if their outputs have no room.
@@ -115,10 +113,8 @@ impl Engine {
         let (rules, journal) = (&mut clients.rules, clients.store.journal());
         let (session, connection) = (clients.sessions.get(session)?, clients.connections.get(key));
         if let Some(publishers) = &rules.state.set.publishers {
-            publishers.remember(
-                message.publisher,
-                &EventClient::new(session, connection).client(),
-            );
+            let view = EventClient::new(session, connection);
+            publishers.remember(message.publisher, &view.client());
         }
         if !rules.select(message.topic) {
             return None;
@@ -128,18 +124,13 @@ impl Engine {
             return Some(self.park_for_store(key, now));
         }
         let is_refused = is_buffered && {
-            let (view, message) = (
-                EventClient::new(session, connection),
-                &describe(message, journal.clock(), now),
-            );
-            rules.is_refused(
-                &Event::Publish {
-                    client: &view.client(),
-                    message,
-                },
-                journal,
-                now,
-            )
+            let view = EventClient::new(session, connection);
+            let message = &describe(message, journal.clock(), now);
+            let event = Event::Publish {
+                client: &view.client(),
+                message,
+            };
+            rules.is_refused(&event, journal, now)
         };
         is_refused.then(|| self.refuse_over_limit(key, publish, limit::ACTION_BUFFER, now, out))
     }
@@ -166,16 +157,10 @@ impl Engine {
                 dup,
                 ..describe(message, journal.clock(), now)
             };
-            let how = (
-                Lineage::root(ack.qos != Qos::AtMostOnce),
-                ack.reason == ReasonCode::NoMatchingSubscribers,
-            );
-            rules.run_selected(
-                (&view.client(), &message),
-                how,
-                (journal, now),
-                &mut job.effects,
-            );
+            let is_dropped = ack.reason == ReasonCode::NoMatchingSubscribers;
+            let how = (Lineage::root(ack.qos != Qos::AtMostOnce), is_dropped);
+            let effects = &mut job.effects;
+            rules.run_selected((&view.client(), &message), how, (journal, now), effects);
         }
         if !self.advance_job(job, now, out) {
             self.park(key, Wait::Rules);
@@ -205,17 +190,13 @@ impl Engine {
             } else {
                 ""
             };
-            let client = author.as_deref().map_or(
-                Client {
-                    id,
-                    ..Client::default()
-                },
-                Publisher::client,
-            );
-            let how = (
-                Lineage::root(message.qos != Qos::AtMostOnce),
-                !any && !is_system,
-            );
+            let anonymous = Client {
+                id,
+                ..Client::default()
+            };
+            let client = author.as_deref().map_or(anonymous, Publisher::client);
+            let lineage = Lineage::root(message.qos != Qos::AtMostOnce);
+            let how = (lineage, !any && !is_system);
             self.tap_own((&client, message), how, &mut job.effects);
             job
         };
@@ -251,12 +232,8 @@ impl Engine {
             && rules.wants(EventKind::Dropped);
         if rules.select(message.topic) || is_dropped {
             let message = describe(message, journal.clock(), now);
-            rules.run_selected(
-                (client, &message),
-                (lineage, is_dropped),
-                (journal, now),
-                effects,
-            );
+            let how = (lineage, is_dropped);
+            rules.run_selected((client, &message), how, (journal, now), effects);
         }
     }
 
@@ -273,20 +250,15 @@ impl Engine {
             let made = (**message).as_ref();
             let expiry = Expiry::after(made.expiry.remaining_s(made.received_at), now);
             let received_at = self.clients.rules.stamp(now);
-            *message = Arc::new(
-                MessageRef {
-                    expiry,
-                    received_at,
-                    ..made
-                }
-                .to_message(),
-            );
+            let stamped = MessageRef {
+                expiry,
+                received_at,
+                ..made
+            };
+            *message = Arc::new(stamped.to_message());
         }
-        self.advance_job(
-            Job::new(effects, Watermarks::NONE, Requester::Control(question)),
-            now,
-            out,
-        );
+        let job = Job::new(effects, Watermarks::NONE, Requester::Control(question));
+        self.advance_job(job, now, out);
     }
 
     fn flush_events(&mut self, out: &mut Outputs) {
@@ -303,16 +275,13 @@ impl Engine {
             if !state.has_event_job && !state.pending.is_empty() {
                 state.has_event_job = true;
                 let effects = core::mem::take(&mut state.pending);
-                self.advance_job(
-                    Job::new(effects, Watermarks::NONE, Requester::Events),
-                    now,
-                    out,
-                );
+                let job = Job::new(effects, Watermarks::NONE, Requester::Events);
+                self.advance_job(job, now, out);
             }
         }
     }
 
-    /// Routes a job's messages as far as possible; false if the rest waits in the backlog.
+    /// Routes a job's messages as far as possible; false if the rest waits in the internal publishes.
     fn advance_job(&mut self, mut job: Job, now: Instant, out: &mut Outputs) -> bool {
         for routed in 0.. {
             if !job.effects.appends.is_empty() || !job.effects.reports.is_empty() {

@@ -53,7 +53,7 @@ impl Engine {
     /// Whether a publish has waited for the store for as long as it may.
     pub(crate) fn is_refused_by_store(&self, key: ConnectionKey) -> bool {
         let pending = self.clients.pending(key);
-        pending.is_some_and(|pending| pending.refused)
+        pending.is_some_and(|it| it.refused)
     }
 
     /// Sends an answer that promises what was written down so far.

@@ -1,4 +1,4 @@
-//! What the store and other shards say about the disk, and the end of a turn.
+//! Committing a turn's writes, and handling durability reports of the store and other shards.
 
 use store_model::{Event, StoreState};
 use wire_message::{Instant, ShardId};

@@ -5,7 +5,7 @@ use wire_message::Instant;
 
 use crate::clients::Wait;
 use crate::engine::Engine;
-use crate::interface::{AdminReply, ControlOutput, Output, Outputs, QuestionId};
+use crate::interface::{AdminReply, ControlOutput, Outputs, QuestionId};
 use crate::key::ConnectionKey;
 use crate::persistence::{
     Continuation, DeferredKey, DurableWaiter, QueuedPacket, ReadKind, Reader, Watermarks,
@@ -100,8 +100,7 @@ impl Engine {
         match self.clients.store.poll_deferred(key) {
             Some(Continuation::Answer(question)) => {
                 let finding = AdminReply::Done(true);
-                let found = ControlOutput::Found { question, finding };
-                out.actions.push(Output::Control(Box::new(found)));
+                out.control(ControlOutput::Found { question, finding });
             }
             Some(Continuation::Write(operations)) => self.write_all(operations),
             None => {}
@@ -118,7 +117,7 @@ impl Engine {
         }
     }
 
-    /// Some of what a connection's line waits for is durable: whoever may go, goes.
+    /// Some of what a connection's ack queue waits for is durable: whoever may go, goes.
     pub(super) fn advance_ack_queue(
         &mut self,
         key: ConnectionKey,
@@ -182,7 +181,7 @@ impl Engine {
         }
     }
 
-    /// Reads a client on that was not read because its line was full.
+    /// Reads a client on that was not read because its ack queue was full.
     pub(crate) fn read_on(&mut self, key: ConnectionKey, out: &mut Outputs) {
         let connection = self.clients.connections.get(key);
         let acks = connection.and_then(|connection| connection.acks.as_ref());

@@ -9,8 +9,9 @@ use wire_message::{Instant, ShardId};
 
 use crate::engine::Engine;
 use crate::engine::publish::is_movable;
-use crate::interface::{BacklogPage, BacklogQuery, Outputs, RequestId};
+use crate::interface::{BacklogPage, BacklogQuery, Outputs, RequestId, RingReply};
 use crate::key::SessionKey;
+use crate::persistence::Reader;
 
 /// A page that is being read: first what is in flight, then the queue.
 #[derive(Debug)]
@@ -36,10 +37,8 @@ impl Engine {
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return false;
         };
-        let is_busy = session
-            .disk
-            .as_ref()
-            .is_some_and(|disk| disk.asked || disk.is_loaded);
+        let is_busy = session.disk.as_ref();
+        let is_busy = is_busy.is_some_and(|disk| disk.asked || disk.is_loaded);
         if is_busy || self.clients.store.journal().is_congested() {
             return false;
         }
@@ -57,7 +56,7 @@ impl Engine {
             in_flight: BTreeSet::new(),
         };
         self.group_backlog.reads.insert(from, read);
-        self.clients.ask_for_group(from, flights);
+        self.clients.ask_for(Reader::Group(from), flights);
         true
     }
 
@@ -73,10 +72,8 @@ impl Engine {
             return;
         };
         let key = read.session;
-        let is_current = self
-            .clients
-            .disk_of(key)
-            .is_some_and(|disk| disk.asked && disk.turn == read.turn);
+        let disk = self.clients.disk_of(key);
+        let is_current = disk.is_some_and(|disk| disk.asked && disk.turn == read.turn);
         let mut page = BacklogPage {
             next: Some(read.query.next_member()),
             pause: false,
@@ -91,7 +88,7 @@ impl Engine {
                 let after = read.query.after.filter(|after| after.session == session);
                 self.group_backlog.reads.insert(from, read);
                 self.clients
-                    .ask_for_group(from, Read::Queue { session, after });
+                    .ask_for(Reader::Group(from), Read::Queue { session, after });
                 return;
             }
             // A queue that can't be read is left to its own client.
@@ -110,11 +107,7 @@ impl Engine {
             self.clients.tidy_disk(key);
         }
         match read.request {
-            Some(id) => Self::answer(
-                from,
-                crate::interface::RingReply::GroupBacklog(id, Box::new(page)),
-                out,
-            ),
+            Some(id) => Self::answer(from, RingReply::GroupBacklog(id, Box::new(page)), out),
             None => self.backlog_page_done(page, now, out),
         }
     }
@@ -150,10 +143,8 @@ impl Engine {
             }
         }
         let clients = &mut self.clients;
-        let disk = clients
-            .sessions
-            .get_mut(key)
-            .and_then(|it| it.disk.as_mut());
+        let disk = clients.sessions.get_mut(key);
+        let disk = disk.and_then(|it| it.disk.as_mut());
         if let Some(disk) = disk.filter(|_| count > 0) {
             clients.queued = clients.queued.saturating_sub(disk.entries().min(count));
             disk.took(count, clients.store.quota_mut());

@@ -1,5 +1,4 @@
-//! A stored session comes back: what it has in flight and the first of its queue are read before
-//! its client is told that it is connected.
+//! Loading a persistent session before CONNACK: its in-flight state and the first page of its queue.
 
 use std::collections::BTreeSet;
 

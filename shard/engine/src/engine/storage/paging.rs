@@ -1,5 +1,4 @@
-//! A stored session's queue between disk and memory: given up when the client leaves, read page by
-//! page while it takes its messages.
+//! Paging a persistent session's queue: evicted from memory on disconnect, read back as the client consumes it.
 
 use core::time::Duration;
 use std::collections::BTreeSet;

@@ -1,10 +1,8 @@
-//! A session that begins to be stored: it was kept in memory only, and its client comes back through a listener that
-//! promises more.
+//! Promoting an in-memory session to a stored one, when its client reconnects through a durable listener.
 
 use std::sync::Arc;
 
 use shard_session::Delivery;
-use shard_topics::GroupId;
 use store_model::{Flight, FlightStage, Number, Operation, Origin, Receipt};
 use wire_message::{Instant, Qos};
 use wire_mqtt::{Connect, PacketId, Version};
@@ -114,14 +112,12 @@ impl Engine {
         let are_uniform = self.clients.settings.mqtt.queue.priorities.are_uniform();
         record.has_flight = id.is_some() && !are_uniform;
         let group = delivery.group();
-        let named = group.map(|group| self.router.index().group(GroupId::from_bits(group)).hash());
+        let named = group.map(|group| self.router.group_hash(group));
         let ids: Vec<u32> = delivery.subscription_ids().collect();
         let wish = DeliveryOptions {
-            qos: delivery.qos(),
-            retain: delivery.retain(),
-            ids: &ids,
             group,
             group_hash: named.unwrap_or(0),
+            ..DeliveryOptions::of(&delivery, &ids)
         };
         self.clients.store.journal_mut().begin();
         self.clients

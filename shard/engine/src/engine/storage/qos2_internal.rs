@@ -9,7 +9,8 @@
 use std::sync::Arc;
 
 use store_model::{
-    Answer, DelayedKey, Home, Number, Operation, Origin, Receipt, StoredReceipt, is_taken_over,
+    Answer, DelayedKey, Home, Number, Operation, Origin, Read, Receipt, StoredReceipt,
+    is_taken_over,
 };
 use wire_message::{Instant, Message, Qos};
 
@@ -18,7 +19,7 @@ use crate::clients::TimerId;
 use crate::engine::Engine;
 use crate::interface::DedupTag;
 use crate::key::InternalKey;
-use crate::persistence::{DurableWaiter, Watermarks};
+use crate::persistence::{DurableWaiter, Reader, Watermarks};
 
 /// A publish of the engine itself that must not be stored twice.
 #[derive(Clone, Debug)]
@@ -79,7 +80,8 @@ impl Engine {
     pub(crate) fn ask_receipts(&mut self, key: InternalKey) {
         if let Some(once) = self.internal.once(key) {
             let origin = once.number;
-            self.clients.ask_receipts(key, origin);
+            self.clients
+                .ask_for(Reader::Item(key), Read::Receipts { origin });
         }
     }
 

@@ -32,10 +32,8 @@ impl Engine {
         }
         let (number, id) = (self.clients.stored(key)?, publish.packet_id?);
         let session = self.clients.sessions.get(key)?;
-        let exchange = session
-            .disk
-            .as_ref()
-            .and_then(|disk| disk.exchanges.get(&id));
+        let exchange = session.disk.as_ref();
+        let exchange = exchange.and_then(|disk| disk.exchanges.get(&id));
         let taken_at = self.clients.store.clock().at(now);
         let closed = self.clients.cluster.closed(key);
         let stays = self.clients.cluster.residencies();
@@ -79,10 +77,8 @@ impl Engine {
         let origin = taking.origin;
         // What this run has begun, it has finished.
         if self.info.store.is_some_and(|first| since < first) {
-            self.clients
-                .cluster
-                .residencies_mut()
-                .begin_doubt(session, origin.number, since);
+            let residencies = self.clients.cluster.residencies_mut();
+            residencies.begin_doubt(session, origin.number, since);
         }
         let former = self.clients.cluster.residencies().former(session).iter();
         let former = former.filter(|stay| {
@@ -136,11 +132,8 @@ impl Engine {
             || storing.iter().any(|shard| self.is_node(shard));
         if gets_ticket {
             storing.insert(self.info.shard);
-            let digest = self.digest(
-                self.clients.cluster.residencies().own,
-                taking.origin,
-                &message,
-            );
+            let node = self.clients.cluster.residencies().own;
+            let digest = self.digest(node, taking.origin, &message);
             let number = self.clients.store.journal_mut().take_number();
             taking.receipt.ticket = Some(Ticket::new(digest, number));
         }
@@ -250,11 +243,7 @@ impl Engine {
         if is_news {
             self.clients.write_head(key);
         }
-        let disk = self
-            .clients
-            .sessions
-            .get_mut(key)
-            .and_then(|session| session.disk.as_mut());
+        let disk = self.clients.disk_of(key);
         let Some(exchange) = disk.and_then(|disk| disk.exchanges.remove(&id)) else {
             return is_news;
         };

@@ -1,4 +1,4 @@
-//! The start: what the store has goes back into the engines, before they turn.
+//! Recovery at startup: restoring the store's contents into the engines before their first turn.
 
 use shard_session::{Inbound, Lane, Outbound, Queue, SessionExpiry, Subscriptions, Will};
 use shard_topics::{Mark, Presence, SessionIndex};
@@ -108,10 +108,8 @@ impl Engine {
             self.clients.cluster.set_lane(key, Lane::new(lane.into()));
         }
         if let Some(stays) = &stored.stays {
-            self.clients
-                .cluster
-                .residencies_mut()
-                .put(key, stays.clone());
+            let residencies = self.clients.cluster.residencies_mut();
+            residencies.put(key, stays.clone());
         }
         let mut others = Vec::new();
         for subscription in &stored.subscriptions {
@@ -144,17 +142,12 @@ impl Engine {
         };
         let index = SessionIndex(key.index());
         let qos_max = self.clients.settings.mqtt.connect.qos_max;
-        let mark = self
-            .clients
-            .sessions
-            .get(key)
-            .map_or(Mark::Persistent, |session| session.mark);
+        let session = self.clients.sessions.get(key);
+        let mark = session.map_or(Mark::Persistent, |session| session.mark);
         let mut subscription = from_record(&stored.subscription, qos_max);
         subscription.persistent = mark == Mark::Persistent;
-        let subscribed = self
-            .router
-            .index_mut()
-            .subscribe(target, index, subscription);
+        let filters = self.router.index_mut();
+        let subscribed = filters.subscribe(target, index, subscription);
         if let Some(session) = self.clients.sessions.get_mut(key) {
             session.subscriptions.add(subscribed.id.to_bits());
         }
@@ -166,10 +159,8 @@ impl Engine {
             self.start_replay(key, subscribed.id, target.filter().to_owned(), subscription);
         }
         if let Some(group) = subscribed.id.group() {
-            self.router
-                .index_mut()
-                .group_mut(group)
-                .set_online(index, false);
+            let group = self.router.index_mut().group_mut(group);
+            group.set_online(index, false);
         }
         self.count_restored(target);
         let interested = Interested::new(target, mark, Presence::Offline);

@@ -1,4 +1,4 @@
-//! SUBACK when all nodes of a cluster know the subscription, where an operator wants that.
+//! Optionally delaying SUBACK until all nodes of the cluster know the subscription.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +30,7 @@ impl Engine {
     }
 
     /// Has a SUBSCRIBE whose filters are known to their owners here wait until these have told all other nodes, which
-    /// takes no longer than two fences do; false if nobody waits for that.
+    /// takes no longer than two barriers do; false if nobody waits for that.
     ///
     /// What was retained on other nodes before they knew is here then, too.
     pub(super) fn await_nodes(

@@ -59,11 +59,8 @@ impl Engine {
                 continue;
             }
             let id = request(self);
-            self.rings.push(
-                owner,
-                RingMessage::InterestAdd(id, Box::new(interested.clone())),
-                out,
-            );
+            let request = RingMessage::InterestAdd(id, Box::new(interested.clone()));
+            self.rings.push(owner, request, out);
             awaited += 1;
         }
         awaited
@@ -97,42 +94,37 @@ impl Engine {
         match self.owners(&interested.filter) {
             Owners::Here => vec![self.info.shard],
             Owners::One(owner) => vec![owner],
-            Owners::Everywhere => {
-                let shards = 0..self.info.shards;
-                shards
-                    .filter_map(|shard| u8::try_from(shard).ok().map(ShardId))
-                    .collect()
-            }
+            Owners::Everywhere => self.all_shards(),
         }
+    }
+
+    pub(super) fn all_shards<T: FromIterator<ShardId>>(&self) -> T {
+        (0..=u8::MAX).take(self.info.shards).map(ShardId).collect()
     }
 
     /// A session of `shard` wants a filter that this shard owns or holds. When this returns, every
     /// route that did not know it is out of date.
     pub(crate) fn add_interest(&mut self, interested: &Interested, shard: ShardId) {
-        let filter = interested.filter.as_ref();
+        let (interest, filter) = (self.router.interest_mut(), interested.filter.as_ref());
         match &interested.wish {
             InterestOptions::Member(group, presence) => {
-                self.router
-                    .interest_mut()
-                    .join(share_group(group), filter, shard, *presence);
+                interest.join(share_group(group), filter, shard, *presence);
             }
             InterestOptions::Plain(mark) => {
-                self.router.interest_mut().add(filter, shard, *mark);
+                interest.add(filter, shard, *mark);
             }
         }
     }
 
     /// The opposite of [`Self::add_interest`].
     pub(crate) fn remove_interest(&mut self, interested: &Interested, shard: ShardId) {
-        let filter = interested.filter.as_ref();
+        let (interest, filter) = (self.router.interest_mut(), interested.filter.as_ref());
         match &interested.wish {
             InterestOptions::Member(group, presence) => {
-                self.router
-                    .interest_mut()
-                    .leave(share_group(group), filter, shard, *presence);
+                interest.leave(share_group(group), filter, shard, *presence);
             }
             InterestOptions::Plain(mark) => {
-                self.router.interest_mut().remove(filter, shard, *mark);
+                interest.remove(filter, shard, *mark);
             }
         }
     }
@@ -140,10 +132,8 @@ impl Engine {
     /// A member of a shared subscription, on `shard`, came or went.
     pub(crate) fn change_presence(&mut self, interested: &Interested, shard: ShardId) {
         if let InterestOptions::Member(group, presence) = &interested.wish {
-            let filter = interested.filter.as_ref();
-            self.router
-                .interest_mut()
-                .present(share_group(group), filter, shard, *presence);
+            let (interest, filter) = (self.router.interest_mut(), interested.filter.as_ref());
+            interest.present(share_group(group), filter, shard, *presence);
         }
     }
 
@@ -154,17 +144,14 @@ impl Engine {
         shard: ShardId,
         session: SessionIndex,
     ) -> bool {
-        self.router
-            .interest_mut()
-            .claim(filter.as_str(), Holder { shard, session })
-            .is_ok()
+        let (interest, holder) = (self.router.interest_mut(), Holder { shard, session });
+        interest.claim(filter.as_str(), holder).is_ok()
     }
 
     /// Takes the exclusive right to a topic back.
     pub(crate) fn release(&mut self, filter: &TopicFilter, shard: ShardId, session: SessionIndex) {
-        self.router
-            .interest_mut()
-            .release(filter.as_str(), Holder { shard, session });
+        let holder = Holder { shard, session };
+        self.router.interest_mut().release(filter.as_str(), holder);
     }
 
     /// Gives an exclusive right of one of this shard's sessions back to the topic's owner.

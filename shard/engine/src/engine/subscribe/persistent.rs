@@ -1,4 +1,4 @@
-//! Subscriptions of a session that begins to be stored.
+//! Storing the subscriptions of a session that is promoted to a stored one.
 
 use shard_topics::{Mark, Presence, SessionIndex, Subscription, SubscriptionId};
 use store_model::{Number, Operation, PutSubscription};
@@ -80,14 +80,11 @@ impl Engine {
             let mut members = self.router.index().group(group).members().iter();
             members.any(|member| member.session == index && member.online)
         });
-        self.router
-            .index_mut()
-            .subscribe(target(&stored.filter), index, subscription);
+        let filters = self.router.index_mut();
+        filters.subscribe(target(&stored.filter), index, subscription);
         if let Some(group) = group {
-            self.router
-                .index_mut()
-                .group_mut(group)
-                .set_online(index, is_online);
+            let group = self.router.index_mut().group_mut(group);
+            group.set_online(index, is_online);
         }
         let put = PutSubscription {
             session,

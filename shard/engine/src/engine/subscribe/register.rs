@@ -1,6 +1,6 @@
 //! Entering checked subscriptions, and SUBACK when their owners know them.
 
-use shard_topics::{Presence, RetainHandling, SessionIndex, Subscription, SubscriptionId};
+use shard_topics::{RetainHandling, SessionIndex, Subscription, SubscriptionId};
 use wire_message::{FilterTarget, Instant, Qos, TopicFilter};
 use wire_mqtt::{Packet, ReasonCode, ReasonCodes, ReasonProperties, Suback};
 
@@ -34,10 +34,8 @@ impl Engine {
     fn tell_full(&mut self, session: SessionKey, text: &str, qos: Qos, out: &mut Outputs) {
         let clients = &mut self.clients;
         let own_max = clients.mqtt_of(session).subscriptions_max as usize;
-        let has = clients
-            .sessions
-            .get(session)
-            .map(|it| it.subscriptions.len());
+        let has = clients.sessions.get(session);
+        let has = has.map(|it| it.subscriptions.len());
         let limit = if clients.lacks_memory(MemoryPressure::High) {
             limit::MEMORY
         } else if has >= Some(own_max) {
@@ -71,11 +69,8 @@ impl Engine {
             }
             return;
         };
-        let known = self
-            .router
-            .index()
-            .find(target)
-            .is_some_and(|id| self.router.index().subscription(id, index).is_some());
+        let known = self.router.index().find(target);
+        let known = known.is_some_and(|id| self.router.index().subscription(id, index).is_some());
         let has_room = known
             || self.clients.memory.pressure() == MemoryPressure::Normal
                 && session.subscriptions.len() < limit
@@ -102,10 +97,8 @@ impl Engine {
         let Some(session) = self.clients.sessions.get_mut(session_key) else {
             return;
         };
-        let subscribed = self
-            .router
-            .index_mut()
-            .subscribe(target, index, subscription);
+        let filters = self.router.index_mut();
+        let subscribed = filters.subscribe(target, index, subscription);
         session.subscriptions.add(subscribed.id.to_bits());
         if let Some(replays) = session.replays_mut() {
             replays.replace(subscribed.id);
@@ -113,11 +106,7 @@ impl Engine {
         if let Some(former) = subscribed.replaced {
             self.change_kind(session_key, target, (&former, &subscription), out);
         } else {
-            let presence = if online {
-                Presence::Online
-            } else {
-                Presence::Offline
-            };
+            let presence = super::presence(online);
             let interested = Interested::new(target, mark, presence);
             let note = |engine: &mut Self| engine.rings.register(Request::Interest(key));
             let awaited = self.announce(&interested, note, out);
@@ -201,10 +190,8 @@ impl Engine {
             return;
         };
         self.acknowledge_subscribe(&progress, out);
-        let properties = self
-            .clients
-            .rules
-            .take_subscribe_properties(progress.session);
+        let rules = &mut self.clients.rules;
+        let properties = rules.take_subscribe_properties(progress.session);
         let properties: Vec<_> = properties
             .iter()
             .map(|(name, text)| (&**name, &**text))

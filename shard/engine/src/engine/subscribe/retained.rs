@@ -286,18 +286,16 @@ impl Engine {
     /// Has the next sweep for expired retained messages come.
     pub(crate) fn arm_retained_sweep(&mut self, now: Instant) {
         let at = now + self.clients.settings.retained.sweep_interval;
-        self.clients.wheel.schedule(at, TimerId::Retained.to_bits());
+        self.clients.schedule(at, TimerId::Retained);
     }
 
     /// Removes expired retained messages, within a budget.
     pub(crate) fn sweep_retained(&mut self, now: Instant) {
         let mut gone = Vec::new();
-        let removed = self
-            .retained
-            .messages
-            .expire(now, TIMERS_PER_TURN_MAX, |message| {
-                gone.push(Arc::clone(message));
-            });
+        let retained = &mut self.retained.messages;
+        let removed = retained.expire(now, TIMERS_PER_TURN_MAX, |message| {
+            gone.push(Arc::clone(message));
+        });
         for message in gone {
             if self.info.epochs.is_in_cluster() {
                 self.expire_replica(&message, now);
@@ -312,9 +310,7 @@ impl Engine {
         } else {
             // There may be more, and more come: not in this turn.
             let next = now + Duration::from_nanos(1);
-            self.clients
-                .wheel
-                .schedule(next, TimerId::Retained.to_bits());
+            self.clients.schedule(next, TimerId::Retained);
         }
     }
 }

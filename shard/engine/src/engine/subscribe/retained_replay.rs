@@ -1,9 +1,8 @@
-//! Retained messages on their way to a new subscription, at the pace of its client.
+//! Replaying retained messages to a new subscription, as fast as its client takes them.
 //!
-//! A feed asks for a chunk, sends it as far as the client's window and speed allow, and asks for
-//! the next when it is out. What is published meanwhile overtakes it: a message that a feed still
-//! holds is dropped when a newer one on its topic is delivered, so that a client never ends with an
-//! older value than the last one published.
+//! A replay requests a chunk, sends it as the client's window and rate allow, and then requests the next. Live publishes
+//! overtake it: a message still in the replay is dropped when a newer one on its topic is delivered, so that a client never
+//! ends with an outdated value.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -30,9 +29,7 @@ impl Engine {
         subscription: Subscription,
     ) {
         let owners = if filter.as_ref().is_wildcard() {
-            (0..self.info.shards)
-                .filter_map(|shard| u8::try_from(shard).ok().map(ShardId))
-                .collect()
+            self.all_shards()
         } else {
             let topic =
                 TopicRef::new(filter.as_str()).expect("a filter without wildcards is a topic");
@@ -60,7 +57,7 @@ impl Engine {
         });
     }
 
-    /// The front feed is over: nothing more is owed for its subscription.
+    /// The front replay is over: nothing more is owed for its subscription.
     fn end_replay(&mut self, key: SessionKey) {
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
@@ -133,7 +130,7 @@ impl Engine {
             .push(owner, RingMessage::RetainedQuery(id, Box::new(query)), out);
     }
 
-    /// Another shard has answered a feed's question.
+    /// Another shard has answered a replay's question.
     pub(crate) fn retained_answered(
         &mut self,
         key: SessionKey,
@@ -144,10 +141,8 @@ impl Engine {
     ) {
         self.chunk_came(key, from, chunk, now);
         // If there is nothing, it is over though the client may have gone.
-        if self
-            .front_replay(key)
-            .is_some_and(|replay| replay.is_over())
-        {
+        let front = self.front_replay(key);
+        if front.is_some_and(|replay| replay.is_over()) {
             self.end_replay(key);
         }
         self.pump(key, now, out);
@@ -196,11 +191,8 @@ impl Engine {
         let Some(connection) = session.connection else {
             return false;
         };
-        if self
-            .clients
-            .connections
-            .get(connection)
-            .is_none_or(|c| c.congested || c.acks.as_ref().is_some_and(|acks| acks.promises()))
+        let state = self.clients.connections.get(connection);
+        if state.is_none_or(|c| c.congested || c.acks.as_ref().is_some_and(|acks| acks.promises()))
         {
             return false;
         }
@@ -240,11 +232,7 @@ impl Engine {
     }
 
     fn front_replay(&mut self, key: SessionKey) -> Option<&mut RetainedReplay> {
-        self.clients
-            .sessions
-            .get_mut(key)?
-            .replays_mut()?
-            .queue
-            .front_mut()
+        let session = self.clients.sessions.get_mut(key)?;
+        session.replays_mut()?.queue.front_mut()
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use shard_rules::Signal;
 use shard_session::Delivery;
-use shard_topics::{Mark, Presence, SessionIndex, SubscriptionId};
+use shard_topics::{Mark, SessionIndex, SubscriptionId};
 use wire_message::{FilterTarget, Instant, Message};
 use wire_mqtt::{
     Packet, PacketId, ReasonCode, ReasonCodes, ReasonProperties, Unsuback, Unsubscribe,
@@ -102,10 +102,8 @@ impl Engine {
             }
             if let Some(group) = id.group() {
                 session.outbound.forget_group(group.to_bits());
-                session.queue.forget_group(
-                    group.to_bits(),
-                    &self.clients.settings.zone(session.zone).queue,
-                );
+                let limits = &self.clients.settings.zone(session.zone).queue;
+                session.queue.forget_group(group.to_bits(), limits);
             }
         }
     }
@@ -133,19 +131,11 @@ impl Engine {
     ) -> Option<Interested> {
         let index = SessionIndex(key.index());
         let member = id.group().and_then(|group| {
-            self.router
-                .index()
-                .group(group)
-                .members()
-                .iter()
-                .find(|member| member.session == index)
+            let members = self.router.index().group(group).members();
+            members.iter().find(|member| member.session == index)
         });
         let online = member.is_some_and(|member| member.online);
-        let presence = if online {
-            Presence::Online
-        } else {
-            Presence::Offline
-        };
+        let presence = super::presence(online);
         let interested = Interested::new(self.router.index().target(id), mark, presence);
         let gone = self.router.index_mut().unsubscribe(id, index)?;
         if gone.subscription.exclusive {
@@ -165,19 +155,11 @@ impl Engine {
             return;
         };
         let (mark, index) = (session.mark, SessionIndex(key.index()));
-        let presence = if online {
-            Presence::Online
-        } else {
-            Presence::Offline
-        };
+        let presence = super::presence(online);
         for id in self.groups_of(key) {
             let group = id.group().expect("only shared subscriptions were taken");
-            if self
-                .router
-                .index_mut()
-                .group_mut(group)
-                .set_online(index, online)
-            {
+            let members = self.router.index_mut().group_mut(group);
+            if members.set_online(index, online) {
                 let interested = Interested::new(self.router.index().target(id), mark, presence);
                 self.tell_presence(&interested, out);
             }
@@ -236,11 +218,7 @@ impl Engine {
             let Some(bits) = delivery.group() else {
                 continue;
             };
-            let hash = self
-                .router
-                .index()
-                .group(shard_topics::GroupId::from_bits(bits))
-                .hash();
+            let hash = self.router.group_hash(bits);
             let gone = self.clients.move_away(key, number, delivery.record(), id);
             let message: Arc<Message> = delivery.into_message();
             self.redispatch(message, hash, gone);

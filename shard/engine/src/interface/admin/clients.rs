@@ -128,7 +128,7 @@ pub struct SubscriptionView {
     pub subscription: Subscription,
 }
 
-/// What an operator wants a client to have.
+/// A subscription that an operator makes for a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdminSubscription {
     /// The client id.

@@ -1,4 +1,4 @@
-//! Messages that are published later, as operators see them.
+//! Listing and cancelling delayed messages.
 
 use std::sync::Arc;
 

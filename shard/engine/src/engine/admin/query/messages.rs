@@ -1,4 +1,4 @@
-//! Messages on their way to a client.
+//! Listing a client's queued and in-flight messages.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Clients that keep messages waiting at this moment, and those that did.
+//! Listing slow subscribers, current and recent.
 
 use core::time::Duration;
 
@@ -67,9 +67,8 @@ impl Engine {
         let kind = kept.map_or(SlowKind::Whole, |slow| slow.settings().kind);
         let queued = session.queue.peek(limits);
         let queued = queued.map(|delivery| (Untaken::Kept(delivery), None));
-        let both = queued
-            .into_iter()
-            .chain(session.outbound.oldest_untaken(now));
+        let both = queued.into_iter();
+        let both = both.chain(session.outbound.oldest_untaken(now));
         let measured = both.map(|(message, sent)| {
             let waits = kind.measure(waited(message, connection, now), sent);
             (message, waits, sent.is_some())

@@ -1,4 +1,4 @@
-//! Topic filters that sessions want, each once.
+//! Listing the distinct subscribed topic filters.
 
 use cluster_link::PeerSet;
 use shard_topics::SubscriptionId;
@@ -14,11 +14,8 @@ impl Engine {
     pub(super) fn list_topics(&self, wanted: &PageRequest<()>) -> ListPage<Box<str>> {
         let mut search = Search::new(wanted);
         let mut from = wanted.from.subscription;
-        while let Some((id, target)) = self
-            .router
-            .index()
-            .first_from(SubscriptionId::from_bits(from))
-        {
+        let index = self.router.index();
+        while let Some((id, target)) = index.first_from(SubscriptionId::from_bits(from)) {
             if search.is_over() {
                 search.part.next = Some(ListCursor {
                     session: 0,

@@ -1,7 +1,7 @@
-//! What clients have and new rules leave to others: the control side is asked about one client after the other.
+//! The part of a recheck that the policy defers to the control plane, which is asked about one client at a time.
 //!
-//! So a change that is about a million subscriptions has a server asked for minutes, and not at once, and what clients
-//! want to do meanwhile does not wait for that. They keep what they have until somebody says no.
+//! So a change that affects a million subscriptions loads the backend over minutes, and requests for new packets do not wait
+//! behind it. Clients keep their subscriptions until they are denied.
 
 use core::iter;
 use core::ops::Bound;
@@ -14,11 +14,11 @@ use crate::access::DeferringPolicy;
 use crate::access::{AclRequest, Permission};
 use crate::clients::{TimerId, UNARMED};
 use crate::engine::Engine;
-use crate::interface::{AclTrigger, ControlOutput, Output, Outputs};
+use crate::interface::{AclTrigger, ControlOutput, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::{REVIEWS_PER_TURN_MAX, SILENCE};
 
-/// Clients that have something that others have to judge: no more than there are sessions.
+/// The sessions whose recheck waits for the control plane, each at most once.
 #[derive(Debug)]
 pub(super) struct ExternalRecheck {
     /// Each with the edition of rights under which it was judged last.
@@ -32,7 +32,7 @@ pub(super) struct ExternalRecheck {
     armed: Instant,
 }
 
-/// What the control side is being asked.
+/// The outstanding request to the control plane.
 #[derive(Debug)]
 struct Asked {
     session: SessionKey,
@@ -136,12 +136,8 @@ impl Engine {
         let connection = clients.sessions.get(key)?.connection?;
         let whose = (connection, clients.connections.get(connection)?.peer);
         // It may have asked for the same lately, or somebody was silent about something else.
-        let mut known = |wish: &AclRequest| {
-            clients
-                .authorizer
-                .cache_mut()
-                .find(whose, &wish.intent(), now)
-        };
+        let cache = clients.authorizer.cache_mut();
+        let mut known = |wish: &AclRequest| cache.find(whose, &wish.intent(), now);
         things.retain(|(_, wish)| known(wish) != Some(Permission::Allow));
         if things.is_empty() {
             return None;
@@ -153,7 +149,7 @@ impl Engine {
             occasion: AclTrigger::Review,
         };
         clients.counters.client_authorize += 1;
-        out.actions.push(Output::Control(Box::new(question)));
+        out.control(question);
         Some(Asked {
             session: key,
             connection,
@@ -192,27 +188,22 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<()> {
         let (key, clients) = (asked.session, &mut self.clients);
-        let whose = (
-            asked.connection,
-            clients.connections.get(asked.connection)?.peer,
-        );
+        let peer = clients.connections.get(asked.connection)?.peer;
+        let whose = (asked.connection, peer);
         let client = clients.asker(key)?;
         let verdicts = verdicts.iter().chain(iter::repeat(&Permission::Undecided));
         let (mut lost, mut is_open) = (Vec::new(), false);
         for ((thing, wish), verdict) in asked.things.into_iter().zip(verdicts) {
             let intent = wish.intent();
             // Meanwhile others may decide.
-            let counts = clients
-                .authorizer
-                .is_current(asked.by, &client.who(), iter::once(intent));
+            let authorizer = &mut clients.authorizer;
+            let counts = authorizer.is_current(asked.by, &client.who(), iter::once(intent));
             if *verdict == Permission::Undecided || !counts {
                 is_open = true;
                 continue;
             }
-            clients
-                .authorizer
-                .cache_mut()
-                .note(whose, &intent, *verdict, until, now);
+            let cache = authorizer.cache_mut();
+            cache.note(whose, &intent, *verdict, until, now);
             if *verdict != Permission::Allow {
                 lost.push((thing, wish));
             }

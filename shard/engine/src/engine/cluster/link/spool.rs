@@ -25,6 +25,7 @@ use self::queue::{Queue, Unwritten, Waiting};
 use crate::engine::Engine;
 use crate::interface::{Outputs, RingMessage, SpoolRef, SpooledFrame};
 use crate::limits::CATCH_UP_MAX;
+use crate::persistence::Reader;
 use crate::settings::ShardInfo;
 
 /// No client has such an id, \[v5 1.5.4-2\].
@@ -224,7 +225,7 @@ impl Engine {
         let (session, after) = (queue.session, queue.after);
         waiting.read_at = None;
         self.clients
-            .ask_for_node(node, Read::Queue { session, after });
+            .ask_for(Reader::Node(node), Read::Queue { session, after });
     }
 
     /// Frames for a node have been read: they are on their way.
@@ -306,7 +307,8 @@ impl Engine {
         let waiting = self.cluster.kept.nodes.entry(node);
         let waiting = waiting.or_insert_with(|| Waiting::new(now));
         waiting.queues.push_back(Queue::new(session, None));
-        self.clients.ask_for_node(node, Read::Measure { session });
+        self.clients
+            .ask_for(Reader::Node(node), Read::Measure { session });
         true
     }
 

@@ -18,6 +18,7 @@ use super::metadata::MigrationMetadata;
 use crate::engine::Engine;
 use crate::interface::{Address, Outputs};
 use crate::key::{ExportKey, SessionKey};
+use crate::persistence::Reader;
 
 /// A part of a session that is being read for another node.
 #[derive(Debug)]
@@ -230,7 +231,7 @@ impl Engine {
             }
             Part::Done | Part::Head { .. } => return,
         };
-        self.clients.ask_to_give(export, read);
+        self.clients.ask_for(Reader::Export(export), read);
     }
 
     /// All that other nodes had for a session is here, but for those that have `missed` the fence: the rest of it can be read.
@@ -265,7 +266,7 @@ impl Engine {
                 number: Number(from.saturating_sub(1)),
             });
             let read = Read::Queue { session, after };
-            self.clients.ask_to_give(export, read);
+            self.clients.ask_for(Reader::Export(export), read);
             return;
         }
         let registry = self.cluster.registry.as_deref_mut();

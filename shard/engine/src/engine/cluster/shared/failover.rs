@@ -19,6 +19,7 @@ use crate::engine::Engine;
 use crate::engine::cluster::link::{DecodedPayload, OutboundLink};
 use crate::key::InternalKey;
 use crate::limits::{ALONE_MAX, FRAMES_PER_RUN_MAX};
+use crate::persistence::Reader;
 
 /// By this the answers of the disk are known. No node has such an id.
 const NOBODY: NodeId = NodeId([0; 16]);
@@ -242,7 +243,7 @@ impl Engine {
         if let Some(OrphanedQueue { session, after, .. }) = failover.queues.front().copied() {
             failover.is_asking = true;
             self.clients
-                .ask_for_node(NOBODY, Read::Queue { session, after });
+                .ask_for(Reader::Node(NOBODY), Read::Queue { session, after });
         }
     }
 

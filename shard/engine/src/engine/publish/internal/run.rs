@@ -1,4 +1,4 @@
-//! Routing the publishes of the backlog.
+//! Routing the broker's own publishes.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::limits::PUMP_MESSAGES_MAX;
 use crate::routing::{Envelope, PinnedRoute, RouteWaiter};
 
 impl Engine {
-    /// Publishes in the engine's own name, unless the backlog is full: then the message is dropped
+    /// Publishes in the engine's own name, unless its queue is full: then the message is dropped
     /// and counted.
     pub(crate) fn publish_own(&mut self, message: Arc<Message>) {
         if self.internal.has_room() {
@@ -68,12 +68,8 @@ impl Engine {
         }
         if scope != Scope::All && route.is_none() && !self.info.epochs.is_alone() {
             // Whatever was known led to members that have gone. One shard alone knows its own.
-            self.ask_route(
-                &message.topic().to_owned(),
-                RouteWaiter::Item(key),
-                true,
-                out,
-            );
+            let topic = message.topic().to_owned();
+            self.ask_route(&topic, RouteWaiter::Item(key), true, out);
             return;
         }
         let pending = route.as_ref().map(|held| &held.pending);

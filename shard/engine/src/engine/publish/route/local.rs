@@ -1,4 +1,4 @@
-//! The way of a message that another node has sent: to sessions of this node only.
+//! Routing a message from another node to the sessions of this node only.
 
 use cluster_link::link::Leavers;
 use shard_topics::{GroupRoute, Lookup, Pending, Route, TopicKey};
@@ -10,7 +10,7 @@ use crate::engine::Engine;
 use crate::interface::Outputs;
 use crate::routing::Envelope;
 
-/// For whom of this node's sessions a message is.
+/// Which of this node's sessions a message is for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LocalScope<'a> {
     /// For ordinary subscriptions.

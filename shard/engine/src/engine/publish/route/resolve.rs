@@ -26,12 +26,7 @@ impl Engine {
             return;
         }
         let key = TopicKey::new(topic.as_ref(), self.info.seed);
-        let pending = Pending::new(
-            key,
-            self.info.seed,
-            &self.info.epochs,
-            self.router.interest(),
-        );
+        let pending = self.router.begin_resolving(key, &self.info);
         self.resolve(topic, pending, vec![waiter], !fresh, out);
     }
 
@@ -55,17 +50,12 @@ impl Engine {
             self.resolved(resolving, out);
             return;
         }
-        let key = self
-            .rings
-            .requests_mut()
-            .insert_resolving(topic.as_str(), resolving, listed);
+        let requests = self.rings.requests_mut();
+        let key = requests.insert_resolving(topic.as_str(), resolving, listed);
         for owner in owners.iter() {
             let id = self.rings.register(Request::Route(key));
-            self.rings.push(
-                owner,
-                RingMessage::RouteQuery(id, Box::new(topic.clone())),
-                out,
-            );
+            let query = RingMessage::RouteQuery(id, Box::new(topic.clone()));
+            self.rings.push(owner, query, out);
         }
     }
 
@@ -120,12 +110,7 @@ impl Engine {
                 self.tell_route(waiter, &held, out);
             }
         } else if !later.is_empty() {
-            let pending = Pending::new(
-                key,
-                self.info.seed,
-                &self.info.epochs,
-                self.router.interest(),
-            );
+            let pending = self.router.begin_resolving(key, &self.info);
             self.resolve(&topic, pending, later, true, out);
         }
     }
