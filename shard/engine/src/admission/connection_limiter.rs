@@ -119,11 +119,8 @@ impl ConnectionLimiter {
     ) -> Result<(), Refused> {
         let order = Ordering::Relaxed;
         let one_more = |count: u32| (count < connections_max).then(|| count + 1);
-        if self
-            .connections
-            .fetch_update(order, order, one_more)
-            .is_err()
-        {
+        let admitted = self.connections.fetch_update(order, order, one_more);
+        if admitted.is_err() {
             return Err(Refused::Connections);
         }
         if let Some(rate) = connect_rate

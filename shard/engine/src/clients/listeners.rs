@@ -52,9 +52,8 @@ impl Listeners {
     pub(crate) fn dismiss(&mut self, listener: ListenerId) -> bool {
         let listener = self.all.get_mut(usize::from(listener.0));
         let listener = listener.filter(|listener| !listener.settings.keeps_clients);
-        listener
-            .map(|it| it.dismissed = Some(Dismissal::From(0)))
-            .is_some()
+        let begun = listener.map(|it| it.dismissed = Some(Dismissal::From(0)));
+        begun.is_some()
     }
 
     /// How far that has come.

@@ -9,8 +9,9 @@ use wire_mqtt::ReasonCode;
 
 use super::connection::Connection;
 use super::tap::Hooked;
-use crate::access::DeferringPolicy;
-use crate::access::{AclRequest, Certificate, Granted, PeerProcess, Permission, TransportInfo};
+use crate::access::{
+    AclRequest, Certificate, DeferringPolicy, Granted, PeerProcess, Permission, TransportInfo,
+};
 use crate::interface::{AuthState, Cause, NotRetained};
 use crate::key::SessionKey;
 use crate::persistence::Watermarks;

@@ -219,9 +219,8 @@ impl Session {
 
     /// Whether there are any.
     pub(crate) fn is_fed(&self) -> bool {
-        self.extras
-            .as_ref()
-            .is_some_and(|extras| extras.replays.is_some())
+        let extras = self.extras.as_ref();
+        extras.is_some_and(|extras| extras.replays.is_some())
     }
 
     /// All retained messages are out.

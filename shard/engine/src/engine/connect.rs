@@ -189,11 +189,8 @@ impl Engine {
             return Ok(());
         };
         let listeners = &self.clients.listeners;
-        if !listeners
-            .of(connection.listener)
-            .versions
-            .contains(&version)
-        {
+        let versions = &listeners.of(connection.listener).versions;
+        if !versions.contains(&version) {
             return Err(ReasonCode::UnsupportedProtocolVersion);
         }
         if listeners.is_dismissed(connection.listener) {

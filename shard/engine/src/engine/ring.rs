@@ -53,7 +53,7 @@ impl Engine {
                 self.crossed(received_at, sent, now);
             }
             RingMessage::RetainedQuery(id, query) => {
-                self.answer_retained(from, id, *query, now, out)
+                self.answer_retained(from, id, *query, now, out);
             }
             RingMessage::RetainedStore(id, message, retaining) => {
                 let answer = match self.store_retained(&message, retaining, now, out) {

@@ -195,10 +195,8 @@ impl Engine {
     }
 
     fn count_subscribe(&mut self, items: &[Item]) {
-        if items
-            .iter()
-            .any(|item| item.code == ReasonCode::NotAuthorized)
-        {
+        let is_denied = |item: &Item| item.code == ReasonCode::NotAuthorized;
+        if items.iter().any(is_denied) {
             self.clients.counters.packets_subscribe_auth_error += 1;
         } else if items.iter().any(|item| item.code.is_error()) {
             self.clients.counters.packets_subscribe_error += 1;
@@ -216,9 +214,8 @@ impl Engine {
             .clients
             .name(session, asked.text, RewriteAction::Subscribe);
         let mut subscription = asked.subscription;
-        subscription.qos = subscription
-            .qos
-            .min(self.clients.mqtt_of(session).connect.qos_max);
+        let qos_max = self.clients.mqtt_of(session).connect.qos_max;
+        subscription.qos = subscription.qos.min(qos_max);
         let checked = verdict.and_then(|()| self.check_target(session, &text));
         subscription.exclusive = matches!(checked, Ok(FilterTarget::Exclusive(_)));
         let code = match checked {

@@ -19,7 +19,7 @@ pub(crate) struct Quota {
 }
 
 impl Quota {
-    pub(crate) const fn new(max: u64) -> Self {
+    pub(super) const fn new(max: u64) -> Self {
         Self {
             bytes: 0,
             max,

@@ -104,7 +104,7 @@ struct Progress {
 }
 
 impl DurableWaiters {
-    pub(crate) fn new(shards: usize) -> Self {
+    pub(super) fn new(shards: usize) -> Self {
         Self {
             shards: (0..shards).map(|_| Progress::default()).collect(),
         }
@@ -117,13 +117,13 @@ impl DurableWaiters {
     }
 
     /// The first that is not durable yet.
-    pub(crate) fn unmet(&self, waits: &Watermarks) -> Option<(ShardId, u64)> {
+    pub(super) fn unmet(&self, waits: &Watermarks) -> Option<(ShardId, u64)> {
         let unmet = |(shard, mark): &(ShardId, u64)| self.shards[shard.index()].reached < *mark;
         waits.marks().find(unmet)
     }
 
     /// Has `waiter` told when `shard` has reached `mark`.
-    pub(crate) fn register(&mut self, (shard, mark): (ShardId, u64), waiter: DurableWaiter) {
+    pub(super) fn register(&mut self, (shard, mark): (ShardId, u64), waiter: DurableWaiter) {
         let queue = &mut self.shards[shard.index()].queue;
         let place = queue.partition_point(|(other, _)| *other <= mark);
         queue.insert(place, (mark, waiter));
@@ -156,7 +156,7 @@ impl DurableWaiters {
     }
 
     /// Whether nobody waits.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.shards.iter().all(|shard| shard.queue.is_empty())
     }
 }

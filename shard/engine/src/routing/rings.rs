@@ -38,7 +38,7 @@ struct Ring {
 /// The rings to all shards (this shard's own is unused), and the requests that await replies.
 #[derive(Debug)]
 pub(crate) struct Rings {
-    rings: Vec<Ring>,
+    peers: Vec<Ring>,
     run: OpenBatch,
     requests: Requests,
 }
@@ -60,7 +60,7 @@ struct OpenBatch {
 impl Rings {
     pub(crate) fn new(shards: usize, seed: Seed) -> Self {
         Self {
-            rings: (0..shards).map(|_| Ring::default()).collect(),
+            peers: (0..shards).map(|_| Ring::default()).collect(),
             run: OpenBatch::default(),
             requests: Requests::new(seed),
         }
@@ -77,8 +77,8 @@ impl Rings {
 
     /// There is a link to another node, under this number.
     pub(crate) fn add_node(&mut self, node: ShardId) {
-        if node.index() >= self.rings.len() {
-            self.rings.resize_with(node.index() + 1, Ring::default);
+        if node.index() >= self.peers.len() {
+            self.peers.resize_with(node.index() + 1, Ring::default);
         }
     }
 
@@ -86,12 +86,12 @@ impl Rings {
     /// the node waits until then, because there is no room.
     fn link(&mut self, to: ShardId) -> &mut Ring {
         self.add_node(to);
-        &mut self.rings[to.index()]
+        &mut self.peers[to.index()]
     }
 
     /// Whether a publish may be pushed now.
     pub(crate) fn has_room(&self, to: ShardId) -> bool {
-        let link = self.rings.get(to.index());
+        let link = self.peers.get(to.index());
         link.is_some_and(|link| link.outbox.is_empty() && link.room > RING_RESERVE)
     }
 
@@ -104,13 +104,13 @@ impl Rings {
     /// Whether a handover may be pushed now: into what publishes leave, so that they can't keep
     /// clients from connecting; requests have the other half.
     pub(crate) fn has_room_for_handover(&self, to: ShardId) -> bool {
-        let link = &self.rings[to.index()];
+        let link = &self.peers[to.index()];
         link.outbox.is_empty() && link.room > RING_RESERVE / 2
     }
 
     /// Takes the slot that [`Self::has_room`] or [`Self::has_room_for_handover`] promised.
     pub(crate) fn take_slot(&mut self, to: ShardId) {
-        let link = &mut self.rings[to.index()];
+        let link = &mut self.peers[to.index()];
         assert!(link.room > 0, "only after `has_room`");
         link.room -= 1;
     }
@@ -130,7 +130,7 @@ impl Rings {
         let mut count = 0;
         for to in shards {
             count += 1;
-            let link = &mut self.rings[to.index()];
+            let link = &mut self.peers[to.index()];
             let bytes = link.packets.len() + packet.len();
             if bytes > PACKETS_BYTES_MAX && !link.packets.is_empty() {
                 link.send_packets(to, sender, out);
@@ -138,7 +138,7 @@ impl Rings {
             if link.packets.is_empty() {
                 self.take_slot(to);
             }
-            let link = &mut self.rings[to.index()];
+            let link = &mut self.peers[to.index()];
             link.packets.push(packet);
             link.firsts |= packet.first().copied().unwrap_or(0);
         }
@@ -199,7 +199,7 @@ impl Rings {
     /// How many bytes of packets on the topic belong to the run and go in the same entry.
     #[inline]
     pub(crate) fn room_in_run(&self, to: ShardId, topic: &[u8]) -> usize {
-        let packets = &self.rings[to.index()].packets;
+        let packets = &self.peers[to.index()].packets;
         if packets.is_empty() || self.run.topic != topic {
             return 0;
         }
@@ -209,7 +209,7 @@ impl Rings {
     /// Puts packets to the others of the run, in which there is [room](Self::room_in_run) for them.
     #[inline]
     pub(crate) fn prolong(&mut self, to: ShardId, packets: &[u8]) {
-        let link = &mut self.rings[to.index()];
+        let link = &mut self.peers[to.index()];
         link.packets.push(packets);
         // The entry may be another than that of the first.
         link.firsts |= self.run.first;
@@ -217,7 +217,7 @@ impl Rings {
 
     /// Somebody waits for the publishes that were collected for a shard or node; the number of the entry in which they go.
     pub(crate) fn await_collected(&mut self, to: ShardId) -> u64 {
-        let link = &mut self.rings[to.index()];
+        let link = &mut self.peers[to.index()];
         link.is_awaited = true;
         link.pushed + 1
     }
@@ -236,7 +236,7 @@ impl Rings {
             return;
         };
         self.run.to = None;
-        for (shard, link) in (0..).map(ShardId).zip(&mut self.rings) {
+        for (shard, link) in (0..).map(ShardId).zip(&mut self.peers) {
             if !link.packets.is_empty() {
                 link.send_packets(shard, sender, out);
             }
@@ -256,7 +256,7 @@ impl Rings {
     /// Pushes what [`Self::has_room`] has promised a slot for; its number.
     pub(crate) fn push_now(&mut self, to: ShardId, entry: RingMessage, out: &mut Outputs) -> u64 {
         self.take_slot(to);
-        let link = &mut self.rings[to.index()];
+        let link = &mut self.peers[to.index()];
         link.pushed += 1;
         out.actions.push(Output::Push { to, entry });
         link.pushed
@@ -264,13 +264,13 @@ impl Rings {
 
     /// Whether a shard can't take more for its stored sessions.
     pub(crate) fn is_behind(&self, shard: ShardId) -> bool {
-        let link = self.rings.get(shard.index());
+        let link = self.peers.get(shard.index());
         link.is_some_and(|link| link.is_behind)
     }
 
     /// A shard has as much to write as it may, or no longer.
     pub(crate) fn set_behind(&mut self, shard: ShardId, is_behind: bool) {
-        self.rings[shard.index()].is_behind = is_behind;
+        self.peers[shard.index()].is_behind = is_behind;
     }
 
     /// Tells the other ones of the first `shards` the same of this one.
@@ -292,14 +292,14 @@ impl Rings {
 
     /// The driver's word on free slots.
     pub(crate) fn set_room(&mut self, to: ShardId, slots: usize, out: &mut Outputs) {
-        let link = &mut self.rings[to.index()];
+        let link = &mut self.peers[to.index()];
         link.room = slots;
         link.drain(to, out);
     }
 
     /// An answer came: another request may go. Whether that was the last that publishes had to wait for.
     pub(crate) fn answered(&mut self, from: ShardId, out: &mut Outputs) -> bool {
-        let link = &mut self.rings[from.index()];
+        let link = &mut self.peers[from.index()];
         assert!(
             link.outstanding > 0,
             "a shard answers only what it was asked"
@@ -313,7 +313,7 @@ impl Rings {
     /// Those who waited for room, if there is some now; each is told once.
     pub(crate) fn take_waiting(&mut self, to: ShardId) -> Vec<ConnectionKey> {
         if self.has_room(to) {
-            core::mem::take(&mut self.rings[to.index()].waiting)
+            core::mem::take(&mut self.peers[to.index()].waiting)
         } else {
             Vec::new()
         }
@@ -325,7 +325,7 @@ impl Rings {
         if !self.requests.is_empty() {
             return false;
         }
-        self.rings
+        self.peers
             .iter()
             .take(shards)
             .all(|link| link.outbox.is_empty() && link.outstanding == 0)

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
-    Access, AclTrigger, ConnectionKey, ControlInput, ExternalAccess, ListenerSettings, Permission,
-    Settings,
+    Access, AclTrigger, ConnectionKey, ControlInput, ExternalAccess, Input, ListenerSettings,
+    Permission, Settings,
 };
 use wire_message::{Qos, TopicRef};
 use wire_mqtt::{
@@ -111,6 +111,12 @@ pub(crate) fn payloads(broker: &mut Broker, client: Client) -> Vec<String> {
 }
 
 impl Broker {
+    /// Gives the first shard an input of the control plane, and lets everything settle.
+    pub(crate) fn tell_first(&mut self, input: ControlInput) {
+        self.input(0, Input::Control(Box::new(input)));
+        self.settle();
+    }
+
     /// Subscribes and returns the codes of SUBACK.
     pub(crate) fn subscribe(&mut self, client: Client, filter: &str, qos: Qos) -> Vec<ReasonCode> {
         self.subscribe_with(client, &[FilterRequest::new(filter, qos)], None)

@@ -85,8 +85,7 @@ fn a_change_of_rules_has_only_that_asked_again_that_it_is_about() {
                     asked.push(format!("{name}/{topic}"));
                     let answer =
                         acl_answer(connection, vec![Permission::Allow], Duration::from_mins(1));
-                    broker.input(0, Input::Control(Box::new(answer)));
-                    broker.settle();
+                    broker.tell_first(answer);
                 }
             }
         }

@@ -58,8 +58,7 @@ fn asked(broker: &mut Broker) -> (ConnectionKey, AuthenticationStep) {
 }
 
 fn say(broker: &mut Broker, input: ControlInput) {
-    broker.input(0, Input::Control(Box::new(input)));
-    broker.settle();
+    broker.tell_first(input);
 }
 
 fn challenge(broker: &mut Broker, connection: ConnectionKey, memory: u32) {

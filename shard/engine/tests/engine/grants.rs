@@ -25,12 +25,10 @@ pub(crate) fn answer(broker: &mut Broker, grant: Grant) {
     let Some(ControlOutput::Authenticate { connection, .. }) = broker.control.pop() else {
         unreachable!("the control side is asked");
     };
-    let answer = ControlInput::Authenticated {
+    broker.tell_first(ControlInput::Authenticated {
         connection,
         verdict: Ok(grant),
-    };
-    broker.input(0, Input::Control(Box::new(answer)));
-    broker.settle();
+    });
 }
 
 pub(crate) fn with_password(client: &str) -> Connect<'_> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use shard_engine::{
     Access, AclAction, AclRules, AuthDecision, ControlInput, ControlOutput, Counters,
-    CredentialKind, Grant, Input, Permission, Principal, Settings,
+    CredentialKind, Grant, Permission, Principal, Settings,
 };
 use store_model::UnixMillis;
 use wire_message::Qos;
@@ -150,8 +150,7 @@ fn what_others_decide_is_counted_as_asked_and_then_as_known() {
             unreachable!("the control side is asked")
         };
         let answer = acl_answer(connection, vec![Permission::Allow], Duration::from_secs(9));
-        broker.input(0, Input::Control(Box::new(answer)));
-        broker.settle();
+        broker.tell_first(answer);
         publish(broker, client, "e");
     });
     assert_eq!(rights, [4, 0, 0, 0, 3, 1]);
@@ -188,12 +187,10 @@ fn who_is_let_in_is_counted_by_what_it_has_proved() {
         let Some(ControlOutput::Authenticate { connection, .. }) = broker.control.pop() else {
             unreachable!("the control side is asked")
         };
-        let answer = ControlInput::Authenticated {
+        broker.tell_first(ControlInput::Authenticated {
             connection,
             verdict: Err(ReasonCode::BadUserNameOrPassword),
-        };
-        broker.input(0, Input::Control(Box::new(answer)));
-        broker.settle();
+        });
     };
     assert_eq!(rise(&mut broker, counters, come), [0, 0, 1]);
 }

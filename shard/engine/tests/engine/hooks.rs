@@ -70,10 +70,7 @@ fn install(broker: &mut Broker, hooks: Vec<Arc<dyn Hook>>) {
 }
 
 fn subscriber(broker: &mut Broker, id: &str, filter: &str) -> Client {
-    let client = broker.client(Version::V5, id);
-    broker.subscribe(client, filter, Qos::AtMostOnce);
-    broker.take(client);
-    client
+    super::rules::subscriber(broker, id, filter, Qos::AtMostOnce)
 }
 
 #[test]

@@ -55,14 +55,12 @@ fn answer(
     (connection, occasion): (ConnectionKey, AclTrigger),
     verdicts: &[Permission],
 ) {
-    let answer = ControlInput::Authorized {
+    broker.tell_first(ControlInput::Authorized {
         connection,
         occasion,
         verdicts: verdicts.to_vec(),
         lasts: Duration::ZERO,
-    };
-    broker.input(0, Input::Control(Box::new(answer)));
-    broker.settle();
+    });
 }
 
 /// Answers what is asked for a review, and says what that was.

@@ -317,8 +317,7 @@ fn an_answer_that_new_rules_have_overtaken_counts_for_nothing() {
             broker.input(0, Input::Control(Box::new(access)));
         }
         let answer = acl_answer(connection, vec![verdict], Duration::from_secs(10));
-        broker.input(0, Input::Control(Box::new(answer)));
-        broker.settle();
+        broker.tell_first(answer);
     }
     let answers = broker.take(client).concat();
     assert!(answers.contains("NotAuthorized"), "{answers}");

@@ -67,7 +67,7 @@ fn install(broker: &mut Broker, rules: &[&RuleEntry]) {
     }
 }
 
-fn subscriber(broker: &mut Broker, id: &str, filter: &str, qos: Qos) -> Client {
+pub(crate) fn subscriber(broker: &mut Broker, id: &str, filter: &str, qos: Qos) -> Client {
     let client = broker.client(Version::V5, id);
     broker.subscribe(client, filter, qos);
     broker.take(client);

@@ -61,10 +61,8 @@ impl Clients {
         };
         delivery.set_flight();
         let (qos, now) = (delivery.qos(), self.now);
-        let Some(session) = self.sessions.get_mut(key) else {
-            return;
-        };
-        let Some(id) = session.outbound.push(delivery, now) else {
+        let session = self.sessions.get_mut(key);
+        let Some(id) = session.and_then(|it| it.outbound.push(delivery, now)) else {
             return;
         };
         let rank = self.store.journal_mut().take_number();

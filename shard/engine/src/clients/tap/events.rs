@@ -360,10 +360,8 @@ impl Clients {
             .map(|(name, text)| (name.into(), text.into()))
             .collect();
         if self.rules.wants(EventKind::Subscribed) && !properties.is_empty() {
-            self.rules
-                .state
-                .subscribe_properties
-                .insert(key, properties);
+            let state = &mut self.rules.state;
+            state.subscribe_properties.insert(key, properties);
         }
     }
 }

@@ -9,8 +9,8 @@ use wire_mqtt::{Connect, ReasonCode, Subscribe};
 
 use super::events::EventClient;
 use super::{Tap, describe};
-use crate::clients::Clients;
 use crate::clients::rewrite::split_prefix;
+use crate::clients::{Clients, Pending};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::rules::{RuleEffects, RuleOptions, RuleReport, RuleRunner};
 use crate::settings::RewriteAction;
@@ -256,11 +256,7 @@ impl Clients {
         let Some(connection) = self.connections.get(key) else {
             return;
         };
-        if connection
-            .pending
-            .as_ref()
-            .is_some_and(|it| it.has_answers())
-        {
+        if self.pending(key).is_some_and(Pending::has_answers) {
             return;
         }
         let client = Client {

@@ -306,10 +306,8 @@ impl Engine {
         let start = out.bytes.len();
         let limit = terms.packet_bytes_max;
         let packet = Packet::Connack(connack);
-        if packet
-            .encode_within(connect.version, limit, &mut out.bytes)
-            .is_ok()
-        {
+        let encoded = packet.encode_within(connect.version, limit, &mut out.bytes);
+        if encoded.is_ok() {
             let length = index(out.bytes.len() - start);
             let mut written = self.clients.waits_since(before);
             written.join(&self.clients.waits_ended(client));
@@ -343,9 +341,8 @@ impl Engine {
             peer: connection.peer.into(),
             grant: state.grant(),
         };
-        let filled: Vec<(String, shard_topics::Subscription)> = settings
-            .auto_subscribe
-            .iter()
+        let automatic = settings.auto_subscribe.iter();
+        let filled: Vec<(String, shard_topics::Subscription)> = automatic
             .map(|auto| (holder.fill(&auto.filter), auto.subscription()))
             .collect();
         let asked: Vec<Requested<'_>> = filled

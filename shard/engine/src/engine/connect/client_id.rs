@@ -37,10 +37,7 @@ impl Engine {
                 return ClientId::new(&id);
             }
         };
-        connection
-            .pending_mut()
-            .client
-            .get_or_insert_with(assign)
-            .clone()
+        let assigned = &mut connection.pending_mut().client;
+        assigned.get_or_insert_with(assign).clone()
     }
 }

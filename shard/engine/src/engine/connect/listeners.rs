@@ -9,7 +9,7 @@ use wire_mqtt::ReasonCode;
 
 use crate::access::TransportInfo;
 use crate::admission::{RETRY_S_MIN, RETRY_S_SPREAD};
-use crate::clients::{Dismissal, TimerId};
+use crate::clients::{Dismissal, Pending, TimerId};
 use crate::engine::Engine;
 use crate::interface::Outputs;
 use crate::key::ConnectionKey;
@@ -35,8 +35,7 @@ impl Engine {
     /// Whether a client has to come later. One about whom others were asked already may stay: that was most of the work.
     pub(super) fn puts_off(&mut self, key: ConnectionKey) -> bool {
         let pending = self.clients.pending(key);
-        let is_put_off =
-            self.is_overloaded() && !pending.is_some_and(|pending| pending.has_answers());
+        let is_put_off = self.is_overloaded() && !pending.is_some_and(Pending::has_answers);
         self.clients.counters.client_overload_refused += u64::from(is_put_off);
         is_put_off
     }
@@ -54,9 +53,8 @@ impl Engine {
     ///
     /// If `listener` is neither known nor the next number.
     pub fn listen(&mut self, listener: ListenerId, settings: ListenerSettings) {
-        self.clients
-            .listeners
-            .set(usize::from(listener.0), settings);
+        let number = usize::from(listener.0);
+        self.clients.listeners.set(number, settings);
     }
 
     /// The driver accepts nobody for a listener any more. Its clients stay, unless its settings say otherwise: then
@@ -117,11 +115,8 @@ impl Engine {
         if transport_info.process.is_some() {
             connection.pending_mut().process = transport_info.process;
         }
-        if transport_info.certificate.is_some() {
-            connection
-                .pending_mut()
-                .certificate
-                .clone_from(&transport_info.certificate);
+        if let Some(certificate) = &transport_info.certificate {
+            connection.pending_mut().certificate = Some(Arc::clone(certificate));
         }
         if transport_info.username.is_some() || transport_info.client_id.is_some() {
             connection.pending_mut().transport_info = Some(Arc::new(transport_info));

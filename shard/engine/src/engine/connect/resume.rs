@@ -75,9 +75,8 @@ impl Engine {
         let pending = self.clients.connections.get(key)?.pending.as_ref();
         let answer = pending.and_then(|it| it.inherited.as_ref());
         // Meanwhile others may decide, or the session may have other subscriptions.
-        let who = self
-            .clients
-            .newcomer(key, connect, newcomer.0, newcomer.1)?;
+        let (client, granted) = newcomer;
+        let who = self.clients.newcomer(key, connect, client, granted)?;
         let answer = answer.filter(|answer| {
             let intents = open.iter().map(|(_, wish)| wish.intent());
             answer.asked == open

@@ -104,10 +104,8 @@ impl Engine {
         let (clients, index) = (&mut self.clients, self.router.index());
         let mut any = false;
         let mut copies: Vec<Copy> = Vec::new();
-        for subscriber in matches
-            .iter()
-            .flat_map(|id| index.filter(*id).subscribers())
-        {
+        let filters = matches.iter();
+        for subscriber in filters.flat_map(|id| index.filter(*id).subscribers()) {
             any = true;
             if is_meant(clients, subscriber.session)
                 && let Some((session, wish)) = clients.wish(&subscriber, message)

@@ -222,15 +222,13 @@ impl Engine {
         let id = self.router.index().group_by_hash(query.group)?;
         let group = self.router.index().group(id);
         let may_have_messages = |index: &SessionIndex| {
-            self.clients
-                .sessions
-                .at(index.0)
-                .is_some_and(|(_, session)| {
-                    let on_disk = session.disk.as_ref().is_some_and(|it| it.entries() > 0);
-                    session.connection.is_none()
-                        && (session.unread || on_disk || !session.queue.is_empty())
-                        && !self.is_migrating_here(&session.client)
-                })
+            let session = self.clients.sessions.at(index.0);
+            session.is_some_and(|(_, session)| {
+                let on_disk = session.disk.as_ref().is_some_and(|it| it.entries() > 0);
+                session.connection.is_none()
+                    && (session.unread || on_disk || !session.queue.is_empty())
+                    && !self.is_migrating_here(&session.client)
+            })
         };
         let absent = group.members()[group.online()..]
             .iter()

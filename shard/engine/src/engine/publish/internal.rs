@@ -39,7 +39,7 @@ struct InternalPublish {
     /// Present if no session may get it twice.
     once: Option<InternalDedup>,
     /// Present while it is still another client's.
-    offer: Option<Box<Redispatch>>,
+    redispatch: Option<Box<Redispatch>>,
     /// Present while it is still to go to another node, which is away.
     undelivered: Option<Undelivered>,
     /// Since when its group has no member that is known.
@@ -102,9 +102,8 @@ impl InternalPublishes {
 
     /// Adds a publish to all that want it; `after` is written down when it is durable there.
     pub(crate) fn push(&mut self, message: Arc<Message>, after: Vec<Operation>) -> InternalKey {
-        let key = self
-            .items
-            .insert(InternalPublish::new(message, Scope::All, after));
+        let item = InternalPublish::new(message, Scope::All, after);
+        let key = self.items.insert(item);
         self.make_ready(key);
         key
     }
@@ -126,10 +125,14 @@ impl InternalPublishes {
 
     /// Adds the next message of a job, which goes on when that is routed.
     pub(super) fn push_job(&mut self, message: Arc<Message>, job: Box<Job>) {
-        let key = self.items.insert(InternalPublish {
+        self.push_ready(InternalPublish {
             job: Some(job),
             ..InternalPublish::new(message, Scope::All, Vec::new())
         });
+    }
+
+    fn push_ready(&mut self, item: InternalPublish) {
+        let key = self.items.insert(item);
         self.make_ready(key);
     }
 
@@ -158,31 +161,28 @@ impl InternalPublishes {
 
     /// Adds a publish to one shared subscription.
     pub(super) fn push_group(&mut self, message: Arc<Message>, group: u64, after: Vec<Operation>) {
-        let key = self.items.insert(InternalPublish {
+        self.push_ready(InternalPublish {
             stored: true,
             ..InternalPublish::new(message, Scope::Group(group), after)
         });
-        self.make_ready(key);
     }
 
     /// The same for a delivery that stays where it is if nobody else is in the group.
-    pub(super) fn push_redispatch(&mut self, message: Arc<Message>, group: u64, offer: Redispatch) {
-        let key = self.items.insert(InternalPublish {
+    pub(super) fn push_redispatch(&mut self, message: Arc<Message>, group: u64, of: Redispatch) {
+        self.push_ready(InternalPublish {
             stored: true,
-            offer: Some(Box::new(offer)),
+            redispatch: Some(Box::new(of)),
             ..InternalPublish::new(message, Scope::Group(group), Vec::new())
         });
-        self.make_ready(key);
     }
 
     /// The same for a message that stays on its way to a node if there is nobody else in the group.
     pub(crate) fn push_undelivered(&mut self, message: Arc<Message>, undelivered: Undelivered) {
-        let key = self.items.insert(InternalPublish {
+        self.push_ready(InternalPublish {
             stored: true,
             undelivered: Some(undelivered),
             ..InternalPublish::new(message, Scope::Group(undelivered.group), Vec::new())
         });
-        self.make_ready(key);
     }
 
     /// Nothing keeps a publish back any more.
@@ -224,7 +224,7 @@ impl InternalPublish {
             after,
             route: None,
             once: None,
-            offer: None,
+            redispatch: None,
             undelivered: None,
             alone_since: None,
             will: None,

@@ -121,10 +121,8 @@ impl Engine {
         {
             return Routed::Behind;
         }
-        if let Some(full) = targets
-            .iter()
-            .find(|to| *to != here && !self.rings.has_room(*to))
-        {
+        let is_full = |to: &ShardId| *to != here && !self.rings.has_room(*to);
+        if let Some(full) = targets.iter().find(is_full) {
             self.clients.counters.ring_full += 1;
             return Routed::NoRoom(full);
         }

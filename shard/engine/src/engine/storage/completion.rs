@@ -138,9 +138,8 @@ impl Engine {
             };
             if let Some(unmet) = clients.store.unmet(waits) {
                 acks.restart(now);
-                clients
-                    .store
-                    .register(unmet, DurableWaiter::Connection(key));
+                let waiter = DurableWaiter::Connection(key);
+                clients.store.register(unmet, waiter);
                 clients.arm_connection(key, now + clients.settings.store_wait_max);
                 return;
             }

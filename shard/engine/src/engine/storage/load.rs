@@ -129,10 +129,8 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let Some(session) = self.clients.sessions.get_mut(key) else {
-            return;
-        };
-        let Some(disk) = session.disk.as_mut() else {
+        let session = self.clients.sessions.get_mut(key);
+        let Some(disk) = session.and_then(|it| it.disk.as_mut()) else {
             return;
         };
         let turn = match asked {

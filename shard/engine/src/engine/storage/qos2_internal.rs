@@ -42,9 +42,8 @@ impl Engine {
             return self.internal.push(message, gone);
         }
         let receipts = Vec::new();
-        let key = self
-            .internal
-            .push_once(message, InternalDedup { number, receipts }, gone);
+        let once = InternalDedup { number, receipts };
+        let key = self.internal.push_once(message, once, gone);
         if self.info.store.is_some_and(|first| number < first) {
             self.ask_receipts(key);
         } else if !self.info.epochs.is_alone() {
@@ -113,14 +112,11 @@ impl Engine {
 impl InternalDedup {
     /// What goes with it to the shards that store it.
     pub(crate) fn taking(&self, engine: &Engine, now: Instant) -> DedupTag {
+        let witness = |it| engine.clients.cluster.residencies().witness(it);
         DedupTag {
             origin: self.origin(),
             receipt: Receipt::only(engine.clients.store.clock().at(now)),
-            witnesses: self
-                .receipts
-                .iter()
-                .map(|it| engine.clients.cluster.residencies().witness(it))
-                .collect(),
+            witnesses: self.receipts.iter().map(witness).collect(),
             since: Some(self.number),
             wants_ticket: false,
         }

@@ -293,9 +293,8 @@ impl Engine {
         let Some(disk) = session.disk.as_ref() else {
             return;
         };
-        let over = disk
-            .exchanges
-            .iter()
+        let exchanges = disk.exchanges.iter();
+        let over = exchanges
             .filter(|(id, exchange)| exchange.partial.is_empty() && !session.inbound.awaits(**id));
         let over: Vec<PacketId> = over.map(|(id, _)| *id).collect();
         for id in over {

@@ -10,8 +10,7 @@ use std::collections::BTreeMap;
 use wire_message::Instant;
 
 use super::Held;
-use crate::access::DeferringPolicy;
-use crate::access::{AclRequest, Permission};
+use crate::access::{AclRequest, DeferringPolicy, Permission};
 use crate::clients::{TimerId, UNARMED};
 use crate::engine::Engine;
 use crate::interface::{AclTrigger, ControlOutput, Outputs};

@@ -146,7 +146,7 @@ impl Engine {
             }
             return is_free;
         }
-        let (Scope::Group(group), Some(offer)) = (item.scope, item.offer.take()) else {
+        let (Scope::Group(group), Some(offer)) = (item.scope, item.redispatch.take()) else {
             return true;
         };
         let message = Arc::clone(&item.message);

@@ -124,7 +124,7 @@ impl Engine {
                 self.resume(key, Wait::Route, out);
             }
             RouteWaiter::InboundLink(key) => {
-                self.inbound_routed(key, Box::new(held.pending.clone()))
+                self.inbound_routed(key, Box::new(held.pending.clone()));
             }
             RouteWaiter::Item(key) => self.item_routed(key, Box::new(held.clone())),
         }
