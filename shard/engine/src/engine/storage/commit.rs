@@ -14,7 +14,7 @@ impl Engine {
     /// engine.
     pub fn end_turn(&mut self, now: Instant, out: &mut Outputs) {
         self.clients.now = now;
-        self.tell_nodes(out);
+        self.announce_interest(out);
         if let Some(is_behind) = self.clients.store.poll_behind() {
             let place = (self.info.shard, self.info.shards);
             self.rings.tell_behind(place, is_behind, out);
@@ -67,7 +67,7 @@ impl Engine {
         self.clients.store.waiters_mut().reach(shard, through);
         while let Some(waiter) = self.clients.store.waiters_mut().next_ready(shard) {
             match waiter {
-                DurableWaiter::Arrival(client) => self.arrival_durable(client, now, out),
+                DurableWaiter::Arrival(client) => self.import_durable(client, now, out),
                 DurableWaiter::Connection(key) => {
                     self.advance_ack_queue(key, now, out);
                     self.read_on(key, out);

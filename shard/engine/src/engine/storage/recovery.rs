@@ -195,7 +195,7 @@ impl Engine {
     /// Takes a retained message of an earlier run back, on the owner of its topic.
     pub fn restore_retained(&mut self, stored: StoredRetained, now: Instant) {
         if self.info.epochs.is_in_cluster() {
-            self.restore_replica(stored, now);
+            self.replicate(now, |it| it.restore(stored));
             return;
         }
         let message = stored.message;

@@ -39,7 +39,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let owners = *pending.owners();
-        let barriers = self.cluster.fences_passed;
+        let barriers = self.cluster.barriers_passed();
         let resolving = Resolving {
             topic: topic.clone(),
             held: PinnedRoute { pending, barriers },
