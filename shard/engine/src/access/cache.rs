@@ -1,5 +1,4 @@
-//! What the control side has said lately about the rights of connections, so that it need not be asked for each
-//! message.
+//! The ACL cache: recent decisions of the control plane, so that it is not asked for every message.
 
 use core::hash::BuildHasher as _;
 
@@ -11,7 +10,7 @@ use super::transport_info::PeerAddress;
 use crate::key::ConnectionKey;
 use crate::limits::{DECISIONS_MAX, NEVER_JUDGED};
 
-/// One table for all connections: most never have anything in it.
+/// The cached ACL decisions of all connections, in one table because most have none.
 #[derive(Debug)]
 pub(crate) struct AclCache {
     seed: Seed,
@@ -33,7 +32,7 @@ type Whose = (ConnectionKey, PeerAddress);
 /// What was asked, but for the topic: whose right, from which address, and everything else.
 type Question = (ConnectionKey, u128, u8);
 
-/// So many decisions, and until when they count.
+/// The number of decisions cached for one connection, and until when they count.
 #[derive(Clone, Copy, Debug)]
 struct Share {
     count: u32,
@@ -50,7 +49,7 @@ struct Decision {
 }
 
 impl AclCache {
-    pub(crate) fn new(seed: Seed, access: &dyn Access) -> Self {
+    pub(super) fn new(seed: Seed, access: &dyn Access) -> Self {
         Self {
             seed,
             recent: Recent::new(DECISIONS_MAX, seed),
@@ -63,19 +62,23 @@ impl AclCache {
 
     /// Other rights hold from now on. What was said before is good for nothing until [`Self::renew`] says otherwise; if nobody
     /// counts editions, or goes back to an earlier one, it is forgotten.
-    pub(crate) fn change(&mut self, access: &dyn Access) {
+    pub(super) fn change(&mut self, access: &dyn Access) {
         let edition = access.edition();
         self.share_max = access.decisions_max();
         if edition == 0 || edition < self.edition {
-            *self = Self::new(self.seed, access);
+            self.clear(access);
         } else if edition > self.edition {
             self.edition = edition;
             self.has_earlier = !self.recent.is_empty();
         }
     }
 
+    pub(super) fn clear(&mut self, access: &dyn Access) {
+        *self = Self::new(self.seed, access);
+    }
+
     /// Forgets what was said about a connection. Looks at all that there is, which takes a millisecond at the most.
-    pub(crate) fn forget(&mut self, connection: ConnectionKey) {
+    pub(super) fn forget(&mut self, connection: ConnectionKey) {
         let decisions = self.recent.values_mut();
         for decision in decisions.filter(|decision| decision.question.0 == connection) {
             (decision.until, decision.edition) = (Instant::ZERO, NEVER_JUDGED);
@@ -234,12 +237,7 @@ mod tests {
     }
 
     impl Access for Most {
-        fn welcome(
-            &self,
-            _who: &Principal<'_>,
-            _proof: CredentialKind,
-            _now: UnixMillis,
-        ) -> AuthDecision {
+        fn welcome(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
             AuthDecision::Accept
         }
 

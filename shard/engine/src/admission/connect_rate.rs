@@ -1,7 +1,7 @@
-//! How often each client may connect: who comes back again and again has to wait, and nobody is banned for it.
+//! Connect rate limits per client and per address. Exceeding one refuses the CONNECT, but bans nobody.
 //!
-//! A client is its id at its address, so that nobody uses up what another one may who says the same id elsewhere. Behind that
-//! counts the address, whoever comes from it. All shards look into one table, for clients of one address live on many.
+//! A client is its id at its address, so that the same id elsewhere cannot use up its rate. The address as a whole is charged
+//! after that. All shards share one table, because the clients of one address live on many shards.
 
 use core::fmt;
 use core::sync::atomic::{AtomicU64, Ordering};
@@ -12,9 +12,9 @@ use wire_message::Instant;
 
 use crate::limits::{CONNECT_RATE_GROUPS, CONNECT_RATES_PER_GROUP};
 
-/// How many connections clients and addresses have left. There is no table before the first one that is counted.
+/// The connect rate buckets of clients and addresses. There is no table before the first one that is counted.
 #[derive(Default)]
-pub(crate) struct ConnectRates(OnceLock<Box<[Counted]>>);
+pub(super) struct ConnectRates(OnceLock<Box<[Counted]>>);
 
 #[derive(Debug, Default)]
 struct Counted {
@@ -25,7 +25,7 @@ struct Counted {
 
 impl ConnectRates {
     /// Whether `whose` has one left.
-    pub(crate) fn has(&self, whose: u64, rate: Rate, now: Instant) -> bool {
+    pub(super) fn has(&self, whose: u64, rate: Rate, now: Instant) -> bool {
         let table = self.0.get();
         let own = table.and_then(|table| find(group_of(table, whose), whose));
         own.is_none_or(|own| own.left.has(1, rate, now))
@@ -34,7 +34,7 @@ impl ConnectRates {
     /// Takes one of the connections that `whose` has left; false if there is none.
     ///
     /// Shards don't wait for each other: if two take the same place at the same moment, one of them counts for the other.
-    pub(crate) fn charge(&self, whose: u64, rate: Rate, now: Instant) -> bool {
+    pub(super) fn charge(&self, whose: u64, rate: Rate, now: Instant) -> bool {
         let places = 0..CONNECT_RATE_GROUPS * CONNECT_RATES_PER_GROUP;
         let table = || places.map(|_| Counted::default()).collect();
         let group = group_of(self.0.get_or_init(table), whose);

@@ -1,4 +1,4 @@
-//! Whether a listener, or a tenant, takes another connection.
+//! Connection limits and shared rate limits of a listener or a tenant.
 
 use core::sync::atomic::{AtomicU32, Ordering};
 
@@ -19,10 +19,10 @@ pub struct ConnectionLimiter {
     received: Buckets,
     delivered: Buckets,
     /// What each client has left.
-    pub(crate) connect_rates: ConnectRates,
+    connect_rates: ConnectRates,
 }
 
-/// What several clients have left together.
+/// Token buckets that several clients share.
 #[derive(Debug, Default)]
 struct Buckets {
     messages: SharedLimiter,
@@ -30,7 +30,7 @@ struct Buckets {
     bytes: SharedLimiter,
 }
 
-/// What a packet has to be paid for.
+/// What a packet is charged against rate limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cost {
     pub(crate) messages: u64,
@@ -38,7 +38,7 @@ pub(crate) struct Cost {
     pub(crate) bytes: u64,
 }
 
-/// How much of each may come from several clients together.
+/// Rate limits that several clients share.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Rates {
     pub(crate) messages: Option<Rate>,
@@ -84,6 +84,20 @@ impl Cost {
 }
 
 impl ConnectionLimiter {
+    /// Charges a CONNECT to the rates of its client and of its address, each with its hash; false if either is used up.
+    pub(crate) fn admit_connect(
+        &self,
+        client: Option<(u64, Rate)>,
+        address: Option<(u64, Rate)>,
+        now: Instant,
+    ) -> bool {
+        let charge = |(whose, rate)| self.connect_rates.charge(whose, rate, now);
+        // A client that has to wait takes nothing from others, nor do they take anything from it.
+        client.is_none_or(|(whose, rate)| self.connect_rates.has(whose, rate, now))
+            && address.is_none_or(charge)
+            && client.is_none_or(charge)
+    }
+
     /// Connections that are inside now.
     #[must_use]
     pub fn connections(&self) -> u32 {
@@ -105,11 +119,8 @@ impl ConnectionLimiter {
     ) -> Result<(), Refused> {
         let order = Ordering::Relaxed;
         let one_more = |count: u32| (count < connections_max).then(|| count + 1);
-        if self
-            .connections
-            .fetch_update(order, order, one_more)
-            .is_err()
-        {
+        let admitted = self.connections.fetch_update(order, order, one_more);
+        if admitted.is_err() {
             return Err(Refused::Connections);
         }
         if let Some(rate) = connect_rate
@@ -143,7 +154,7 @@ impl ConnectionLimiter {
     }
 }
 
-/// Why a connection is not taken.
+/// Why a connection is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
     /// The listener has as many connections as it may, or the tenant.
@@ -154,7 +165,7 @@ pub enum Refused {
     Stopping,
 }
 
-/// How many messages may go to clients.
+/// Rate limits for deliveries to clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeliveryRates {
     /// Messages.

@@ -1,12 +1,10 @@
-//! A shard that can't keep up takes no new clients.
+//! Overload protection: a shard that cannot keep up refuses new clients.
 //!
-//! What a client sends waits until the driver's loop comes round, so the time that a turn of the loop takes is what everybody
-//! waits for. A late turn now and then means nothing: somebody else had the processor, or a message went to a hundred
-//! thousand clients. So time in late turns is added up, all other time is taken off, and the shard is overloaded once the sum
-//! has reached its bound, until it is back at nothing.
+//! The duration of a turn of the driver's loop is the latency that all clients see. A single late turn means nothing: the
+//! thread was preempted, or a message had a large fan-out. So time in late turns is added up and all other time subtracted. The
+//! shard is overloaded from when the sum reaches its bound until it is back at zero.
 //!
-//! It begins quickly, before those who are connected notice much, and ends slowly, or the door would open and close with each
-//! crowd that it lets in.
+//! Overload begins quickly, before connected clients notice much, and ends slowly, so that admission does not oscillate.
 
 use core::time::Duration;
 
@@ -31,7 +29,7 @@ pub(crate) const RETRY_S_MIN: u64 = 5;
 /// Over how many seconds clients are spread, so that they don't all come back at once.
 pub(crate) const RETRY_S_SPREAD: u64 = 25;
 
-/// When a shard is overloaded.
+/// The thresholds of overload protection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OverloadSettings {
     /// A turn that takes longer is late. While the shard is overloaded, one that takes longer than half of it is.
@@ -52,34 +50,38 @@ impl Default for OverloadSettings {
 
 /// Whether a shard is overloaded.
 #[derive(Debug)]
-pub(crate) struct Overload {
+pub(super) struct Overload {
     /// None: it never is.
     settings: Option<OverloadSettings>,
     /// Time in late turns that other time has not made up for; `patience` at the most.
     late: Duration,
-    pub(crate) is_here: bool,
+    is_active: bool,
     /// When [`START_UP`] is over; `None`: nobody has come yet.
     settled_at: Option<Instant>,
 }
 
 impl Overload {
-    pub(crate) const fn new(settings: Option<OverloadSettings>) -> Self {
+    pub(super) const fn new(settings: Option<OverloadSettings>) -> Self {
         Self {
             settings,
             late: Duration::ZERO,
-            is_here: false,
+            is_active: false,
             settled_at: None,
         }
     }
 
+    pub(super) const fn is_active(&self) -> bool {
+        self.is_active
+    }
+
     /// A client has come.
-    pub(crate) fn note_client(&mut self, now: Instant) {
+    pub(super) fn note_client(&mut self, now: Instant) {
         self.settled_at.get_or_insert(now + START_UP);
     }
 
     /// A turn took `busy`, and then there was nothing to do for `idle`. Whether an overload has begun or ended by that.
     #[inline]
-    pub(crate) fn turned(&mut self, busy: Duration, idle: Duration, now: Instant) -> bool {
+    pub(super) fn turned(&mut self, busy: Duration, idle: Duration, now: Instant) -> bool {
         let Some(settings) = self.settings else {
             return false;
         };
@@ -98,7 +100,7 @@ impl Overload {
             delay_max,
             patience,
         } = *settings;
-        let before = self.is_here;
+        let before = self.is_active;
         let bound = if before { delay_max / 2 } else { delay_max };
         let is_settled = self.settled_at.is_some_and(|at| at <= now);
         let slower = if before || !is_settled { SLOWER } else { 1 };
@@ -108,10 +110,10 @@ impl Overload {
         } else {
             self.late = self.late.saturating_sub(busy / slower);
         }
-        self.is_here |= self.late == patience;
+        self.is_active |= self.late == patience;
         self.late = self.late.saturating_sub(idle / slower);
-        self.is_here &= !self.late.is_zero();
-        self.is_here != before
+        self.is_active &= !self.late.is_zero();
+        self.is_active != before
     }
 }
 
@@ -213,7 +215,7 @@ mod tests {
             let mut shard = shard();
             assert_eq!(changes_after(&mut shard, &[(125, 0)]), Some(500));
             assert_eq!(changes_after(&mut shard, load), expected, "{name}");
-            assert_eq!(shard.is_here, expected.is_none(), "{name}");
+            assert_eq!(shard.is_active, expected.is_none(), "{name}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! What the engine keeps of one connection: a small entry, with boxes for what few need.
+//! The state of one connection: a small entry, with rarely needed parts boxed.
 
 use core::net::SocketAddr;
 use std::sync::Arc;
@@ -8,14 +8,14 @@ use wire_message::Instant;
 use wire_mqtt::Version;
 
 use super::delivery_rate::DeliveryLimiter;
-use super::pending::Pending;
+use super::pending::{Pending, Wait};
 use crate::access::{PeerAddress, TlsSuite};
 use crate::admission::{Cost, Rates, TenantPermit};
 use crate::key::SessionKey;
 use crate::persistence::AckQueue;
 use crate::settings::{ListenerId, ListenerSettings, Zone};
 
-/// One connection, from accept or adoption to close.
+/// One connection, from accept or handover to close.
 #[derive(Debug)]
 #[expect(
     clippy::struct_excessive_bools,
@@ -25,13 +25,13 @@ pub(crate) struct Connection {
     /// The session, once CONNECT was accepted.
     pub(crate) session: Option<SessionKey>,
     /// What the packet at the front of the driver's buffer waits for, or has been granted.
-    pub(crate) hold: Option<Box<Pending>>,
+    pub(crate) pending: Option<Box<Pending>>,
     /// Token buckets, if the listener limits rates.
     pub(crate) throttle: Option<Box<Throttle>>,
     /// Topic aliases, once one is used.
     pub(crate) aliases: Option<Box<Aliases>>,
     /// Packets that wait for the disk, if there are any.
-    pub(crate) line: Option<Box<AckQueue>>,
+    pub(crate) acks: Option<Box<AckQueue>>,
     /// When the next timer of the connection fires, if one is armed.
     pub(crate) armed: Instant,
     /// When the connection was accepted.
@@ -79,7 +79,7 @@ pub(crate) struct Throttle {
     subscriptions: Limiter,
     bytes: Limiter,
     /// Those for what it gets, if that is limited.
-    pub(super) pace: Option<Box<DeliveryLimiter>>,
+    pub(super) deliveries: Option<Box<DeliveryLimiter>>,
     /// With whom it shares others.
     pub(super) tenant: Option<Arc<TenantPermit>>,
 }
@@ -99,10 +99,10 @@ impl Connection {
     pub(crate) fn new(listener: ListenerId, peer: SocketAddr, accepted_at: Instant) -> Self {
         Self {
             session: None,
-            hold: None,
+            pending: None,
             throttle: None,
             aliases: None,
-            line: None,
+            acks: None,
             armed: UNARMED,
             accepted_at,
             keep_alive: KeepAlive::new(0, 0, accepted_at),
@@ -132,7 +132,7 @@ impl Connection {
         if sending || getting {
             let throttle = self.throttle.get_or_insert_default();
             if getting {
-                throttle.pace.get_or_insert_default();
+                throttle.deliveries.get_or_insert_default();
             }
         }
     }
@@ -148,9 +148,12 @@ impl Connection {
 
     /// Whether the packet at the front waits for something.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.hold
-            .as_ref()
-            .is_some_and(|hold| hold.waiting.is_some())
+        self.waiting().is_some()
+    }
+
+    /// What its parked packet waits for.
+    pub(crate) fn waiting(&self) -> Option<Wait> {
+        self.pending.as_ref()?.waiting
     }
 }
 

@@ -1,14 +1,12 @@
-//! Messages that come to a session by two ways: for itself, and from an older session of its client on another node.
+//! Duplicate filtering while two sessions of one client merge across nodes.
 //!
-//! As long as an older session is not gone, it goes on to get what is published, and the present one gets the same. Either
-//! copy may be the first. So the present session remembers what has come by one way only, and leaves out the second copy.
+//! Until the older session is gone, both receive what is published, and either copy may arrive first. So the present session
+//! remembers messages that came from one source only, and drops the second copy. While the older session is being migrated, the
+//! present one's own messages are set aside, because they belong behind it. A session that migrates again before an older one
+//! is found takes its filter along.
 //!
-//! While the older one is on its way, what comes for the session itself is put aside: it belongs behind that.
-//!
-//! A session that goes on to another node before an older one is found takes along what it remembers.
-//!
-//! A third way is that a node which the session has left passes a message on (`leavers.rs`). Several nodes may do that, so
-//! their copies are counted apart: `twins/passed_on.rs`.
+//! A third source is a former node of the session that relays a message (`engine/cluster/migration/relay.rs`). Several nodes
+//! may do so, and their copies are counted separately in `dedup/relayed.rs`.
 
 mod relayed;
 #[cfg(test)]
@@ -225,7 +223,8 @@ impl Clients {
         wish: &DeliveryOptions<'_>,
         envelope: &mut Envelope<'_>,
     ) -> bool {
-        self.dedup.are_looked_for(envelope.message().qos) && self.puts_aside(key, wish, envelope)
+        self.cluster.dedup().are_looked_for(envelope.message().qos)
+            && self.puts_aside(key, wish, envelope)
     }
 
     fn puts_aside(
@@ -234,7 +233,7 @@ impl Clients {
         wish: &DeliveryOptions<'_>,
         envelope: &mut Envelope<'_>,
     ) -> bool {
-        let memory = self.dedup.sessions.get_mut(&key);
+        let memory = self.cluster.dedup_mut().sessions.get_mut(&key);
         let aside = memory.and_then(|memory| memory.aside.as_mut());
         if let Some(aside) = aside.filter(|aside| aside.len() < ASIDE_MAX) {
             aside.push(wish.delivery(envelope));
@@ -245,7 +244,7 @@ impl Clients {
 
     /// The older session is here: what was put aside follows, if it has not come with that.
     pub(crate) fn take_aside(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
-        let memory = self.dedup.sessions.get_mut(&key);
+        let memory = self.cluster.dedup_mut().sessions.get_mut(&key);
         let aside = memory.and_then(|memory| {
             memory.shared = Vec::new();
             memory.aside.take()
@@ -270,13 +269,14 @@ impl Clients {
         way: CopySource,
     ) -> bool {
         let is_looked_at = if envelope.message().qos == Qos::AtMostOnce {
-            self.dedup.is_newcomer(key)
+            self.cluster.dedup().is_newcomer(key)
         } else {
-            self.dedup.sessions.contains_key(&key)
+            self.cluster.dedup().sessions.contains_key(&key)
         };
         is_looked_at && {
             let hash = self.twin_of(envelope);
-            self.dedup.note(key, hash, way) || self.dedup.note_delivered(key, hash)
+            self.cluster.dedup_mut().note(key, hash, way)
+                || self.cluster.dedup_mut().note_delivered(key, hash)
         }
     }
 
@@ -288,12 +288,12 @@ impl Clients {
         node: u64,
     ) -> bool {
         let hash = self.twin_of(envelope);
-        self.dedup.note_passed_on(key, hash, node)
+        self.cluster.dedup_mut().note_passed_on(key, hash, node)
     }
 
     fn twin_of(&self, envelope: &mut Envelope<'_>) -> u64 {
         let message = *envelope.message();
-        let hash = || hash_of(&message, self.journal.clock(), self.seed);
+        let hash = || hash_of(&message, self.store.clock(), self.seed);
         *envelope.twin.get_or_insert_with(hash)
     }
 }

@@ -1,4 +1,4 @@
-//! What a packet that stays unconsumed waits for, and what it has been granted.
+//! Parked packets: what an unconsumed packet waits for, and the results kept for its retry.
 
 use std::sync::Arc;
 
@@ -9,13 +9,15 @@ use wire_mqtt::ReasonCode;
 
 use super::connection::Connection;
 use super::tap::Hooked;
-use crate::access::{AclRequest, Certificate, Granted, PeerProcess, Permission, TransportInfo};
+use crate::access::{
+    AclRequest, Certificate, DeferringPolicy, Granted, PeerProcess, Permission, TransportInfo,
+};
 use crate::interface::{AuthState, Cause, NotRetained};
 use crate::key::SessionKey;
 use crate::persistence::Watermarks;
 use crate::routing::PinnedRoute;
 
-/// The note on a connection whose front packet is not applied yet.
+/// The state of a connection whose front packet is parked.
 ///
 /// Grants stay until the packet is consumed, so that each wait happens once for each packet.
 #[derive(Debug, Default)]
@@ -35,7 +37,7 @@ pub(crate) struct Pending {
     /// It waited for the store as long as it may.
     pub(crate) refused: bool,
     /// What publish hooks have made of it.
-    pub(crate) hooked: Option<Box<Hooked>>,
+    pub(super) hooked: Option<Box<Hooked>>,
     /// The route of its topic.
     pub(crate) route: Option<Box<PinnedRoute>>,
     /// Who has its message from earlier attempts, if all were asked.
@@ -66,7 +68,7 @@ pub(crate) struct Pending {
     pub(crate) exchange: Option<Box<EnhancedAuth>>,
 }
 
-/// What the control side has said about a packet's wishes.
+/// The control plane's ACL decisions for a packet.
 #[derive(Clone, Debug)]
 pub(crate) struct Authorized {
     /// In the order it was asked.
@@ -147,8 +149,8 @@ impl Pending {
 
 impl Connection {
     /// The note, made if there is none.
-    pub(crate) fn hold_mut(&mut self) -> &mut Pending {
-        self.hold.get_or_insert_default()
+    pub(crate) fn pending_mut(&mut self) -> &mut Pending {
+        self.pending.get_or_insert_default()
     }
 }
 
@@ -177,7 +179,7 @@ impl Cause {
     }
 }
 
-/// The right to a client id.
+/// A granted claim to a client id in a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Claimed {
     /// Its place among all claims to the id.
@@ -198,7 +200,7 @@ impl Claimed {
     }
 }
 
-/// What the control side was asked about a session that a client comes back to.
+/// The request to re-authorize a resumed session's subscriptions, and its answer.
 #[derive(Debug)]
 pub(crate) struct ResumeCheck {
     /// Which subscriptions, in order. An id alone may be that of another one by now.
@@ -209,7 +211,7 @@ pub(crate) struct ResumeCheck {
     pub(crate) verdicts: Option<Vec<Permission>>,
 }
 
-/// How far a client has come that proves who it is in several steps.
+/// The state of an enhanced authentication in progress.
 #[derive(Debug, Default)]
 pub(crate) struct EnhancedAuth {
     /// Its CONNECT, once that is consumed; `None`: it is at the front, or the client is connected.
@@ -222,7 +224,7 @@ pub(crate) struct EnhancedAuth {
     pub(crate) memory: Option<AuthState>,
 }
 
-/// What a packet's client may do of what the packet wants.
+/// The outcome of authorizing a packet's actions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Authorization {
     /// The control side is being asked.
@@ -253,12 +255,4 @@ impl Authorization {
         };
         Self::Known(permissions.iter().map(verdict).collect())
     }
-}
-
-/// A snapshot that has left something to the control side.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct DeferringPolicy {
-    pub(crate) policy_version: u32,
-    pub(crate) edition: u64,
-    pub(crate) cache_generation: u32,
 }

@@ -1,7 +1,7 @@
-//! Where sessions have been lately, and so which of them have a QoS 2 message that comes again.
+//! The nodes on which sessions have recently resided, to tell which already have a repeated QoS 2 message.
 //!
-//! A [`Witness`] says that a message came to a place at a time. A session has the message if it was there then: on this node,
-//! or on one that it has left since. Where that is not known any more, twice is better than never.
+//! A [`Witness`] is evidence that a message reached a node at a time. A session has the message if it resided there then. Where
+//! that is no longer known, the message is delivered: a duplicate is better than a loss.
 
 #[cfg(test)]
 mod tests;
@@ -194,15 +194,15 @@ impl Clients {
             // A part of a node is known by its disk alone.
             let home = home.filter(|home| session.is_stored() || *home == Home::ALL);
             home.is_some_and(|home| home.is_of(session.client.as_str(), self.seed))
-                && self.stays.was_with(key, witness)
+                && self.cluster.residencies().was_with(key, witness)
         })
     }
 
     /// Forgets where the next sessions came from that have been here for long.
     pub(crate) fn expire_residencies(&mut self, now: Instant) {
-        let before = too_old(self.journal.clock().at(now));
+        let before = too_old(self.store.clock().at(now));
         for _ in 0..STAYS_FORGOTTEN_MAX {
-            if !self.stays.forget_oldest(before) {
+            if !self.cluster.residencies_mut().forget_oldest(before) {
                 return;
             }
         }

@@ -1,4 +1,4 @@
-//! The broker's name for what a client names: rewriting, then the listener's mount point.
+//! A client's effective topics: topic rewrite, then the listener's mount point.
 
 mod placeholders;
 
@@ -71,7 +71,7 @@ impl Clients {
             grant: granted.more.as_deref(),
         };
         let is_claim = connect.username.is_some_and(|name| !name.is_empty());
-        let is_claim = is_claim && !granted.is_user && self.access.proves_names();
+        let is_claim = is_claim && !granted.is_user && self.authorizer.policy().proves_names();
         let is_anybodys = |template: &str| is_claim && template.contains("${username}");
         // Topics that begin like that are the broker's own.
         let is_hidden = || mountpoint.starts_with("${") && holder.fill(mountpoint).starts_with('$');
@@ -132,13 +132,8 @@ impl Clients {
             return Cow::Borrowed(text);
         };
         let client = (session.client.as_str(), session.username().unwrap_or(""));
-        named(
-            &self.settings.rewrite,
-            session.mount(),
-            text,
-            action,
-            client,
-        )
+        let rules = &self.settings.rewrite;
+        named(rules, session.mount(), text, action, client)
     }
 }
 

@@ -24,7 +24,7 @@ pub(crate) enum Step {
     /// It is applied, and the connection is closed by that.
     Last,
     /// It is not applied, and stays where it is until the connection is resumed.
-    Held,
+    Parked,
 }
 
 impl Engine {
@@ -57,7 +57,7 @@ impl Engine {
 
     #[expect(
         clippy::inline_always,
-        reason = "the call would take a twentieth of the instructions of a usual publish"
+        reason = "the call would take a twentieth of the instructions of a simple publish"
     )]
     #[inline(always)]
     fn receive(
@@ -82,32 +82,24 @@ impl Engine {
                 continue;
             }
             self.end_fast(key, out);
+            let stop = |next| Received { consumed, next };
             let Some(connection) = self.clients.connections.get(key) else {
-                return Received {
-                    consumed,
-                    next: Next::Gone,
-                };
+                return stop(Next::Gone);
             };
             if connection.is_waiting() {
-                return Received {
-                    consumed,
-                    next: Next::Paused,
-                };
+                return stop(Next::Paused);
             }
             let connected = connection.session.is_some();
             if rest.is_empty() {
-                let next = Next::More { wanted: 2 };
-                return Received { consumed, next };
+                return stop(Next::More { wanted: 2 });
             }
             match self.first_of(key, rest, connected, now, out) {
                 Ok(size) => consumed += size,
-                Err(next) => return Received { consumed, next },
+                Err(next) => return stop(next),
             }
         }
-        Received {
-            consumed,
-            next: Next::Again,
-        }
+        let next = Next::Again;
+        Received { consumed, next }
     }
 
     /// Applies the packet at the start of `rest` and gives its size, or what the driver does next.
@@ -136,13 +128,8 @@ impl Engine {
                     && self.clients.lacks_memory(MemoryPressure::High) =>
             {
                 if connected {
-                    self.disconnect_over_limit(
-                        key,
-                        ReasonCode::QuotaExceeded,
-                        limit::MEMORY,
-                        now,
-                        out,
-                    );
+                    let reason = ReasonCode::QuotaExceeded;
+                    self.disconnect_over_limit(key, reason, limit::MEMORY, now, out);
                 } else {
                     self.close(key, now, out);
                 }
@@ -152,9 +139,8 @@ impl Engine {
                 if connected {
                     self.part_received(key, now);
                 }
-                return Err(Next::More {
-                    wanted: wanted as usize,
-                });
+                let wanted = wanted as usize;
+                return Err(Next::More { wanted });
             }
             Err(error) => {
                 self.malformed(key, rest, error, now, out);
@@ -168,7 +154,7 @@ impl Engine {
         match step {
             Step::Done => Ok(size),
             Step::Gone | Step::Last => Err(Next::Gone),
-            Step::Held => Err(Next::Paused),
+            Step::Parked => Err(Next::Paused),
         }
     }
 
@@ -194,7 +180,7 @@ impl Engine {
         };
         let (version, connected) = (connection.version, connection.session.is_some());
         if connected && (!self.may_answer(key) || !self.pay(key, bytes, now)) {
-            return Step::Held;
+            return Step::Parked;
         }
         if connected && let Some(step) = self.waits_for_store(key, now, out) {
             return step;
@@ -224,10 +210,10 @@ impl Engine {
         self.clients.counters.packets_received += 1;
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.keep_alive.packet_received(now);
-            if let Some(hold) = connection.hold.as_deref_mut() {
-                match hold.outlast() {
-                    Some(rest) => *hold = rest,
-                    None => connection.hold = None,
+            if let Some(pending) = connection.pending.as_deref_mut() {
+                match pending.outlast() {
+                    Some(rest) => *pending = rest,
+                    None => connection.pending = None,
                 }
             }
         }
@@ -328,7 +314,7 @@ impl Engine {
         let Some(throttle) = connection.throttle.as_mut() else {
             return true;
         };
-        if connection.hold.as_ref().is_some_and(|hold| hold.charged) {
+        if connection.pending.as_ref().is_some_and(|it| it.charged) {
             return true;
         }
         let settings = self.clients.listeners.of(connection.listener);
@@ -338,10 +324,10 @@ impl Engine {
         // Nor does anybody who publishes nothing have to wait for the bytes of those who do.
         let bytes = if cost.messages > 0 { cost.bytes } else { 0 };
         let wait = own.or_else(|| throttle.reserve(settings, Cost { bytes, ..cost }, now));
-        let hold = connection.hold_mut();
-        hold.charged = own.is_none();
+        let pending = connection.pending_mut();
+        pending.charged = own.is_none();
         let Some(until) = wait else { return true };
-        hold.waiting = Some(Wait::Rate(until));
+        pending.waiting = Some(Wait::Rate(until));
         self.clients.counters.client_throttled += 1;
         self.clients.note_wait(key, Wait::Rate(until));
         self.clients.arm_connection(key, until);
@@ -357,43 +343,38 @@ impl Engine {
         let Some(connection) = self.clients.connections.get(key) else {
             return true;
         };
-        if connection.line.as_ref().is_some_and(|line| line.is_full()) {
+        if connection.acks.as_ref().is_some_and(|acks| acks.is_full()) {
             // It is not the client that keeps them waiting.
             self.clients.note_wait(key, Wait::Store);
             if let Some(connection) = self.clients.connections.get_mut(key) {
-                connection.hold_mut().waiting = Some(Wait::Sent);
+                connection.pending_mut().waiting = Some(Wait::Sent);
             }
             return false;
         }
         if !connection.congested {
             return true;
         }
-        let deliveries = self
-            .clients
-            .listeners
-            .of(connection.listener)
-            .unsent_bytes_max;
+        let listener = self.clients.listeners.of(connection.listener);
+        let deliveries = listener.unsent_bytes_max;
         let packet = self.clients.mqtt_at(key).connect.packet_bytes_max;
         let limit = deliveries.saturating_mul(2).saturating_add(packet);
         if connection.unsent <= limit {
             return true;
         }
-        self.hold(key, Wait::Sent);
+        self.park(key, Wait::Sent);
         false
     }
 
     /// Whether the client speaks 5.0, and so can be told reasons.
     pub(super) fn is_v5(&self, key: ConnectionKey) -> bool {
-        self.clients
-            .connections
-            .get(key)
-            .is_some_and(|c| c.version == Version::V5)
+        let connection = self.clients.connections.get(key);
+        connection.is_some_and(|c| c.version == Version::V5)
     }
 
     /// Leaves the front packet of a connection where it is until [`Self::resume`].
-    pub(super) fn hold(&mut self, key: ConnectionKey, wait: Wait) {
+    pub(super) fn park(&mut self, key: ConnectionKey, wait: Wait) {
         if let Some(connection) = self.clients.connections.get_mut(key) {
-            connection.hold_mut().waiting = Some(wait);
+            connection.pending_mut().waiting = Some(wait);
         }
         self.clients.note_wait(key, wait);
     }
@@ -403,11 +384,10 @@ impl Engine {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return;
         };
-        let Some(hold) = connection.hold.as_mut() else {
-            return;
-        };
-        if hold.waiting == Some(wait) {
-            hold.waiting = None;
+        if let Some(pending) = connection.pending.as_mut()
+            && pending.waiting == Some(wait)
+        {
+            pending.waiting = None;
             // It was not read: only from here on is its silence its own.
             connection.keep_alive.packet_received(self.clients.now);
             out.actions.push(Output::Resume { connection: key });

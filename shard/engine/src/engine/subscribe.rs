@@ -13,7 +13,7 @@ use core::num::NonZeroU32;
 use core::time::Duration;
 
 use shard_table::Slab;
-use shard_topics::{RetainHandling, SessionIndex, Subscription, SubscriptionId};
+use shard_topics::{Presence, RetainHandling, SessionIndex, Subscription, SubscriptionId};
 use wire_message::{FilterTarget, Instant, Qos};
 use wire_mqtt::{FilterRequest, PacketId, ReasonCode, Subscribe, Version};
 
@@ -26,7 +26,7 @@ use crate::limits::FILTERS_PER_TURN_MAX;
 use crate::routing::Request;
 use crate::settings::RewriteAction;
 
-pub(crate) use self::retained::{Excess, SearchBudget, SystemRetained, hold_retained};
+pub(crate) use self::retained::{Excess, RetainedStore, hold_retained};
 
 /// SUBSCRIBEs that await answers. One for each connection at the most.
 pub(crate) type Subscribing = Slab<Progress, OfSubscribe>;
@@ -93,7 +93,7 @@ impl Engine {
         self.clients
             .raise_subscribe(session, subscribe, (&rights, decision_counts));
         let verdicts = match rights {
-            Authorization::Asked => return Step::Held,
+            Authorization::Asked => return Step::Parked,
             Authorization::Forfeited => {
                 self.clients.counters.packets_subscribe_auth_error += 1;
                 return self.disconnect(key, ReasonCode::NotAuthorized, now, out);
@@ -149,9 +149,8 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let items = asked
-            .iter()
-            .map(|asked| self.check_subscription(session, asked, Ok(())));
+        let items = asked.iter();
+        let items = items.map(|asked| self.check_subscription(session, asked, Ok(())));
         let items = items.collect();
         self.start_subscribing(key, session, None, items, now, out);
     }
@@ -170,8 +169,8 @@ impl Engine {
         self.start_subscribing(key, session, None, vec![item], now, out);
         let index = SessionIndex(session.index());
         let is_there = |target| {
-            let id = self.index.find(target);
-            id.is_some_and(|id| self.index.subscription(id, index).is_some())
+            let id = self.router.index().find(target);
+            id.is_some_and(|id| self.router.index().subscription(id, index).is_some())
         };
         match FilterTarget::parse(&text) {
             // Another shard may have to say whether it can be had.
@@ -196,10 +195,8 @@ impl Engine {
     }
 
     fn count_subscribe(&mut self, items: &[Item]) {
-        if items
-            .iter()
-            .any(|item| item.code == ReasonCode::NotAuthorized)
-        {
+        let is_denied = |item: &Item| item.code == ReasonCode::NotAuthorized;
+        if items.iter().any(is_denied) {
             self.clients.counters.packets_subscribe_auth_error += 1;
         } else if items.iter().any(|item| item.code.is_error()) {
             self.clients.counters.packets_subscribe_error += 1;
@@ -217,9 +214,8 @@ impl Engine {
             .clients
             .name(session, asked.text, RewriteAction::Subscribe);
         let mut subscription = asked.subscription;
-        subscription.qos = subscription
-            .qos
-            .min(self.clients.mqtt_of(session).connect.qos_max);
+        let qos_max = self.clients.mqtt_of(session).connect.qos_max;
+        subscription.qos = subscription.qos.min(qos_max);
         let checked = verdict.and_then(|()| self.check_target(session, &text));
         subscription.exclusive = matches!(checked, Ok(FilterTarget::Exclusive(_)));
         let code = match checked {
@@ -289,7 +285,7 @@ impl Engine {
         let key = self.subscribing.insert(progress);
         self.subscribe_slice(key, now, out);
         if self.subscribing.contains(key) && packet_id.is_some() {
-            self.hold(connection, Wait::Subscribed);
+            self.park(connection, Wait::Subscribed);
         }
     }
 
@@ -310,9 +306,7 @@ impl Engine {
         }
         if end < count {
             let next = now + Duration::from_nanos(1);
-            self.clients
-                .wheel
-                .schedule(next, TimerId::Subscribe(key).to_bits());
+            self.clients.schedule(next, TimerId::Subscribe(key));
         } else {
             // Only now can the last answer be the last.
             self.subscribe_answered(key, now, out);
@@ -336,17 +330,14 @@ impl Engine {
         };
         let filter = filter.to_owned();
         let (owner, index) = (self.exclusive_owner(&filter), SessionIndex(session.index()));
-        if owner == self.place.shard {
+        if owner == self.info.shard {
             let claimed = self.claim(&filter, owner, index);
             self.claim_answered(key, place, claimed, out);
         } else {
             self.await_answer(key);
-            let id = self.requests.insert(Request::Claim(key, place));
-            self.rings.push(
-                owner,
-                RingMessage::ExclusiveClaim(id, Box::new(filter), index),
-                out,
-            );
+            let id = self.rings.register(Request::Claim(key, place));
+            let request = RingMessage::ExclusiveClaim(id, Box::new(filter), index);
+            self.rings.push(owner, request, out);
         }
     }
 }
@@ -371,4 +362,12 @@ fn wanted(request: &FilterRequest<'_>, identifier: Option<NonZeroU32>) -> Subscr
 /// A text that was checked.
 fn target(text: &str) -> FilterTarget<'_> {
     FilterTarget::parse(text).expect("the text was checked before")
+}
+
+const fn presence(is_online: bool) -> Presence {
+    if is_online {
+        Presence::Online
+    } else {
+        Presence::Offline
+    }
 }

@@ -1,4 +1,4 @@
-//! What is due: looked at when a timer fires, not when it was armed.
+//! Handling timers. What is due is decided when a timer fires, not when it is armed.
 
 use core::time::Duration;
 
@@ -30,7 +30,7 @@ impl Engine {
                 TimerId::Dismiss => self.dismiss_more(now, out),
                 TimerId::GroupBacklog => self.group_backlog_timer(now, out),
                 TimerId::Item(key) => self.ask_receipts(key),
-                TimerId::ItemRetry(key) => self.backlog.make_ready(key),
+                TimerId::ItemRetry(key) => self.internal.make_ready(key),
                 TimerId::Memory => self.shed_large_sessions(now, out),
                 TimerId::Retained => self.sweep_retained(now),
                 TimerId::Review => self.go_on_reviewing(now, out),
@@ -47,7 +47,7 @@ impl Engine {
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {
         let has_changes = self.clients.backpressure.changes() > 0;
-        if self.ready_backlog() > 0 || has_changes || self.has_turn_to_end() {
+        if self.ready_internal() > 0 || has_changes || self.has_turn_to_end() {
             return Some(Instant::ZERO);
         }
         let wheel = self.clients.wheel.next_due();
@@ -80,7 +80,7 @@ impl Engine {
         let in_grace = now < self.grace_until;
         let is_refused = !in_grace && connection.check_store_wait(now);
         let paced = connection.session.filter(|_| connection.is_paced());
-        let waiting = connection.hold.as_ref().and_then(|hold| hold.waiting);
+        let waiting = connection.waiting();
         if let Some(wait @ (Wait::Rate(until) | Wait::Will(until))) = waiting
             && until <= now
         {
@@ -159,34 +159,30 @@ impl Engine {
             });
         }
         // Silence is not the client's while it is not read.
-        let silent = connection
-            .keep_alive
-            .due(now)
-            .filter(|_| !connection.is_waiting());
-        let waiting = connection
-            .keep_alive
-            .due(now)
-            .filter(|_| connection.is_waiting());
+        let silent = connection.keep_alive.due(now);
+        let silent = silent.filter(|_| !connection.is_waiting());
+        let waiting = connection.keep_alive.due(now);
+        let waiting = waiting.filter(|_| connection.is_waiting());
         let stall_max = settings.zone(connection.zone).connect_timeout;
         let packet = connection.keep_alive.stalled_at(stall_max, now);
         let packet = packet.filter(|_| !connection.is_waiting());
         let again = waiting.map(|due| due.max(now + HELD_CHECK));
-        let rate = match connection.hold.as_ref().and_then(|hold| hold.waiting) {
+        let rate = match connection.waiting() {
             Some(Wait::Rate(until) | Wait::Will(until)) => Some(until),
             _ => None,
         };
-        let held = match connection.hold.as_deref() {
-            Some(hold) if hold.waiting == Some(Wait::Store) => hold.until,
+        let held = match connection.pending.as_deref() {
+            Some(pending) if pending.waiting == Some(Wait::Store) => pending.until,
             Some(_) | None => None,
         };
         let paced = connection.paced_until(now);
-        let line = connection.line.as_ref();
-        let line = line.map(|line| line.since + settings.store_wait_max);
+        let acks = connection.acks.as_ref();
+        let acks = acks.map(|acks| acks.since() + settings.store_wait_max);
         let session = connection
             .session
             .and_then(|key| self.clients.sessions.get(key));
         let granted = session.and_then(|session| session.grant()?.expires_at);
-        let granted = granted.map(|at| self.place.clock.instant(at));
+        let granted = granted.map(|at| self.info.clock.instant(at));
         let timeout = self.clients.listeners.of(connection.listener).send_timeout;
         let send = (connection.stalled != UNARMED).then(|| connection.stalled + timeout);
         [
@@ -196,7 +192,7 @@ impl Engine {
             rate.map(|due| (due, Overdue::Rate)),
             held.map(|due| (due, Overdue::Rate)),
             paced.map(|due| (due, Overdue::Rate)),
-            line.map(|due| (due, Overdue::Disk)),
+            acks.map(|due| (due, Overdue::Disk)),
             send.map(|due| (due, Overdue::Send)),
             granted.map(|due| (due, Overdue::Grant)),
         ]
@@ -216,9 +212,8 @@ impl Engine {
         self.clients.backpressure.recheck(key);
         if session.connection.is_none() {
             let session_end = session.expiry.ends_at(session.detached_at);
-            let will_due = session
-                .will()
-                .map(|will| will.due(session.detached_at, session_end));
+            let will_due = session.will();
+            let will_due = will_due.map(|will| will.due(session.detached_at, session_end));
             if session_end.is_some_and(|end| end <= now) {
                 self.end_session(key, now, out);
                 return;
@@ -263,9 +258,8 @@ impl Engine {
             return released.into_iter().chain(retry).min();
         }
         let session_end = session.expiry.ends_at(session.detached_at);
-        let will_due = session
-            .will()
-            .map(|will| will.due(session.detached_at, session_end));
+        let will_due = session.will();
+        let will_due = will_due.map(|will| will.due(session.detached_at, session_end));
         session_end.into_iter().chain(will_due).min()
     }
 
@@ -290,14 +284,10 @@ impl Engine {
         };
         // What is still on its way to the client, or waits for the disk, can't have been acknowledged.
         let is_behind = |connection: &Connection| {
-            connection.congested || connection.line.as_ref().is_some_and(|line| line.delivers())
+            connection.congested || connection.acks.as_ref().is_some_and(|acks| acks.delivers())
         };
-        if self
-            .clients
-            .connections
-            .get(connection)
-            .is_none_or(is_behind)
-        {
+        let state = self.clients.connections.get(connection);
+        if state.is_none_or(is_behind) {
             return;
         }
         let mut again: Vec<(PacketId, Option<shard_session::Delivery>)> = Vec::new();
@@ -350,10 +340,7 @@ impl Clients {
     /// The limits for what the session's client sends.
     pub(super) fn inbound_limits(&self, key: SessionKey) -> shard_session::InboundLimits {
         let limits = self.mqtt_of(key).inbound;
-        let connection = self
-            .sessions
-            .get(key)
-            .and_then(|session| session.connection);
+        let connection = self.connection_of(key);
         let connection = connection.and_then(|connection| self.connections.get(connection));
         let v5 = connection.is_some_and(|connection| connection.version == Version::V5);
         if v5 {

@@ -1,4 +1,4 @@
-//! How much waits for clients that are away, in all sessions of this shard together.
+//! The quota for the stored queues of all offline sessions of a shard.
 
 use store_model::limits::SHARED_ENTRY_BYTES_MAX;
 use wire_message::Message;
@@ -19,7 +19,7 @@ pub(crate) struct Quota {
 }
 
 impl Quota {
-    pub(crate) const fn new(max: u64) -> Self {
+    pub(super) const fn new(max: u64) -> Self {
         Self {
             bytes: 0,
             max,

@@ -1,8 +1,7 @@
-//! Who waits for what to be durable, here and on other shards.
+//! Durability watermarks of this and other shards, and what waits for them.
 
 use std::collections::VecDeque;
 
-use store_model::Trail;
 use wire_message::ShardId;
 
 use super::deferred::DeferredKey;
@@ -74,12 +73,12 @@ impl Watermarks {
     }
 }
 
-/// Who is told when what it waits for is durable.
+/// What is resumed when a watermark is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DurableWaiter {
     /// A session that has come from another node, or what waited there; by the hash of its client id.
     Arrival(u64),
-    /// The packets that stand in line with a connection.
+    /// The packets that wait in the ack queue of a connection.
     Connection(ConnectionKey),
     /// Operations that follow from others.
     Deferred(DeferredKey),
@@ -105,7 +104,7 @@ struct Progress {
 }
 
 impl DurableWaiters {
-    pub(crate) fn new(shards: usize) -> Self {
+    pub(super) fn new(shards: usize) -> Self {
         Self {
             shards: (0..shards).map(|_| Progress::default()).collect(),
         }
@@ -118,13 +117,13 @@ impl DurableWaiters {
     }
 
     /// The first that is not durable yet.
-    pub(crate) fn unmet(&self, waits: &Watermarks) -> Option<(ShardId, u64)> {
+    pub(super) fn unmet(&self, waits: &Watermarks) -> Option<(ShardId, u64)> {
         let unmet = |(shard, mark): &(ShardId, u64)| self.shards[shard.index()].reached < *mark;
         waits.marks().find(unmet)
     }
 
     /// Has `waiter` told when `shard` has reached `mark`.
-    pub(crate) fn register(&mut self, (shard, mark): (ShardId, u64), waiter: DurableWaiter) {
+    pub(super) fn register(&mut self, (shard, mark): (ShardId, u64), waiter: DurableWaiter) {
         let queue = &mut self.shards[shard.index()].queue;
         let place = queue.partition_point(|(other, _)| *other <= mark);
         queue.insert(place, (mark, waiter));
@@ -139,10 +138,8 @@ impl DurableWaiters {
     /// The next one who waited for what `shard` has reached by now.
     pub(crate) fn next_ready(&mut self, shard: ShardId) -> Option<DurableWaiter> {
         let progress = &mut self.shards[shard.index()];
-        let ready = progress
-            .queue
-            .front()
-            .is_some_and(|(mark, _)| *mark <= progress.reached);
+        let ready = progress.queue.front();
+        let ready = ready.is_some_and(|(mark, _)| *mark <= progress.reached);
         ready.then(|| progress.queue.pop_front().map(|(_, waiter)| waiter))?
     }
 
@@ -159,18 +156,9 @@ impl DurableWaiters {
     }
 
     /// Whether nobody waits.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.shards.iter().all(|shard| shard.queue.is_empty())
     }
-}
-
-/// Entries that came from one shard.
-#[derive(Debug, Default)]
-pub(crate) struct RingProgress {
-    /// Their number, without adoptions.
-    pub(crate) count: u64,
-    /// Which of them wait for which batches.
-    pub(crate) trail: Trail,
 }
 
 #[cfg(test)]

@@ -1,17 +1,18 @@
-//! The rings to the other shards as the engine sees them: room, requests under way, who waits.
+//! The engine's view of the rings to other shards: free slots, outstanding requests, waiting connections.
 
 use std::collections::VecDeque;
 
-use wire_message::{Qos, ShardId, ShardSet};
+use wire_message::{Qos, Seed, ShardId, ShardSet};
 
+use super::requests::{Request, Requests};
 use crate::access::DecisionReason;
 use crate::interface::{
-    BatchBuffer, BatchOrigin, Output, Outputs, PublishBatch, QOS_BITS, RingMessage,
+    BatchBuffer, BatchOrigin, Output, Outputs, PublishBatch, QOS_BITS, RequestId, RingMessage,
 };
 use crate::key::ConnectionKey;
 use crate::limits::{PACKETS_BYTES_MAX, REQUESTS_PER_PEER_MAX, RING_RESERVE};
 
-/// The ring of entries to one shard.
+/// The ring to one shard.
 #[derive(Debug, Default)]
 struct Ring {
     /// Free slots, less what was pushed since the driver last said.
@@ -22,26 +23,27 @@ struct Ring {
     outbox: VecDeque<RingMessage>,
     /// Connections that hold a packet until there is room.
     waiting: Vec<ConnectionKey>,
-    /// Usual publishes that go together, and have their slot; empty between calls.
+    /// Simple publishes that go together, and have their slot; empty between calls.
     packets: BatchBuffer,
     /// The first bytes of them, all in one: that tells their qualities of service.
     firsts: u8,
     /// Whether one of them is acknowledged only when the other end has it.
     is_awaited: bool,
-    /// Entries pushed so far, without adoptions: the number of the last one.
+    /// Entries pushed so far, without handovers: the number of the last one.
     pushed: u64,
     /// The shard has as much to write as it may.
     is_behind: bool,
 }
 
-/// The rings of entries to all shards, one's own included and unused.
+/// The rings to all shards (this shard's own is unused), and the requests that await replies.
 #[derive(Debug)]
 pub(crate) struct Rings {
-    rings: Vec<Ring>,
+    peers: Vec<Ring>,
     run: OpenBatch,
+    requests: Requests,
 }
 
-/// Publishes of one client that follow each other.
+/// The batch of one client's consecutive publishes that is being collected.
 #[derive(Debug, Default)]
 struct OpenBatch {
     /// Whose packets are being collected.
@@ -56,17 +58,27 @@ struct OpenBatch {
 }
 
 impl Rings {
-    pub(crate) fn new(shards: usize) -> Self {
+    pub(crate) fn new(shards: usize, seed: Seed) -> Self {
         Self {
-            rings: (0..shards).map(|_| Ring::default()).collect(),
+            peers: (0..shards).map(|_| Ring::default()).collect(),
             run: OpenBatch::default(),
+            requests: Requests::new(seed),
         }
+    }
+
+    /// Registers a request; its id goes with the ring message.
+    pub(crate) fn register(&mut self, request: Request) -> RequestId {
+        self.requests.insert(request)
+    }
+
+    pub(crate) const fn requests_mut(&mut self) -> &mut Requests {
+        &mut self.requests
     }
 
     /// There is a link to another node, under this number.
     pub(crate) fn add_node(&mut self, node: ShardId) {
-        if node.index() >= self.rings.len() {
-            self.rings.resize_with(node.index() + 1, Ring::default);
+        if node.index() >= self.peers.len() {
+            self.peers.resize_with(node.index() + 1, Ring::default);
         }
     }
 
@@ -74,12 +86,12 @@ impl Rings {
     /// the node waits until then, because there is no room.
     fn link(&mut self, to: ShardId) -> &mut Ring {
         self.add_node(to);
-        &mut self.rings[to.index()]
+        &mut self.peers[to.index()]
     }
 
     /// Whether a publish may be pushed now.
     pub(crate) fn has_room(&self, to: ShardId) -> bool {
-        let link = self.rings.get(to.index());
+        let link = self.peers.get(to.index());
         link.is_some_and(|link| link.outbox.is_empty() && link.room > RING_RESERVE)
     }
 
@@ -92,18 +104,18 @@ impl Rings {
     /// Whether a handover may be pushed now: into what publishes leave, so that they can't keep
     /// clients from connecting; requests have the other half.
     pub(crate) fn has_room_for_handover(&self, to: ShardId) -> bool {
-        let link = &self.rings[to.index()];
+        let link = &self.peers[to.index()];
         link.outbox.is_empty() && link.room > RING_RESERVE / 2
     }
 
     /// Takes the slot that [`Self::has_room`] or [`Self::has_room_for_handover`] promised.
     pub(crate) fn take_slot(&mut self, to: ShardId) {
-        let link = &mut self.rings[to.index()];
+        let link = &mut self.peers[to.index()];
         assert!(link.room > 0, "only after `has_room`");
         link.room -= 1;
     }
 
-    /// Puts a usual publish with others that go to the same shards, to each of which
+    /// Puts a simple publish with others that go to the same shards, to each of which
     /// [`Self::has_room`] has promised a slot; their number. [`Self::send_packets`] must follow before
     /// anything else is pushed.
     #[inline]
@@ -118,7 +130,7 @@ impl Rings {
         let mut count = 0;
         for to in shards {
             count += 1;
-            let link = &mut self.rings[to.index()];
+            let link = &mut self.peers[to.index()];
             let bytes = link.packets.len() + packet.len();
             if bytes > PACKETS_BYTES_MAX && !link.packets.is_empty() {
                 link.send_packets(to, sender, out);
@@ -126,7 +138,7 @@ impl Rings {
             if link.packets.is_empty() {
                 self.take_slot(to);
             }
-            let link = &mut self.rings[to.index()];
+            let link = &mut self.peers[to.index()];
             link.packets.push(packet);
             link.firsts |= packet.first().copied().unwrap_or(0);
         }
@@ -187,7 +199,7 @@ impl Rings {
     /// How many bytes of packets on the topic belong to the run and go in the same entry.
     #[inline]
     pub(crate) fn room_in_run(&self, to: ShardId, topic: &[u8]) -> usize {
-        let packets = &self.rings[to.index()].packets;
+        let packets = &self.peers[to.index()].packets;
         if packets.is_empty() || self.run.topic != topic {
             return 0;
         }
@@ -197,7 +209,7 @@ impl Rings {
     /// Puts packets to the others of the run, in which there is [room](Self::room_in_run) for them.
     #[inline]
     pub(crate) fn prolong(&mut self, to: ShardId, packets: &[u8]) {
-        let link = &mut self.rings[to.index()];
+        let link = &mut self.peers[to.index()];
         link.packets.push(packets);
         // The entry may be another than that of the first.
         link.firsts |= self.run.first;
@@ -205,12 +217,12 @@ impl Rings {
 
     /// Somebody waits for the publishes that were collected for a shard or node; the number of the entry in which they go.
     pub(crate) fn await_collected(&mut self, to: ShardId) -> u64 {
-        let link = &mut self.rings[to.index()];
+        let link = &mut self.peers[to.index()];
         link.is_awaited = true;
         link.pushed + 1
     }
 
-    /// Pushes the usual publishes that were collected.
+    /// Pushes the simple publishes that were collected.
     #[inline]
     pub(crate) fn send_packets(&mut self, out: &mut Outputs) {
         if self.run.sender.is_some() {
@@ -224,7 +236,7 @@ impl Rings {
             return;
         };
         self.run.to = None;
-        for (shard, link) in (0..).map(ShardId).zip(&mut self.rings) {
+        for (shard, link) in (0..).map(ShardId).zip(&mut self.peers) {
             if !link.packets.is_empty() {
                 link.send_packets(shard, sender, out);
             }
@@ -244,7 +256,7 @@ impl Rings {
     /// Pushes what [`Self::has_room`] has promised a slot for; its number.
     pub(crate) fn push_now(&mut self, to: ShardId, entry: RingMessage, out: &mut Outputs) -> u64 {
         self.take_slot(to);
-        let link = &mut self.rings[to.index()];
+        let link = &mut self.peers[to.index()];
         link.pushed += 1;
         out.actions.push(Output::Push { to, entry });
         link.pushed
@@ -252,13 +264,13 @@ impl Rings {
 
     /// Whether a shard can't take more for its stored sessions.
     pub(crate) fn is_behind(&self, shard: ShardId) -> bool {
-        let link = self.rings.get(shard.index());
+        let link = self.peers.get(shard.index());
         link.is_some_and(|link| link.is_behind)
     }
 
     /// A shard has as much to write as it may, or no longer.
     pub(crate) fn set_behind(&mut self, shard: ShardId, is_behind: bool) {
-        self.rings[shard.index()].is_behind = is_behind;
+        self.peers[shard.index()].is_behind = is_behind;
     }
 
     /// Tells the other ones of the first `shards` the same of this one.
@@ -280,14 +292,14 @@ impl Rings {
 
     /// The driver's word on free slots.
     pub(crate) fn set_room(&mut self, to: ShardId, slots: usize, out: &mut Outputs) {
-        let link = &mut self.rings[to.index()];
+        let link = &mut self.peers[to.index()];
         link.room = slots;
         link.drain(to, out);
     }
 
     /// An answer came: another request may go. Whether that was the last that publishes had to wait for.
     pub(crate) fn answered(&mut self, from: ShardId, out: &mut Outputs) -> bool {
-        let link = &mut self.rings[from.index()];
+        let link = &mut self.peers[from.index()];
         assert!(
             link.outstanding > 0,
             "a shard answers only what it was asked"
@@ -301,7 +313,7 @@ impl Rings {
     /// Those who waited for room, if there is some now; each is told once.
     pub(crate) fn take_waiting(&mut self, to: ShardId) -> Vec<ConnectionKey> {
         if self.has_room(to) {
-            core::mem::take(&mut self.rings[to.index()].waiting)
+            core::mem::take(&mut self.peers[to.index()].waiting)
         } else {
             Vec::new()
         }
@@ -310,7 +322,10 @@ impl Rings {
     /// Whether everything that packets in progress asked of the first so many shards is on its way and
     /// answered. Behind them come other nodes.
     pub(crate) fn is_idle(&self, shards: usize) -> bool {
-        self.rings
+        if !self.requests.is_empty() {
+            return false;
+        }
+        self.peers
             .iter()
             .take(shards)
             .all(|link| link.outbox.is_empty() && link.outstanding == 0)

@@ -15,22 +15,20 @@ use store_model::UnixMillis;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicFilter};
 use wire_mqtt::{Connect, ReasonCode, Version};
 
-use super::clients::topic;
+use super::clients::{payloads, topic};
 use super::harness::{Broker, Client};
 use super::inquiries::clients;
-use super::rights::{change, forbidding, payloads};
+use super::rights::{change, forbidding};
 
 /// Says to the control side's oldest question that the client may connect.
 pub(crate) fn answer(broker: &mut Broker, grant: Grant) {
     let Some(ControlOutput::Authenticate { connection, .. }) = broker.control.pop() else {
         unreachable!("the control side is asked");
     };
-    let answer = ControlInput::Authenticated {
+    broker.tell_first(ControlInput::Authenticated {
         connection,
         verdict: Ok(grant),
-    };
-    broker.input(0, Input::Control(Box::new(answer)));
-    broker.settle();
+    });
 }
 
 pub(crate) fn with_password(client: &str) -> Connect<'_> {

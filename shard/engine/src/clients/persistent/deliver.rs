@@ -1,4 +1,4 @@
-//! Deliveries to stored sessions whose clients are there.
+//! Deliveries to persistent sessions whose clients are connected.
 
 use std::sync::Arc;
 
@@ -61,13 +61,11 @@ impl Clients {
         };
         delivery.set_flight();
         let (qos, now) = (delivery.qos(), self.now);
-        let Some(session) = self.sessions.get_mut(key) else {
+        let session = self.sessions.get_mut(key);
+        let Some(id) = session.and_then(|it| it.outbound.push(delivery, now)) else {
             return;
         };
-        let Some(id) = session.outbound.push(delivery, now) else {
-            return;
-        };
-        let rank = self.journal.take_number();
+        let rank = self.store.journal_mut().take_number();
         self.write_flight(number, record, id, rank);
         if qos == Qos::ExactlyOnce && self.is_strict(connection) {
             self.publish_when_durable(connection, id, out);
@@ -78,7 +76,7 @@ impl Clients {
         }
     }
 
-    /// Sends a message of quality of service 0 in line: when its removal is durable, so that it does
+    /// Sends a message of quality of service 0 through the ack queue: when its removal is durable, so that it does
     /// not come a second time after a crash, \[v5 4.3.1\], and behind others for which that holds.
     pub(crate) fn send_once(
         &mut self,
@@ -106,9 +104,9 @@ impl Clients {
     /// Sends the delivery under a packet id when what is being written is durable.
     fn publish_when_durable(&mut self, connection: ConnectionKey, id: PacketId, out: &mut Outputs) {
         if self.writing.is_open() {
-            self.journal.hurry_next();
+            self.store.journal_mut().hurry_next();
         } else {
-            self.journal.hurry();
+            self.store.journal_mut().hurry();
         }
         let waits = Watermarks::on(self.here, self.writing_batch());
         let end = out.bytes.len();
@@ -118,27 +116,22 @@ impl Clients {
     /// Sends the delivery under a packet id after those that wait.
     fn publish_behind(&mut self, connection: ConnectionKey, id: PacketId, out: &mut Outputs) {
         let end = out.bytes.len();
-        self.enqueue_packet(
-            connection,
-            Watermarks::NONE,
-            QueuedPacket::Publish(id),
-            end,
-            out,
-        );
+        let packet = QueuedPacket::Publish(id);
+        self.enqueue_packet(connection, Watermarks::NONE, packet, end, out);
     }
 
     /// The batch that what is being written is in.
     fn writing_batch(&self) -> u64 {
         if self.writing.is_open() {
-            self.journal.next_batch().0
+            self.store.journal().next_batch().0
         } else {
-            self.journal.written().0
+            self.store.journal().written().0
         }
     }
 
     /// What must be durable for everything written down so far.
     pub(crate) fn waits_written(&self) -> Watermarks {
-        Watermarks::on(self.here, self.journal.written().0)
+        Watermarks::on(self.here, self.store.journal().written().0)
     }
 
     /// Whether what a client is promised waits for the disk.

@@ -9,8 +9,8 @@ use wire_mqtt::{Connect, ReasonCode, Subscribe};
 
 use super::events::EventClient;
 use super::{Tap, describe};
-use crate::clients::Clients;
 use crate::clients::rewrite::split_prefix;
+use crate::clients::{Clients, Pending};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::rules::{RuleEffects, RuleOptions, RuleReport, RuleRunner};
 use crate::settings::RewriteAction;
@@ -135,15 +135,14 @@ impl Clients {
         let (Some(first), Some(session)) = (first, self.sessions.get(session)) else {
             return (Verdict::Pass, None);
         };
-        let (clock, now) = (self.journal.clock(), self.now);
+        let (clock, now) = (self.store.clock(), self.now);
         let view = EventClient::new(session, self.connections.get(key));
         let (client, original) = (view.client(), describe(message, clock, now));
         self.rules.with_hooks((clock, now), |hooks, caller| {
             let (mut changed, mut pending) = (None::<Box<HookMessage>>, None);
             for (place, hook) in hooks[first..].iter().enumerate() {
-                let topic = changed
-                    .as_ref()
-                    .map_or(message.topic, |it| it.topic.as_ref());
+                let topic = changed.as_ref();
+                let topic = topic.map_or(message.topic, |it| it.topic.as_ref());
                 if place > 0 && !wants(&**hook, topic) {
                     continue;
                 }
@@ -170,6 +169,27 @@ impl Clients {
         })
     }
 
+    /// Takes out what the hooks said before the connection's PUBLISH was parked.
+    pub(crate) fn take_hooked(&mut self, key: ConnectionKey) -> Option<Hooked> {
+        let pending = self.connections.get_mut(key)?.pending.as_mut()?;
+        pending.hooked.take().map(|hooked| *hooked)
+    }
+
+    pub(crate) fn keep_hooked(&mut self, key: ConnectionKey, hooked: Hooked) {
+        if let Some(connection) = self.connections.get_mut(key) {
+            connection.pending_mut().hooked = Some(Box::new(hooked));
+        }
+    }
+
+    /// Adds the verdict of a hook that decided later.
+    pub(crate) fn complete_hooked(&mut self, key: ConnectionKey, verdict: Verdict) {
+        let connection = self.connections.get_mut(key);
+        let hooked = connection.and_then(|it| it.pending.as_mut()?.hooked.as_mut());
+        if let Some(hooked) = hooked.filter(|_| verdict != Verdict::Pass) {
+            hooked.verdict = verdict;
+        }
+    }
+
     /// Whether all subscribe hooks let a client have the subscription that it calls `text`.
     #[inline]
     pub(crate) fn hook_subscribe(
@@ -190,12 +210,9 @@ impl Clients {
         let Some(session) = self.sessions.get(key) else {
             return false;
         };
-        let connection = session.connection.and_then(|key| self.connections.get(key));
-        let (view, filter) = (
-            EventClient::new(session, connection),
-            split_prefix(&named).1,
-        );
-        let time = (self.journal.clock(), self.now);
+        let view = EventClient::of_session(session, &self.connections);
+        let filter = split_prefix(&named).1;
+        let time = (self.store.clock(), self.now);
         self.rules.with_hooks(time, |hooks, caller| {
             let mut wanting = hooks.iter().filter(|hook| hook.interest().subscribe);
             wanting.all(|hook| {
@@ -217,9 +234,8 @@ impl Clients {
     #[cold]
     fn signal_hooks(&mut self, key: SessionKey, signal: Signal<'_>) {
         if let Some(session) = self.sessions.get(key) {
-            let connection = session.connection.and_then(|key| self.connections.get(key));
-            let view = EventClient::new(session, connection);
-            let time = (self.journal.clock(), self.now);
+            let view = EventClient::of_session(session, &self.connections);
+            let time = (self.store.clock(), self.now);
             self.rules.signal(&view.client(), signal, time);
         }
     }
@@ -240,7 +256,7 @@ impl Clients {
         let Some(connection) = self.connections.get(key) else {
             return;
         };
-        if connection.hold.as_ref().is_some_and(|it| it.has_answers()) {
+        if self.pending(key).is_some_and(Pending::has_answers) {
             return;
         }
         let client = Client {
@@ -253,11 +269,10 @@ impl Clients {
             keep_alive_s: connect.keep_alive_s,
             clean_start: connect.clean_start,
             properties: Some(&connect.properties),
-            ..self
-                .rules
-                .connection(&client, connection, &self.listeners, 0)
+            connected_at_ms: 0,
+            ..self.event_connection(&client, connection)
         };
-        let time = (self.journal.clock(), self.now);
+        let time = (self.store.clock(), self.now);
         self.rules
             .signal(&client, Signal::Connect(&connection), time);
     }

@@ -1,8 +1,7 @@
-//! What operators ask and want of one shard: lists of clients, subscriptions and retained messages,
-//! an end, a publish.
+//! Admin queries on one shard: listing clients, subscriptions and messages, ending a session, publishing.
 //!
-//! Each inquiry costs a shard a bounded amount of work. A list that is longer comes in parts: who asks again from
-//! [`ListPage::next`] gets the next one, and the shard serves its clients in between. It keeps nothing for whoever asks.
+//! Each query does a bounded amount of work. Longer lists are paginated: the caller continues from [`ListPage::next`], and the
+//! shard serves its clients in between. It keeps no state for the caller.
 
 mod clients;
 mod delayed;
@@ -16,13 +15,12 @@ mod topics;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId};
 use wire_mqtt::ReasonCode;
 
-use crate::access::AclCache;
 use crate::engine::Engine;
 use crate::engine::subscribe::Requested;
 use crate::interface::{AdminQuery, AdminReply, ListPage, Outputs, PageRequest, PublishRequest};
 use crate::limits::{INQUIRY_ROWS_MAX, INQUIRY_WORK_MAX, NEVER_JUDGED};
 
-/// A part that is being put together.
+/// A page of a list that is being collected.
 struct Search<T> {
     part: ListPage<T>,
     skip: u32,
@@ -81,18 +79,17 @@ impl Engine {
             AdminQuery::End(client) => AdminReply::Done(self.end_client(&client, now, out)),
             AdminQuery::Forget(topic) => AdminReply::Done(self.forget_retained(&topic, now)),
             AdminQuery::ForgetRights(None) => {
-                self.clients.cache_generation = self.clients.cache_generation.wrapping_add(1);
-                self.clients.decisions = AclCache::new(self.clients.seed, &*self.clients.access);
+                self.clients.authorizer.invalidate(None);
                 self.review_all(NEVER_JUDGED, now);
                 AdminReply::Done(true)
             }
             AdminQuery::ForgetRights(Some(client)) => {
                 AdminReply::Done(self.forget_rights_of(&client, now, out))
             }
-            AdminQuery::ForgetSlow => AdminReply::Done(self.forget_slow()),
+            AdminQuery::ForgetSlow => AdminReply::Done(self.clients.diagnostics.forget_slow()),
             AdminQuery::Gateway { .. } => AdminReply::Gateway(Vec::new()),
             AdminQuery::KeepSlow(settings) => {
-                self.keep_slow(settings);
+                self.clients.diagnostics.keep_slow(settings);
                 AdminReply::Done(true)
             }
             AdminQuery::KeptSlow => AdminReply::KeptSlow(self.list_kept_slow(now)),
@@ -118,8 +115,8 @@ impl Engine {
             AdminQuery::WantedFar(text) => AdminReply::WantedFar(self.wanted_far(&text)),
             AdminQuery::Wants(texts) => AdminReply::Wants(self.want_topics(&texts)),
             AdminQuery::Troubles(client) => {
-                let clock = self.place.clock;
-                AdminReply::Troubles(self.clients.diagnostics.of(&client, clock))
+                let clock = self.info.clock;
+                AdminReply::Troubles(self.clients.diagnostics.recent_mut().of(&client, clock))
             }
         }
     }
@@ -128,10 +125,8 @@ impl Engine {
         let Some(key) = self.clients.find(client) else {
             return false;
         };
-        let session = self.clients.sessions.get(key);
-        if let Some(connection) = session.and_then(|session| session.connection) {
-            self.clients.cache_generation = self.clients.cache_generation.wrapping_add(1);
-            self.clients.decisions.forget(connection);
+        if let Some(connection) = self.clients.connection_of(key) {
+            self.clients.authorizer.invalidate(Some(connection));
             self.review_anew(key, now, out);
         }
         true
@@ -141,8 +136,7 @@ impl Engine {
         let Some(key) = self.clients.find(client) else {
             return false;
         };
-        let session = self.clients.sessions.get(key);
-        if let Some(connection) = session.and_then(|session| session.connection) {
+        if let Some(connection) = self.clients.connection_of(key) {
             self.disconnect(connection, ReasonCode::AdministrativeAction, now, out);
         }
         // It may have ended with its connection.
@@ -155,7 +149,7 @@ impl Engine {
     fn post(&mut self, postings: &[PublishRequest], now: Instant) -> usize {
         let cap = self.clients.settings.mqtt.message_expiry_max_s;
         for (taken, request) in postings.iter().enumerate() {
-            if !self.backlog.has_room() {
+            if !self.internal.has_room() {
                 return taken;
             }
             let message = MessageRef {

@@ -16,7 +16,9 @@ impl Engine {
     /// Replaces the trace targets.
     pub(super) fn set_trace_targets(&mut self, targets: Arc<[TraceTarget]>) {
         self.tracer = Tracer::new(targets, self.tracer.as_deref());
-        self.clients.traces_access = self.tracer.as_deref().is_some_and(Tracer::has_rules);
+        self.clients
+            .authorizer
+            .set_traced(self.tracer.as_deref().is_some_and(Tracer::has_rules));
         self.clients.update_fast_path();
     }
 
@@ -58,7 +60,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         if let Some((tracer, context)) = self.tracing(now) {
-            tracer.send_decisions(context, (step != Step::Held).then_some(packet), out);
+            tracer.send_decisions(context, (step != Step::Parked).then_some(packet), out);
         }
     }
 
@@ -86,7 +88,7 @@ impl Engine {
     }
 
     fn tracing(&mut self, now: Instant) -> Option<(&mut Tracer, TraceContext<'_>)> {
-        let (clients, clock) = (&self.clients, self.place.clock);
+        let (clients, clock) = (&self.clients, self.info.clock);
         Some((
             self.tracer.as_deref_mut()?,
             TraceContext {

@@ -37,7 +37,7 @@ impl Engine {
 
     pub(super) fn tick_barriers(&mut self, now: Instant, out: &mut Outputs) {
         let (members, barriers) = (&self.cluster.members, &mut self.cluster.barriers);
-        let context = BarrierContext::new(members, &self.place.epochs, now);
+        let context = BarrierContext::new(members, &self.info.epochs, now);
         if barriers.is_idle() {
             if barriers.is_busy() {
                 self.begin_barrier(now, out);
@@ -53,7 +53,7 @@ impl Engine {
             return;
         };
         if let Some(begun_at) = completed.begun_at {
-            self.clients.delays.known.count(now.since(begun_at), 1);
+            self.clients.latencies.known.count(now.since(begun_at), 1);
             self.settle_relays(completed.answered);
         }
         if completed.has_next {
@@ -68,9 +68,9 @@ impl Engine {
         // What others are to know must be on its way.
         self.announce_interest(out);
         let (members, barriers) = (&self.cluster.members, &mut self.cluster.barriers);
-        let context = BarrierContext::new(members, &self.place.epochs, now);
+        let context = BarrierContext::new(members, &self.info.epochs, now);
         let outbox = &mut Outbox::new(members, &mut self.rings);
-        let has_begun = barriers.begin(context, self.place.clock.at(now), outbox, out);
+        let has_begun = barriers.begin(context, self.info.clock.at(now), outbox, out);
         self.tick_soon(now);
         if has_begun {
             self.end_barrier(now, out);
@@ -86,8 +86,8 @@ impl Engine {
     ) {
         match continuation {
             AfterBarrier::Export(key) => self.export_tail(key, missed, now, out),
-            AfterBarrier::Known(shard, id) if shard == self.place.shard => {
-                let request = self.requests.take(id);
+            AfterBarrier::Known(shard, id) if shard == self.info.shard => {
+                let request = self.rings.requests_mut().take(id);
                 self.known(request, now, out);
             }
             AfterBarrier::Known(shard, id) => Self::answer(shard, RingReply::Known(id), out),

@@ -88,7 +88,9 @@ impl Engine {
         if !self.cluster.members.is_joined() {
             return;
         }
-        self.clients.elsewhere = Some(Arc::clone(&terms));
+        self.clients
+            .cluster
+            .set_evacuation(Some(Arc::clone(&terms)));
         self.cluster.evacuation.progress = Some(Box::new(EvacuationProgress {
             terms,
             stage: Stage::Resting(now),
@@ -100,7 +102,7 @@ impl Engine {
 
     /// Ends what [`Self::evacuate`] began: clients may come again. What is on its way arrives.
     pub fn stay(&mut self) {
-        self.clients.elsewhere = None;
+        self.clients.cluster.set_evacuation(None);
         self.cluster.evacuation.progress = None;
     }
 
@@ -126,8 +128,8 @@ impl Engine {
 
     /// Has the next ones leave, as many as may since the last call.
     pub(super) fn tick_evacuation(&mut self, now: Instant, out: &mut Outputs) {
-        let chance = self.random.next();
-        let shards = self.place.shards;
+        let chance = self.rng.next();
+        let shards = self.info.shards;
         let Some(progress) = self.evacuation_progress() else {
             return;
         };
@@ -206,7 +208,7 @@ impl Engine {
             return false;
         };
         if let Some(connection) = session.connection {
-            let reason = self.clients.elsewhere.as_ref().map(|terms| terms.reason);
+            let reason = self.clients.cluster.evacuation().map(|terms| terms.reason);
             let reason = reason.unwrap_or(ReasonCode::UseAnotherServer);
             self.clients.counters.client_sent_away += 1;
             self.disconnect(connection, reason, now, out);
@@ -217,7 +219,7 @@ impl Engine {
         }
         let id = session.client.clone();
         let client = self.clients.hash_of(id.as_str());
-        let epoch = self.clients.epoch_of(key);
+        let epoch = self.clients.cluster.epoch(key);
         // Of its own clients' ids a node keeps the share that it is the coordinator of.
         let to = self.cluster.members.coordinator_of(client);
         let to = to.filter(|to| to.node.is_some() && !self.cluster.migrations.is_incoming(client));

@@ -28,15 +28,15 @@ impl Engine {
             return;
         }
         if known.is_some_and(|known| known.shards == shards) {
-            self.interest.restart_peer(peer);
+            self.router.interest_mut().restart_peer(peer);
         } else {
             if known.is_some() {
-                self.interest.close_peer(peer);
+                self.router.interest_mut().close_peer(peer);
             }
             // Those who were there before hear of what changed before.
             self.announce_interest(out);
             self.expect_node(peer);
-            self.interest.open_peer(peer, shards.into());
+            self.router.interest_mut().open_peer(peer, shards.into());
             self.cluster.scans.add_node(peer, shards.into());
         }
         self.cluster.members.link(partner);
@@ -53,7 +53,7 @@ impl Engine {
     pub fn recall_node(&mut self, peer: Peer) {
         self.expect_node(peer);
         if self.cluster.members.recall(peer) {
-            self.interest.recall_peer(peer);
+            self.router.interest_mut().recall_peer(peer);
         }
     }
 
@@ -72,7 +72,7 @@ impl Engine {
     /// A node is gone for good: it is sent nothing any more.
     pub fn forget(&mut self, peer: Peer) {
         if self.cluster.members.forget(peer) {
-            self.interest.close_peer(peer);
+            self.router.interest_mut().close_peer(peer);
             self.cluster.asked.retain(|(other, _)| *other != peer);
             self.cluster.scans.remove_node(peer);
         }
@@ -115,14 +115,14 @@ impl Engine {
             return;
         }
         let asks = match content {
-            Content::Delta(delta) => self.interest.hear_delta(peer, shard, &delta),
+            Content::Delta(delta) => self.router.interest_mut().hear_delta(peer, shard, &delta),
             Content::Inquiry(inquiry) => {
                 self.cluster.scans.request(peer, shard, inquiry);
                 false
             }
             Content::Repair(repair) => {
                 self.cluster.asked.remove(&(peer, shard));
-                let asks = self.interest.hear_repair(peer, shard, &repair);
+                let asks = self.router.interest_mut().hear_repair(peer, shard, &repair);
                 self.note_settled(self.clients.now);
                 asks
             }
@@ -134,7 +134,7 @@ impl Engine {
 
     /// Tells other nodes which filters came and went since the last call.
     pub(crate) fn announce_interest(&mut self, out: &mut Outputs) {
-        let changes = self.interest.take_changes();
+        let changes = self.router.interest_mut().take_changes();
         if !changes.is_empty() {
             let outbox = &mut Outbox::new(&self.cluster.members, &mut self.rings);
             self.cluster.scans.announce(&changes, outbox, out);
@@ -151,7 +151,9 @@ impl Engine {
         self.announce_interest(out);
         let outbox = &mut Outbox::new(&self.cluster.members, &mut self.rings);
         let now = self.clients.now;
-        self.cluster.scans.scan(&self.interest, outbox, now, out);
+        self.cluster
+            .scans
+            .scan(self.router.interest(), outbox, now, out);
     }
 
     /// Asks each shard of a node for what it wants.
@@ -163,7 +165,7 @@ impl Engine {
     }
 
     fn ask_node_shard(&mut self, peer: Peer, shard: ShardId, out: &mut Outputs) {
-        let Some(inquiry) = self.interest.inquiry(peer, shard) else {
+        let Some(inquiry) = self.router.interest().inquiry(peer, shard) else {
             return;
         };
         // Who only compares may get no answer, and who does not know is asked for once.

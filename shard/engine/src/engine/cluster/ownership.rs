@@ -74,13 +74,13 @@ impl Engine {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return false;
         };
-        if connection.hold_mut().claimed.is_some() {
+        if connection.pending_mut().claimed.is_some() {
             return true;
         }
         let Some(members) = self.cluster.members.set() else {
             let has_to_wait = self.cluster.members.wait_for_join(key);
             if has_to_wait {
-                self.hold(key, Wait::Claimed);
+                self.park(key, Wait::Claimed);
             }
             return !has_to_wait;
         };
@@ -89,7 +89,7 @@ impl Engine {
         if let Some(one) = self.migration_of(hash) {
             // The client is here by now.
             let (earlier, above) = one.renew(key);
-            self.hold(key, Wait::Claimed);
+            self.park(key, Wait::Claimed);
             if let Some(earlier) = earlier.filter(|earlier| *earlier != key)
                 && self.clients.connections.contains(earlier)
             {
@@ -112,7 +112,7 @@ impl Engine {
             self.grant_at_once(key, client, (claimed, is_here), now);
             return true;
         }
-        self.hold(key, Wait::Claimed);
+        self.park(key, Wait::Claimed);
         let one = Migration::new(client.clone(), Some(key), is_clean, now);
         self.put_migration(hash, one);
         match verdict {
@@ -132,7 +132,7 @@ impl Engine {
         now: Instant,
     ) {
         if let Some(connection) = self.clients.connections.get_mut(key) {
-            connection.hold_mut().claimed = Some(claimed);
+            connection.pending_mut().claimed = Some(claimed);
         }
         if is_here {
             let one = Migration::admitted(client.clone(), key, claimed, now);
@@ -144,7 +144,7 @@ impl Engine {
     /// Whether a client that connects may have a session on a node that is out of reach.
     pub(super) fn may_have_older(&self, connection: ConnectionKey) -> bool {
         let connection = self.clients.connections.get(connection);
-        let claimed = connection.and_then(|it| it.hold.as_ref()?.claimed);
+        let claimed = connection.and_then(|it| it.pending.as_ref()?.claimed);
         self.cluster.members.misses_nodes() || claimed.is_some_and(|claimed| claimed.is_unsure)
     }
 
@@ -157,24 +157,26 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let connection = self.clients.connections.get(connection);
-        let hold = connection.and_then(|connection| connection.hold.as_ref());
-        let claimed = hold.and_then(|hold| hold.claimed);
+        let pending = self.clients.pending(connection);
+        let claimed = pending.and_then(|pending| pending.claimed);
         let session = self.clients.sessions.get(key);
         let Some(session) = session.filter(|_| self.cluster.members.is_joined()) else {
             return;
         };
-        let claimed = claimed.unwrap_or(Claimed::sure(self.place.clock.at(now).0, 0));
-        self.clients.epochs.insert(key.index(), claimed.epoch);
+        let claimed = claimed.unwrap_or(Claimed::sure(self.info.clock.at(now).0, 0));
+        self.clients.cluster.set_epoch(key, claimed.epoch);
         let client = self.clients.hash_of(session.client.as_str());
         self.take_migration(client);
         let is_unsure = claimed.is_unsure || self.cluster.members.misses_nodes();
         if may_be_older && is_unsure {
             self.cluster.ownership.tentative.insert(client);
-            self.clients.dedup.begin(key, true);
+            self.clients.cluster.dedup_mut().begin(key, true);
             // What has come here before, it has not got in the place of the older one.
-            let (since, former) = (self.place.clock.at(now), Vec::new());
-            self.clients.stays.put(key, Stays { since, former });
+            let (since, former) = (self.info.clock.at(now), Vec::new());
+            self.clients
+                .cluster
+                .residencies_mut()
+                .put(key, Stays { since, former });
         }
         self.rejoin_groups(client, now, out);
         self.settle_in(client, claimed, now, out);
@@ -308,7 +310,7 @@ impl Engine {
 
     /// Gives a client id to `claimant`.
     pub(super) fn decide(&mut self, claimant: Peer, claim: &Claim, now: Instant) -> Verdict {
-        let wall = self.place.clock.at(now).0;
+        let wall = self.info.clock.at(now).0;
         let wall = wall.max(claim.above.saturating_add(1));
         let client = claim.client;
         let Some(members) = self.cluster.members.set() else {

@@ -26,11 +26,11 @@ impl Engine {
             members: &self.cluster.members,
             away: self.cluster.failover.away,
             outbox: Outbox::new(&self.cluster.members, &mut self.rings),
-            retained: &mut self.retained,
+            retained: &mut self.retained.messages,
             settings: &self.clients.settings.retained,
-            journal: &mut self.clients.journal,
+            journal: self.clients.store.journal_mut(),
             counters: &mut self.clients.counters,
-            clock: self.place.clock,
+            clock: self.info.clock,
             now,
         })
     }
@@ -90,7 +90,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        if replicas.number == 0 && self.clients.journal.is_congested() {
+        if replicas.number == 0 && self.clients.store.journal().is_congested() {
             // A push is dropped while the store is behind; anti-entropy fetches it later.
             self.compare_replicas(from.node);
         } else {

@@ -96,7 +96,7 @@ impl Engine {
             node: Some(from.peer),
             shard: from.shard,
         };
-        if to == self.place.shard {
+        if to == self.info.shard {
             self.handle_rpc(address, letter, now, out);
         } else {
             let envelope = Box::new(RpcEnvelope { address, letter });

@@ -41,7 +41,7 @@ impl Engine {
 
     /// Nodes came or went. From the first call on this shard belongs to a cluster.
     pub fn set_members(&mut self, members: Arc<MemberSet>, now: Instant, out: &mut Outputs) {
-        self.clients.stays.own = self.hash_of_node(members.own);
+        self.clients.cluster.residencies_mut().own = self.hash_of_node(members.own);
         if !self.cluster.members.up().without(members.up).is_empty() {
             // Of what was retained last on a node that is down, only some may have heard.
             for peer in members.up.iter() {
@@ -53,7 +53,7 @@ impl Engine {
         }
         self.resume_relays(now);
         self.report_anew(now);
-        let context = BarrierContext::new(&self.cluster.members, &self.place.epochs, now);
+        let context = BarrierContext::new(&self.cluster.members, &self.info.epochs, now);
         if self.cluster.barriers.skip_absent(context) {
             self.end_barrier(now, out);
         }
@@ -61,7 +61,7 @@ impl Engine {
 
     /// How residencies and delivery evidence name a node.
     pub(super) fn hash_of_node(&self, node: NodeId) -> u64 {
-        self.place.seed.hash(&node.0)
+        self.info.seed.hash(&node.0)
     }
 
     /// Has [`Self::tick_cluster`] called, again and again while something is under way.
@@ -93,7 +93,7 @@ impl Engine {
         self.acknowledge_delayed(now, out);
         let is_settling_in = self.is_settling_in(now);
         if !is_settling_in && self.cluster.members.resume() {
-            self.unblock_backlog();
+            self.unblock_internal();
         }
         if is_settling_in || self.cluster.is_busy() {
             self.tick_soon(now);

@@ -1,4 +1,4 @@
-//! A CONNECT that is accepted: what was there ends or is resumed, CONNACK is sent.
+//! Accepting a CONNECT: the former session is ended or resumed, and CONNACK is sent.
 
 use shard_rules::Signal;
 use shard_session::{ConnectLimits, Inbound, KeepAlive, Negotiated, Queue, Subscriptions};
@@ -44,7 +44,7 @@ impl Engine {
             old,
             before,
         } = accepted;
-        self.overload.note_client(now);
+        self.clients.admission.note_client(now);
         self.clients.counters.packets_connect_received += 1;
         self.clients.counters.client_connack += 1;
         self.count_let_in(key, connect, (client, &granted));
@@ -106,11 +106,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<SessionKey> {
         let session = self.clients.find(client)?;
-        let connection = self
-            .clients
-            .sessions
-            .get(session)
-            .and_then(|s| s.connection);
+        let connection = self.clients.connection_of(session);
         if clean_start {
             self.clients.signal(session, Signal::Discarded);
         } else if connection.is_some() {
@@ -175,7 +171,7 @@ impl Engine {
         now: Instant,
     ) -> SessionKey {
         self.clients.counters.session_created += 1;
-        let publisher = PublisherId(self.place.seed.hash(client.as_str().as_bytes()) | 1);
+        let publisher = PublisherId(self.info.seed.hash(client.as_str().as_bytes()) | 1);
         let persistent = terms.session_expiry.outlives_connection();
         let is_stored = persistent && self.stores(connection);
         let (number, outbound) = self.begin_outbound(connection, is_stored, terms.window);
@@ -206,7 +202,7 @@ impl Engine {
     /// Whether sessions of a connection's listener are stored.
     pub(crate) fn stores(&self, key: ConnectionKey) -> bool {
         let connection = self.clients.connections.get(key);
-        self.clients.journal.is_on()
+        self.clients.store.journal().is_on()
             && connection.is_some_and(|connection| {
                 let listener = self.clients.listeners.of(connection.listener);
                 listener.durability != Durability::Memory
@@ -231,7 +227,7 @@ impl Engine {
         let listener = self.clients.listeners.of(connection.listener);
         connection.unsent_max = listener.unsent_bytes_max;
         connection.strict =
-            self.clients.journal.is_on() && listener.durability == Durability::Strict;
+            self.clients.store.journal().is_on() && listener.durability == Durability::Strict;
         connection.limit(listener.limits_rates(), listener.limits_deliveries());
         if let Some(due) = connection.keep_alive.due(now) {
             self.clients.arm_connection(key, due);
@@ -250,7 +246,7 @@ impl Engine {
         self.clients.counters.client_connected += 1;
         if let Some(connection) = self.clients.connections.get(key) {
             let took = now.since(connection.accepted_at);
-            self.clients.delays.connect.count(took, 1);
+            self.clients.latencies.connect.count(took, 1);
         }
         let zone = self.clients.zone_at(key);
         let grant = identity.grant.more.as_ref();
@@ -260,7 +256,7 @@ impl Engine {
             connection.limit_together(tenant);
         }
         if let Some(expires_at) = grant.and_then(|grant| grant.expires_at) {
-            let expires_at = self.place.clock.instant(expires_at);
+            let expires_at = self.info.clock.instant(expires_at);
             self.clients.arm_connection(key, expires_at);
         }
         // What may be sent again on this connection must be there.
@@ -310,10 +306,8 @@ impl Engine {
         let start = out.bytes.len();
         let limit = terms.packet_bytes_max;
         let packet = Packet::Connack(connack);
-        if packet
-            .encode_within(connect.version, limit, &mut out.bytes)
-            .is_ok()
-        {
+        let encoded = packet.encode_within(connect.version, limit, &mut out.bytes);
+        if encoded.is_ok() {
             let length = index(out.bytes.len() - start);
             let mut written = self.clients.waits_since(before);
             written.join(&self.clients.waits_ended(client));
@@ -347,9 +341,8 @@ impl Engine {
             peer: connection.peer.into(),
             grant: state.grant(),
         };
-        let filled: Vec<(String, shard_topics::Subscription)> = settings
-            .auto_subscribe
-            .iter()
+        let automatic = settings.auto_subscribe.iter();
+        let filled: Vec<(String, shard_topics::Subscription)> = automatic
             .map(|auto| (holder.fill(&auto.filter), auto.subscription()))
             .collect();
         let asked: Vec<Requested<'_>> = filled

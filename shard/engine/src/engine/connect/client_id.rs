@@ -30,17 +30,14 @@ impl Engine {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return ClientId::new("");
         };
-        let (place, random) = (&self.place, &mut self.random);
+        let (place, random) = (&self.info, &mut self.rng);
         let assign = || loop {
             let id = format!("auto-{:016x}{:016x}", random.next(), random.next());
             if ClientId::home(&id, place.shards, place.seed) == place.shard {
                 return ClientId::new(&id);
             }
         };
-        connection
-            .hold_mut()
-            .client
-            .get_or_insert_with(assign)
-            .clone()
+        let assigned = &mut connection.pending_mut().client;
+        assigned.get_or_insert_with(assign).clone()
     }
 }

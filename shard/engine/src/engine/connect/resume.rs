@@ -1,8 +1,7 @@
-//! What a client inherits that comes back to a session, which may have been another user's.
+//! Re-authorizing the subscriptions of a resumed session, which may have been another user's.
 //!
-//! Each subscription is judged again before the client is told that it is connected, by the control side where the shard
-//! can't. What it may not have ends, and so does what waits for it. If nobody can say, the client is told to come again:
-//! it would never learn that a subscription of a session that is present is gone.
+//! Each is checked before CONNACK, by the control plane if necessary. A denied one ends, and its queued messages are dropped.
+//! If there is no decision, the client is told to retry: it would never learn that a subscription of a present session is gone.
 
 use shard_topics::{SessionIndex, SubscriptionId};
 use wire_message::{ClientId, Instant};
@@ -13,10 +12,10 @@ use crate::clients::{Placeholders, ResumeCheck, Wait};
 use crate::engine::Engine;
 use crate::engine::events::text_as_indexed;
 use crate::engine::receive::Step;
-use crate::interface::{AclTrigger, ControlOutput, Output, Outputs};
+use crate::interface::{AclTrigger, ControlOutput, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 
-/// Subscriptions that a newcomer may not have, and those that the shard can't judge.
+/// The subscriptions of a resumed session that are denied, and those deferred to the control plane.
 #[derive(Debug, Default)]
 struct ResumeVerdict {
     lost: Vec<SubscriptionId>,
@@ -40,21 +39,21 @@ impl Engine {
         out: &mut Outputs,
     ) -> Result<(SessionKey, Vec<SubscriptionId>), Step> {
         if let Some(connection) = self.clients.connections.get_mut(key) {
-            connection.hold_mut().returns_to = Some(session);
+            connection.pending_mut().returns_to = Some(session);
         }
         let lost = match self.lost_subscriptions(key, connect, newcomer, session, out) {
             Some(Ok(lost)) => lost,
             Some(Err(reason)) => return Err(self.refuse_connect(key, reason, None, now, out)),
-            None => return Err(Step::Held),
+            None => return Err(Step::Parked),
         };
         if self.must_load(session) {
-            self.hold_for_load(key, now);
+            self.park_for_load(key, now);
             self.load(session, key, now, out);
-            return Err(Step::Held);
+            return Err(Step::Parked);
         }
         if self.is_to_be_stored(key, connect, session) && self.begin_storing(key, session, now, out)
         {
-            return Err(Step::Held);
+            return Err(Step::Parked);
         }
         Ok((session, lost))
     }
@@ -73,15 +72,18 @@ impl Engine {
         if open.is_empty() {
             return Some(Ok(lost));
         }
-        let hold = self.clients.connections.get(key)?.hold.as_ref();
-        let answer = hold.and_then(|hold| hold.inherited.as_ref());
+        let pending = self.clients.connections.get(key)?.pending.as_ref();
+        let answer = pending.and_then(|it| it.inherited.as_ref());
         // Meanwhile others may decide, or the session may have other subscriptions.
-        let who = self
-            .clients
-            .newcomer(key, connect, newcomer.0, newcomer.1)?;
+        let (client, granted) = newcomer;
+        let who = self.clients.newcomer(key, connect, client, granted)?;
         let answer = answer.filter(|answer| {
             let intents = open.iter().map(|(_, wish)| wish.intent());
-            answer.asked == open && self.clients.counts(answer.asked_by, &who, intents)
+            answer.asked == open
+                && self
+                    .clients
+                    .authorizer
+                    .is_current(answer.asked_by, &who, intents)
         });
         let Some(verdicts) = answer.and_then(|answer| answer.verdicts.as_ref()) else {
             self.ask_for_inheritance(key, connect, newcomer, open, out)?;
@@ -110,7 +112,7 @@ impl Engine {
     ) -> Option<ResumeVerdict> {
         let mut judged = ResumeVerdict::default();
         let mount = self.identity(key, connect, (client, granted)).mount;
-        if mount.is_empty() && !self.clients.restricted {
+        if mount.is_empty() && !self.clients.authorizer.is_restricted() {
             return Some(judged);
         }
         let who = self.clients.newcomer(key, connect, client, granted)?;
@@ -124,10 +126,10 @@ impl Engine {
         for bits in self.clients.sessions.get(session)?.subscriptions.as_slice() {
             let id = SubscriptionId::from_bits(*bits);
             let index = SessionIndex(session.index());
-            let Some(subscription) = self.index.subscription(id, index) else {
+            let Some(subscription) = self.router.index().subscription(id, index) else {
                 continue;
             };
-            let target = self.index.target(id);
+            let target = self.router.index().target(id);
             let (settings, filter) = (&self.clients.settings, target.filter().as_str());
             let Some(filter) = settings.as_ruled(filter, &mount) else {
                 // Another user's place.
@@ -138,8 +140,8 @@ impl Engine {
                 filter,
                 qos: subscription.qos,
             };
-            let permission = if self.clients.restricted {
-                self.clients.access.permit(&who, &intent)
+            let permission = if self.clients.authorizer.is_restricted() {
+                self.clients.authorizer.policy().permit(&who, &intent)
             } else {
                 Permission::Allow
             };
@@ -164,21 +166,21 @@ impl Engine {
     ) -> Option<()> {
         let asker = self.clients.new_asker(key, connect, newcomer)?;
         let wishes = open.iter().map(|(_, wish)| wish.clone()).collect();
-        let asked_by = self.clients.asks();
-        self.hold(key, Wait::Inherited);
-        self.clients.connections.get_mut(key)?.hold_mut().inherited = Some(Box::new(ResumeCheck {
+        let asked_by = self.clients.authorizer.version();
+        self.park(key, Wait::Inherited);
+        let pending = self.clients.connections.get_mut(key)?.pending_mut();
+        pending.inherited = Some(Box::new(ResumeCheck {
             asked: open,
             asked_by,
             verdicts: None,
         }));
         self.clients.counters.client_authorize += 1;
-        let question = ControlOutput::Authorize {
+        out.control(ControlOutput::Authorize {
             connection: key,
             asker,
             wishes,
             occasion: AclTrigger::Return,
-        };
-        out.actions.push(Output::Control(Box::new(question)));
+        });
         Some(())
     }
 
@@ -194,7 +196,7 @@ impl Engine {
         }
         self.revoke(key, lost, out);
         if self.clients.is_guarded(key) {
-            self.sift(key);
+            self.purge(key);
             self.withdraw_foreign(key);
         }
     }

@@ -1,4 +1,4 @@
-//! The usual acknowledgement: of something that is in flight, in four bytes.
+//! The fast path for four-byte acknowledgements of in-flight messages.
 
 use shard_rules::EventKind;
 use shard_session::Acknowledged;
@@ -10,7 +10,7 @@ use crate::interface::Outputs;
 use crate::key::ConnectionKey;
 
 impl Engine {
-    /// Takes the acknowledgement at the start of `input` if it is a usual one, and gives its size;
+    /// Takes the acknowledgement at the start of `input` if it is a simple one, and gives its size;
     /// `None` if it is not, and nothing was done.
     #[inline]
     pub(super) fn acknowledge_fast(
@@ -21,13 +21,16 @@ impl Engine {
     ) -> Option<u32> {
         let (kind, id) = plain_ack(input)?;
         if matches!(kind, AckKind::Puback | AckKind::Pubrec) {
-            self.note_taking(key, id);
+            self.note_ack_latency(key, id);
         }
         let clients = &mut self.clients;
         let now = clients.now;
         let connection = clients.connections.get_mut(key)?;
         let session_key = connection.session?;
-        if !connection.is_usual() || clients.rules.wants(EventKind::Acked) {
+        if !connection.is_free()
+            || connection.acks.is_some()
+            || clients.rules.wants(EventKind::Acked)
+        {
             return None;
         }
         let session = clients.sessions.get_mut(session_key)?;

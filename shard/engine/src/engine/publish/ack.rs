@@ -1,4 +1,4 @@
-//! What a publisher is told.
+//! Acknowledging or refusing a PUBLISH.
 
 use wire_message::{Instant, MessageRef, Qos, TopicRef};
 use wire_mqtt::{AckKind, PacketId, Publish, ReasonCode};
@@ -36,7 +36,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<Step> {
         let reason = match rights {
-            Authorization::Asked => return Some(Step::Held),
+            Authorization::Asked => return Some(Step::Parked),
             Authorization::Forfeited => ReasonCode::NotAuthorized,
             Authorization::Known(verdicts) => verdicts.first()?.err()?,
         };
@@ -92,8 +92,8 @@ impl Engine {
             return None;
         }
         // One that has been retained already is not taken back.
-        let hold = self.clients.connections.get(key)?.hold.as_ref();
-        if hold.is_some_and(|hold| hold.stored.is_some()) {
+        let pending = self.clients.connections.get(key)?.pending.as_ref();
+        if pending.is_some_and(|it| it.stored.is_some()) {
             return None;
         }
         let lasts =
@@ -117,8 +117,8 @@ impl Engine {
             Block::Pause => {
                 self.clients.counters.messages_paused += 1;
                 self.clients.backpressure.pause(key);
-                self.hold(key, Wait::Subscriber);
-                Some(Step::Held)
+                self.park(key, Wait::Subscriber);
+                Some(Step::Parked)
             }
         }
     }
@@ -162,13 +162,8 @@ impl Engine {
             reason,
         };
         if self.clients.rules.is_active() && !self.is_for_later(message.topic) {
-            self.tap_publish(
-                (key, session),
-                (message, publish.dup),
-                (ack, waits),
-                now,
-                out,
-            );
+            let message = (message, publish.dup);
+            self.tap_publish((key, session), message, (ack, waits), now, out);
         } else {
             self.send_acknowledgement(key, ack, waits, out);
         }
@@ -189,16 +184,12 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let (qos, packet_id) = (publish.qos, publish.packet_id);
-        self.send_acknowledgement(
-            key,
-            Ack {
-                qos,
-                packet_id,
-                reason,
-            },
-            waits,
-            out,
-        );
+        let ack = Ack {
+            qos,
+            packet_id,
+            reason,
+        };
+        self.send_acknowledgement(key, ack, waits, out);
     }
 
     /// The same when the packet is gone.

@@ -1,4 +1,4 @@
-//! From matching filters to sessions: plain subscriptions and shared ones.
+//! Fan-out from matching filters to sessions, for plain and shared subscriptions.
 
 use shard_session::Overflow;
 use shard_topics::{FilterId, SessionIndex, Subscriber, Subscription};
@@ -52,7 +52,7 @@ impl Engine {
         let any = if several {
             self.deliver_merged(envelope, matches, stored, now, out, &mut refused)
         } else {
-            let (clients, index) = (&mut self.clients, &self.index);
+            let (clients, index) = (&mut self.clients, self.router.index());
             let mut any = false;
             for id in matches {
                 if stored {
@@ -101,13 +101,11 @@ impl Engine {
         matches: &[FilterId],
         is_meant: impl Fn(&Clients, SessionIndex) -> bool,
     ) -> (bool, Vec<Copy>) {
-        let (clients, index) = (&mut self.clients, &self.index);
+        let (clients, index) = (&mut self.clients, self.router.index());
         let mut any = false;
         let mut copies: Vec<Copy> = Vec::new();
-        for subscriber in matches
-            .iter()
-            .flat_map(|id| index.filter(*id).subscribers())
-        {
+        let filters = matches.iter();
+        for subscriber in filters.flat_map(|id| index.filter(*id).subscribers()) {
             any = true;
             if is_meant(clients, subscriber.session)
                 && let Some((session, wish)) = clients.wish(&subscriber, message)
@@ -148,9 +146,8 @@ impl Engine {
         let (any, copies) = self.copies(envelope.message(), matches, |_, _| true);
         let clients = &mut self.clients;
         if stored {
-            let stored = copies
-                .iter()
-                .filter(|copy| clients.stored(copy.session).is_some());
+            let stored = copies.iter();
+            let stored = stored.filter(|copy| clients.stored(copy.session).is_some());
             clients.begin_message(stored.take(2).count());
         }
         for copy in copies {
@@ -186,8 +183,8 @@ impl Engine {
             return served;
         }
         for pick in picks {
-            let group = self.index.group_by_hash(pick.hash);
-            let connected = group.is_some_and(|id| self.index.group(id).online() > 0);
+            let group = self.router.index().group_by_hash(pick.hash);
+            let connected = group.is_some_and(|id| self.router.index().group(id).online() > 0);
             let Some(id) = group.filter(|_| connected || !pick.online) else {
                 // Its members have left; the owner of the filter knows who is there now.
                 let message = envelope.owned().clone();
@@ -196,10 +193,11 @@ impl Engine {
                 }
                 continue;
             };
-            let name: Box<str> = self.index.group(id).name().into();
+            let name: Box<str> = self.router.index().group(id).name().into();
             let choice = self.pick(envelope.message(), &name);
             let clients = &self.clients;
-            let member = self.index.group_mut(id).pick(&choice, |session| {
+            let group = self.router.index_mut().group_mut(id);
+            let member = group.pick(&choice, |session| {
                 let session = clients.sessions.get(clients.session_key(session));
                 session.map_or(0, |session| saturate(session.outbound.len()))
             });
@@ -249,11 +247,7 @@ impl Engine {
                 self.shed(session, Shedding::QueueLimit, now, out);
                 continue;
             }
-            let connection = self
-                .clients
-                .sessions
-                .get(session)
-                .and_then(|s| s.connection);
+            let connection = self.clients.connection_of(session);
             if let Some(connection) = connection {
                 self.disconnect(connection, ReasonCode::QuotaExceeded, now, out);
             }
@@ -281,9 +275,9 @@ impl Clients {
         } = subscriber.subscription;
         let (key, session) = self.sessions.at_mut(subscriber.session.0)?;
         if message.retain
-            && let Some(feeds) = session.replays_mut()
+            && let Some(replays) = session.replays_mut()
         {
-            feeds.supersede(message.topic);
+            replays.supersede(message.topic);
         }
         let own = session.publisher == message.publisher;
         if !self.writing.witnesses.is_empty() && self.is_witnessed(key) {
@@ -303,23 +297,18 @@ impl Clients {
         };
         // [v5 3.3.1-12], [v5 3.3.1-13], [v311 3.3.1-9].
         let retain = retain_as_published && message.retain;
-        Some((
-            key,
-            DeliveryOptions {
-                qos,
-                retain,
-                ids: &[],
-                group: None,
-                group_hash: 0,
-            },
-        ))
+        let options = DeliveryOptions {
+            qos,
+            retain,
+            ids: &[],
+            group: None,
+            group_hash: 0,
+        };
+        Some((key, options))
     }
 
     fn is_v3(&self, key: SessionKey) -> bool {
-        let connection = self
-            .sessions
-            .get(key)
-            .and_then(|session| session.connection);
+        let connection = self.connection_of(key);
         let connection = connection.and_then(|key| self.connections.get(key));
         connection.is_some_and(|connection| connection.version != Version::V5)
     }

@@ -81,7 +81,7 @@ impl GroupBacklog {
 impl Engine {
     /// A member of the group has connected or subscribed.
     pub(crate) fn pull_group_backlog(&mut self, group: GroupId) {
-        let group = self.index.group(group).hash();
+        let group = self.router.index().group(group).hash();
         let pull = Pull {
             not_before: self.clients.now + START_DELAY,
             shard: ShardId(0),
@@ -100,7 +100,7 @@ impl Engine {
 
     /// The page that was asked for is redispatched.
     pub(crate) fn backlog_page_done(&mut self, page: BacklogPage, now: Instant, out: &mut Outputs) {
-        self.group_backlog.advance(page, self.place.shards);
+        self.group_backlog.advance(page, self.info.shards);
         if page.pause {
             self.arm_group_backlog(now + PAUSE);
         } else {
@@ -111,9 +111,7 @@ impl Engine {
     fn arm_group_backlog(&mut self, at: Instant) {
         let backlog = &mut self.group_backlog;
         if !backlog.pulls.is_empty() && !core::mem::replace(&mut backlog.is_armed, true) {
-            self.clients
-                .wheel
-                .schedule(at, TimerId::GroupBacklog.to_bits());
+            self.clients.schedule(at, TimerId::GroupBacklog);
         }
     }
 
@@ -134,8 +132,8 @@ impl Engine {
                 continue;
             }
             self.group_backlog.asking = Some(pull);
-            if pull.shard != self.place.shard {
-                let id = self.requests.insert(Request::GroupBacklog);
+            if pull.shard != self.info.shard {
+                let id = self.rings.register(Request::GroupBacklog);
                 let entry = RingMessage::GroupBacklog(id, Box::new(pull.query));
                 self.rings.push(pull.shard, entry, out);
                 return;
@@ -143,7 +141,7 @@ impl Engine {
             let Some(page) = self.redispatch_page(pull.shard, None, pull.query) else {
                 return;
             };
-            self.group_backlog.advance(page, self.place.shards);
+            self.group_backlog.advance(page, self.info.shards);
             if page.pause {
                 break;
             }
@@ -154,7 +152,8 @@ impl Engine {
     /// Whether one of the first connected members on this shard has an empty queue; `None` if none
     /// is connected.
     fn member_has_room(&self, group: u64) -> Option<bool> {
-        let group = self.index.group(self.index.group_by_hash(group)?);
+        let index = self.router.index();
+        let group = index.group(index.group_by_hash(group)?);
         let online = group.members()[..group.online()].iter().take(STEPS_MAX);
         let sessions = online.filter_map(|member| self.clients.sessions.at(member.session.0));
         let connected = sessions.filter(|(_, session)| session.connection.is_some());
@@ -196,14 +195,14 @@ impl Engine {
                 pause: true,
             })
         };
-        if self.backlog.len() >= GROUP_BACKLOG_PAGE_MAX {
+        if self.internal.len() >= GROUP_BACKLOG_PAGE_MAX {
             return again(query);
         }
         if self.clients.stored(key).is_some() {
             let is_reading = self.read_group_backlog(from, id, key, query);
             return if is_reading { None } else { again(query) };
         }
-        let in_cluster = self.place.epochs.is_in_cluster();
+        let in_cluster = self.info.epochs.is_in_cluster();
         let mut left = GROUP_BACKLOG_PAGE_MAX;
         self.redispatch_queued_if(key, |delivery| {
             let is_taken = left > 0
@@ -220,26 +219,23 @@ impl Engine {
     }
 
     fn next_absent_member(&self, query: BacklogQuery) -> Option<(GroupId, SessionKey)> {
-        let id = self.index.group_by_hash(query.group)?;
-        let group = self.index.group(id);
+        let id = self.router.index().group_by_hash(query.group)?;
+        let group = self.router.index().group(id);
         let may_have_messages = |index: &SessionIndex| {
-            self.clients
-                .sessions
-                .at(index.0)
-                .is_some_and(|(_, session)| {
-                    let on_disk = session.disk.as_ref().is_some_and(|it| it.entries() > 0);
-                    session.connection.is_none()
-                        && (session.unread || on_disk || !session.queue.is_empty())
-                        && !self.is_migrating_here(&session.client)
-                })
+            let session = self.clients.sessions.at(index.0);
+            session.is_some_and(|(_, session)| {
+                let on_disk = session.disk.as_ref().is_some_and(|it| it.entries() > 0);
+                session.connection.is_none()
+                    && (session.unread || on_disk || !session.queue.is_empty())
+                    && !self.is_migrating_here(&session.client)
+            })
         };
         let absent = group.members()[group.online()..]
             .iter()
             .map(|it| it.session);
         let later = absent.filter(|index| index.0 >= query.member);
-        let next = later
-            .filter(may_have_messages)
-            .min_by_key(|index| index.0)?;
+        let next = later.filter(may_have_messages);
+        let next = next.min_by_key(|index| index.0)?;
         Some((id, self.clients.session_key(next)))
     }
 }

@@ -1,11 +1,11 @@
-//! Shared deliveries whose client has gone before it acknowledged them.
+//! Redispatching shared deliveries whose client disconnected before acknowledging them.
 //!
 //! They are offered to the other members of their groups. If there are none they stay in flight, and the client gets them
 //! again, under their packet ids, when it is back: MQTT 5.0 section 4.8.2 allows both.
 
 use std::sync::Arc;
 
-use shard_topics::{GroupId, GroupRoute, Pending};
+use shard_topics::{GroupRoute, Pending};
 
 use crate::clients::Redispatch;
 use crate::engine::Engine;
@@ -38,14 +38,14 @@ impl Engine {
             let Some(bits) = delivery.group() else {
                 continue;
             };
-            let group = self.index.group(GroupId::from_bits(bits)).hash();
+            let group = self.router.group_hash(bits);
             let offer = Redispatch {
                 session: key,
                 since: session.detached_at,
                 packet_id,
                 record: delivery.record(),
             };
-            self.backlog
+            self.internal
                 .push_redispatch(Arc::clone(delivery.message()), group, offer);
         }
     }
@@ -65,7 +65,7 @@ impl Engine {
             };
             return found.is_some_and(|found| members(found) > 1);
         }
-        let found = self.index.group_by_hash(group);
-        found.is_some_and(|id| self.index.group(id).members().len() > 1)
+        let found = self.router.index().group_by_hash(group);
+        found.is_some_and(|id| self.router.index().group(id).members().len() > 1)
     }
 }

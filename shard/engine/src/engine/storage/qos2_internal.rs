@@ -9,7 +9,8 @@
 use std::sync::Arc;
 
 use store_model::{
-    Answer, DelayedKey, Home, Number, Operation, Origin, Receipt, StoredReceipt, is_taken_over,
+    Answer, DelayedKey, Home, Number, Operation, Origin, Read, Receipt, StoredReceipt,
+    is_taken_over,
 };
 use wire_message::{Instant, Message, Qos};
 
@@ -18,7 +19,7 @@ use crate::clients::TimerId;
 use crate::engine::Engine;
 use crate::interface::DedupTag;
 use crate::key::InternalKey;
-use crate::persistence::{DurableWaiter, Watermarks};
+use crate::persistence::{DurableWaiter, Reader, Watermarks};
 
 /// A publish of the engine itself that must not be stored twice.
 #[derive(Clone, Debug)]
@@ -38,19 +39,18 @@ impl Engine {
         let DelayedKey { due, number } = record;
         let gone = vec![Operation::DropDelayed { due, number }];
         if message.qos() != Qos::ExactlyOnce {
-            return self.backlog.push(message, gone);
+            return self.internal.push(message, gone);
         }
         let receipts = Vec::new();
-        let key = self
-            .backlog
-            .push_once(message, InternalDedup { number, receipts }, gone);
-        if self.place.store.is_some_and(|first| number < first) {
+        let once = InternalDedup { number, receipts };
+        let key = self.internal.push_once(message, once, gone);
+        if self.info.store.is_some_and(|first| number < first) {
             self.ask_receipts(key);
-        } else if !self.place.epochs.is_alone() {
+        } else if !self.info.epochs.is_alone() {
             self.publish_when_durable(key);
         } else {
             // What this shard stores for it is on the disk after the message itself, or with it.
-            self.backlog.make_ready(key);
+            self.internal.make_ready(key);
         }
         key
     }
@@ -59,29 +59,28 @@ impl Engine {
     /// under which number.
     fn publish_when_durable(&mut self, key: InternalKey) {
         let written = self.clients.waits_written();
-        match self.clients.awaiting.unmet(&written) {
-            Some(unmet) if !self.clients.journal.has_failed() => {
-                self.clients.journal.hurry();
-                self.clients
-                    .awaiting
-                    .register(unmet, DurableWaiter::Item(key));
+        match self.clients.store.unmet(&written) {
+            Some(unmet) if !self.clients.store.journal().has_failed() => {
+                self.clients.store.journal_mut().hurry();
+                self.clients.store.register(unmet, DurableWaiter::Item(key));
             }
-            Some(_) | None => self.backlog.make_ready(key),
+            Some(_) | None => self.internal.make_ready(key),
         }
     }
 
     /// The disk has failed: nobody waits for it any more, and nothing is stored twice.
     pub(super) fn publish_undurable(&mut self) {
-        for key in self.clients.awaiting.take_items(self.place.shard) {
-            self.backlog.make_ready(key);
+        for key in self.clients.store.waiters_mut().take_items(self.info.shard) {
+            self.internal.make_ready(key);
         }
     }
 
     /// Asks where a message of an earlier run has been stored.
     pub(crate) fn ask_receipts(&mut self, key: InternalKey) {
-        if let Some(once) = self.backlog.once(key) {
+        if let Some(once) = self.internal.once(key) {
             let origin = once.number;
-            self.clients.ask_receipts(key, origin);
+            self.clients
+                .ask_for(Reader::Item(key), Read::Receipts { origin });
         }
     }
 
@@ -95,17 +94,17 @@ impl Engine {
         };
         let own = receipts.into_iter();
         let own: Vec<StoredReceipt> = own.filter(|one| one.key.packet_id.is_none()).collect();
-        let Some(once) = self.backlog.once(key) else {
+        let Some(once) = self.internal.once(key) else {
             return;
         };
         let has_all = is_taken_over(&own);
         once.receipts = own;
-        match has_all.then(|| self.backlog.give_up(key)).flatten() {
+        match has_all.then(|| self.internal.give_up(key)).flatten() {
             Some((once, gone)) => {
                 let gone = once.with_receipts(gone, &Watermarks::NONE, self);
                 self.write_after(Watermarks::NONE, gone);
             }
-            None => self.backlog.make_ready(key),
+            None => self.internal.make_ready(key),
         }
     }
 }
@@ -113,14 +112,11 @@ impl Engine {
 impl InternalDedup {
     /// What goes with it to the shards that store it.
     pub(crate) fn taking(&self, engine: &Engine, now: Instant) -> DedupTag {
+        let witness = |it| engine.clients.cluster.residencies().witness(it);
         DedupTag {
             origin: self.origin(),
-            receipt: Receipt::only(engine.clients.journal.clock().at(now)),
-            witnesses: self
-                .receipts
-                .iter()
-                .map(|it| engine.clients.stays.witness(it))
-                .collect(),
+            receipt: Receipt::only(engine.clients.store.clock().at(now)),
+            witnesses: self.receipts.iter().map(witness).collect(),
             since: Some(self.number),
             wants_ticket: false,
         }

@@ -1,4 +1,4 @@
-//! SUBACK when all nodes of a cluster know the subscription, where an operator wants that.
+//! Optionally delaying SUBACK until all nodes of the cluster know the subscription.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +30,7 @@ impl Engine {
     }
 
     /// Has a SUBSCRIBE whose filters are known to their owners here wait until these have told all other nodes, which
-    /// takes no longer than two fences do; false if nobody waits for that.
+    /// takes no longer than two barriers do; false if nobody waits for that.
     ///
     /// What was retained on other nodes before they knew is here then, too.
     pub(super) fn await_nodes(
@@ -56,8 +56,8 @@ impl Engine {
             progress.awaited = 1 + owners.len();
         }
         for owner in owners {
-            let id = self.requests.insert(Request::Interest(key));
-            if owner == self.place.shard {
+            let id = self.rings.register(Request::Interest(key));
+            if owner == self.info.shard {
                 self.barrier(AfterBarrier::Known(owner, id), now, out);
             } else {
                 self.rings.push(owner, RingMessage::Fence(id), out);
@@ -73,13 +73,13 @@ impl Engine {
         for filter in filters {
             match self.owners(filter) {
                 Owners::Here => {
-                    owners.insert(self.place.shard);
+                    owners.insert(self.info.shard);
                 }
                 Owners::One(owner) => {
                     owners.insert(owner);
                 }
                 Owners::Everywhere => {
-                    owners.extend((0..=u8::MAX).map(ShardId).take(self.place.shards));
+                    owners.extend((0..=u8::MAX).map(ShardId).take(self.info.shards));
                 }
             }
         }

@@ -36,10 +36,10 @@ impl Interested {
 impl Engine {
     /// Who owns a filter.
     pub(super) fn owners(&self, filter: &TopicFilter) -> Owners {
-        match filter_key(filter.as_ref(), self.place.seed).owner(self.place.shards) {
-            None if self.place.shards == 1 => Owners::Here,
+        match filter_key(filter.as_ref(), self.info.seed).owner(self.info.shards) {
+            None if self.info.shards == 1 => Owners::Here,
             None => Owners::Everywhere,
-            Some(owner) if owner == self.place.shard => Owners::Here,
+            Some(owner) if owner == self.info.shard => Owners::Here,
             Some(owner) => Owners::One(owner),
         }
     }
@@ -54,16 +54,13 @@ impl Engine {
     ) -> usize {
         let mut awaited = 0;
         for owner in self.owners_of(interested) {
-            if owner == self.place.shard {
+            if owner == self.info.shard {
                 self.add_interest(interested, owner);
                 continue;
             }
             let id = request(self);
-            self.rings.push(
-                owner,
-                RingMessage::InterestAdd(id, Box::new(interested.clone())),
-                out,
-            );
+            let request = RingMessage::InterestAdd(id, Box::new(interested.clone()));
+            self.rings.push(owner, request, out);
             awaited += 1;
         }
         awaited
@@ -72,7 +69,7 @@ impl Engine {
     /// Tells the owners of a filter that a session is gone.
     pub(crate) fn withdraw(&mut self, interested: &Interested, out: &mut Outputs) {
         for owner in self.owners_of(interested) {
-            if owner == self.place.shard {
+            if owner == self.info.shard {
                 self.remove_interest(interested, owner);
             } else {
                 let entry = RingMessage::InterestRemove(Box::new(interested.clone()));
@@ -84,7 +81,7 @@ impl Engine {
     /// Tells the owners of a filter that a member of a shared subscription came or went.
     pub(super) fn tell_presence(&mut self, interested: &Interested, out: &mut Outputs) {
         for owner in self.owners_of(interested) {
-            if owner == self.place.shard {
+            if owner == self.info.shard {
                 self.change_presence(interested, owner);
             } else {
                 let entry = RingMessage::Presence(Box::new(interested.clone()));
@@ -95,42 +92,39 @@ impl Engine {
 
     pub(crate) fn owners_of(&self, interested: &Interested) -> Vec<ShardId> {
         match self.owners(&interested.filter) {
-            Owners::Here => vec![self.place.shard],
+            Owners::Here => vec![self.info.shard],
             Owners::One(owner) => vec![owner],
-            Owners::Everywhere => {
-                let shards = 0..self.place.shards;
-                shards
-                    .filter_map(|shard| u8::try_from(shard).ok().map(ShardId))
-                    .collect()
-            }
+            Owners::Everywhere => self.all_shards(),
         }
+    }
+
+    pub(super) fn all_shards<T: FromIterator<ShardId>>(&self) -> T {
+        (0..=u8::MAX).take(self.info.shards).map(ShardId).collect()
     }
 
     /// A session of `shard` wants a filter that this shard owns or holds. When this returns, every
     /// route that did not know it is out of date.
     pub(crate) fn add_interest(&mut self, interested: &Interested, shard: ShardId) {
-        let filter = interested.filter.as_ref();
+        let (interest, filter) = (self.router.interest_mut(), interested.filter.as_ref());
         match &interested.wish {
             InterestOptions::Member(group, presence) => {
-                self.interest
-                    .join(share_group(group), filter, shard, *presence);
+                interest.join(share_group(group), filter, shard, *presence);
             }
             InterestOptions::Plain(mark) => {
-                self.interest.add(filter, shard, *mark);
+                interest.add(filter, shard, *mark);
             }
         }
     }
 
     /// The opposite of [`Self::add_interest`].
     pub(crate) fn remove_interest(&mut self, interested: &Interested, shard: ShardId) {
-        let filter = interested.filter.as_ref();
+        let (interest, filter) = (self.router.interest_mut(), interested.filter.as_ref());
         match &interested.wish {
             InterestOptions::Member(group, presence) => {
-                self.interest
-                    .leave(share_group(group), filter, shard, *presence);
+                interest.leave(share_group(group), filter, shard, *presence);
             }
             InterestOptions::Plain(mark) => {
-                self.interest.remove(filter, shard, *mark);
+                interest.remove(filter, shard, *mark);
             }
         }
     }
@@ -138,9 +132,8 @@ impl Engine {
     /// A member of a shared subscription, on `shard`, came or went.
     pub(crate) fn change_presence(&mut self, interested: &Interested, shard: ShardId) {
         if let InterestOptions::Member(group, presence) = &interested.wish {
-            let filter = interested.filter.as_ref();
-            self.interest
-                .present(share_group(group), filter, shard, *presence);
+            let (interest, filter) = (self.router.interest_mut(), interested.filter.as_ref());
+            interest.present(share_group(group), filter, shard, *presence);
         }
     }
 
@@ -151,15 +144,14 @@ impl Engine {
         shard: ShardId,
         session: SessionIndex,
     ) -> bool {
-        self.interest
-            .claim(filter.as_str(), Holder { shard, session })
-            .is_ok()
+        let (interest, holder) = (self.router.interest_mut(), Holder { shard, session });
+        interest.claim(filter.as_str(), holder).is_ok()
     }
 
     /// Takes the exclusive right to a topic back.
     pub(crate) fn release(&mut self, filter: &TopicFilter, shard: ShardId, session: SessionIndex) {
-        self.interest
-            .release(filter.as_str(), Holder { shard, session });
+        let holder = Holder { shard, session };
+        self.router.interest_mut().release(filter.as_str(), holder);
     }
 
     /// Gives an exclusive right of one of this shard's sessions back to the topic's owner.
@@ -169,7 +161,7 @@ impl Engine {
         session: SessionIndex,
         out: &mut Outputs,
     ) {
-        let here = self.place.shard;
+        let here = self.info.shard;
         match self.exclusive_owner(&filter) {
             owner if owner == here => self.release(&filter, here, session),
             owner => {
@@ -181,10 +173,10 @@ impl Engine {
 
     /// The shard that owns an exact filter.
     pub(crate) fn exclusive_owner(&self, filter: &TopicFilter) -> ShardId {
-        match filter_key(filter.as_ref(), self.place.seed) {
+        match filter_key(filter.as_ref(), self.info.seed) {
             FilterKey::Everywhere => unreachable!("an exclusive filter has no wildcard"),
             FilterKey::Exact(bucket) | FilterKey::Prefix(bucket, _) => {
-                bucket.owner(self.place.shards)
+                bucket.owner(self.info.shards)
             }
         }
     }

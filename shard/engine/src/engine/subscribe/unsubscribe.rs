@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use shard_rules::Signal;
 use shard_session::Delivery;
-use shard_topics::{Mark, Presence, SessionIndex, SubscriptionId};
+use shard_topics::{Mark, SessionIndex, SubscriptionId};
 use wire_message::{FilterTarget, Instant, Message};
 use wire_mqtt::{
     Packet, PacketId, ReasonCode, ReasonCodes, ReasonProperties, Unsuback, Unsubscribe,
@@ -74,7 +74,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> ReasonCode {
         let none = ReasonCode::NoSubscriptionExisted;
-        let Some(id) = self.index.find(target) else {
+        let Some(id) = self.router.index().find(target) else {
             return none;
         };
         let Some(session) = self.clients.sessions.get(key) else {
@@ -97,15 +97,13 @@ impl Engine {
         if let Some(session) = self.clients.sessions.get_mut(key) {
             session.subscriptions.remove(id.to_bits());
             session.tell_tenant();
-            if let Some(feeds) = session.replays_mut() {
-                feeds.remove(id);
+            if let Some(replays) = session.replays_mut() {
+                replays.remove(id);
             }
             if let Some(group) = id.group() {
                 session.outbound.forget_group(group.to_bits());
-                session.queue.forget_group(
-                    group.to_bits(),
-                    &self.clients.settings.zone(session.zone).queue,
-                );
+                let limits = &self.clients.settings.zone(session.zone).queue;
+                session.queue.forget_group(group.to_bits(), limits);
             }
         }
     }
@@ -133,27 +131,19 @@ impl Engine {
     ) -> Option<Interested> {
         let index = SessionIndex(key.index());
         let member = id.group().and_then(|group| {
-            self.index
-                .group(group)
-                .members()
-                .iter()
-                .find(|member| member.session == index)
+            let members = self.router.index().group(group).members();
+            members.iter().find(|member| member.session == index)
         });
         let online = member.is_some_and(|member| member.online);
-        let presence = if online {
-            Presence::Online
-        } else {
-            Presence::Offline
-        };
-        let interested = Interested::new(self.index.target(id), mark, presence);
-        let gone = self.index.unsubscribe(id, index)?;
+        let presence = super::presence(online);
+        let interested = Interested::new(self.router.index().target(id), mark, presence);
+        let gone = self.router.index_mut().unsubscribe(id, index)?;
         if gone.subscription.exclusive {
             self.give_back(interested.filter.clone(), index, out);
         }
-        self.subscriptions -= 1;
-        self.subscriptions_shared -= u64::from(id.group().is_some());
-        if is_system(interested.filter.as_ref()) {
-            self.subscriptions_system -= 1;
+        let (is_shared, is_system) = (id.group().is_some(), is_system(interested.filter.as_ref()));
+        self.router.count_unsubscribed(is_shared, is_system);
+        if is_system {
             self.tell_system();
         }
         Some(interested)
@@ -165,15 +155,12 @@ impl Engine {
             return;
         };
         let (mark, index) = (session.mark, SessionIndex(key.index()));
-        let presence = if online {
-            Presence::Online
-        } else {
-            Presence::Offline
-        };
+        let presence = super::presence(online);
         for id in self.groups_of(key) {
             let group = id.group().expect("only shared subscriptions were taken");
-            if self.index.group_mut(group).set_online(index, online) {
-                let interested = Interested::new(self.index.target(id), mark, presence);
+            let members = self.router.index_mut().group_mut(group);
+            if members.set_online(index, online) {
+                let interested = Interested::new(self.router.index().target(id), mark, presence);
                 self.tell_presence(&interested, out);
             }
             if online {
@@ -231,10 +218,7 @@ impl Engine {
             let Some(bits) = delivery.group() else {
                 continue;
             };
-            let hash = self
-                .index
-                .group(shard_topics::GroupId::from_bits(bits))
-                .hash();
+            let hash = self.router.group_hash(bits);
             let gone = self.clients.move_away(key, number, delivery.record(), id);
             let message: Arc<Message> = delivery.into_message();
             self.redispatch(message, hash, gone);

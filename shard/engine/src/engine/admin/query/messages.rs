@@ -1,4 +1,4 @@
-//! Messages on their way to a client.
+//! Listing a client's queued and in-flight messages.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ impl Engine {
     pub(super) fn list_messages(&self, wanted: &MessagesOf) -> Option<Vec<MessageView>> {
         let key = self.clients.find(&wanted.client)?;
         let session = self.clients.sessions.get(key)?;
-        let clock = self.place.clock;
+        let clock = self.info.clock;
         let view = |delivery: &Delivery| MessageView {
             message: Arc::clone(delivery.message()),
             qos: delivery.qos(),

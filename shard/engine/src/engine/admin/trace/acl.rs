@@ -35,7 +35,7 @@ impl Tracer {
                     // What is undecided is decided by others.
                     *permission != Permission::Undecided
                         && (*permission == Permission::Allow) == is_allowed
-                        && clients.access.rests_on(rule, &who, action)
+                        && clients.authorizer.policy().rests_on(rule, &who, action)
                 });
                 let topics = actions.map(|(action, _)| action.topic().into());
                 topics.collect::<Vec<Box<str>>>()

@@ -111,8 +111,8 @@ impl Engine {
         }
         // Of wall time, so that it is higher than those of earlier runs; that may be set back in this one.
         let last = self.cluster.evacuation.export.last;
-        let number = self.place.clock.at(now).0.max(last + 1);
-        let hash = self.place.seed.hash(&number.to_le_bytes());
+        let number = self.info.clock.at(now).0.max(last + 1);
+        let hash = self.info.seed.hash(&number.to_le_bytes());
         let to = self.cluster.members.coordinator_of(hash);
         Some(Batch {
             number,
@@ -136,7 +136,7 @@ impl Engine {
         for place in batch.places {
             if let Some(DelayedKey { due, number }) = self.delayed.take(place) {
                 let operation = Operation::DropDelayed { due, number };
-                self.clients.journal.push(operation);
+                self.clients.store.push(operation);
             }
         }
     }
@@ -160,12 +160,12 @@ impl Engine {
         match self.cluster.evacuation.import.0.get_mut(&from) {
             Some(receipt) if receipt.number == number => receipt.is_told = false,
             Some(receipt) if receipt.number > number => return,
-            Some(_) | None if self.clients.journal.is_congested() => return,
+            Some(_) | None if self.clients.store.journal().is_congested() => return,
             Some(_) | None if takes => {
                 for delay in delays.delays {
                     self.import_delayed(&delay, now);
                 }
-                self.clients.journal.hurry();
+                self.clients.store.journal_mut().hurry();
                 let receipt = Receipt {
                     number,
                     waits: self.clients.waits_written(),
@@ -209,7 +209,7 @@ impl Engine {
     pub(crate) fn acknowledge_delayed(&mut self, now: Instant, out: &mut Outputs) {
         let mut durable = Vec::new();
         for (from, receipt) in &mut self.cluster.evacuation.import.0 {
-            if !receipt.is_told && self.clients.awaiting.unmet(&receipt.waits).is_none() {
+            if !receipt.is_told && self.clients.store.unmet(&receipt.waits).is_none() {
                 receipt.is_told = true;
                 durable.push((*from, receipt.number));
             }

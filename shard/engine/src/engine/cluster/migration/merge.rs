@@ -96,7 +96,7 @@ impl Engine {
         let Some(key) = self.clients.find_hashed(client) else {
             return;
         };
-        let epoch = self.clients.epoch_of(key);
+        let epoch = self.clients.cluster.epoch(key);
         let Some(members) = self.cluster.members.set() else {
             return;
         };
@@ -110,7 +110,7 @@ impl Engine {
             }
             return;
         }
-        self.clients.dedup.begin_rest(key);
+        self.clients.cluster.dedup_mut().begin_rest(key);
         let halted = self.cluster.migrations.take_halted(client, node);
         let one = Merge {
             epoch,
@@ -229,7 +229,7 @@ impl Engine {
             self.ask_late(client, now, out);
             return;
         }
-        self.clients.journal.hurry();
+        self.clients.store.journal_mut().hurry();
         let waits = self.clients.waits_written();
         self.end_when_durable(client, waits, now, out);
     }
@@ -242,14 +242,14 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let unmet = self.clients.awaiting.unmet(&waits);
+        let unmet = self.clients.store.unmet(&waits);
         if let Some(one) = self.cluster.migrations.merges.get_mut(&client) {
             one.waits = waits;
         }
         match unmet {
             Some(unmet) => {
                 let waiter = DurableWaiter::Arrival(client);
-                self.clients.awaiting.register(unmet, waiter);
+                self.clients.store.register(unmet, waiter);
             }
             None => self.merge_durable(client, now, out),
         }
@@ -290,7 +290,7 @@ impl Engine {
             let Some(body) = entry.body.filter(|_| is_new && place.number.0 < limit) else {
                 continue;
             };
-            let message = Arc::new(body.message(self.place.clock).to_message());
+            let message = Arc::new(body.message(self.info.clock).to_message());
             // Nobody knows whether the client has had one of QoS 0.
             if message.expiry().is_past(now) || message.qos() == Qos::AtMostOnce {
                 continue;
@@ -317,7 +317,7 @@ impl Engine {
     pub(super) fn merge_durable(&mut self, client: u64, now: Instant, out: &mut Outputs) {
         let one = self.cluster.migrations.merges.get(&client);
         let is_whole = |one: &&Merge| {
-            let unmet = self.clients.awaiting.unmet(&one.waits);
+            let unmet = self.clients.store.unmet(&one.waits);
             one.wants == Part::Done && unmet.is_none()
         };
         let Some(one) = one.filter(is_whole) else {

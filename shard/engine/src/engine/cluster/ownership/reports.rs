@@ -50,12 +50,12 @@ impl Engine {
                 continue;
             };
             let client = self.clients.hash_of(session.client.as_str());
-            let epoch = match self.clients.epoch_of(key) {
+            let epoch = match self.clients.cluster.epoch(key) {
                 // It connected before this shard knew that there is a cluster.
-                0 if session.connection.is_some() => self.place.clock.at(now).0,
+                0 if session.connection.is_some() => self.info.clock.at(now).0,
                 epoch => epoch.max(1),
             };
-            self.clients.epochs.insert(key.index(), epoch);
+            self.clients.cluster.set_epoch(key, epoch);
             // Of a client that waits to be connected the coordinator knows the claim, which is later.
             if self.migration_of(client).is_none()
                 && let Some(coordinator) = self.cluster.members.coordinator_of(client)
@@ -99,7 +99,7 @@ impl Engine {
             let Some(claimed) = claimed else {
                 // Until the new claim is heard, the one of the session that it has here counts.
                 if let Some(key) = self.clients.find_hashed(client) {
-                    self.report_claim(client, self.clients.epoch_of(key).max(1), now, out);
+                    self.report_claim(client, self.clients.cluster.epoch(key).max(1), now, out);
                 }
                 self.drive_migration(client, now, out);
                 continue;
@@ -164,7 +164,7 @@ impl Engine {
             && self.unheard().is_empty()
             && let Some(since) = self.cluster.members.settle()
         {
-            self.clients.delays.settled.count(now.since(since), 1);
+            self.clients.latencies.settled.count(now.since(since), 1);
         }
     }
 

@@ -21,12 +21,12 @@ impl Engine {
         out: &mut Outputs,
     ) {
         self.clients.counters.route_misses += 1;
-        if !fresh && let Some(resolving) = self.requests.resolving_mut(topic.as_str()) {
+        if !fresh && let Some(resolving) = self.rings.requests_mut().resolving_mut(topic.as_str()) {
             resolving.later.push(waiter);
             return;
         }
-        let key = TopicKey::new(topic.as_ref(), self.place.seed);
-        let pending = Pending::new(key, self.place.seed, &self.place.epochs, &self.interest);
+        let key = TopicKey::new(topic.as_ref(), self.info.seed);
+        let pending = self.router.begin_resolving(key, &self.info);
         self.resolve(topic, pending, vec![waiter], !fresh, out);
     }
 
@@ -50,16 +50,12 @@ impl Engine {
             self.resolved(resolving, out);
             return;
         }
-        let key = self
-            .requests
-            .insert_resolving(topic.as_str(), resolving, listed);
+        let requests = self.rings.requests_mut();
+        let key = requests.insert_resolving(topic.as_str(), resolving, listed);
         for owner in owners.iter() {
-            let id = self.requests.insert(Request::Route(key));
-            self.rings.push(
-                owner,
-                RingMessage::RouteQuery(id, Box::new(topic.clone())),
-                out,
-            );
+            let id = self.rings.register(Request::Route(key));
+            let query = RingMessage::RouteQuery(id, Box::new(topic.clone()));
+            self.rings.push(owner, query, out);
         }
     }
 
@@ -71,8 +67,8 @@ impl Engine {
         topic: &TopicName,
         out: &mut Outputs,
     ) {
-        let key = TopicKey::new(topic.as_ref(), self.place.seed);
-        let route = Box::new(self.interest.answer(key));
+        let key = TopicKey::new(topic.as_ref(), self.info.seed);
+        let route = Box::new(self.router.interest().answer(key));
         Self::answer(from, RingReply::Route(id, route), out);
     }
 
@@ -84,11 +80,11 @@ impl Engine {
         route: Route,
         out: &mut Outputs,
     ) {
-        let Some(resolving) = self.requests.resolving_by_key(key) else {
+        let Some(resolving) = self.rings.requests_mut().resolving_by_key(key) else {
             unreachable!("a question lives until every owner has answered");
         };
         if resolving.held.pending.merge(from, route) {
-            let resolving = self.requests.remove_resolving(key);
+            let resolving = self.rings.requests_mut().remove_resolving(key);
             self.resolved(resolving, out);
         }
     }
@@ -101,11 +97,10 @@ impl Engine {
             first,
             later,
         } = resolving;
-        let key = TopicKey::new(topic.as_ref(), self.place.seed);
-        self.routes.store(key, held.pending.clone(), &self.index);
-        let lookup = self
-            .routes
-            .lookup(key, &self.place.epochs, &self.interest, &self.index);
+        let key = TopicKey::new(topic.as_ref(), self.info.seed);
+        let (routes, index) = self.router.routes_mut();
+        routes.store(key, held.pending.clone(), index);
+        let lookup = self.router.lookup(key, &self.info);
         let current = matches!(lookup, Lookup::Known { .. });
         for waiter in first {
             self.tell_route(waiter, &held, out);
@@ -115,7 +110,7 @@ impl Engine {
                 self.tell_route(waiter, &held, out);
             }
         } else if !later.is_empty() {
-            let pending = Pending::new(key, self.place.seed, &self.place.epochs, &self.interest);
+            let pending = self.router.begin_resolving(key, &self.info);
             self.resolve(&topic, pending, later, true, out);
         }
     }
@@ -124,7 +119,7 @@ impl Engine {
         match waiter {
             RouteWaiter::Connection(key) => {
                 if let Some(connection) = self.clients.connections.get_mut(key) {
-                    connection.hold_mut().route = Some(Box::new(held.clone()));
+                    connection.pending_mut().route = Some(Box::new(held.clone()));
                 }
                 self.resume(key, Wait::Route, out);
             }

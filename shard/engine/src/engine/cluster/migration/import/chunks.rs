@@ -25,13 +25,13 @@ impl Engine {
                 MigrationMetadata::Owed(stays) => {
                     import.past.is_owed = stays.former.last().is_some_and(|it| !it.is_whole);
                     if let Some(key) = self.clients.find(import.session.client.as_str()) {
-                        self.clients.dedup.begin_leaver(key);
+                        self.clients.cluster.dedup_mut().begin_leaver(key);
                     }
                 }
                 MigrationMetadata::Stays(stays) => import.past.hear(stays),
                 MigrationMetadata::Dedup(had) => {
                     if let Some(key) = self.clients.find(import.session.client.as_str()) {
-                        self.clients.dedup.inherit(key, &had);
+                        self.clients.cluster.dedup_mut().inherit(key, &had);
                     }
                 }
                 MigrationMetadata::Until(until) => import.past.prolong(until),
@@ -41,10 +41,10 @@ impl Engine {
 
     /// Notes which QoS 2 messages of the client were taken over.
     pub(super) fn take_receipts(&mut self, import: &mut Import, records: &[Record], now: Instant) {
-        let Some(part) = Home::new(self.place.shard, self.place.shards) else {
+        let Some(part) = Home::new(self.info.shard, self.info.shards) else {
             return;
         };
-        let taken_at = self.clients.journal.clock().at(now);
+        let taken_at = self.clients.store.clock().at(now);
         for (key, value) in records {
             let Ok(Stored::Receipt(receipt, _)) = Stored::decode(Family::Receipts, key, value)
             else {
@@ -55,7 +55,7 @@ impl Engine {
             };
             import.awaited.push(id);
             if import.is_stored() {
-                self.clients.journal.push(Operation::PutReceipt {
+                self.clients.store.push(Operation::PutReceipt {
                     origin: Origin {
                         number: import.session.number,
                         packet_id: Some(id),
@@ -70,7 +70,7 @@ impl Engine {
     /// Keeps messages that waited on the other node, behind those that are here; of the first ones those that were
     /// there when the session was found, for the others come again.
     pub(super) fn take_entries(&mut self, import: &mut Import, records: &[Record], is_first: bool) {
-        let clock = self.place.clock;
+        let clock = self.info.clock;
         let session = self.clients.find(import.session.client.as_str());
         for (key, value) in records {
             let Ok(Stored::Entry(place, entry)) = Stored::decode(Family::Queue, key, value) else {
@@ -95,7 +95,7 @@ impl Engine {
                     *left -= 1;
                     numbers.take()
                 }
-                Some(_) | None => self.clients.journal.take_number(),
+                Some(_) | None => self.clients.store.journal_mut().take_number(),
             };
             let own = entry.packet_id.map(|id| (there, id));
             if let Some((rank, id)) = import.flights.remove(&there).or(own) {
@@ -121,7 +121,7 @@ impl Engine {
                     receipt: None,
                 };
                 let operation = Operation::Enqueue(Box::new(enqueue));
-                self.clients.journal.push(operation);
+                self.clients.store.push(operation);
             } else {
                 import.kept.push((queued, number, message));
             }
@@ -132,7 +132,7 @@ impl Engine {
     pub(super) fn fill(&mut self, key: SessionKey, import: &mut Import, now: Instant) {
         import.release_lost();
         let limits = self.clients.mqtt_of(key).queue.clone();
-        let random = self.random.next();
+        let random = self.rng.next();
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
         };
