@@ -36,7 +36,7 @@ use crate::rng::Rng;
 use crate::routing::{Rings, Router};
 use crate::settings::{ListenerId, Settings, ShardInfo};
 
-pub use self::cluster::{Member, MemberSet, Origin, OutboundLink, Placed};
+pub use self::cluster::{MemberInfo, MemberSet, Origin, OutboundLink, Placed};
 pub use self::connect::StreamInfo;
 pub use self::storage::Restored;
 

@@ -57,7 +57,7 @@ use crate::settings::ShardInfo;
 
 pub(crate) use self::barrier::AfterBarrier;
 pub use self::link::{Origin, OutboundLink, Placed};
-pub use self::members::{Member, MemberSet};
+pub use self::members::{MemberInfo, MemberSet};
 pub(crate) use self::qos2::ahead_in;
 pub(crate) use self::shared::Undelivered;
 

@@ -21,7 +21,7 @@ const UNSTABLE: Duration = Duration::from_mins(3);
 
 /// A node that takes part in deciding who has the session of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct MemberInfo {
     /// Its id.
     pub node: NodeId,
     /// Its incarnation.
@@ -53,7 +53,7 @@ impl MemberSet {
     /// `own` is this node; of the `others`, by their numbers, those are up for which it is said. A client waits for
     /// its session for as long as `patience` if the node that has it does not answer.
     #[must_use]
-    pub fn new(own: Member, others: &[(Member, bool)], patience: Duration) -> Self {
+    pub fn new(own: MemberInfo, others: &[(MemberInfo, bool)], patience: Duration) -> Self {
         let (mut up, mut takers, mut live) = (PeerSet::EMPTY, PeerSet::EMPTY, vec![own]);
         for (peer, (other, is_up)) in (0..OWN.0).map(Peer).zip(others) {
             if *is_up {
