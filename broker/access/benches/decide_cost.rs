@@ -12,7 +12,7 @@ use std::fmt::Write as _;
 use std::hint::black_box;
 
 use broker_access::{Policy, PolicySettings, RuleSet, Source, parse_rules};
-use shard_engine::{AclAction, Permission, AclRules as _, Principal};
+use shard_engine::{AclAction, AclRules as _, Permission, Principal};
 use wire_message::Qos;
 
 const USAGE: &str = "`--rules N --decisions N`";

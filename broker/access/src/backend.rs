@@ -15,7 +15,7 @@ mod scram;
 mod sql;
 mod template;
 
-use shard_engine::{OwnedPrincipal, Grant, AclRequest};
+use shard_engine::{AclRequest, Grant, OwnedPrincipal};
 
 use crate::acl::Effect;
 use crate::credentials::{AuthContext, AuthRequest, Outcome, Password, Refusal};

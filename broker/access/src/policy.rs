@@ -10,7 +10,10 @@ mod version;
 use std::sync::Arc;
 
 use shard_engine::limits::DECISIONS_PER_CLIENT_MAX;
-use shard_engine::{Access, OwnedPrincipal, AclAction, Permission, CredentialKind, AclRules, AuthDecision, Principal, AclRequest};
+use shard_engine::{
+    Access, AclAction, AclRequest, AclRules, AuthDecision, CredentialKind, OwnedPrincipal,
+    Permission, Principal,
+};
 use store_model::UnixMillis;
 use wire_mqtt::ReasonCode;
 
@@ -160,7 +163,12 @@ impl Policy {
 
     /// Goes on with what a client wants where its shard has left off, until that is clear or a backend has to be
     /// asked.
-    pub fn go_on(&self, asker: &OwnedPrincipal, wish: &AclRequest, progress: &mut Progress) -> AuthzStep {
+    pub fn go_on(
+        &self,
+        asker: &OwnedPrincipal,
+        wish: &AclRequest,
+        progress: &mut Progress,
+    ) -> AuthzStep {
         let (who, intent) = (asker.who(), wish.intent());
         while let Some(source) = self.settings.sources.get(progress.place) {
             let effect = match source {
@@ -370,7 +378,12 @@ impl Policy {
         open.any(|name| **name == *listener)
     }
 
-    fn first_word(&self, who: &Principal<'_>, proof: CredentialKind, now: UnixMillis) -> AuthDecision {
+    fn first_word(
+        &self,
+        who: &Principal<'_>,
+        proof: CredentialKind,
+        now: UnixMillis,
+    ) -> AuthDecision {
         let (word, bans) = (self.word_without_bans(who, proof), &self.settings.bans);
         let is_banned = if word == AuthDecision::Ask {
             // Whether it is anonymous shows later, and then it is looked at again.

@@ -10,7 +10,7 @@ use broker_access::{
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
-use shard_engine::{Certificate, Grant, AclAction, Principal, AclRequest};
+use shard_engine::{AclAction, AclRequest, Certificate, Grant, Principal};
 use wire_message::Qos;
 
 #[test]

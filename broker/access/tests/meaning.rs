@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker_access::{AclRule, Actions, Condition, Effect, Names, Pattern, RuleSet};
 use proptest::prelude::*;
-use shard_engine::{Certificate, Grant, AclAction, Principal};
+use shard_engine::{AclAction, Certificate, Grant, Principal};
 use wire_message::{FilterRef, Qos, TopicRef};
 
 fn rule(effect: Effect, who: Vec<Condition>, actions: Actions, topics: Vec<Pattern>) -> AclRule {

@@ -14,7 +14,7 @@ use broker_control::{
     AuthStats, LoopMetrics, Node, ProcessMetrics, ShardMetrics, Snapshot, metrics, status,
     sys_topics,
 };
-use shard_engine::{Counters, Latencies, Gauges};
+use shard_engine::{Counters, Gauges, Latencies};
 use shard_runtime::{BoundListener, GroupLatency, ListenAddress, StoreFigures, StoreSpace};
 use store_model::StoreState;
 

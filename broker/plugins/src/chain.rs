@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use broker_control::{AccessHooks, Decision, HookOutcome};
-use shard_engine::{OwnedPrincipal, Credentials, AclRequest};
+use shard_engine::{AclRequest, Credentials, OwnedPrincipal};
 use shard_plugins::{Access, Login, Plugin, Request};
 use shard_rules::{Client, HookContext};
 use tokio::time::Instant;
@@ -93,7 +93,12 @@ impl AccessHooks for Chain {
         self.authentication.decide(ask, request, is_allowed).await
     }
 
-    async fn authorize(&self, asker: OwnedPrincipal, wish: AclRequest, is_allowed: bool) -> Option<Decision> {
+    async fn authorize(
+        &self,
+        asker: OwnedPrincipal,
+        wish: AclRequest,
+        is_allowed: bool,
+    ) -> Option<Decision> {
         let port = self.ports.get(&*asker.listener).copied();
         let request = exhook::authorization(&self.authorization.node, (&asker, port), &wish);
         let ask = move |plugin: &Plugin, cx: &mut HookContext| {

@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shard_engine::{
-    ConnectionKey, ControlOutput, Engine, RingMessage, Input, ListenerId, ListenerSettings, Outputs,
-    ShardInfo, RequestId,
+    ConnectionKey, ControlOutput, Engine, Input, ListenerId, ListenerSettings, Outputs, RequestId,
+    RingMessage, ShardInfo,
 };
 use shard_topics::Epochs;
 use store_memory::Opened;

@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use shard_engine::{RingReply, RingMessage};
+use shard_engine::{RingMessage, RingReply};
 use store_memory::Rng;
 use wire_message::{Instant, ShardId};
 

@@ -33,7 +33,9 @@ pub use admission::{
     ConnectionLimiter, DeliveryRates, FlappingSettings, OverloadSettings, Refused, Tenant,
     TenantPermit, TenantSettings,
 };
-pub use engine::{Engine, MemberInfo, MemberSet, Origin, OutboundLink, Placed, Restored, StreamInfo};
+pub use engine::{
+    Engine, MemberInfo, MemberSet, Origin, OutboundLink, Placed, Restored, StreamInfo,
+};
 pub use interface::{
     AclTrace, AclTrigger, Address, AdminQuery, AdminReply, AdminSubscription, AuthState,
     AuthenticationStep, BacklogPage, BacklogQuery, BlockNotice, Cause, ClientFilter, ClientView,

@@ -23,7 +23,8 @@ use std::time::{Duration, Instant};
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use nix::time::{ClockId, clock_gettime};
 use shard_engine::{
-    ListCursor, ClientFilter, ControlInput, ControlOutput, AdminReply, AdminQuery, QuestionId, PageRequest,
+    AdminQuery, AdminReply, ClientFilter, ControlInput, ControlOutput, ListCursor, PageRequest,
+    QuestionId,
 };
 use shard_runtime::{Shards, ShardsSettings, StoreSettings, TransportSettings, available_cores};
 use shard_uring::{DriverSettings, ListenerSettings};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rtrb::{Consumer, Producer, RingBuffer};
 use shard_engine::limits::RING_ENTRIES;
-use shard_engine::{Handover, RingReply, RingMessage};
+use shard_engine::{Handover, RingMessage, RingReply};
 use shard_uring::PeerId;
 use wire_message::ShardId;
 

@@ -21,7 +21,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use shard_engine::{ConnectionKey, ControlInput, Engine, Input, AdminQuery, Output, Outputs};
+use shard_engine::{AdminQuery, ConnectionKey, ControlInput, Engine, Input, Output, Outputs};
 use shard_uring::{Driver, Event};
 use store_model::WallClock;
 use tracing::error;

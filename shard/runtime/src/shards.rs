@@ -7,7 +7,7 @@ use std::sync::{Arc, PoisonError, RwLock, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use shard_engine::{Engine, ShardInfo, Settings};
+use shard_engine::{Engine, Settings, ShardInfo};
 use shard_topics::Epochs;
 use shard_uring::{DriverSettings, IoBackend, OpenFiles, ProbeError, Waker, raise_open_files};
 use store_model::StoreState;

@@ -14,7 +14,9 @@ use core::net::IpAddr;
 use std::sync::Arc;
 
 use ipnet::IpNet;
-use shard_engine::{Access, AclAction, Permission, CredentialKind, AclRules, AuthDecision, Principal};
+use shard_engine::{
+    Access, AclAction, AclRules, AuthDecision, CredentialKind, Permission, Principal,
+};
 use store_model::UnixMillis;
 use wire_message::{Map, Seed};
 use wire_mqtt::ReasonCode;

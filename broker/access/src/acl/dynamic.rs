@@ -117,7 +117,11 @@ impl DynamicAcl {
 
     /// The first rule that fits, and whose it is.
     #[must_use]
-    pub fn decide(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Option<(RuleScope, &DynamicRule)> {
+    pub fn decide(
+        &self,
+        who: &Principal<'_>,
+        intent: &AclAction<'_>,
+    ) -> Option<(RuleScope, &DynamicRule)> {
         self.content.decide(who, intent)
     }
 
@@ -144,7 +148,12 @@ impl DynamicAcl {
     }
 
     /// Whether it says the same about this as that edition did.
-    pub(crate) fn agrees_with(&self, edition: u32, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
+    pub(crate) fn agrees_with(
+        &self,
+        edition: u32,
+        who: &Principal<'_>,
+        intent: &AclAction<'_>,
+    ) -> bool {
         if edition == self.edition {
             return true;
         }

@@ -59,7 +59,13 @@ impl Placeholder {
     }
 
     /// Whether its value between `before` and `after` is `level`, one of a topic.
-    pub(crate) fn fills(&self, level: &[u8], before: &str, after: &str, who: &Principal<'_>) -> bool {
+    pub(crate) fn fills(
+        &self,
+        level: &[u8],
+        before: &str,
+        after: &str,
+        who: &Principal<'_>,
+    ) -> bool {
         // No look for wildcards and slashes: a level has none, so neither has a part of it.
         self.is_name(who, |name| {
             !name.is_empty() && is_filled(level, before, name, after)

@@ -122,7 +122,9 @@ impl Actions {
                 self.publish && has(*qos) && self.retain.is_none_or(|wanted| wanted == *retain)
             }
             // Who subscribes retains nothing: a rule for retained messages is none for him.
-            AclAction::Subscribe { qos, .. } => self.subscribe && has(*qos) && self.retain.is_none(),
+            AclAction::Subscribe { qos, .. } => {
+                self.subscribe && has(*qos) && self.retain.is_none()
+            }
         }
     }
 }

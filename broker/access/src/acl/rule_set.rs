@@ -1,6 +1,6 @@
 //! Rules in order, ready to be asked.
 
-use shard_engine::{AclAction, Permission, AclRules, Principal};
+use shard_engine::{AclAction, AclRules, Permission, Principal};
 
 use super::index::Index;
 use super::rule::{AclRule, Effect};

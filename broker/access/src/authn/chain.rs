@@ -8,7 +8,7 @@ mod scram_server;
 
 use std::borrow::Cow;
 
-use shard_engine::{Grant, AuthState};
+use shard_engine::{AuthState, Grant};
 
 use super::expression::Expression;
 use super::scram::{self, Conversation};

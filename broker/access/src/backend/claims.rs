@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
-use shard_engine::{ClientAttributes, AclRules};
+use shard_engine::{AclRules, ClientAttributes};
 use store_model::UnixMillis;
 use wire_message::check_text;
 

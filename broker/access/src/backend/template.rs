@@ -2,7 +2,7 @@
 
 use core::net::SocketAddr;
 
-use shard_engine::{Certificate, ClientAttributes, AclRequest};
+use shard_engine::{AclRequest, Certificate, ClientAttributes};
 
 /// What is known of a client that somebody is asked about.
 #[derive(Clone, Copy)]

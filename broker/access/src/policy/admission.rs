@@ -1,13 +1,17 @@
 //! Whether a connecting client is accepted, refused or authenticated.
 
-use shard_engine::{CredentialKind, AuthDecision, Principal};
+use shard_engine::{AuthDecision, CredentialKind, Principal};
 use wire_mqtt::ReasonCode;
 
 use super::Policy;
 
 impl Policy {
     /// What becomes of a client with this proof, unless it is banned.
-    pub(super) fn word_without_bans(&self, who: &Principal<'_>, proof: CredentialKind) -> AuthDecision {
+    pub(super) fn word_without_bans(
+        &self,
+        who: &Principal<'_>,
+        proof: CredentialKind,
+    ) -> AuthDecision {
         if self.is_open(who.listener) {
             return AuthDecision::Accept;
         }
@@ -15,7 +19,9 @@ impl Policy {
         if own_chains.any(|name| **name == *who.listener) {
             return match proof {
                 CredentialKind::Transport => AuthDecision::Accept,
-                CredentialKind::Both | CredentialKind::Nothing | CredentialKind::Password => AuthDecision::Ask,
+                CredentialKind::Both | CredentialKind::Nothing | CredentialKind::Password => {
+                    AuthDecision::Ask
+                }
             };
         }
         // A certificate stands for a password that is not there, and for none that is.

@@ -355,7 +355,12 @@ fn whoever_comes_in_is_described_by_the_control_side_first() {
     });
     for (address, proof, word, is_known) in [
         ("::1", CredentialKind::Nothing, AuthDecision::Ask, true),
-        ("192.0.2.1", CredentialKind::Transport, AuthDecision::Ask, true),
+        (
+            "192.0.2.1",
+            CredentialKind::Transport,
+            AuthDecision::Ask,
+            true,
+        ),
         ("::1", CredentialKind::Password, AuthDecision::Ask, false),
         (
             "192.0.2.1",

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use shard_engine::{Access, AclAction, Permission, CredentialKind, AclRules, AuthDecision, Principal};
+use shard_engine::{
+    Access, AclAction, AclRules, AuthDecision, CredentialKind, Permission, Principal,
+};
 use store_model::UnixMillis;
 use wire_mqtt::ReasonCode;
 
@@ -33,7 +35,9 @@ impl Access for PolicyTransition {
     fn welcome(&self, who: &Principal<'_>, proof: CredentialKind, now: UnixMillis) -> AuthDecision {
         let [before, after] = [&self.before, &self.after].map(|p| p.welcome(who, proof, now));
         match (before, after) {
-            (refused @ AuthDecision::Refuse(_), _) | (_, refused @ AuthDecision::Refuse(_)) => refused,
+            (refused @ AuthDecision::Refuse(_), _) | (_, refused @ AuthDecision::Refuse(_)) => {
+                refused
+            }
             (AuthDecision::Ask, _) | (_, AuthDecision::Ask) => AuthDecision::Ask,
             (AuthDecision::Accept, AuthDecision::Accept) => AuthDecision::Accept,
         }

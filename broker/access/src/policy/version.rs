@@ -33,7 +33,12 @@ impl Policy {
     }
 
     /// Whether what others said about this under an earlier number holds still.
-    pub(super) fn agrees_with(&self, number: u64, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
+    pub(super) fn agrees_with(
+        &self,
+        number: u64,
+        who: &Principal<'_>,
+        intent: &AclAction<'_>,
+    ) -> bool {
         let (edition, acl) = (number >> 32, number & u64::from(u32::MAX));
         let age = self.edition.checked_sub(edition);
         let age = age.and_then(|age| usize::try_from(age).ok());

@@ -7,7 +7,7 @@ use core::str::FromStr;
 
 use broker_control::BrokerHandle;
 use serde::Serialize;
-use shard_engine::{ListCursor, AdminReply, AdminQuery, ListPage, PageRequest};
+use shard_engine::{AdminQuery, AdminReply, ListCursor, ListPage, PageRequest};
 use utoipa::ToSchema;
 use wire_message::ShardId;
 

@@ -17,7 +17,7 @@ use broker_control::BrokerHandle;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use shard_engine::{
-    ClientFilter, ClientView, AdminReply, AdminQuery, ListPage, SubscriptionFilter, TlsSuite,
+    AdminQuery, AdminReply, ClientFilter, ClientView, ListPage, SubscriptionFilter, TlsSuite,
 };
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::Schema;

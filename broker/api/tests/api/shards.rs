@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 use broker_control::Mailboxes;
-use shard_engine::{Engine, RingMessage, Input, ListenerId, Output, Outputs, ShardInfo, Settings};
+use shard_engine::{Engine, Input, ListenerId, Output, Outputs, RingMessage, Settings, ShardInfo};
 use shard_topics::Epochs;
 use store_model::{UnixMillis, WallClock};
 use tokio::sync::mpsc;

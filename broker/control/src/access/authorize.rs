@@ -5,7 +5,9 @@ use std::time::Instant;
 
 use broker_access::{AuthzStep, Progress};
 use broker_backends::Question;
-use shard_engine::{OwnedPrincipal, ConnectionKey, ControlInput, AclTrigger, Permission, AclRules as _, AclRequest};
+use shard_engine::{
+    AclRequest, AclRules as _, AclTrigger, ConnectionKey, ControlInput, OwnedPrincipal, Permission,
+};
 use shard_rules::PendingVerdict;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;

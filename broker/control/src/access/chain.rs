@@ -7,7 +7,9 @@ use broker_access::{
     AclRule, AttributeRules, AuthRequest, BackendId, Chain, HashForm, Policy, Progress,
 };
 use broker_backends::Backends;
-use shard_engine::{OwnedPrincipal, ClientAttributes, Credentials, Grant, Permission, Principal, AclRequest};
+use shard_engine::{
+    AclRequest, ClientAttributes, Credentials, Grant, OwnedPrincipal, Permission, Principal,
+};
 use wire_mqtt::ReasonCode;
 
 use super::dynamic::DynamicAccess;

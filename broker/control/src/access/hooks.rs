@@ -7,7 +7,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use broker_access::{DecisionReason, Policy};
 use shard_engine::{
-    Access, OwnedPrincipal, Credentials, AclAction, Permission, CredentialKind, AclRules, AuthDecision, Principal, AclRequest,
+    Access, AclAction, AclRequest, AclRules, AuthDecision, CredentialKind, Credentials,
+    OwnedPrincipal, Permission, Principal,
 };
 use store_model::UnixMillis;
 use wire_mqtt::ReasonCode;
@@ -27,7 +28,12 @@ pub trait AccessHooks: Debug + Send + Sync {
     async fn authenticate(&self, credentials: Credentials, is_allowed: bool) -> Option<Decision>;
 
     /// Decides about a request that no ACL rule matches. Without a decision it is granted if `is_allowed`.
-    async fn authorize(&self, asker: OwnedPrincipal, wish: AclRequest, is_allowed: bool) -> Option<Decision>;
+    async fn authorize(
+        &self,
+        asker: OwnedPrincipal,
+        wish: AclRequest,
+        is_allowed: bool,
+    ) -> Option<Decision>;
 }
 
 /// What a hook has decided.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use shard_engine::{ClientAttributes, Refused, TenantPermit, Tenant, TenantSettings};
+use shard_engine::{ClientAttributes, Refused, Tenant, TenantPermit, TenantSettings};
 use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
@@ -66,7 +66,10 @@ impl Tenants {
     /// # Errors
     ///
     /// What it is told if all are taken, or too many come at once.
-    pub(crate) fn admit(&self, client: &ClientAttributes) -> Result<Option<Arc<TenantPermit>>, ReasonCode> {
+    pub(crate) fn admit(
+        &self,
+        client: &ClientAttributes,
+    ) -> Result<Option<Arc<TenantPermit>>, ReasonCode> {
         self.admit_at(client, self.opened_at + self.opened.elapsed())
     }
 

@@ -19,7 +19,7 @@ use broker_access::{BannedBy, HashForm, Purpose};
 use broker_backends::BackendFigures;
 use broker_config::Effective;
 use broker_history::{Sample, Stretch};
-use shard_engine::{AdminReply, AdminQuery, TraceTarget};
+use shard_engine::{AdminQuery, AdminReply, TraceTarget};
 use store_model::UnixMillis;
 use tokio::sync::broadcast;
 use wire_message::{ShardId, TopicFilter};

@@ -13,7 +13,7 @@ use std::time::Instant;
 use cluster_link::link::Greeting;
 use cluster_link::membership::{Member, Profile};
 use cluster_link::{NodeId, PEERS_MAX, Peer};
-use shard_engine::{PeerIncarnation, MemberSet, MemberInfo};
+use shard_engine::{MemberInfo, MemberSet, PeerIncarnation};
 use shard_runtime::{ClusterFigures, ClusterOrder};
 use tokio::sync::{Notify, mpsc, watch};
 use tracing::{error, info, warn};

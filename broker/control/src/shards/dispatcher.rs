@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use shard_engine::{
-    Access, ControlInput, ControlOutput, AdminReply, AdminQuery, MemoryPressure, QuestionId, RuleEffects,
-    RuleReport, RuleSet, TraceTarget,
+    Access, AdminQuery, AdminReply, ControlInput, ControlOutput, MemoryPressure, QuestionId,
+    RuleEffects, RuleReport, RuleSet, TraceTarget,
 };
 use store_model::Release;
 use tokio::sync::{mpsc, oneshot};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use broker_backends::BackendFigures;
-use shard_engine::{Counters, Latencies, Gauges};
+use shard_engine::{Counters, Gauges, Latencies};
 use shard_runtime::{
     BoundListener, GatewayFigures, IoBackend, QuicFigures, StoreFigures, TurnTimes, Turns,
 };

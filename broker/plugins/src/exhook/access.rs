@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_control::{Decision, HookOutcome};
-use shard_engine::{OwnedPrincipal, Certificate, Credentials, AclRequest};
+use shard_engine::{AclRequest, Certificate, Credentials, OwnedPrincipal};
 use shard_rules::Client;
 
 use super::proto::{Fields, client_info, first};

@@ -84,7 +84,12 @@ impl Inlet {
     }
 
     /// What the sender is told of how far this end is.
-    pub(super) fn answer(&mut self, machine: &Machine, shard: ShardId, key: InboundLinkKey) -> Vec<u8> {
+    pub(super) fn answer(
+        &mut self,
+        machine: &Machine,
+        shard: ShardId,
+        key: InboundLinkKey,
+    ) -> Vec<u8> {
         if let Some(receiver) = self.receiver.as_mut().filter(|_| self.is_open) {
             let done = machine.engines[shard.index()].settled_frames(key);
             while self.settled < done {

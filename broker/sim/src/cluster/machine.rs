@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use cluster_link::Peer;
 use shard_engine::{
-    Handover, RingReply, ConnectionKey, Engine, RingMessage, Input, ListenerId, Next, Outputs, ShardInfo,
-    Settings,
+    ConnectionKey, Engine, Handover, Input, ListenerId, Next, Outputs, RingMessage, RingReply,
+    Settings, ShardInfo,
 };
 use shard_topics::Epochs;
 use store_memory::{Disk, FaultPlan, MemoryStore, Rng};

@@ -8,7 +8,7 @@ use cluster_link::membership::{
     ClusterKey, Event, Keyring, Membership, Outputs, Profile, Settings,
 };
 use cluster_link::{NodeId, Peer};
-use shard_engine::{PeerIncarnation, MemberSet, MemberInfo};
+use shard_engine::{MemberInfo, MemberSet, PeerIncarnation};
 use store_memory::Rng;
 use wire_message::{Instant, ShardId};
 

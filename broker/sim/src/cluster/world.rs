@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_link::Peer;
-use shard_engine::{Counters, RingMessage, Origin, OutboundLink, Placed, RuleSet, Settings};
+use shard_engine::{Counters, Origin, OutboundLink, Placed, RingMessage, RuleSet, Settings};
 use store_memory::{Disk, Rng};
 use store_model::{UnixMillis, WallClock};
 use wire_message::{Instant, Qos, ShardId};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use shard_engine::{Cause, ControlInput, ControlOutput, AdminReply, Input, AdminQuery, QuestionId};
+use shard_engine::{AdminQuery, AdminReply, Cause, ControlInput, ControlOutput, Input, QuestionId};
 
 use super::Driver;
 use crate::history::ClientNumber;

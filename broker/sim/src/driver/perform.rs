@@ -3,7 +3,7 @@
 use core::ops::Range;
 
 use shard_engine::limits::REQUESTS_PER_PEER_MAX;
-use shard_engine::{RingReply, ConnectionKey, RingMessage, Output};
+use shard_engine::{ConnectionKey, Output, RingMessage, RingReply};
 use wire_message::ShardId;
 use wire_mqtt::PacketId;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shard_engine::{RingReply, RingMessage, Input, PublishBatch, Publish, RequestId};
+use shard_engine::{Input, Publish, PublishBatch, RequestId, RingMessage, RingReply};
 use wire_message::ShardId;
 
 use super::Driver;
@@ -23,7 +23,12 @@ impl Driver {
             RingMessage::Publish(publish) => self.push_or_spoil_publish(to, publish, outside),
             RingMessage::InterestAdd(request, interested) => {
                 let is_early = outside.strikes(Defect::SubackEarly, 1_000);
-                self.push(to, RingMessage::InterestAdd(request, interested), None, outside)?;
+                self.push(
+                    to,
+                    RingMessage::InterestAdd(request, interested),
+                    None,
+                    outside,
+                )?;
                 if is_early {
                     outside.stats.harmed += 1;
                     self.forged.push((to, request));
@@ -140,7 +145,9 @@ impl Driver {
     /// Swaps the last two entries with messages, if the defect strikes.
     fn swap_or_leave(&mut self, to: ShardId, outside: &mut Outside) {
         if outside.strikes(Defect::EntriesSwapped, 300) {
-            let is_message = |entry: &RingMessage| matches!(entry, RingMessage::Packets(_) | RingMessage::Publish(_));
+            let is_message = |entry: &RingMessage| {
+                matches!(entry, RingMessage::Packets(_) | RingMessage::Publish(_))
+            };
             let is_swapped = outside.rings.swap_last(self.shard, to, is_message);
             outside.stats.harmed += u64::from(is_swapped);
         }

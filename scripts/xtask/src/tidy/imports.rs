@@ -35,7 +35,9 @@ fn check_handlers(tree: &Tree, findings: &mut Vec<Finding>) {
             continue;
         }
         for (index, line) in source.code.lines().enumerate() {
-            if line.trim_start().starts_with("impl") && line.split([' ', ':']).any(|word| word == "Engine") {
+            if line.trim_start().starts_with("impl")
+                && line.split([' ', ':']).any(|word| word == "Engine")
+            {
                 let message = "`impl Engine` belongs below `engine/`";
                 findings.push(Finding::line(&file.path, index + 1, message));
             }

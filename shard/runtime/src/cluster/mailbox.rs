@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_link::Peer;
 use rtrb::{Consumer, Producer, RingBuffer};
-use shard_engine::{Evacuation, PeerIncarnation, MemberSet};
+use shard_engine::{Evacuation, MemberSet, PeerIncarnation};
 use shard_uring::{ProbeError, Waker};
 use wire_message::ShardId;
 

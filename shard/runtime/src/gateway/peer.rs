@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use shard_engine::{Handover, ConnectionKey, TransportInfo, ListenerId};
+use shard_engine::{ConnectionKey, Handover, ListenerId, TransportInfo};
 use shard_table::Key;
 use shard_tls::DtlsSession;
 use wire_message::{Instant, ShardId};

@@ -1,6 +1,6 @@
 //! What a turn has to do with other nodes.
 
-use shard_engine::{RingMessage, InboundLinkKey};
+use shard_engine::{InboundLinkKey, RingMessage};
 use shard_uring::SocketKey;
 use tracing::{debug, warn};
 use wire_message::ShardId;

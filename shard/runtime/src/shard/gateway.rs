@@ -11,7 +11,7 @@ mod sink;
 mod streams;
 
 use serde_json::{Map, Value};
-use shard_engine::{ConnectionKey, ControlOutput, AdminReply, QuestionId};
+use shard_engine::{AdminReply, ConnectionKey, ControlOutput, QuestionId};
 use shard_gateway::{Context, Counter, Effects, Translator};
 
 use super::Shard;

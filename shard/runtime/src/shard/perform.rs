@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shard_engine::{Handover, ConnectionKey, ControlOutput, RingMessage, Output};
+use shard_engine::{ConnectionKey, ControlOutput, Handover, Output, RingMessage};
 use shard_uring::{SharedBytes, SocketKey};
 use tracing::{debug, error};
 use wire_message::{Message, ShardId, append};

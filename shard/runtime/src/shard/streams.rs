@@ -1,6 +1,6 @@
 //! QUIC clients: from their streams into the engine, and back.
 
-use shard_engine::{Handover, ConnectionKey, Input};
+use shard_engine::{ConnectionKey, Handover, Input};
 use shard_quic::{ReadError, StreamId};
 use shard_streams::PATIENCE;
 use shard_uring::SocketKey;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use shard_engine::{Certificate, TransportInfo, TlsSuite};
+use shard_engine::{Certificate, TlsSuite, TransportInfo};
 use shard_tls::{ClientCertificate, Peer};
 use wire_framing::{ProxyAddresses, ProxyHeader, Upgrade};
 

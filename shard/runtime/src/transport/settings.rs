@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use ipnet::IpNet;
-use shard_engine::{TransportInfo, PeerProcess};
+use shard_engine::{PeerProcess, TransportInfo};
 use shard_tls::{TlsAcceptor, TlsConnection};
 use wire_framing::WebSocketSettings;
 

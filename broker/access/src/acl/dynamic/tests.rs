@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use serde_json::json;
-use shard_engine::{Access, Permission, AclRules as _};
+use shard_engine::{Access, AclRules as _, Permission};
 use wire_message::Qos;
 
 use super::*;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shard_engine::{AuthenticationStep, Grant, AuthState};
+use shard_engine::{AuthState, AuthenticationStep, Grant};
 
 use super::{Authenticator, Chain, Progress, Step};
 use crate::authn::scram::{self, Conversation, UserLookup};
@@ -237,7 +237,10 @@ impl Chain {
         (conversation.told, conversation.is_doubtful) = (told, is_doubtful);
         // Who decides shows when the client has proved itself, or has not.
         progress.place = self.0.len();
-        Step::Challenge(answer.into_bytes().into(), AuthState(Arc::new(conversation)))
+        Step::Challenge(
+            answer.into_bytes().into(),
+            AuthState(Arc::new(conversation)),
+        )
     }
 
     /// The lists of users that stay as they are.

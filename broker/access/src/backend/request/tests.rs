@@ -1,6 +1,6 @@
 //! What is sent about a client, whatever it calls itself.
 
-use shard_engine::{Certificate, AclRequest};
+use shard_engine::{AclRequest, Certificate};
 use wire_message::Qos;
 
 use super::*;

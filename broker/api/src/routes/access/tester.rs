@@ -5,7 +5,7 @@ use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use axum::Json;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
-use shard_engine::{OwnedPrincipal, Permission, AclRequest};
+use shard_engine::{AclRequest, OwnedPrincipal, Permission};
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{ClientId, FilterRef, TopicRef};
 

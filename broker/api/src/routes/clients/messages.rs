@@ -3,7 +3,7 @@
 use axum::Json;
 use broker_control::BrokerHandle;
 use serde::Serialize;
-use shard_engine::{AdminReply, AdminQuery, MessageView, MessagesOf};
+use shard_engine::{AdminQuery, AdminReply, MessageView, MessagesOf};
 use utoipa::ToSchema;
 
 use super::no_client;

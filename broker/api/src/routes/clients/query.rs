@@ -7,7 +7,7 @@ use axum::http::Uri;
 use axum::http::request::Parts;
 use broker_control::BrokerHandle;
 use serde::Deserialize;
-use shard_engine::{ClientFilter, ClientView, AdminQuery};
+use shard_engine::{AdminQuery, ClientFilter, ClientView};
 use utoipa::{IntoParams, ToSchema};
 use wire_mqtt::Version;
 

@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use shard_engine::{ListCursor, AdminReply, AdminQuery, SlowState, SlowView, PageRequest};
+use shard_engine::{AdminQuery, AdminReply, ListCursor, PageRequest, SlowState, SlowView};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::request::{Body, PageMeta, Parameters, Problem, page_of, time};
@@ -80,7 +80,8 @@ async fn slowest(
     let mut slow: Vec<SlowView> = Vec::new();
     let now = than.unwrap_or(Duration::from_millis(THRESHOLD_MS));
     for shard in broker.shards() {
-        let Some(AdminReply::KeptSlow(kept)) = broker.inquire(shard, AdminQuery::KeptSlow).await else {
+        let Some(AdminReply::KeptSlow(kept)) = broker.inquire(shard, AdminQuery::KeptSlow).await
+        else {
             return Err(Problem::silent_shard());
         };
         let than = than.unwrap_or_default();

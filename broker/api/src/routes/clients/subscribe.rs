@@ -4,7 +4,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
-use shard_engine::{AdminReply, AdminQuery, AdminSubscription};
+use shard_engine::{AdminQuery, AdminReply, AdminSubscription};
 use shard_topics::{RetainHandling, Subscription};
 use utoipa::ToSchema;
 use wire_mqtt::ReasonCode;
@@ -60,7 +60,10 @@ impl Audited for UnsubscribeRequest {
 }
 
 /// What the client would be told, by whichever shard it lives on.
-async fn told(broker: &BrokerHandle, inquiry: impl Fn() -> AdminQuery) -> Result<ReasonCode, Problem> {
+async fn told(
+    broker: &BrokerHandle,
+    inquiry: impl Fn() -> AdminQuery,
+) -> Result<ReasonCode, Problem> {
     for shard in broker.shards() {
         match broker.inquire(shard, inquiry()).await {
             Some(AdminReply::Subscribed(Some(code))) => return Ok(code),

@@ -3,7 +3,7 @@
 use axum::Json;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
-use shard_engine::{AdminReply, AdminQuery, ListPage, SubscriptionFilter, SubscriptionView};
+use shard_engine::{AdminQuery, AdminReply, ListPage, SubscriptionFilter, SubscriptionView};
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{FilterRef, Qos, TopicRef};
 
@@ -109,7 +109,14 @@ pub(crate) async fn read(
     span: Span,
     filter: SubscriptionFilter,
 ) -> Result<(Vec<Subscription>, PageMeta), Problem> {
-    let (views, meta) = gather(broker, span, filter, AdminQuery::Subscriptions, subscriptions).await?;
+    let (views, meta) = gather(
+        broker,
+        span,
+        filter,
+        AdminQuery::Subscriptions,
+        subscriptions,
+    )
+    .await?;
     Ok((rows(broker, views), meta))
 }
 

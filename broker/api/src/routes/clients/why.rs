@@ -5,7 +5,7 @@ mod present;
 use axum::Json;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
-use shard_engine::{ClientView, AdminReply, AdminQuery, SubscriptionFilter, Diagnostic};
+use shard_engine::{AdminQuery, AdminReply, ClientView, Diagnostic, SubscriptionFilter};
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{FilterTarget, TopicName, TopicRef};
 

@@ -13,7 +13,7 @@ use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use shard_engine::limits::INQUIRY_ROWS_MAX;
-use shard_engine::{ClientFilter, ClientView, AdminReply, AdminQuery};
+use shard_engine::{AdminQuery, AdminReply, ClientFilter, ClientView};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;

@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
 use shard_engine::limits::INQUIRY_ROWS_MAX;
-use shard_engine::{DelayedId, DelayedView, AdminReply, AdminQuery};
+use shard_engine::{AdminQuery, AdminReply, DelayedId, DelayedView};
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{Instant, ShardId};
 
@@ -206,7 +206,10 @@ pub(crate) async fn cancel_delayed(
     Named((node, text)): Named<(String, String)>,
 ) -> Result<StatusCode, Problem> {
     let id = id(&broker, &node, &text)?;
-    match broker.inquire(id.shard, AdminQuery::Cancel(id.message)).await {
+    match broker
+        .inquire(id.shard, AdminQuery::Cancel(id.message))
+        .await
+    {
         Some(AdminReply::Done(true)) => Ok(StatusCode::NO_CONTENT),
         Some(_) => Err(no_message()),
         None => Err(Problem::silent_shard()),

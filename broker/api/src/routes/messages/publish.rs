@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
-use shard_engine::{AdminReply, AdminQuery, PublishRequest};
+use shard_engine::{AdminQuery, AdminReply, PublishRequest};
 use utoipa::ToSchema;
 use wire_message::{ShardId, TopicName, TopicRef, check_text};
 use wire_mqtt::{PayloadFormat, PublishProperties, UserProperties};
@@ -144,7 +144,10 @@ pub(crate) async fn publish_bulk(
 }
 
 /// Has one shard publish everything, which keeps the order; its engine routes to all others.
-async fn post(broker: &BrokerHandle, postings: Vec<PublishRequest>) -> Result<Vec<Published>, Problem> {
+async fn post(
+    broker: &BrokerHandle,
+    postings: Vec<PublishRequest>,
+) -> Result<Vec<Published>, Problem> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let first = now.unwrap_or_default().as_nanos();
     let count = postings.len();

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
-use shard_engine::{AdminReply, AdminQuery, RetainedQuery, RetainedView};
+use shard_engine::{AdminQuery, AdminReply, RetainedQuery, RetainedView};
 use shard_topics::RetainedCursor;
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{ShardId, TopicFilter, TopicName};

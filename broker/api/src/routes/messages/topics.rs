@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::Json;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
-use shard_engine::{AdminReply, AdminQuery, ListPage, PageRequest};
+use shard_engine::{AdminQuery, AdminReply, ListPage, PageRequest};
 use utoipa::{IntoParams, ToSchema};
 use wire_message::ShardId;
 

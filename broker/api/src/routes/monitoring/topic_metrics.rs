@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::{Extension, Json};
 use broker_control::{BrokerHandle, write_private};
 use serde::{Deserialize, Serialize};
-use shard_engine::{AdminReply, AdminQuery, TopicCounts};
+use shard_engine::{AdminQuery, AdminReply, TopicCounts};
 use store_model::UnixMillis;
 use tokio::sync::{Mutex, MutexGuard};
 use tracing::warn;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_access::{Refusal, Step};
-use shard_engine::{Access as _, Credentials, Grant, AuthDecision};
+use shard_engine::{Access as _, AuthDecision, Credentials, Grant};
 use wire_mqtt::ReasonCode;
 
 use super::{AuthJob, Worker};

@@ -1,7 +1,9 @@
 //! Why something was denied, in words.
 
 use broker_access::{AclRule, DecisionReason, Progress, RuleScope};
-use shard_engine::{DeniedAction, OwnedPrincipal, ClientAttributes, Credentials, Denial, DenyReason, AclRequest};
+use shard_engine::{
+    AclRequest, ClientAttributes, Credentials, Denial, DeniedAction, DenyReason, OwnedPrincipal,
+};
 use wire_mqtt::ReasonCode;
 
 use super::DenialEvent;
@@ -38,7 +40,9 @@ pub(super) fn denied(access: &AccessChain, denial: &Denial) -> DenialEvent {
     };
     let why = why(access, denial, wish);
     let topic = match wish {
-        Some(AclRequest::Publish { topic, .. } | AclRequest::Subscribe { filter: topic, .. }) => &**topic,
+        Some(AclRequest::Publish { topic, .. } | AclRequest::Subscribe { filter: topic, .. }) => {
+            &**topic
+        }
         None => "",
     };
     let attributes = asker.grant.as_ref().map(|grant| grant.attributes.clone());

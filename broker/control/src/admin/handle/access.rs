@@ -1,7 +1,7 @@
 //! Evaluating the ACL for a client that need not exist.
 
 use broker_access::DecisionReason;
-use shard_engine::{Access as _, OwnedPrincipal, Permission, AclRules as _, AclRequest};
+use shard_engine::{Access as _, AclRequest, AclRules as _, OwnedPrincipal, Permission};
 
 use super::BrokerHandle;
 use crate::access::{BanError, deciding_rule, is_unmatched};
@@ -11,7 +11,11 @@ impl BrokerHandle {
     ///
     /// The result is [`Permission::Undecided`] if an external source would be asked. The user name
     /// counts as proved whenever an authenticator is enabled.
-    pub async fn test_access(&self, mut client: OwnedPrincipal, wish: &AclRequest) -> (Permission, String) {
+    pub async fn test_access(
+        &self,
+        mut client: OwnedPrincipal,
+        wish: &AclRequest,
+    ) -> (Permission, String) {
         let access = self.0.access.chain().await;
         let policy = &access.policy;
         client.is_user = client.username.is_some() && policy.proves_names();

@@ -64,7 +64,12 @@ pub struct Distribution {
 
 impl Distribution {
     /// `up_to` are upper bounds, growing, with how many were not above them.
-    pub(super) fn of(up_to: &[(Duration, u64)], count: u64, sum: Duration, steps: &Histogram) -> Self {
+    pub(super) fn of(
+        up_to: &[(Duration, u64)],
+        count: u64,
+        sum: Duration,
+        steps: &Histogram,
+    ) -> Self {
         let bounds = up_to.iter();
         Self {
             up_to: bounds

@@ -2,7 +2,7 @@
 
 use core::mem;
 
-use shard_engine::{Handover, ConnectionKey, Input};
+use shard_engine::{ConnectionKey, Handover, Input};
 use shard_gateway::Counter;
 use wire_message::ShardId;
 

@@ -1,6 +1,6 @@
 //! Clients of whose passwords a server elsewhere knows something.
 
-use shard_engine::{AuthenticationStep, AuthState};
+use shard_engine::{AuthState, AuthenticationStep};
 use store_model::UnixMillis;
 use wire_message::Seed;
 

@@ -86,7 +86,11 @@ const fn is_zero(number: &u64) -> bool {
 }
 
 /// Every packet of a sight, in order, with `bytes_max` of payloads at the most. Passwords are never shown.
-pub(crate) fn packets(sight: &TraceEvent, payload: PayloadForm, bytes_max: usize) -> Vec<SeenPacket> {
+pub(crate) fn packets(
+    sight: &TraceEvent,
+    payload: PayloadForm,
+    bytes_max: usize,
+) -> Vec<SeenPacket> {
     let (from, reader) = if sight.is_from_client {
         ("client", Side::Server)
     } else {

@@ -6,7 +6,7 @@ use broker_access::{
     Authenticator, Bans, Chain, Effect, Policy, PolicySettings, RuleSet, Source, TokenKey,
     TokenSettings, Tokens, rules_of_file,
 };
-use shard_engine::{Grant, CredentialKind};
+use shard_engine::{CredentialKind, Grant};
 use wire_message::{ClientId, Qos, Seed};
 use wire_mqtt::Version;
 
@@ -87,7 +87,12 @@ fn a_denial_names_the_rule_and_its_line() {
         unknown.starts_with("connect : anonymous clients are not allowed"),
         "{unknown}"
     );
-    let flapping = why("c", DeniedAction::Connect, DenyReason::Flapping, ReasonCode::Banned);
+    let flapping = why(
+        "c",
+        DeniedAction::Connect,
+        DenyReason::Flapping,
+        ReasonCode::Banned,
+    );
     assert!(flapping.contains("flapping_detect"), "{flapping}");
     let subscribe = DeniedAction::Wish(AclRequest::Subscribe {
         filter: "a".into(),
@@ -98,17 +103,42 @@ fn a_denial_names_the_rule_and_its_line() {
         ReasonCode::ConnectionRateExceeded,
     );
     for (act, hindrance, reason, expected) in [
-        (DeniedAction::Connect, DenyReason::Door, many, "`max_connections`"),
-        (DeniedAction::Connect, DenyReason::Door, fast, "`max_conn_rate`"),
-        (DeniedAction::Connect, DenyReason::Door, no, "`access_rules`"),
+        (
+            DeniedAction::Connect,
+            DenyReason::Door,
+            many,
+            "`max_connections`",
+        ),
+        (
+            DeniedAction::Connect,
+            DenyReason::Door,
+            fast,
+            "`max_conn_rate`",
+        ),
+        (
+            DeniedAction::Connect,
+            DenyReason::Door,
+            no,
+            "`access_rules`",
+        ),
         (
             DeniedAction::Connect,
             DenyReason::Pace,
             fast,
             "max_conn_rate_per_client",
         ),
-        (DeniedAction::Connect, DenyReason::Limit, many, "max_connections"),
-        (DeniedAction::Connect, DenyReason::Limit, fast, "max_conn_rate"),
+        (
+            DeniedAction::Connect,
+            DenyReason::Limit,
+            many,
+            "max_connections",
+        ),
+        (
+            DeniedAction::Connect,
+            DenyReason::Limit,
+            fast,
+            "max_conn_rate",
+        ),
         (subscribe, DenyReason::Limit, many, "max_subscriptions"),
         (
             DeniedAction::Connect,
