@@ -235,7 +235,7 @@ impl Driver {
     ) -> Checked {
         match (entry, cargo) {
             (RingMessage::Adopt(adoption), Some(cargo)) => {
-                let key = self.engine.adopted(&adoption, outside.time());
+                let key = self.engine.accept_handover(&adoption, outside.time());
                 let mut connection = Connection::new(cargo.link);
                 connection.rest = cargo.rest;
                 connection.state = State::Again;

@@ -328,36 +328,40 @@ impl Clients {
             let packet = waiting(index(out.bytes.len() - start));
             self.enqueue_packet(key, Watermarks::NONE, packet, start, out);
         } else {
-            self.sent_now(key, start, out);
+            self.sent_now(key, (0, 1), start, out);
         }
     }
 
-    /// Sends what was encoded from `start` on.
-    fn sent_now(&mut self, key: ConnectionKey, start: usize, out: &mut Outputs) {
+    /// Sends what was encoded from `start` on: so many PUBLISH and other `packets`.
+    fn sent_now(
+        &mut self,
+        key: ConnectionKey,
+        packets: (u32, u32),
+        start: usize,
+        out: &mut Outputs,
+    ) {
         let range = index(start)..index(out.bytes.len());
         let bytes = range.end - range.start;
         out.send(key, range, None);
-        self.counters.packets_sent += 1;
-        self.add_unsent(key, bytes);
+        self.counters.packets_sent += u64::from(packets.0 + packets.1);
+        self.add_unsent(key, bytes, packets);
     }
 
     /// Sends the answers to simple packets, which were put aside to go together.
     pub(crate) fn send_answers(&mut self, key: ConnectionKey, out: &mut Outputs) {
-        let start = index(out.bytes.len());
+        let (start, count) = (out.bytes.len(), index(self.answers.len()) / PLAIN_ACK_BYTES);
         out.bytes.extend_from_slice(&self.answers);
-        let range = start..index(out.bytes.len());
-        self.counters.packets_sent += u64::from(range.end - start) / u64::from(PLAIN_ACK_BYTES);
         self.answers.clear();
-        self.add_unsent(key, range.end - start);
-        out.send(key, range, None);
+        self.sent_now(key, (0, count), start, out);
     }
 
-    /// Notes bytes given to the driver.
-    pub(crate) fn add_unsent(&mut self, key: ConnectionKey, bytes: u32) {
+    /// Notes bytes given to the driver, of so many PUBLISH and other `packets`.
+    pub(crate) fn add_unsent(&mut self, key: ConnectionKey, bytes: u32, packets: (u32, u32)) {
         self.counters.bytes_sent += u64::from(bytes);
         let Some(connection) = self.connections.get_mut(key) else {
             return;
         };
+        connection.sent.add(bytes, packets.0, packets.1);
         connection.unsent = connection.unsent.saturating_add(bytes);
         let listener = self.listeners.of(connection.listener);
         if connection.unsent > listener.unsent_bytes_max && connection.stalled == UNARMED {

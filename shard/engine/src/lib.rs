@@ -49,7 +49,7 @@ pub use interface::{
     TraceEvent, TraceTarget,
 };
 pub use key::{ConnectionKey, InboundLinkKey, OfConnection};
-pub use metrics::{Counters, Durations, Gauges, Histogram, Latencies};
+pub use metrics::{Counters, Durations, Gauges, Histogram, Latencies, Traffic};
 pub use rules::{
     BufferLevel, BufferTarget, Lineage, RuleAction, RuleCount, RuleCounters, RuleEffects,
     RuleEntry, RuleMode, RuleOptions, RuleReport, RuleRunner, RuleSet,

@@ -4,8 +4,10 @@ mod counters;
 mod gauges;
 mod histogram;
 mod latency;
+mod traffic;
 
 pub use self::counters::Counters;
 pub use self::gauges::Gauges;
 pub use self::histogram::Histogram;
 pub use self::latency::{Durations, Latencies};
+pub use self::traffic::Traffic;

@@ -26,7 +26,7 @@ pub(crate) enum Carried {
 /// A connection between two shards.
 #[derive(Debug)]
 pub(crate) struct Transfer {
-    pub(crate) adoption: Handover,
+    pub(crate) handover: Handover,
     pub(crate) socket: OwnedFd,
     /// What stands between the socket and MQTT, if anything does.
     pub(crate) transport: Option<Box<Transport>>,

@@ -101,7 +101,7 @@ impl Place {
     fn new(limits: &ListenerSettings) -> Self {
         Self {
             name: limits.name.clone(),
-            door: Arc::clone(&limits.door),
+            door: Arc::clone(&limits.limiter),
             open: None,
         }
     }
@@ -213,7 +213,7 @@ impl Listeners {
             };
             let id = u16::try_from(number).map_err(|_| ChangeError::Names)?;
             // Whoever is inside stays counted.
-            plan.limits.door = Arc::clone(&self.places[number].door);
+            plan.limits.limiter = Arc::clone(&self.places[number].door);
             numbered.push((ListenerId(id), plan));
         }
         Ok(numbered)

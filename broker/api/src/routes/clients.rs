@@ -42,6 +42,8 @@ pub(crate) struct Client {
     /// Missing while the client is connected
     #[serde(skip_serializing_if = "Option::is_none")]
     disconnected_at: Option<String>,
+    /// When the session was created, or loaded on this node after a restart or a migration
+    created_at: String,
     /// Session expiry interval in seconds; 4294967295: never expires
     expiry_interval: u32,
     /// Whether the session is persisted
@@ -86,6 +88,30 @@ struct Connection {
     keepalive: u16,
     #[schema(required = false)]
     listener: Box<str>,
+    /// MQTT bytes received from the client
+    #[schema(required = false)]
+    recv_oct: u64,
+    /// MQTT packets received from the client
+    #[schema(required = false)]
+    recv_pkt: u64,
+    /// The same as `recv_pkt`
+    #[schema(required = false)]
+    recv_cnt: u64,
+    /// PUBLISH packets received from the client
+    #[schema(required = false)]
+    recv_msg: u32,
+    /// MQTT bytes sent to the client
+    #[schema(required = false)]
+    send_oct: u64,
+    /// MQTT packets sent to the client
+    #[schema(required = false)]
+    send_pkt: u64,
+    /// The same as `send_pkt`
+    #[schema(required = false)]
+    send_cnt: u64,
+    /// PUBLISH packets sent to the client
+    #[schema(required = false)]
+    send_msg: u32,
     /// `tlsv1.2`, `tlsv1.3` or `tlcp`; only for `ssl` and `wss` listeners
     #[serde(skip_serializing_if = "str::is_empty")]
     tls_version: &'static str,
@@ -127,6 +153,14 @@ impl Client {
             clean_start: connection.clean_start,
             keepalive: connection.keep_alive_s,
             listener: connection.listener,
+            recv_oct: connection.received.bytes,
+            recv_pkt: connection.received.packets(),
+            recv_cnt: connection.received.packets(),
+            recv_msg: connection.received.messages,
+            send_oct: connection.sent.bytes,
+            send_pkt: connection.sent.packets(),
+            send_cnt: connection.sent.packets(),
+            send_msg: connection.sent.messages,
             tls_version: connection.tls.map_or("", TlsSuite::protocol),
             tls_cipher: connection.tls.map_or("", TlsSuite::name),
         });
@@ -137,6 +171,7 @@ impl Client {
             connected: connection.is_some(),
             connection,
             disconnected_at,
+            created_at: time::text(view.created_at),
             expiry_interval: view.expiry_s,
             durable: view.is_stored,
             attributes: attributes.collect(),

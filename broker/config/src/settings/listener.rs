@@ -19,7 +19,7 @@ pub(super) fn engine_listener(
     let each = |limit: Limit<Rate>| count_rate(limit, None);
     ListenerSettings {
         name: name.into(),
-        door: Arc::default(),
+        limiter: Arc::default(),
         zone: Zone::default(),
         zone_name: "".into(),
         connections_max: config.max_connections.finite().unwrap_or(u32::MAX),

@@ -274,7 +274,7 @@ impl Nodes {
         });
         let others: Vec<_> = others.collect();
         let source = Arc::new(MemberSet::new(own, &others, self.own.session_wait));
-        self.order_all(|| ClusterOrder::MemberSet(Arc::clone(&source)));
+        self.order_all(|| ClusterOrder::Roster(Arc::clone(&source)));
         self.publish_known_peers(table);
     }
 

@@ -148,7 +148,7 @@ mod tests {
             is_from_client: true,
             packets: vec![0; EVENTS_BYTES_MAX - 1],
             topic: None,
-            ruling: None,
+            acl_trace: None,
             missed: 0,
         });
         let show = || (0..5).filter(|_| sender.show(&sight)).count();

@@ -3,6 +3,7 @@
 import json
 import socket
 import urllib.error
+from urllib.parse import quote
 
 import pytest
 
@@ -44,6 +45,54 @@ def test_clients_and_subscriptions_are_filtered(broker):
     assert api(broker, "GET", "/subscriptions?match_topic=a/%23")[0] == 400
     message = {"topic": "x", "payload": "", "clientid": "script"}
     assert api(broker, "POST", "/publish", message)[0] == 200
+
+
+@pytest.mark.parametrize("shards", [1, 2])
+@pytest.mark.parametrize("qos", [0, 1, 2])
+def test_the_traffic_of_clients_adds_up_to_that_of_the_node(start, shards, qos):
+    broker = start({"node.shards": shards})
+    publisher, subscriber = broker.client("p"), broker.client("s")
+    subscriber.subscribe(("t", qos))
+    # One that misses the route cache, one alone, and a batch.
+    for count in (1, 1, 20):
+        publisher.publish_many([("t", "payload")] * count, qos)
+        for _ in range(count):
+            subscriber.message()
+
+    def adds_up():
+        clients = api(broker, "GET", "/clients")[1]["data"]
+        metrics = api(broker, "GET", "/metrics?aggregate=true")[1]
+        units = {"oct": "bytes", "pkt": "packets", "cnt": "packets", "msg": "messages"}
+        return all(
+            sum(client[f"{prefix}_{field}"] for client in clients) == metrics[f"{unit}.{direction}"]
+            for prefix, direction in [("recv", "received"), ("send", "sent")]
+            for field, unit in units.items()
+        )
+
+    until(adds_up, "the clients' counts are the node's")
+    shown = {name: api(broker, "GET", f"/clients/{name}")[1] for name in "ps"}
+    assert [(it["recv_msg"], it["send_msg"]) for it in shown.values()] == [(22, 0), (0, 22)]
+
+
+def test_sessions_are_filtered_by_when_they_were_created(broker):
+    session = {"clean": False, "version": 4}
+    broker.client("s", **session)
+    created = api(broker, "GET", "/clients/s")[1]["created_at"]
+
+    def resumes_later():
+        broker.client("s", **session)
+        return api(broker, "GET", "/clients/s")[1]["connected_at"] > created
+
+    until(resumes_later, "the session is resumed later")
+    shown = api(broker, "GET", "/clients/s")[1]
+    assert shown["created_at"] == created
+    for query, found in [
+        (f"lte_created_at={quote(shown['connected_at'])}", ["s"]),
+        (f"gte_created_at={quote(created)}", ["s"]),
+        ("gte_created_at=2100-01-01T00:00:00Z", []),
+        ("lte_created_at=2000-01-01T00:00:00Z", []),
+    ]:
+        assert rows(broker, f"/clients?{query}", "clientid") == found, query
 
 
 def test_bans_are_filtered_paged_and_cleared(broker):

@@ -120,7 +120,7 @@ impl World {
             node.machine.call(*shard, now, |engine, now, _| {
                 engine.give_up_node(&mut link.outlet, now);
                 engine.forget(peer);
-                engine.clear_outlet(&mut link.outlet, now);
+                engine.clear_outbound_link(&mut link.outlet, now);
             });
         }
     }

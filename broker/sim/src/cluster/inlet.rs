@@ -59,9 +59,9 @@ impl Inlet {
             }
             machine.call(shard, now, |engine, _, out| {
                 if is_new {
-                    engine.open_inlet(partner, &hello, out);
+                    engine.open_inbound_link(partner, &hello, out);
                 } else {
-                    engine.reopen_inlet(key, out);
+                    engine.reopen_inbound_link(key, out);
                 }
             });
             self.is_open = true;

@@ -44,7 +44,7 @@ impl Node {
     /// Whether everybody has left who is to.
     pub(super) fn is_empty(&self) -> bool {
         let mut engines = self.machine.engines.iter();
-        engines.all(|engine| engine.departing() == Some(0) && engine.kept_for_nodes() == 0)
+        engines.all(|engine| engine.departing() == Some(0) && engine.spooled_for_nodes() == 0)
     }
 }
 
@@ -66,7 +66,7 @@ impl World {
                 node.sum(|it| it.live_connections),
             );
             let engines = node.machine.engines.iter();
-            let kept: u64 = engines.map(shard_engine::Engine::kept_for_nodes).sum();
+            let kept: u64 = engines.map(shard_engine::Engine::spooled_for_nodes).sum();
             state.push(format!(
                 "node {place}: {sessions} sessions, {live} connections, {kept} bytes for others"
             ));
@@ -113,7 +113,7 @@ impl World {
     pub(super) fn is_settled(&self) -> bool {
         let nodes = self.nodes.iter().flatten();
         let mut engines = nodes.flat_map(|node| &node.machine.engines);
-        engines.all(|engine| engine.kept_for_nodes() == 0)
+        engines.all(|engine| engine.spooled_for_nodes() == 0)
     }
 
     /// What a client was to get and has not got.

@@ -35,7 +35,7 @@ impl Driver {
                 Output::HandOver {
                     connection,
                     to,
-                    adoption,
+                    handover,
                 } => {
                     let gone = self.void(connection)?;
                     let is_unused = gone.unsent.is_empty();
@@ -51,7 +51,7 @@ impl Driver {
                         link: gone.link,
                         rest: gone.rest,
                     };
-                    let entry = RingMessage::Adopt(adoption);
+                    let entry = RingMessage::Adopt(handover);
                     self.push(to, entry, Some(Box::new(cargo)), outside)?;
                 }
                 Output::Push { to, entry } => self.push_or_spoil(to, entry, outside)?,

@@ -158,7 +158,7 @@ mod tests {
             is_from_client,
             packets,
             topic: Some(topic.to_owned()),
-            ruling: None,
+            acl_trace: None,
             missed: 0,
         }
     }

@@ -12,6 +12,7 @@ use super::pending::{Pending, Wait};
 use crate::access::{PeerAddress, TlsSuite};
 use crate::admission::{Cost, Rates, TenantPermit};
 use crate::key::SessionKey;
+use crate::metrics::Traffic;
 use crate::persistence::AckQueue;
 use crate::settings::{ListenerId, ListenerSettings, Zone};
 
@@ -37,6 +38,8 @@ pub(crate) struct Connection {
     /// When the connection was accepted.
     pub(crate) accepted_at: Instant,
     pub(crate) keep_alive: KeepAlive,
+    pub(crate) received: Traffic,
+    pub(crate) sent: Traffic,
     /// Bytes given to the driver and not yet reported as sent.
     pub(crate) unsent: u32,
     /// Bytes of `unsent` above which the client counts as slow.
@@ -106,6 +109,8 @@ impl Connection {
             armed: UNARMED,
             accepted_at,
             keep_alive: KeepAlive::new(0, 0, accepted_at),
+            received: Traffic::default(),
+            sent: Traffic::default(),
             unsent: 0,
             unsent_max: 0,
             stalled: UNARMED,
@@ -217,7 +222,7 @@ mod tests {
     #[test]
     fn a_connection_is_small() {
         assert!(
-            size_of::<Connection>() <= 136,
+            size_of::<Connection>() <= 168,
             "{}",
             size_of::<Connection>()
         );

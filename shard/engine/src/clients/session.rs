@@ -38,6 +38,8 @@ pub(crate) struct Session {
     pub(crate) number: Number,
     /// When the next timer of the session fires, if one is armed.
     pub(crate) armed: Instant,
+    /// When it began, or was loaded after a restart or a migration.
+    pub(crate) created_at: Instant,
     /// When the connection was lost; meaningless while there is one.
     pub(crate) detached_at: Instant,
     pub(crate) expiry: SessionExpiry,
@@ -259,6 +261,6 @@ mod tests {
 
     #[test]
     fn a_session_is_small() {
-        assert!(size_of::<Session>() <= 136, "{}", size_of::<Session>());
+        assert!(size_of::<Session>() <= 144, "{}", size_of::<Session>());
     }
 }

@@ -44,6 +44,8 @@ struct FastPublish<'m, 'a> {
     envelope: Option<Envelope<'a>>,
     /// Whether at most one receiver keeps it.
     is_for_one: bool,
+    /// The publishes in `packet`.
+    count: u32,
     /// Receivers of the copy.
     sent: u64,
 }
@@ -159,13 +161,17 @@ impl Clients {
             } else {
                 outbound.push_unkept(qos, fast.sight(), self.now)
             };
-            let bytes = index(fast.packet.len());
+            let (bytes, count) = (
+                index(fast.packet.len()),
+                if SEVERAL { fast.count } else { 1 },
+            );
             fast.send(connection_key, id, out);
             if connection.unsent + bytes <= connection.unsent_max {
                 connection.unsent += bytes;
+                connection.sent.add(bytes, count, 0);
                 self.counters.bytes_sent += u64::from(bytes);
             } else {
-                self.add_unsent(connection_key, bytes);
+                self.add_unsent(connection_key, bytes, (count, 0));
             }
             return None;
         }
@@ -255,6 +261,7 @@ impl<'m, 'a> FastPublish<'m, 'a> {
             copy: None,
             envelope: None,
             is_for_one: false,
+            count: 1,
             sent: 0,
         }
     }

@@ -13,6 +13,7 @@ use crate::clients::{Wait, limit};
 use crate::interface::{MemoryPressure, Next, Output, Outputs, Received};
 use crate::key::ConnectionKey;
 use crate::limits::{PACKETS_PER_TURN_MAX, SHORT_PACKET_BYTES_MAX};
+use crate::routing::index;
 
 /// What became of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -199,17 +200,19 @@ impl Engine {
             }
         };
         if matches!(step, Step::Done | Step::Last) {
-            self.consumed(key, bytes.len(), now);
+            self.consumed(key, index(bytes.len()), is_publish, now);
         }
         step
     }
 
     /// Counts an applied packet; what it had been granted is used up.
-    fn consumed(&mut self, key: ConnectionKey, bytes: usize, now: Instant) {
-        self.clients.counters.bytes_received += bytes as u64;
+    fn consumed(&mut self, key: ConnectionKey, bytes: u32, is_publish: bool, now: Instant) {
+        self.clients.counters.bytes_received += u64::from(bytes);
         self.clients.counters.packets_received += 1;
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.keep_alive.packet_received(now);
+            let traffic = &mut connection.received;
+            traffic.add(bytes, is_publish.into(), (!is_publish).into());
             if let Some(pending) = connection.pending.as_deref_mut() {
                 match pending.outlast() {
                     Some(rest) => *pending = rest,

@@ -79,9 +79,9 @@ impl Inlet {
             .connect(&hello, &mut self.answer)?;
         if is_new {
             self.settled = hello.first - 1;
-            engine.open_inlet(self.partner, &hello, out);
+            engine.open_inbound_link(self.partner, &hello, out);
         } else {
-            engine.reopen_inlet(self.key, out);
+            engine.reopen_inbound_link(self.key, out);
         }
         self.is_open = true;
         let beginning = core::mem::take(&mut self.beginning);

@@ -24,7 +24,7 @@ pub(crate) enum Crossing {
 
 /// A QUIC client between two shards.
 pub(crate) struct QuicTransfer {
-    pub(crate) adoption: Handover,
+    pub(crate) handover: Handover,
     pub(crate) client: QuicClient,
     /// Its connection, unless that has ended.
     pub(crate) departed: Option<Departed>,

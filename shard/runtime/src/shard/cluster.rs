@@ -37,7 +37,7 @@ impl Shard {
         cluster
             .mailbox
             .figures
-            .set_on_disk(self.engine.kept_for_nodes());
+            .set_on_disk(self.engine.spooled_for_nodes());
         cluster
             .mailbox
             .figures
@@ -94,7 +94,7 @@ impl Shard {
                     let now = self.state.now;
                     if let Some(cluster) = &mut self.cluster {
                         let link = &mut cluster.outlet(peer, now).0.link;
-                        self.engine.clear_outlet(link, now);
+                        self.engine.clear_outbound_link(link, now);
                     }
                 }
                 ClusterOrder::Recall(peer) => {

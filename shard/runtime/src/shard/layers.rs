@@ -202,7 +202,7 @@ impl Shard {
     pub(super) fn introduce(&mut self, connection: ConnectionKey) {
         let transport = self.state.transports.get_mut(connection);
         if let Some(introduction) = transport.and_then(Transport::take_introduction) {
-            self.engine.introduce(connection, introduction);
+            self.engine.set_transport_info(connection, introduction);
         }
     }
 

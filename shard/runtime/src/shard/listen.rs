@@ -143,7 +143,7 @@ impl Shard {
                 match (&mut transport, introduction) {
                     (_, None) => {}
                     (Some(transport), Some(client)) => transport.begin(client),
-                    (None, Some(client)) => self.engine.introduce(connection, client),
+                    (None, Some(client)) => self.engine.set_transport_info(connection, client),
                 }
                 self.attach(connection, socket, transport);
                 self.line_up(connection, true);

@@ -40,8 +40,8 @@ impl Shard {
             Output::HandOver {
                 connection,
                 to,
-                adoption,
-            } => self.hand_over(connection, to, *adoption),
+                handover,
+            } => self.hand_over(connection, to, *handover),
             Output::Push { to, entry } => self.push(to, entry),
             Output::Resume { connection } => self.resume(connection),
             Output::Send {
@@ -138,12 +138,12 @@ impl Shard {
         }
     }
 
-    fn hand_over(&mut self, connection: ConnectionKey, to: ShardId, adoption: Handover) {
+    fn hand_over(&mut self, connection: ConnectionKey, to: ShardId, handover: Handover) {
         let Some(io) = self.state.connections.remove(connection) else {
             return self.link(to).forgo_slot();
         };
         if io.socket == SocketKey::VOID {
-            return self.hand_over_client(connection, io, to, adoption);
+            return self.hand_over_client(connection, io, to, handover);
         }
         let transport = self.state.transports.remove(connection);
         match self.driver.detach(io.socket) {
@@ -152,7 +152,7 @@ impl Shard {
                     .unread
                     .map_or_else(Vec::new, |unread: Box<Unread>| unread.into_vec());
                 let transfer = Box::new(Transfer {
-                    adoption,
+                    handover,
                     socket,
                     transport,
                     unread,
@@ -165,7 +165,7 @@ impl Shard {
                 self.driver.close(io.socket);
                 self.link(to).forgo_slot();
                 // The listener counts it until its time for CONNECT is over.
-                self.engine.adopted(&adoption, self.state.now);
+                self.engine.accept_handover(&handover, self.state.now);
             }
         }
     }

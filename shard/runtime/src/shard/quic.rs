@@ -293,7 +293,7 @@ impl Shard {
                 if let Some(certificate) = &peer.certificate {
                     let certificate = ClientCertificate::new(certificate);
                     let introduction: TransportInfo = listener.transport.introduce(&certificate);
-                    self.engine.introduce(connection, introduction);
+                    self.engine.set_transport_info(connection, introduction);
                 }
                 let client = QuicClient::new(listener, quic, early);
                 self.house_client(connection, client);

@@ -197,12 +197,12 @@ impl Shard {
 
     fn adopt(&mut self, transfer: Transfer) {
         let Transfer {
-            adoption,
+            handover,
             socket,
             transport,
             unread,
         } = transfer;
-        let connection = self.engine.adopted(&adoption, self.state.now);
+        let connection = self.engine.accept_handover(&handover, self.state.now);
         if self.attach(connection, socket, transport).is_some() {
             self.keep_unread(connection, unread);
             self.line_up(connection, false);

@@ -199,10 +199,10 @@ impl Shard {
         connection: ConnectionKey,
         io: Io,
         to: ShardId,
-        adoption: Handover,
+        handover: Handover,
     ) {
         let Some(mut client) = self.state.clients.remove(connection) else {
-            return self.hand_over_peer(connection, io, to, adoption);
+            return self.hand_over_peer(connection, io, to, handover);
         };
         let endpoint = &mut self.quic[client.listener].endpoint;
         let departed = client.quic.take().and_then(|quic| {
@@ -210,7 +210,7 @@ impl Shard {
             endpoint.depart(quic, to)
         });
         let transfer = Box::new(QuicTransfer {
-            adoption,
+            handover,
             client: *client,
             departed,
             unread: io.unread.map_or_else(Vec::new, |unread| unread.into_vec()),
@@ -224,12 +224,12 @@ impl Shard {
     /// Takes in a client from the shard that accepted it.
     pub(super) fn adopt_client(&mut self, transfer: QuicTransfer) {
         let QuicTransfer {
-            adoption,
+            handover,
             mut client,
             departed,
             unread,
         } = transfer;
-        let connection = self.engine.adopted(&adoption, self.state.now);
+        let connection = self.engine.accept_handover(&handover, self.state.now);
         let (listener, mut moved) = (client.listener, None);
         let endpoint = &mut self.quic[listener].endpoint;
         if let Some(departed) = departed {
@@ -237,7 +237,7 @@ impl Shard {
             endpoint.retag(quic, client_tag(connection));
             client.quic = Some(quic);
             let address = endpoint.peer_address(quic);
-            moved = address.filter(|address| *address != adoption.peer);
+            moved = address.filter(|address| *address != handover.peer);
         } else {
             client.ending.get_or_insert(Ending::Lost);
         }

@@ -61,6 +61,10 @@ pub(crate) struct ClientsQuery {
     gte_connected_at: Option<String>,
     /// Only clients that connected at or before this time
     lte_connected_at: Option<String>,
+    /// Only sessions that were created at or after this time
+    gte_created_at: Option<String>,
+    /// Only sessions that were created at or before this time
+    lte_created_at: Option<String>,
 }
 
 /// Whether a client is connected.
@@ -173,6 +177,10 @@ impl ClientsQuery {
                 .map(|state| state == ConnectionState::Connected),
             since: time::wanted("gte_connected_at", self.gte_connected_at.as_deref())?,
             until: time::wanted("lte_connected_at", self.lte_connected_at.as_deref())?,
+            created: (
+                time::wanted("gte_created_at", self.gte_created_at.as_deref())?,
+                time::wanted("lte_created_at", self.lte_created_at.as_deref())?,
+            ),
         })
     }
 }

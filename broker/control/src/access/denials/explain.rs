@@ -65,7 +65,7 @@ pub(super) fn denied(access: &AccessChain, denial: &Denial) -> DenialEvent {
 /// What stands against a client, or against its `wish`.
 fn why(access: &AccessChain, denial: &Denial, wish: Option<&AclRequest>) -> String {
     let (asker, reason) = (&denial.asker, denial.reason);
-    let why = match (denial.hindrance, wish) {
+    let why = match (denial.deny_reason, wish) {
         (DenyReason::Access, None) => return outside(access, asker, reason),
         (DenyReason::Access, Some(wish)) => return forbidden(access, asker, wish),
         (DenyReason::Door, _) => closed(reason),

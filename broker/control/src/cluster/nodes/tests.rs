@@ -203,7 +203,7 @@ async fn a_new_node_gets_the_number_of_one_that_is_gone_for_good_when_no_other_i
     assert!(!numbers.contains_key(&member(9).node));
     let first = orders.try_recv();
     assert!(
-        matches!(first, Ok((_, ClusterOrder::MemberSet(_)))),
+        matches!(first, Ok((_, ClusterOrder::Roster(_)))),
         "shards hear first who it is: {first:?}"
     );
 }

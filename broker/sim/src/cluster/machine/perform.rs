@@ -10,8 +10,8 @@ impl Machine {
     pub(super) fn settle_rings(&mut self, now: Instant) {
         while let Some((from, to, item)) = self.rings.pop_front() {
             match item {
-                Item::Adopt(adoption, line) => {
-                    let key = self.engines[to.index()].adopted(&adoption, now);
+                Item::Adopt(handover, line) => {
+                    let key = self.engines[to.index()].accept_handover(&handover, now);
                     if let Some(state) = self.lines.get_mut(&line) {
                         state.place = Some((to, key));
                         self.keys.insert((to, key), line);
@@ -70,14 +70,14 @@ impl Machine {
             Output::HandOver {
                 connection,
                 to,
-                adoption,
+                handover,
             } => {
                 if let Some(line) = self.keys.remove(&(shard, connection)) {
                     if let Some(state) = self.lines.get_mut(&line) {
                         state.place = None;
                     }
                     self.rings
-                        .push_back((shard, to, Item::Adopt(adoption, line)));
+                        .push_back((shard, to, Item::Adopt(handover, line)));
                 }
             }
             Output::Push { to, entry } => match to.index().checked_sub(self.engines.len()) {

@@ -142,6 +142,6 @@ impl Clients {
         }
         self.counters.packets_sent += 1;
         self.counters.count_publish_sent(qos);
-        self.add_unsent(connection, encoded.packet_bytes);
+        self.add_unsent(connection, encoded.packet_bytes, (1, 0));
     }
 }

@@ -156,15 +156,10 @@ impl Clients {
         match packet {
             QueuedPacket::Bytes(_)
             | QueuedPacket::Connack(_)
-            | QueuedPacket::Once(_)
             | QueuedPacket::Promise(_)
-            | QueuedPacket::Puback(..) => {
-                self.sent_now(key, start, out);
-            }
-            QueuedPacket::Pubacks(count) => {
-                self.sent_now(key, start, out);
-                self.counters.packets_sent += u64::from(count - 1);
-            }
+            | QueuedPacket::Puback(..) => self.sent_now(key, (0, 1), start, out),
+            QueuedPacket::Once(_) => self.sent_now(key, (1, 0), start, out),
+            QueuedPacket::Pubacks(count) => self.sent_now(key, (0, count), start, out),
             QueuedPacket::Publish(id) => self.publish_waited(key, id, out),
         }
     }

@@ -187,6 +187,7 @@ impl Engine {
             disk: None,
             number,
             armed: UNARMED,
+            created_at: now,
             detached_at: now,
             expiry: terms.session_expiry,
             mark: if is_stored {

@@ -8,7 +8,7 @@ use super::FastPublish;
 use crate::access::DecisionReason;
 use crate::clients::Clients;
 use crate::interface::Outputs;
-use crate::key::SessionKey;
+use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::{PACKETS_BYTES_MAX, PACKETS_PER_TURN_MAX, SHARED_PAYLOAD_MIN};
 use crate::routing::index;
 
@@ -60,22 +60,32 @@ pub(super) fn gathered(
 }
 
 impl Clients {
-    /// Delivers a client's publish at the start of `input`, with those that can be [gathered](Quick::gather), and counts them and
+    /// Counts publishes of a connection that follow one which was admitted.
+    #[inline]
+    pub(super) fn count_batched(&mut self, key: ConnectionKey, bytes: usize, count: u32) {
+        if let Some(connection) = self.connections.get_mut(key) {
+            connection.received.add(index(bytes), count, 0);
+        }
+    }
+
+    /// Delivers a client's publish at the start of `input`, with those that can be [gathered](FastPublish::gather), and counts them and
     /// what became of them; their size.
     #[inline(never)]
     pub(super) fn publish_several<'a>(
         &mut self,
-        (input, packet_bytes_max): (&'a [u8], u32),
+        (key, input, packet_bytes_max): (ConnectionKey, &'a [u8], u32),
         mut fast: FastPublish<'_, 'a>,
         basis: DecisionReason,
         filter: Entry<'_>,
         refused: &mut Vec<SessionKey>,
         out: &mut Outputs,
     ) -> u32 {
+        let first = fast.packet.len();
         let count = fast.gather_all(input, packet_bytes_max);
         let bytes = fast.packet.len();
+        self.count_batched(key, bytes - first, count - 1);
         self.counters.count_right(basis, count);
-        self.count_fast_transit(bytes, Qos::AtMostOnce, count);
+        self.count_fast_publishes(bytes, Qos::AtMostOnce, count);
         self.deliver_several((&mut fast, count), filter, refused, out);
         index(bytes)
     }
@@ -93,6 +103,7 @@ impl Clients {
             self.deliver_to_filter(fast, filter, refused, out);
             return self.count_fast_deliveries(fast);
         }
+        fast.count = count;
         filter.for_each_subscriber(|subscriber| {
             refused.extend(self.deliver_fast::<true>(fast, &subscriber, out));
         });

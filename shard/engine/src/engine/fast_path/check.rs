@@ -21,6 +21,7 @@ pub(super) struct FastCheck<'a> {
     listeners: &'a Listeners,
     authorizer: &'a mut Authorizer,
     backpressure: &'a mut Backpressure,
+    size: u32,
     now: Instant,
 }
 
@@ -55,6 +56,7 @@ impl Clients {
             listeners: &self.listeners,
             authorizer: &mut self.authorizer,
             backpressure: &mut self.backpressure,
+            size,
             now: self.now,
         };
         Some((check, plain, input.get(..size as usize)?))
@@ -99,6 +101,7 @@ impl FastCheck<'_> {
             return None;
         }
         connection.keep_alive.packet_received(now);
+        connection.received.add(self.size, 1, 0);
         let sender = BatchOrigin::new(session.publisher, connection.version, now);
         Some((self.keys.1, sender, basis))
     }

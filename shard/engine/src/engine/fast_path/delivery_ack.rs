@@ -73,6 +73,7 @@ impl Engine {
             }
         };
         connection.keep_alive.packet_received(now);
+        connection.received.add(PLAIN_ACK_BYTES, 0, 1);
         counters.bytes_received += u64::from(PLAIN_ACK_BYTES);
         counters.packets_received += 1;
         if let Some(answer) = answer {

@@ -137,9 +137,10 @@ impl Engine {
             (bytes, count) = gathered(input, (&plain, bytes), sender.version, size_max, room);
         }
         rings.prolong(to, &input[..bytes]);
+        clients.count_batched(key, bytes, count);
         clients.counters.messages_forward += u64::from(count);
         clients.counters.count_right(rings.basis(), count);
-        clients.count_fast_transit(bytes, plain.qos, count);
+        clients.count_fast_publishes(bytes, plain.qos, count);
         Some(index(bytes))
     }
 }

@@ -45,7 +45,7 @@ impl Engine {
             && plain.qos == Qos::AtMostOnce
             && let Some(filter) = filter
         {
-            let input = (input, size_max);
+            let input = (key, input, size_max);
             let filter = index.filter(filter);
             return Some(clients.publish_several(input, fast, basis, filter, refused, out));
         }
@@ -122,12 +122,12 @@ impl Clients {
     /// Counts a simple publish.
     #[inline]
     pub(super) fn count_fast_publish(&mut self, fast: &FastPublish<'_, '_>) {
-        self.count_fast_transit(fast.packet.len(), fast.plain.qos, 1);
+        self.count_fast_publishes(fast.packet.len(), fast.plain.qos, 1);
     }
 
     /// Counts so many simple publishes, which have so many bytes.
     #[inline]
-    pub(super) fn count_fast_transit(&mut self, bytes: usize, qos: Qos, count: u32) {
+    pub(super) fn count_fast_publishes(&mut self, bytes: usize, qos: Qos, count: u32) {
         let (counters, count) = (&mut self.counters, u64::from(count));
         counters.bytes_received += bytes as u64;
         counters.packets_received += count;

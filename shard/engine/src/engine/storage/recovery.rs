@@ -87,6 +87,7 @@ impl Engine {
             disk: None,
             number: stored.number,
             armed: UNARMED,
+            created_at: now,
             detached_at: stored.detached_at.map_or(now, |at| clock.instant(at)),
             expiry: SessionExpiry::of(stored.expiry_s),
             mark: if is_stored {

@@ -9,6 +9,7 @@ use wire_message::{ClientId, Qos};
 use wire_mqtt::Version;
 
 use crate::access::{ClientAttributes, TlsSuite};
+use crate::metrics::Traffic;
 
 /// Which sessions are wanted: everything that is given has to hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,6 +36,8 @@ pub struct ClientFilter {
     pub since: Option<UnixMillis>,
     /// It is there, and came at this time or earlier.
     pub until: Option<UnixMillis>,
+    /// The earliest and the latest time at which the session was created.
+    pub created: (Option<UnixMillis>, Option<UnixMillis>),
 }
 
 impl ClientFilter {
@@ -63,6 +66,8 @@ pub struct ClientView {
     pub mountpoint: Box<str>,
     /// The client's connection, or since when there is none.
     pub connection: Result<ConnectionView, UnixMillis>,
+    /// When the session began, or was loaded after a restart or a migration.
+    pub created_at: UnixMillis,
     /// For how long the session outlives the connection, seconds; [`u32::MAX`]: for ever.
     pub expiry_s: u32,
     /// Whether the session outlives the process.
@@ -102,6 +107,10 @@ pub struct ConnectionView {
     pub keep_alive_s: u16,
     /// When the connection was accepted.
     pub since: UnixMillis,
+    /// What the client has sent.
+    pub received: Traffic,
+    /// What it was sent.
+    pub sent: Traffic,
 }
 
 /// Which subscriptions are wanted: everything that is given has to hold.

@@ -19,7 +19,7 @@ impl Shard {
         connection: ConnectionKey,
         io: Io,
         to: ShardId,
-        adoption: Handover,
+        handover: Handover,
     ) {
         let key = self.state.gateways.by_connection.remove(connection);
         let peer = key.and_then(|key| self.remove_peer(*key));
@@ -28,14 +28,14 @@ impl Shard {
         }
         let unread = io.unread.map_or_else(Vec::new, |unread| unread.into_vec());
         self.link(to).forgo_slot();
-        self.tell_shard(to, PeerMessage::Adopt(adoption, peer, unread));
+        self.tell_shard(to, PeerMessage::Adopt(handover, peer, unread));
     }
 
     #[inline(never)]
     pub(in crate::shard) fn take_peer_message(&mut self, from: ShardId, message: PeerMessage) {
         match message {
-            PeerMessage::Adopt(adoption, peer, unread) => {
-                let connection = self.engine.adopted(&adoption, self.state.now);
+            PeerMessage::Adopt(handover, peer, unread) => {
+                let connection = self.engine.accept_handover(&handover, self.state.now);
                 let key = peer.map(|peer| self.add_peer(peer));
                 self.attach_peer(connection, key);
                 self.keep_unread(connection, unread);

@@ -243,7 +243,7 @@ impl Shard {
         match self.engine.accepted(listener, address, self.state.now) {
             Ok(connection) => {
                 if let Some(identity) = peer.remote.identity.as_deref() {
-                    self.engine.introduce(connection, identity.clone());
+                    self.engine.set_transport_info(connection, identity.clone());
                 }
                 self.attach_peer(connection, Some(key));
                 Some(connection)

@@ -124,6 +124,7 @@ mod tests {
             attributes: ClientAttributes::default(),
             mountpoint: "m/".into(),
             connection: Err(UnixMillis(0)),
+            created_at: UnixMillis(0),
             expiry_s: 60,
             is_stored: true,
             subscriptions: 2,

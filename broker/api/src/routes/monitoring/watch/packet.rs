@@ -118,7 +118,7 @@ pub(crate) fn packets(
         if let Some(topic) = &sight.topic {
             row.topic = Some(topic.as_str().to_owned());
         }
-        if let Some(ruling) = &sight.ruling {
+        if let Some(ruling) = &sight.acl_trace {
             let texts = |topics: &[Box<str>]| topics.iter().map(ToString::to_string).collect();
             (row.allowed, row.denied) = (texts(&ruling.allowed), texts(&ruling.denied));
         }

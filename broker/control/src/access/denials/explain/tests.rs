@@ -45,7 +45,7 @@ fn why(client: &str, act: DeniedAction, hindrance: DenyReason, reason: ReasonCod
     let denial = Denial {
         asker: asker(client),
         act,
-        hindrance,
+        deny_reason: hindrance,
         reason,
     };
     let event = denied(&access(), &denial);
@@ -235,7 +235,7 @@ fn a_token_in_place_of_a_name_is_told_to_nobody() {
                 ..asker("c")
             },
             act: DeniedAction::Connect,
-            hindrance: DenyReason::Flapping,
+            deny_reason: DenyReason::Flapping,
             reason: ReasonCode::Banned,
         };
         assert_eq!(&*denied(&access, &denial).username, expected);
@@ -283,7 +283,7 @@ fn of_what_is_very_long_the_beginning_is_told() {
             qos: Qos::AtMostOnce,
             retain: false,
         }),
-        hindrance: DenyReason::Access,
+        deny_reason: DenyReason::Access,
         reason: ReasonCode::NotAuthorized,
     };
     let event = denied(&access, &denial);

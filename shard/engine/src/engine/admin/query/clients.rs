@@ -72,6 +72,11 @@ impl Engine {
         if !has(&filter.client_part, id) || filter.connected.is_some_and(|want| want != is_there) {
             return false;
         }
+        let created = || self.info.clock.at(session.created_at);
+        let (since, until) = filter.created;
+        if since.is_some_and(|it| created() < it) || until.is_some_and(|it| it < created()) {
+            return false;
+        }
         if filter.username.is_some() || filter.username_part.is_some() {
             let same = |name: &str| filter.username.as_deref().is_none_or(|want| want == name);
             let name = session.username();
@@ -111,6 +116,8 @@ impl Engine {
                 tls: connection.tls,
                 keep_alive_s: connection.keep_alive.interval_s(mqtt.keep_alive_percent),
                 since: clock.at(connection.accepted_at),
+                received: connection.received,
+                sent: connection.sent,
             }
         });
         let on_disk = session.disk.as_ref();
@@ -124,6 +131,7 @@ impl Engine {
                 .unwrap_or_default(),
             mountpoint: session.mount().into(),
             connection: connection.ok_or_else(|| clock.at(session.detached_at)),
+            created_at: clock.at(session.created_at),
             expiry_s: session.expiry.interval_s(),
             is_stored: session.is_stored(),
             subscriptions: session.subscriptions.len(),
