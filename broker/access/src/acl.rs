@@ -2,6 +2,8 @@
 
 mod bans;
 mod dynamic;
+#[cfg(test)]
+pub(crate) mod fixtures;
 mod import;
 mod index;
 mod names;

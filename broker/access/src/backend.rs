@@ -7,7 +7,7 @@ pub(crate) mod claims;
 mod ldap;
 mod mongo;
 mod query;
-mod record;
+pub(crate) mod record;
 mod redis;
 mod reply;
 mod request;
@@ -136,7 +136,7 @@ impl BackendQuery {
     pub(crate) fn question_about(
         &self,
         asker: &OwnedPrincipal,
-        wish: &AclRequest,
+        acl_request: &AclRequest,
     ) -> Result<Request, Option<Effect>> {
         let who = asker.who();
         let facts = Facts {
@@ -145,7 +145,7 @@ impl BackendQuery {
             username: asker.username.as_deref().filter(|_| asker.is_user),
             password: None,
             peer: asker.peer,
-            wish: Some(wish),
+            wish: Some(acl_request),
             attributes: who.grant.map(|grant| &grant.attributes),
             certificate: who.certificate(),
             listener: who.listener,
@@ -162,12 +162,12 @@ impl BackendQuery {
         &self,
         answer: Option<&Answer>,
         asker: &OwnedPrincipal,
-        wish: &AclRequest,
+        acl_request: &AclRequest,
     ) -> Option<Effect> {
         match answer {
             Some(Answer::Allow(_)) => Some(Effect::Allow),
             Some(Answer::Rules(rules)) => {
-                let decided = rules.decide(&asker.who(), &wish.intent());
+                let decided = rules.decide(&asker.who(), &acl_request.intent());
                 decided.map(|(_, effect)| effect)
             }
             Some(

@@ -166,16 +166,16 @@ impl Policy {
     pub fn go_on(
         &self,
         asker: &OwnedPrincipal,
-        wish: &AclRequest,
+        acl_request: &AclRequest,
         progress: &mut Progress,
     ) -> AuthzStep {
-        let (who, intent) = (asker.who(), wish.intent());
+        let (who, intent) = (asker.who(), acl_request.intent());
         while let Some(source) = self.settings.sources.get(progress.place) {
             let effect = match source {
                 Source::Dynamic | Source::Rules(_) => self.say(source, &who, &intent),
                 Source::Backend(query) => match progress.take() {
-                    Some(answer) => query.effect(answer.as_ref(), asker, wish),
-                    None => match query.question_about(asker, wish) {
+                    Some(answer) => query.effect(answer.as_ref(), asker, acl_request),
+                    None => match query.question_about(asker, acl_request) {
                         Ok(request) => return AuthzStep::Ask(query.backend, request),
                         Err(effect) => effect,
                     },

@@ -223,13 +223,9 @@ fn topics_name_what_is_known_of_a_client() {
             RuleSet::new(broker_access::parse_rules(&text).expect("valid"))
         };
         let said = |effect, name: &str| {
-            let topic = format!("up/{name}/x");
+            let topic = &format!("up/{name}/x");
             let (qos, retain) = (Qos::AtMostOnce, false);
-            let intent = AclAction::Publish {
-                topic: &topic,
-                qos,
-                retain,
-            };
+            let intent = AclAction::Publish { topic, qos, retain };
             rules(effect).decide(&who, &intent)
         };
         for name in [
@@ -264,38 +260,15 @@ fn a_decision_allocates_nothing() {
                 allow all subscribe a/+/c, eq #\ndeny all";
     let rules = RuleSet::new(broker_access::parse_rules(text).expect("valid"));
     let qos = Qos::AtLeastOnce;
+    let retain = true;
+    let publish = |topic| AclAction::Publish { topic, qos, retain };
+    let subscribe = |filter| AclAction::Subscribe { filter, qos };
     let intents = [
-        (
-            AclAction::Publish {
-                topic: "a/c/x",
-                qos,
-                retain: true,
-            },
-            Effect::Allow,
-        ),
-        (
-            AclAction::Publish {
-                topic: "a/d/x",
-                qos,
-                retain: true,
-            },
-            Effect::Deny,
-        ),
-        (
-            AclAction::Subscribe {
-                filter: "a/b/c",
-                qos,
-            },
-            Effect::Allow,
-        ),
-        (
-            AclAction::Subscribe {
-                filter: "a/+/c",
-                qos,
-            },
-            Effect::Allow,
-        ),
-        (AclAction::Subscribe { filter: "a/#", qos }, Effect::Deny),
+        (publish("a/c/x"), Effect::Allow),
+        (publish("a/d/x"), Effect::Deny),
+        (subscribe("a/b/c"), Effect::Allow),
+        (subscribe("a/+/c"), Effect::Allow),
+        (subscribe("a/#"), Effect::Deny),
     ];
     let who = who("c", Some("bob"));
     // An expression makes its scratch memory when it is used first.

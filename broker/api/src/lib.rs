@@ -2,7 +2,7 @@
 //!
 //! [`guard`] is all that the binary needs: it puts the control side's endpoint behind API keys ([`KeyRing`]) and adds the
 //! paths of this crate. Each path is a function with its description beside it, from which the `OpenAPI` document
-//! is made ([`document`]). What is asked goes to the shards as inquiries, a bounded part at a time, so that a list of a
+//! is made ([`document`]). What is asked goes to the shards as queries, a bounded part at a time, so that a list of a
 //! million clients delays no message.
 //!
 //! Names and shapes are those that scripts in the field use already. A field that the broker does not know is left

@@ -134,8 +134,8 @@ async fn operators_subscribe_for_clients_and_end_that() {
         all.as_array().unwrap().len()
     };
     let made = json!({"topic": "new/#", "qos": 1, "nl": 0, "rap": 1, "rh": 0});
-    let wish = r#"{"topic": "new/#", "qos": 1, "rap": 1}"#;
-    assert_eq!(ask("subscribe", wish).await, (200, made));
+    let single = r#"{"topic": "new/#", "qos": 1, "rap": 1}"#;
+    assert_eq!(ask("subscribe", single).await, (200, made));
     let bulk = r#"[{"topic": "b/1"}, {"topic": "b/2"}]"#;
     assert_eq!(ask("subscribe/bulk", bulk).await.0, 200);
     assert_eq!(count().await, 5);
@@ -151,7 +151,7 @@ async fn operators_subscribe_for_clients_and_end_that() {
     ] {
         assert_eq!(ask("subscribe", wrong).await.0, 400, "{wrong}");
     }
-    let nobody = broker.code("POST", "/clients/x/subscribe", wish).await;
+    let nobody = broker.code("POST", "/clients/x/subscribe", single).await;
     assert_eq!(nobody, (404, "CLIENTID_NOT_FOUND".to_owned()));
 }
 

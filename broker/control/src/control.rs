@@ -215,9 +215,9 @@ impl Control {
     pub async fn keep_slow(&self, settings: Option<SlowSettings>) {
         let broker = self.broker();
         for shard in broker.shards() {
-            let wish = AdminQuery::KeepSlow(settings.clone());
+            let query = AdminQuery::KeepSlow(settings.clone());
             // Whatever it answers, it does so.
-            _ = broker.inquire(shard, wish).await;
+            _ = broker.inquire(shard, query).await;
         }
     }
 

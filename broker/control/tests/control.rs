@@ -25,7 +25,7 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use wire_message::{Message, ShardId};
 
-fn node() -> Node {
+pub(crate) fn node() -> Node {
     Node {
         name: "skein@127.0.0.1".to_owned(),
         version: "0.1.0",
@@ -103,17 +103,13 @@ fn shards(silent: &'static [u8]) -> (Mailboxes, mpsc::UnboundedReceiver<Arc<Mess
                         connections: 2,
                         ..Gauges::default()
                     };
-                    answer
-                        .send((
-                            shard,
-                            ControlOutput::Report {
-                                question,
-                                counters,
-                                gauges,
-                                delays: Box::default(),
-                            },
-                        ))
-                        .unwrap();
+                    let report = ControlOutput::Report {
+                        question,
+                        counters,
+                        gauges,
+                        delays: Box::default(),
+                    };
+                    answer.send((shard, report)).unwrap();
                 }
                 ControlInput::Publish(message) => to_test.send(message).unwrap(),
                 ControlInput::Report(_) => {}
@@ -137,7 +133,11 @@ async fn request(control: &Control, method: &str, path: &str, body: &str) -> (u1
     request_with("host: x", control, method, path, body).await
 }
 
-/// The same with other lines in the head.
+async fn get(control: &Control, path: &str) -> (u16, String, String) {
+    request(control, "GET", path, "").await
+}
+
+/// A request with other lines in the head.
 async fn request_with(
     head: &str,
     control: &Control,
@@ -161,12 +161,18 @@ async fn request_with(
     )
 }
 
+#[track_caller]
+fn assert_line(text: &str, line: &str) {
+    let is_there = text.lines().any(|found| found == line);
+    assert!(is_there, "{line} is not in\n{text}");
+}
+
 #[tokio::test]
 async fn status_is_503_until_ready_and_names_ports() {
     let control = Control::start(settings(), shards(&[]).0).await.unwrap();
-    assert_eq!(request(&control, "GET", "/status", "").await.0, 503);
+    assert_eq!(get(&control, "/status").await.0, 503);
     control.set_ready(true);
-    let (code, head, text) = request(&control, "GET", "/status", "").await;
+    let (code, head, text) = get(&control, "/status").await;
     assert_eq!(code, 200);
     assert!(head.contains("content-type: text/plain"), "{head}");
     for line in [
@@ -176,12 +182,9 @@ async fn status_is_503_until_ready_and_names_ports() {
         "io           io_uring",
         "listener     tcp:default on 127.0.0.1:4711",
     ] {
-        assert!(
-            text.lines().any(|found| found == line),
-            "{line} is not in\n{text}"
-        );
+        assert_line(&text, line);
     }
-    let (_, head, body) = request(&control, "GET", "/status?format=json", "").await;
+    let (_, head, body) = get(&control, "/status?format=json").await;
     assert!(head.contains("content-type: application/json"), "{head}");
     let json: serde_json::Value = serde_json::from_str(&body).unwrap();
     assert_eq!(json["listeners"][0]["port"], 4711);
@@ -200,10 +203,10 @@ async fn anybody_learns_whether_the_broker_is_ready_and_nothing_else() {
     let control = Control::start(settings, shards(&[]).0).await.unwrap();
     for (is_ready, code, state) in [(false, 503, "not ready"), (true, 200, "running")] {
         control.set_ready(is_ready);
-        let text = request(&control, "GET", "/status", "").await;
+        let text = get(&control, "/status").await;
         let expected = format!("status       {state}\n");
         assert_eq!((text.0, text.2), (code, expected));
-        let json = request(&control, "GET", "/status?format=json", "").await;
+        let json = get(&control, "/status?format=json").await;
         let found: serde_json::Value = serde_json::from_str(&json.2).unwrap();
         let expected = serde_json::json!({ "ready": is_ready });
         assert_eq!((json.0, found), (code, expected));
@@ -215,30 +218,25 @@ async fn probes_tell_liveness_from_readiness() {
     let control = Control::start(settings(), shards(&[]).0).await.unwrap();
     for (is_ready, code) in [(false, 503), (true, 200)] {
         control.set_ready(is_ready);
-        assert_eq!(request(&control, "GET", "/health/live", "").await.0, 200);
-        assert_eq!(request(&control, "GET", "/health/ready", "").await.0, code);
+        assert_eq!(get(&control, "/health/live").await.0, 200);
+        assert_eq!(get(&control, "/health/ready").await.0, code);
     }
     let stuck = Control::start(settings(), shards(&[0]).0).await.unwrap();
     // The shard answers only once.
     stuck.shards_answer().await;
-    assert_eq!(request(&stuck, "GET", "/health/live", "").await.0, 503);
+    assert_eq!(get(&stuck, "/health/live").await.0, 503);
 }
 
 #[tokio::test]
 async fn metrics_add_the_shards_up() {
     let control = Control::start(settings(), shards(&[]).0).await.unwrap();
-    let (code, head, text) = request(&control, "GET", "/metrics", "").await;
+    let (code, head, text) = get(&control, "/metrics").await;
     assert_eq!(code, 200);
     assert!(
         head.contains("content-type: text/plain; version=0.0.4"),
         "{head}"
     );
-    let has = |line: &str| {
-        assert!(
-            text.lines().any(|found| found == line),
-            "{line} is not in\n{text}"
-        );
-    };
+    let has = |line| assert_line(&text, line);
     has("mqtt_messages_received_total 7");
     has("mqtt_connections 4");
     has("skein_shard_messages_received_total{shard=\"1\"} 4");
@@ -249,8 +247,8 @@ async fn metrics_add_the_shards_up() {
 #[tokio::test(start_paused = true)]
 async fn a_silent_shard_delays_and_is_named_and_its_counters_stand_still() {
     let control = Control::start(settings(), shards(&[0]).0).await.unwrap();
-    request(&control, "GET", "/metrics", "").await;
-    let (code, _, text) = request(&control, "GET", "/metrics", "").await;
+    get(&control, "/metrics").await;
+    let (code, _, text) = get(&control, "/metrics").await;
     assert_eq!(code, 200);
     assert!(
         text.contains("skein_shard_up{shard=\"0\"} 0\nskein_shard_up{shard=\"1\"} 1\n"),
@@ -261,7 +259,7 @@ async fn a_silent_shard_delays_and_is_named_and_its_counters_stand_still() {
         "mqtt_connections 2",
         "skein_shard_messages_received_total{shard=\"0\"} 3",
     ] {
-        assert!(text.lines().any(|found| found == line), "{line}: {text}");
+        assert_line(&text, line);
     }
 }
 
@@ -273,7 +271,7 @@ async fn connections_that_ask_nothing_are_bounded_and_end() {
     for _ in 0..200 {
         silent.push(TcpStream::connect(control.api.unwrap()).await.unwrap());
     }
-    assert_eq!(request(&control, "GET", "/log/level", "").await.0, 200);
+    assert_eq!(get(&control, "/log/level").await.0, 200);
     for (number, seconds, has_ended) in [(0, 10, true), (199, 10, false), (199, 100, true)] {
         let mut byte = [0];
         let end = silent[number].read(&mut byte);
@@ -289,25 +287,19 @@ async fn connections_that_ask_nothing_are_bounded_and_end() {
 #[tokio::test]
 async fn askers_at_the_same_time_share_an_answer() {
     let control = Control::start(settings(), shards(&[]).0).await.unwrap();
-    let (one, two) = tokio::join!(
-        request(&control, "GET", "/metrics", ""),
-        request(&control, "GET", "/metrics", "")
-    );
+    let (one, two) = tokio::join!(get(&control, "/metrics"), get(&control, "/metrics"));
     assert_eq!((one.0, two.0), (200, 200));
 }
 
 #[tokio::test]
 async fn the_log_level_changes_at_run_time() {
     let control = Control::start(settings(), shards(&[]).0).await.unwrap();
-    assert_eq!(request(&control, "GET", "/log/level", "").await.2, "info\n");
+    assert_eq!(get(&control, "/log/level").await.2, "info\n");
     assert_eq!(
         request(&control, "PUT", "/log/level", "debug\n").await.2,
         "debug\n"
     );
-    assert_eq!(
-        request(&control, "GET", "/log/level", "").await.2,
-        "debug\n"
-    );
+    assert_eq!(get(&control, "/log/level").await.2, "debug\n");
     let (code, _, problem) = request(&control, "PUT", "/log/level", "loud").await;
     let told = "{\"code\":\"BAD_REQUEST\",\"message\":\"no level `loud`\"}\n";
     assert_eq!((code, problem.as_str()), (400, told));
@@ -315,7 +307,7 @@ async fn the_log_level_changes_at_run_time() {
         request(&control, "POST", "/log/level", "debug").await.0,
         405
     );
-    assert_eq!(request(&control, "GET", "/", "").await.0, 404);
+    assert_eq!(get(&control, "/").await.0, 404);
 }
 
 /// A browser on the broker's machine sends what a page wants, whoever made the page.
@@ -333,7 +325,7 @@ async fn nothing_is_changed_for_a_web_page() {
         assert_eq!(asked.0, 403);
         assert!(!asked.1.contains("access-control-allow"), "{}", asked.1);
     }
-    assert_eq!(request(&control, "GET", "/log/level", "").await.2, "info\n");
+    assert_eq!(get(&control, "/log/level").await.2, "info\n");
 }
 
 #[tokio::test]
@@ -429,7 +421,7 @@ async fn what_is_the_matter_is_told_to_everybody() {
         (&said["name"], &said["details"]["limit"]),
         (&"too_many_open_files".into(), &0.into())
     );
-    let (_, _, text) = request(&control, "GET", "/metrics", "").await;
+    let (_, _, text) = get(&control, "/metrics").await;
     assert!(
         text.contains("\nskein_alarm{name=\"too_many_open_files\"} 1\n"),
         "{text}"

@@ -59,13 +59,11 @@ fn snapshot() -> Snapshot {
     Snapshot {
         node: Node {
             name: "n\"1\"\\".to_owned(),
-            version: "0.1.0",
             kernel: "6.1".to_owned(),
-            kernel_tls: false,
-            io: shard_runtime::IoBackend::IoUring,
             started,
             listeners: Vec::new(),
             open_files_max: 20_000,
+            ..crate::control::node()
         },
         now: started + Duration::from_secs(93_784),
         most: Gauges::default(),

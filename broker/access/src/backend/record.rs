@@ -201,4 +201,4 @@ pub(super) fn allowance(topic: &str, text: &str) -> Result<AclRule, ReplyError> 
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

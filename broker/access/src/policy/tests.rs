@@ -4,6 +4,7 @@ use shard_engine::Grant;
 use wire_message::{ClientId, Qos, Seed};
 
 use super::*;
+use crate::acl::fixtures::{principal, publish};
 use crate::acl::{Condition, Names, parse_rules, rules_of_file};
 use crate::backend::{
     Answer, OnTimeout, Purpose, QueryTemplate, Request, RequestForm, RequestTemplate,
@@ -11,33 +12,17 @@ use crate::backend::{
 
 const T0: UnixMillis = UnixMillis(0);
 
-fn settings() -> PolicySettings {
-    PolicySettings {
-        anonymous: Anonymous::Loopback,
-        authenticated: false,
-        asks_unproved: false,
-        own_rules: false,
-        has_attributes: false,
-        open_listeners: Vec::new(),
-        own_chain_listeners: Vec::new(),
-        bans: Bans::default(),
-        sources: Vec::new(),
-        no_match: Effect::Deny,
-        deny_disconnects: false,
-        remembered_max: None,
-        remembers: Box::default(),
-    }
+fn with_rules(rules: Vec<AclRule>) -> Policy {
+    Policy::new(PolicySettings {
+        sources: vec![Source::Rules(RuleSet::new(rules))],
+        ..PolicySettings::default()
+    })
 }
 
 fn who<'a>(address: &str, username: Option<&'a str>) -> Principal<'a> {
     Principal {
-        client: "c",
-        username,
-        is_user: true,
         address: address.parse().expect("valid"),
-        listener: "tcp:default",
-        zone: "",
-        grant: None,
+        ..principal(username, true)
     }
 }
 
@@ -84,7 +69,7 @@ fn who_proves_nothing_comes_in_from_where_the_settings_say() {
         let policy = Policy::new(PolicySettings {
             anonymous: anonymous.expect("a setting"),
             authenticated: authenticated == "yes",
-            ..settings()
+            ..PolicySettings::default()
         });
         let who = who(address, (username != "-").then_some(username));
         let welcome = policy.welcome(&who, proof.expect("a proof"), T0);
@@ -98,7 +83,7 @@ fn bans_come_first() {
         anonymous: Anonymous::Anywhere,
         open_listeners: vec!["tcp:default".into()],
         bans: Bans::parse("user u", Seed(1)).expect("valid"),
-        ..settings()
+        ..PolicySettings::default()
     });
     let who = who("127.0.0.1", Some("u"));
     let banned = AuthDecision::Refuse(ReasonCode::Banned);
@@ -112,7 +97,7 @@ fn a_ban_of_anonymous_clients_waits_until_it_shows_who_is_one() {
         anonymous: Anonymous::Anywhere,
         authenticated: true,
         bans: Bans::parse("anonymous from 192.0.2.0/24", Seed(1)).expect("valid"),
-        ..settings()
+        ..PolicySettings::default()
     });
     let banned = AuthDecision::Refuse(ReasonCode::Banned);
     for (username, proof, word) in [
@@ -137,7 +122,7 @@ fn who_has_brought_rules_is_bound_by_them_when_nobody_can_bring_any_more() {
     let policy = |own_rules| {
         Policy::new(PolicySettings {
             own_rules,
-            ..settings()
+            ..PolicySettings::default()
         })
     };
     assert!(policy(false).after(&policy(false)).permits_all());
@@ -154,7 +139,7 @@ fn while_one_policy_follows_another_nobody_comes_in_by_either_alone() {
         Arc::new(Policy::new(PolicySettings {
             anonymous,
             authenticated,
-            ..settings()
+            ..PolicySettings::default()
         }))
     };
     let open = policy(Anonymous::Anywhere, false);
@@ -205,19 +190,14 @@ fn own_rules_come_before_those_of_the_broker_and_superusers_before_both() {
     for (rules, grant, expected) in table {
         let policy = Policy::new(PolicySettings {
             sources: rules.map(set).map(Source::Rules).into_iter().collect(),
-            ..settings()
+            ..PolicySettings::default()
         });
         let who = Principal {
             grant: grant.as_ref(),
             ..who("127.0.0.1", None)
         };
-        let intent = AclAction::Publish {
-            topic: "t",
-            qos: Qos::AtMostOnce,
-            retain: false,
-        };
         assert_eq!(
-            policy.permit(&who, &intent),
+            policy.permit(&who, &publish("t")),
             expected,
             "{rules:?} {grant:?}"
         );
@@ -228,17 +208,9 @@ fn own_rules_come_before_those_of_the_broker_and_superusers_before_both() {
 fn a_rule_is_called_by_its_text_or_its_place() {
     let text = "# Rules.\nallow user ada   publish a/#\ndeny all publish a/#\n";
     let rules = rules_of_file("acl", text).expect("valid");
-    let policy = Policy::new(PolicySettings {
-        sources: vec![Source::Rules(RuleSet::new(rules))],
-        ..settings()
-    });
+    let policy = with_rules(rules);
     let rests_on = |name: &str, username: &str, topic: &str| {
-        let intent = AclAction::Publish {
-            topic,
-            qos: Qos::AtMostOnce,
-            retain: false,
-        };
-        policy.rests_on(name, &who("::1", Some(username)), &intent)
+        policy.rests_on(name, &who("::1", Some(username)), &publish(topic))
     };
     for name in ["acl:2", "allow user ada publish a/#"] {
         assert!(rests_on(name, "ada", "a/b"), "{name}");
@@ -267,7 +239,7 @@ fn what_is_denied_can_cost_the_connection() {
     let policy = Policy::new(PolicySettings {
         sources: vec![Source::Rules(RuleSet::new(Vec::new()))],
         deny_disconnects: true,
-        ..settings()
+        ..PolicySettings::default()
     });
     let intent = AclAction::Subscribe {
         filter: "t",
@@ -280,15 +252,8 @@ fn what_is_denied_can_cost_the_connection() {
 #[test]
 fn whether_any_rule_was_about_something_is_told() {
     let rules = parse_rules("allow all publish a\n").expect("valid");
-    let policy = Policy::new(PolicySettings {
-        sources: vec![Source::Rules(RuleSet::new(rules))],
-        ..settings()
-    });
-    let judge = |topic| {
-        let (qos, retain) = (Qos::AtMostOnce, false);
-        let intent = AclAction::Publish { topic, qos, retain };
-        policy.judge(&who("::1", None), &intent)
-    };
+    let policy = with_rules(rules);
+    let judge = |topic| policy.judge(&who("::1", None), &publish(topic));
     assert_eq!(judge("a"), (Permission::Allow, true));
     assert_eq!(judge("b"), (Permission::Deny, false));
 }
@@ -296,24 +261,14 @@ fn whether_any_rule_was_about_something_is_told() {
 #[test]
 fn a_name_without_proof_is_nobody_to_a_rule() {
     let text = "allow user u publish t\nallow all publish ${username}/x";
-    let policy = Policy::new(PolicySettings {
-        sources: vec![Source::Rules(RuleSet::new(
-            parse_rules(text).expect("valid"),
-        ))],
-        ..settings()
-    });
+    let policy = with_rules(parse_rules(text).expect("valid"));
     for (is_user, expected) in [(true, Permission::Allow), (false, Permission::Deny)] {
         let who = Principal {
             is_user,
             ..who("127.0.0.1", Some("u"))
         };
         for topic in ["t", "u/x"] {
-            let intent = AclAction::Publish {
-                topic,
-                qos: Qos::AtMostOnce,
-                retain: false,
-            };
-            assert_eq!(policy.permit(&who, &intent), expected, "{topic}");
+            assert_eq!(policy.permit(&who, &publish(topic)), expected, "{topic}");
         }
     }
 }
@@ -342,7 +297,7 @@ fn with_backend(on_timeout: OnTimeout, deny_disconnects: bool) -> Policy {
             rules("allow all publish behind"),
         ],
         deny_disconnects,
-        ..settings()
+        ..PolicySettings::default()
     })
 }
 
@@ -351,23 +306,17 @@ fn whoever_comes_in_is_described_by_the_control_side_first() {
     let policy = Policy::new(PolicySettings {
         has_attributes: true,
         authenticated: true,
-        ..settings()
+        ..PolicySettings::default()
     });
+    let (ask, refused) = (
+        AuthDecision::Ask,
+        AuthDecision::Refuse(ReasonCode::NotAuthorized),
+    );
     for (address, proof, word, is_known) in [
-        ("::1", CredentialKind::Nothing, AuthDecision::Ask, true),
-        (
-            "192.0.2.1",
-            CredentialKind::Transport,
-            AuthDecision::Ask,
-            true,
-        ),
-        ("::1", CredentialKind::Password, AuthDecision::Ask, false),
-        (
-            "192.0.2.1",
-            CredentialKind::Nothing,
-            AuthDecision::Refuse(ReasonCode::NotAuthorized),
-            false,
-        ),
+        ("::1", CredentialKind::Nothing, ask, true),
+        ("192.0.2.1", CredentialKind::Transport, ask, true),
+        ("::1", CredentialKind::Password, ask, false),
+        ("192.0.2.1", CredentialKind::Nothing, refused, false),
     ] {
         let who = who(address, None);
         assert_eq!(policy.welcome(&who, proof, T0), word, "{address} {proof:?}");
@@ -397,14 +346,11 @@ fn what_a_backend_said_holds_where_no_changed_rule_is_about_it() {
                 Source::Rules(RuleSet::new(rules)),
             ],
             no_match,
-            ..settings()
+            ..PolicySettings::default()
         })
     };
     let who = who("::1", Some("alice"));
-    let keeps = |policy: &Policy, edition, topic| {
-        let (qos, retain) = (Qos::AtMostOnce, false);
-        policy.keeps(edition, &who, &AclAction::Publish { topic, qos, retain })
-    };
+    let keeps = |policy: &Policy, edition, topic| policy.keeps(edition, &who, &publish(topic));
     let first = policy("deny all publish a\nallow all publish b", Effect::Deny);
     // One rule is another, for others only; and one is new.
     let second = policy(
@@ -447,22 +393,14 @@ fn a_listener_that_has_left_a_zone_makes_other_rules_of_those_for_the_zone() {
             names.push(name);
         }
         rules[0].who = vec![Condition::Listener(names)];
-        Policy::new(PolicySettings {
-            sources: vec![Source::Rules(RuleSet::new(rules))],
-            ..settings()
-        })
+        with_rules(rules)
     };
     let first = policy(&["tcp:one", "tcp:default"]);
     let (same, other) = (policy(&["tcp:one", "tcp:default"]), policy(&["tcp:one"]));
-    let intent = AclAction::Publish {
-        topic: "a",
-        qos: Qos::AtMostOnce,
-        retain: false,
-    };
     for (later, keeps) in [(same, true), (other, false)] {
         let later = later.after(&first);
         assert_eq!(
-            later.keeps(first.edition(), &who("::1", None), &intent),
+            later.keeps(first.edition(), &who("::1", None), &publish("a")),
             keeps
         );
     }
@@ -493,44 +431,46 @@ fn a_backend_stands_in_line_with_rules() {
         (OnTimeout::Ignore, "x", None, deny),
     ] {
         let policy = with_backend(on_timeout, false);
-        let wish = AclRequest::Publish {
+        let acl_request = AclRequest::Publish {
             topic: topic.into(),
             qos: Qos::AtMostOnce,
             retain: false,
         };
-        let on_shard = policy.permit(&asker.who(), &wish.intent());
+        let on_shard = policy.permit(&asker.who(), &acl_request.intent());
         assert_eq!(on_shard, Permission::Undecided);
         let mut progress = Progress::default();
-        let right = policy.go_on(&asker, &wish, &mut progress);
+        let right = policy.go_on(&asker, &acl_request, &mut progress);
         let AuthzStep::Ask(BackendId(1), Request::Http(request)) = right else {
             panic!("the backend has to be asked");
         };
         assert_eq!(request.url, format!("http://h/{topic}"));
         progress.hear(answer.clone());
-        let right = policy.go_on(&asker, &wish, &mut progress);
+        let right = policy.go_on(&asker, &acl_request, &mut progress);
         let is_expected = matches!(right, AuthzStep::Known(found) if found == expected);
         assert!(is_expected, "{on_timeout:?} {topic} {answer:?}: {right:?}");
     }
     let policy = with_backend(OnTimeout::Deny, true);
     for (topic, expected) in [("first", allow), ("never", Permission::Disconnect)] {
-        let (qos, retain) = (Qos::AtMostOnce, false);
-        let intent = AclAction::Publish { topic, qos, retain };
-        assert_eq!(policy.permit(&asker.who(), &intent), expected, "before it");
+        assert_eq!(
+            policy.permit(&asker.who(), &publish(topic)),
+            expected,
+            "before it"
+        );
     }
     let mut progress = Progress::default();
-    let wish = AclRequest::Subscribe {
+    let acl_request = AclRequest::Subscribe {
         filter: "#".into(),
         qos: Qos::AtMostOnce,
     };
-    policy.go_on(&asker, &wish, &mut progress);
+    policy.go_on(&asker, &acl_request, &mut progress);
     progress.hear(None);
-    let right = policy.go_on(&asker, &wish, &mut progress);
+    let right = policy.go_on(&asker, &acl_request, &mut progress);
     assert!(matches!(right, AuthzStep::Known(Permission::Disconnect)));
     // Whoever wants to be asked about elsewhere is not.
-    let wish = AclRequest::Subscribe {
+    let acl_request = AclRequest::Subscribe {
         filter: "..".into(),
         qos: Qos::AtMostOnce,
     };
-    let right = policy.go_on(&asker, &wish, &mut Progress::default());
+    let right = policy.go_on(&asker, &acl_request, &mut Progress::default());
     assert!(matches!(right, AuthzStep::Known(Permission::Disconnect)));
 }

@@ -28,14 +28,14 @@ const SCAN_ROWS: usize = 1000;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cursor {
     pub(crate) shard: ShardId,
-    pub(crate) bookmark: ListCursor,
+    pub(crate) cursor: ListCursor,
 }
 
 impl Cursor {
     /// Where a shard's part begins.
     pub(crate) fn of(shard: ShardId) -> Self {
-        let bookmark = ListCursor::default();
-        Self { shard, bookmark }
+        let cursor = ListCursor::default();
+        Self { shard, cursor }
     }
 }
 
@@ -44,7 +44,7 @@ impl fmt::Display for Cursor {
         let ListCursor {
             session,
             subscription,
-        } = self.bookmark;
+        } = self.cursor;
         write!(f, "{}-{session}-{subscription}", self.shard.0)
     }
 }
@@ -57,7 +57,7 @@ impl FromStr for Cursor {
             let mut fields = text.splitn(3, '-');
             Some(Self {
                 shard: ShardId(fields.next()?.parse().ok()?),
-                bookmark: ListCursor {
+                cursor: ListCursor {
                     session: fields.next()?.parse().ok()?,
                     subscription: fields.next()?.parse().ok()?,
                 },
@@ -104,11 +104,7 @@ impl<C: Default + FromStr<Err = Problem>> Span<C> {
             let message = "`page` and `cursor` can't be combined";
             return Err(Problem::bad_request(message));
         }
-        let page = if cursor.is_none() {
-            Some(page.unwrap_or(1))
-        } else {
-            None
-        };
+        let page = cursor.is_none().then(|| page.unwrap_or(1));
         let before = page.unwrap_or(1).checked_sub(1);
         let before = before.ok_or_else(|| Problem::bad_request("`page` must be at least 1"))?;
         Ok(Self {
@@ -168,7 +164,7 @@ pub(crate) struct PageMeta {
     pub(crate) count: Option<u64>,
 }
 
-/// Gathers a page. `ask` makes the question for a part, `answer` takes it out of a finding.
+/// Gathers a page. `ask` makes the question for a part, `answer` takes it out of a reply.
 pub(crate) async fn gather<F: Clone, T>(
     broker: &BrokerHandle,
     span: Span,
@@ -181,7 +177,7 @@ pub(crate) async fn gather<F: Clone, T>(
     let shards = broker.shards().skip(span.from.shard.index());
     'shards: for shard in shards {
         let mut place = Some(if shard == span.from.shard {
-            span.from.bookmark
+            span.from.cursor
         } else {
             ListCursor::default()
         });
@@ -189,7 +185,7 @@ pub(crate) async fn gather<F: Clone, T>(
             if rows.len() >= span.limit {
                 next = Some(Cursor {
                     shard,
-                    bookmark: from,
+                    cursor: from,
                 });
                 break 'shards;
             }
@@ -271,7 +267,7 @@ mod tests {
     fn a_cursor_reads_back() {
         let cursor = Cursor {
             shard: ShardId(3),
-            bookmark: ListCursor {
+            cursor: ListCursor {
                 session: 17,
                 subscription: u32::MAX,
             },

@@ -271,8 +271,8 @@ pub(crate) async fn list_clients_v2(
     list_clients(broker, query).await
 }
 
-pub(crate) fn clients(finding: AdminReply) -> Option<ListPage<ClientView>> {
-    if let AdminReply::Clients(part) = finding {
+pub(crate) fn clients(reply: AdminReply) -> Option<ListPage<ClientView>> {
+    if let AdminReply::Clients(part) = reply {
         Some(part)
     } else {
         None

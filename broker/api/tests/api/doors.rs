@@ -114,21 +114,16 @@ async fn a_token_stands_for_a_key_until_it_is_given_back() {
     assert_eq!((status, &pass["role"]), (200, &json!("viewer")));
     let header = format!("Bearer {}", pass["token"].as_str().unwrap());
     let clients = "/api/v5/clients";
-    assert_eq!(broker.request_as(&header, "GET", clients, "").await.0, 200);
-    let gone = "/api/v5/clients/c%2F1";
-    assert_eq!(broker.request_as(&header, "DELETE", gone, "").await.0, 403);
-    assert_eq!(
-        broker.request_as("Bearer x", "GET", clients, "").await.0,
-        401
-    );
-    assert_eq!(
-        broker
-            .request_as(&header, "POST", "/api/v5/logout", "")
-            .await
-            .0,
-        204
-    );
-    assert_eq!(broker.request_as(&header, "GET", clients, "").await.0, 401);
+    for (header, method, path, expected) in [
+        (header.as_str(), "GET", clients, 200),
+        (&header, "DELETE", "/api/v5/clients/c%2F1", 403),
+        ("Bearer x", "GET", clients, 401),
+        (&header, "POST", "/api/v5/logout", 204),
+        (&header, "GET", clients, 401),
+    ] {
+        let (status, _) = broker.request_as(header, method, path, "").await;
+        assert_eq!(status, expected, "{method} {path}");
+    }
     for _ in 0..9 {
         assert_eq!(broker.code("POST", "/login", wrong).await, refused);
     }
@@ -145,6 +140,15 @@ async fn a_secret_made_by_chance_opens_whoever_guesses() {
     }
     let right = format!("liz:{}012", "0123456789".repeat(4));
     assert_eq!(broker.request(&right, "GET", clients, "").await.0, 200);
+}
+
+/// Sends a request without a body, and leaves the response unread.
+async fn send(broker: &Broker, pair: &str, request: &str) -> TcpStream {
+    let (address, key) = (broker.control.api.unwrap(), STANDARD.encode(pair));
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    let text = format!("{request} HTTP/1.1\r\nhost: x\r\nauthorization: Basic {key}\r\n\r\n");
+    stream.write_all(text.as_bytes()).await.unwrap();
+    stream
 }
 
 /// Who wanted what, once it is so much: it is written a moment later.
@@ -164,16 +168,8 @@ async fn changes(broker: &Broker, count: u64) -> Value {
 async fn a_change_is_remembered_though_whoever_wanted_it_hangs_up() {
     // The shard never answers, so that there is time to go.
     let broker = start(Shards::new(1), &[0]).await;
-    let mut stream = TcpStream::connect(broker.control.api.unwrap())
-        .await
-        .unwrap();
-    let long = "c".repeat(5000);
-    let key = STANDARD.encode("ada:one");
-    let text = format!(
-        "DELETE /api/v5/clients/{long} HTTP/1.1\r\nhost: x\r\nauthorization: Basic {key}\r\n\r\n"
-    );
-    stream.write_all(text.as_bytes()).await.unwrap();
-    drop(stream);
+    let request = format!("DELETE /api/v5/clients/{}", "c".repeat(5000));
+    drop(send(&broker, "ada:one", &request).await);
     let changes = changes(&broker, 1).await;
     let change = &changes["data"][0];
     assert_eq!(
@@ -293,14 +289,7 @@ async fn who_may_change_nothing_pushes_out_no_change() {
 async fn who_may_change_nothing_leaves_places_to_watch_from() {
     let broker = usual().await;
     let watch = async |pair: &str| {
-        let mut stream = TcpStream::connect(broker.control.api.unwrap())
-            .await
-            .unwrap();
-        let key = STANDARD.encode(pair);
-        let text = format!(
-            "GET /api/v5/watch?clientid=c HTTP/1.1\r\nhost: x\r\nauthorization: Basic {key}\r\n\r\n"
-        );
-        stream.write_all(text.as_bytes()).await.unwrap();
+        let mut stream = send(&broker, pair, "GET /api/v5/watch?clientid=c").await;
         let mut head = [0; 12];
         stream.read_exact(&mut head).await.unwrap();
         (String::from_utf8_lossy(&head).into_owned(), stream)

@@ -49,17 +49,12 @@ impl ExternalAuthorizer {
     ) {
         let answers = self.answers.clone();
         tokio::spawn(async move {
-            let verdict = pending.0.await;
+            let answer = ControlInput::Hooked {
+                connection,
+                verdict: pending.0.await,
+            };
             // Fails only when the process ends.
-            _ = answers
-                .send((
-                    shard,
-                    ControlInput::Hooked {
-                        connection,
-                        verdict,
-                    },
-                ))
-                .await;
+            _ = answers.send((shard, answer)).await;
         });
     }
 
@@ -80,10 +75,10 @@ impl ExternalAuthorizer {
         tokio::spawn(async move {
             let mut verdicts = Vec::with_capacity(wishes.len());
             let mut lasts = access.rights_last;
-            for wish in &wishes {
-                let (verdict, is_sure) = verdict(&access, &asker, wish, &mut left).await;
+            for acl_request in &wishes {
+                let (verdict, is_sure) = verdict(&access, &asker, acl_request, &mut left).await;
                 // One time is told for all of a packet.
-                lasts = lasts.min(access.lasts(&asker, wish));
+                lasts = lasts.min(access.lasts(&asker, acl_request));
                 let is_open = !is_sure
                     && match occasion {
                         AclTrigger::Packet => false,
@@ -123,21 +118,21 @@ impl ExternalAuthorizer {
 async fn verdict(
     access: &AccessChain,
     asker: &OwnedPrincipal,
-    wish: &AclRequest,
+    acl_request: &AclRequest,
     left: &mut Duration,
 ) -> (Permission, bool) {
     let (mut progress, policy) = (Progress::default(), &access.policy);
-    if access.hooks.is_some() && is_unmatched(policy, &asker.who(), &wish.intent()) {
-        let permission = policy.permit(&asker.who(), &wish.intent());
-        return ask_hooks(access, (asker, wish), (permission, true)).await;
+    if access.hooks.is_some() && is_unmatched(policy, &asker.who(), &acl_request.intent()) {
+        let permission = policy.permit(&asker.who(), &acl_request.intent());
+        return ask_hooks(access, (asker, acl_request), (permission, true)).await;
     }
     loop {
-        let (backend, request) = match access.policy.go_on(asker, wish, &mut progress) {
+        let (backend, request) = match access.policy.go_on(asker, acl_request, &mut progress) {
             AuthzStep::Known(permission) => {
                 access.note_wish(&progress, permission);
                 let verdict = (permission, !progress.is_doubtful());
                 if policy.has_passed_all(&progress) {
-                    return ask_hooks(access, (asker, wish), verdict).await;
+                    return ask_hooks(access, (asker, acl_request), verdict).await;
                 }
                 return verdict;
             }
@@ -167,13 +162,17 @@ async fn verdict(
 /// What the hooks make of the verdict on a wish that no rule matches.
 async fn ask_hooks(
     access: &AccessChain,
-    (asker, wish): (&OwnedPrincipal, &AclRequest),
+    (asker, acl_request): (&OwnedPrincipal, &AclRequest),
     (permission, is_sure): (Permission, bool),
 ) -> (Permission, bool) {
     let Some(hooks) = access.hooks.as_ref().filter(|hooks| hooks.authorizes()) else {
         return (permission, is_sure);
     };
-    let decision = hooks.authorize(asker.clone(), wish.clone(), permission == Permission::Allow);
+    let decision = hooks.authorize(
+        asker.clone(),
+        acl_request.clone(),
+        permission == Permission::Allow,
+    );
     match decision.await.map(|decision| decision.outcome) {
         None => (permission, is_sure),
         Some(HookOutcome::Allow | HookOutcome::Superuser) => (Permission::Allow, is_sure),
@@ -248,6 +247,28 @@ mod tests {
         Arc::new(Backends((0..COUNT).map(open).collect()))
     }
 
+    fn subscribe(filter: &str) -> AclRequest {
+        let (filter, qos) = (filter.into(), Qos::AtMostOnce);
+        AclRequest::Subscribe { filter, qos }
+    }
+
+    /// The connection, the verdicts and the lifetime of an answer.
+    fn authorized(
+        told: Option<(ShardId, ControlInput)>,
+    ) -> (ConnectionKey, Vec<Permission>, Duration) {
+        let (_, input) = told.expect("it answers");
+        let ControlInput::Authorized {
+            connection,
+            verdicts,
+            lasts,
+            ..
+        } = input
+        else {
+            panic!("{input:?}");
+        };
+        (connection, verdicts, lasts)
+    }
+
     fn job(occasion: AclTrigger) -> AuthzJob {
         let asker = OwnedPrincipal {
             client: ClientId::new("c"),
@@ -258,13 +279,9 @@ mod tests {
             zone: "".into(),
             grant: None,
         };
-        let wish = AclRequest::Subscribe {
-            filter: "a".into(),
-            qos: Qos::AtMostOnce,
-        };
         AuthzJob {
             asker,
-            wishes: vec![wish; 2],
+            wishes: vec![subscribe("a"); 2],
             occasion,
         }
     }
@@ -294,16 +311,7 @@ mod tests {
         ] {
             let scope = (ShardId(0), ConnectionKey::from_bits(1));
             authorizer.judge(access.clone(), scope, job(occasion));
-            let told = answered.recv().await;
-            let Some((
-                _,
-                ControlInput::Authorized {
-                    verdicts, lasts, ..
-                },
-            )) = told
-            else {
-                panic!("{told:?}");
-            };
+            let (_, verdicts, lasts) = authorized(answered.recv().await);
             assert_eq!((verdicts, lasts), (expected, lasting));
         }
     }
@@ -327,10 +335,7 @@ mod tests {
         let (answers, mut answered) = mpsc::channel(1);
         let scope = (ShardId(0), ConnectionKey::from_bits(1));
         ExternalAuthorizer::new(answers, second).judge(access, scope, job(AclTrigger::Packet));
-        let told = answered.recv().await;
-        let Some((_, ControlInput::Authorized { verdicts, .. })) = told else {
-            panic!("{told:?}");
-        };
+        let (_, verdicts, _) = authorized(answered.recv().await);
         assert_eq!(verdicts, [Permission::Deny; 2]);
     }
 
@@ -349,11 +354,7 @@ mod tests {
         };
         let asker = job(AclTrigger::Packet).asker;
         for (filter, is_kept) in [("a", true), ("pay/x", false), ("#", false), ("+", false)] {
-            let wish = AclRequest::Subscribe {
-                filter: filter.into(),
-                qos: Qos::AtMostOnce,
-            };
-            let lasts = access.lasts(&asker, &wish);
+            let lasts = access.lasts(&asker, &subscribe(filter));
             assert_eq!(!lasts.is_zero(), is_kept, "{filter}");
         }
     }
@@ -383,17 +384,7 @@ mod tests {
         (0..5000).for_each(|number| ask(&silent, number));
         ask(&kind, 5000);
         let told = timeout(Duration::from_mins(1), answered.recv()).await;
-        let Ok(Some((
-            _,
-            ControlInput::Authorized {
-                connection,
-                verdicts,
-                ..
-            },
-        ))) = told
-        else {
-            panic!("{told:?}");
-        };
+        let (connection, verdicts, _) = authorized(told.expect("in time"));
         assert_eq!(connection, ConnectionKey::from_bits(5000));
         assert_eq!(verdicts, [Permission::Allow; 2]);
         let words = providers

@@ -92,8 +92,8 @@ impl AccessChain {
     }
 
     /// For how long the answer to a client's wish holds.
-    pub(crate) fn lasts(&self, asker: &OwnedPrincipal, wish: &AclRequest) -> Duration {
-        let is_excluded = |rule: &Arc<AclRule>| rule.fits(&asker.who(), &wish.intent());
+    pub(crate) fn lasts(&self, asker: &OwnedPrincipal, request: &AclRequest) -> Duration {
+        let is_excluded = |rule: &Arc<AclRule>| rule.fits(&asker.who(), &request.intent());
         if self.asked_each_time.as_ref().is_some_and(is_excluded) {
             Duration::ZERO
         } else {

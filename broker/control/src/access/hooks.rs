@@ -31,7 +31,7 @@ pub trait AccessHooks: Debug + Send + Sync {
     async fn authorize(
         &self,
         asker: OwnedPrincipal,
-        wish: AclRequest,
+        request: AclRequest,
         is_allowed: bool,
     ) -> Option<Decision>;
 }

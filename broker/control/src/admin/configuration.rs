@@ -138,12 +138,12 @@ async fn apply(
     applied: Applied,
     change: Option<ConfigChange>,
 ) -> Result<String, String> {
-    let wish = ConfigAction::Apply(SharedConfig {
+    let action = ConfigAction::Apply(SharedConfig {
         lineage: applied.lineage,
         values: applied.state.values.clone(),
         change,
     });
-    let result = reload::request(&shared.reload, wish).await;
+    let result = reload::request(&shared.reload, action).await;
     let (version, error) = (applied.state.version, result.clone().err());
     let alarm = error.as_ref().map(|error| {
         format!(

@@ -239,8 +239,8 @@ impl BrokerHandle {
     }
 
     /// What one shard finds; `None` if it was silent for a second. What it was to do it may do later.
-    pub async fn inquire(&self, shard: ShardId, inquiry: AdminQuery) -> Option<AdminReply> {
-        self.0.dispatcher.inquire(shard, inquiry).await
+    pub async fn inquire(&self, shard: ShardId, query: AdminQuery) -> Option<AdminReply> {
+        self.0.dispatcher.inquire(shard, query).await
     }
 
     /// Has everything asked for again that servers and databases have said about rights, on all nodes of a cluster. False if a shard was

@@ -80,8 +80,8 @@ impl DispatcherHandle {
     }
 
     /// What one shard finds; `None` if it did not answer in time. What it was to do it may do later.
-    pub(crate) async fn inquire(&self, shard: ShardId, inquiry: AdminQuery) -> Option<AdminReply> {
-        let asked = self.ask(|answer| Request::Inquire(shard, inquiry, answer));
+    pub(crate) async fn inquire(&self, shard: ShardId, query: AdminQuery) -> Option<AdminReply> {
+        let asked = self.ask(|answer| Request::Inquire(shard, query, answer));
         tokio::time::timeout(ANSWER_TIMEOUT, asked).await.ok()?
     }
 
@@ -318,8 +318,8 @@ impl Dispatcher {
             }
             // Nobody listens only when the process ends.
             ControlOutput::Rule(report) => _ = self.rule_reports.send(report),
-            ControlOutput::Seen(sight) => {
-                self.subscribers.show(&Arc::from(sight));
+            ControlOutput::Seen(event) => {
+                self.subscribers.show(&Arc::from(event));
                 self.tell_watched().await;
             }
             ControlOutput::Replaced(access) => {

@@ -46,10 +46,10 @@ impl TraceEvents {
 
     /// The next one; `None`: nobody shows anything any more.
     pub async fn recv(&mut self) -> Option<Arc<TraceEvent>> {
-        let sight = self.seen.recv().await?;
+        let event = self.seen.recv().await?;
         self.waiting
-            .fetch_sub(sight.packets.len(), Ordering::Relaxed);
-        Some(sight)
+            .fetch_sub(event.packets.len(), Ordering::Relaxed);
+        Some(event)
     }
 
     /// Whether nobody shows anything any more.
@@ -62,10 +62,10 @@ impl TraceEvents {
 impl TraceSender {
     /// Shows something; false: too much waits already, and it is missed.
     #[must_use]
-    pub fn show(&self, sight: &Arc<TraceEvent>) -> bool {
-        let bytes = sight.packets.len();
+    pub fn show(&self, event: &Arc<TraceEvent>) -> bool {
+        let bytes = event.packets.len();
         let waiting = self.waiting.fetch_add(bytes, Ordering::Relaxed);
-        let is_shown = waiting < EVENTS_BYTES_MAX && self.seen.try_send(Arc::clone(sight)).is_ok();
+        let is_shown = waiting < EVENTS_BYTES_MAX && self.seen.try_send(Arc::clone(event)).is_ok();
         if !is_shown {
             self.waiting.fetch_sub(bytes, Ordering::Relaxed);
         }
@@ -107,11 +107,11 @@ impl TraceSubscribers {
     }
 
     /// Shows something to everybody who wants to see it.
-    pub(crate) fn show(&self, sight: &Arc<TraceEvent>) {
+    pub(crate) fn show(&self, event: &Arc<TraceEvent>) {
         for (whom, sender) in &self.all {
-            if whom.wants(sight) {
+            if whom.wants(event) {
                 // Who is too slow misses it.
-                let _ = sender.show(sight);
+                let _ = sender.show(event);
             }
         }
     }
@@ -140,7 +140,7 @@ mod tests {
     #[tokio::test]
     async fn large_packets_that_wait_for_a_slow_watcher_are_few() {
         let (sender, mut events) = TraceEvents::channel();
-        let sight = Arc::new(TraceEvent {
+        let event = Arc::new(TraceEvent {
             client: "c".into(),
             peer: "10.0.0.7:4000".parse().expect("valid"),
             version: Version::V5,
@@ -151,7 +151,7 @@ mod tests {
             acl_trace: None,
             missed: 0,
         });
-        let show = || (0..5).filter(|_| sender.show(&sight)).count();
+        let show = || (0..5).filter(|_| sender.show(&event)).count();
         assert_eq!(show(), 2);
         assert!(events.recv().await.is_some());
         assert_eq!(show(), 1);

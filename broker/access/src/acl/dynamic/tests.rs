@@ -3,9 +3,9 @@
 use proptest::prelude::*;
 use serde_json::json;
 use shard_engine::{Access, AclRules as _, Permission};
-use wire_message::Qos;
 
 use super::*;
+use crate::acl::fixtures::{principal, publish};
 use crate::acl::pattern::Pattern;
 use crate::acl::record::condition;
 use crate::acl::rule::{Actions, Effect};
@@ -31,20 +31,7 @@ fn changed(acl: &DynamicAcl, lines: &str) -> DynamicAcl {
 fn who<'a>(client: &'a str, username: Option<&'a str>, is_user: bool) -> Principal<'a> {
     Principal {
         client,
-        username,
-        is_user,
-        address: [192, 0, 2, 1].into(),
-        listener: "tcp:default",
-        zone: "",
-        grant: None,
-    }
-}
-
-const fn publish(topic: &str) -> AclAction<'_> {
-    AclAction::Publish {
-        topic,
-        qos: Qos::AtMostOnce,
-        retain: false,
+        ..principal(username, is_user)
     }
 }
 

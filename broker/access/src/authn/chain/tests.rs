@@ -8,6 +8,7 @@ use wire_message::Seed;
 use wire_mqtt::Version;
 
 use super::*;
+use crate::backend::record::tests::row;
 use crate::backend::{
     Answer, Dialect, OnTimeout, Purpose, QueryTemplate, RequestForm, RequestTemplate, SqlTemplate,
 };
@@ -17,6 +18,16 @@ const T0: UnixMillis = UnixMillis(0);
 
 fn users(text: &str) -> Users {
     Users::parse(text, Seed(7)).expect("valid")
+}
+
+fn passwords(key: UserKey, text: &str) -> Authenticator {
+    Authenticator::Passwords(Passwords::of(key, users(text)))
+}
+
+/// The line of a user whose password is stored for SCRAM.
+fn scram_user(name: &str, hash: ScramHash, password: &[u8]) -> String {
+    let stored = scram_password(hash, password, b"0123456789abcdef");
+    format!("{name}:{stored}")
 }
 
 fn auth<'a>(username: Option<&'a str>, password: Option<&'a str>) -> AuthRequest<'a> {
@@ -47,14 +58,8 @@ type Row = (
 #[test]
 fn the_first_authenticator_that_knows_the_client_decides() {
     let chain = Chain::from_iter([
-        Authenticator::Passwords(Passwords::of(
-            UserKey::Username,
-            users("alice:$plain$a\nroot:$plain$r:superuser"),
-        )),
-        Authenticator::Passwords(Passwords::of(
-            UserKey::Username,
-            users("alice:$plain$other\nbob:$plain$b"),
-        )),
+        passwords(UserKey::Username, "alice:$plain$a\nroot:$plain$r:superuser"),
+        passwords(UserKey::Username, "alice:$plain$other\nbob:$plain$b"),
     ]);
     let wrong = Err(Refusal::UNKNOWN);
     let table: [Row; 9] = [
@@ -78,10 +83,7 @@ fn the_first_authenticator_that_knows_the_client_decides() {
 
 #[test]
 fn users_can_be_known_by_their_client_id() {
-    let chain = Chain::from_iter([Authenticator::Passwords(Passwords::of(
-        UserKey::ClientId,
-        users("c:$plain$x"),
-    ))]);
+    let chain = Chain::from_iter([passwords(UserKey::ClientId, "c:$plain$x")]);
     let granted = authenticate(&chain, &auth(Some("whoever"), Some("x")));
     assert!(
         !granted.expect("the password is right").is_user,
@@ -119,7 +121,7 @@ fn with_backend(on_timeout: OnTimeout) -> Chain {
             on_timeout,
             written: Box::default(),
         }),
-        Authenticator::Passwords(Passwords::of(UserKey::Username, users("alice:$plain$a"))),
+        passwords(UserKey::Username, "alice:$plain$a"),
     ])
 }
 
@@ -216,10 +218,9 @@ fn say_in(
 #[test]
 fn a_method_that_nobody_here_can_use_is_refused() {
     let (alice, bob) = ("alice:$plain$a", b"n,,n=bob,r=x");
-    let scram = scram_password(ScramHash::Sha512, b"b", b"0123456789abcdef");
-    let plain = Passwords::of(UserKey::Username, users(alice));
-    let mixed = Passwords::of(UserKey::Username, users(&format!("{alice}\nbob:{scram}")));
-    let [plain, mixed] = [plain, mixed].map(|it| Chain::from_iter([Authenticator::Passwords(it)]));
+    let both = format!("{alice}\n{}", scram_user("bob", ScramHash::Sha512, b"b"));
+    let plain = Chain::from_iter([passwords(UserKey::Username, alice)]);
+    let mixed = Chain::from_iter([passwords(UserKey::Username, &both)]);
     for (chain, method, is_known) in [
         (&plain, "SCRAM-SHA-512", false),
         (&mixed, "SCRAM-SHA-256", false),
@@ -241,12 +242,8 @@ fn a_method_that_nobody_here_can_use_is_refused() {
 
 #[test]
 fn a_last_message_without_a_first_one_proves_nothing() {
-    let text = format!(
-        "bob:{}",
-        scram_password(ScramHash::Sha256, b"b", b"0123456789abcdef")
-    );
-    let users = Passwords::of(UserKey::Username, users(&text));
-    let chain = Chain::from_iter([Authenticator::Passwords(users)]);
+    let text = scram_user("bob", ScramHash::Sha256, b"b");
+    let chain = Chain::from_iter([passwords(UserKey::Username, &text)]);
     let last = b"c=biws,r=xours,p=AAAA";
     for memory in [None, Some(AuthState(Arc::new(7)))] {
         let step = say(&chain, "SCRAM-SHA-256", last, memory);
@@ -261,8 +258,7 @@ fn a_last_message_without_a_first_one_proves_nothing() {
 fn who_is_deleted_on_the_way_does_not_come_in() {
     let hash = ScramHash::Sha256;
     let user = |password: &[u8]| {
-        let kept = scram_password(hash, password, b"0123456789abcdef");
-        let line = format!("bob:{kept}:superuser");
+        let line = scram_user("bob", hash, password) + ":superuser";
         Some(User::parse(&line).expect("valid").1)
     };
     let chain = Chain::from_iter([Authenticator::Passwords(Passwords {
@@ -320,10 +316,7 @@ fn wrong_passwords_count_for_whom_the_client_says_it_is() {
 
 #[test]
 fn users_may_have_to_use_scram() {
-    let text = format!(
-        "bob:{}",
-        scram_password(ScramHash::Sha256, b"b", b"0123456789abcdef")
-    );
+    let text = scram_user("bob", ScramHash::Sha256, b"b");
     for only_by_scram in [false, true] {
         let chain = Chain::from_iter([Authenticator::Passwords(Passwords {
             only_by_scram,
@@ -349,12 +342,6 @@ fn a_database_knows_hashes_and_the_password_stays_here() {
             on_timeout: OnTimeout::Deny,
             written: Box::default(),
         })])
-    };
-    let row = |pairs: &[(&str, &str)]| -> crate::backend::Row {
-        let pairs = pairs.iter();
-        pairs
-            .map(|(name, value)| ((*name).into(), (*value).to_owned()))
-            .collect()
     };
     // SHA-256 of `NaClcorrect horse`.
     let hash = "cc0c19e7e854dad3a1ac59d270a830024c7d2efa248ea80d0a27223f30bbf504";
@@ -406,7 +393,7 @@ fn a_database_knows_hashes_and_the_password_stays_here() {
 fn an_authenticator_can_be_for_some_clients_only() {
     let link = |users_: &str, listeners: &[&str], precondition: Option<&str>| Link {
         name: Box::default(),
-        authenticator: Authenticator::Passwords(Passwords::of(UserKey::Username, users(users_))),
+        authenticator: passwords(UserKey::Username, users_),
         precondition: precondition.map(|text| Expression::parse(text).expect("valid")),
         listeners: listeners.iter().map(|name| (*name).into()).collect(),
     };
@@ -457,10 +444,9 @@ fn an_authenticator_can_be_for_some_clients_only() {
 /// Else it would be told that there are such users, or guess at their passwords for nothing.
 #[test]
 fn who_is_passed_by_is_not_asked_for_proofs_either() {
-    let users = users("c:$plain$x");
     let chain = Chain::from_iter([Link {
         precondition: Some(Expression::parse("listener == 'ssl:a'").expect("valid")),
-        ..Authenticator::Passwords(Passwords::of(UserKey::ClientId, users)).into()
+        ..passwords(UserKey::ClientId, "c:$plain$x").into()
     }]);
     let auth = auth(Some("alice"), Some("x"));
     assert_eq!(chain.names(&auth).len(), 1);
@@ -475,10 +461,10 @@ fn who_is_passed_by_is_not_asked_for_proofs_either() {
 #[test]
 fn nobody_gets_past_a_precondition_under_another_name_than_he_proves() {
     let hash = ScramHash::Sha256;
-    let admin = format!("admin:{}", scram_password(hash, b"a", b"0123456789abcdef"));
+    let admin = scram_user("admin", hash, b"a");
     let chain = Chain::from_iter([Link {
         precondition: Some(Expression::parse("username != 'admin'").expect("valid")),
-        ..Authenticator::Passwords(Passwords::of(UserKey::Username, users(&admin))).into()
+        ..passwords(UserKey::Username, &admin).into()
     }]);
     for (name, is_heard) in [("admin", false), ("bob", true)] {
         let step = AuthenticationStep {

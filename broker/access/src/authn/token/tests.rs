@@ -13,6 +13,7 @@ use shard_engine::{AclAction, Permission, Principal};
 use wire_message::Qos;
 
 use super::*;
+use crate::acl::fixtures::{principal, publish};
 use crate::credentials::{Algorithm, KeyError, KeySet};
 
 const SECRET: &[u8; 32] = b"a secret of thirty-two bytes....";
@@ -27,6 +28,14 @@ fn settings() -> TokenSettings {
         is_required: false,
         disconnect_after_expire: true,
         nbf_leeway: Duration::ZERO,
+    }
+}
+
+/// Settings that require the claim `name` to be `text`.
+fn wanting(name: &str, text: &str) -> TokenSettings {
+    TokenSettings {
+        claims: vec![(name.into(), text.into())],
+        ..settings()
     }
 }
 
@@ -165,10 +174,6 @@ fn times_hold_and_a_time_that_is_none_is_refused() {
 
 #[test]
 fn claims_have_to_name_the_client() {
-    let wanting = |name: &str, text: &str| TokenSettings {
-        claims: vec![(name.into(), text.into())],
-        ..settings()
-    };
     for (claims, allowed) in [
         (json!({"sub": "id-c-u"}), true),
         (json!({"sub": "id-c-x"}), false),
@@ -189,10 +194,7 @@ fn who_is_named_together_with_something_else_is_not_known_by_name() {
         ("${clientid}-${username}", "c-u", false),
         ("${clientid}", "c", false),
     ] {
-        let settings = TokenSettings {
-            claims: vec![("sub".into(), template.into())],
-            ..settings()
-        };
+        let settings = wanting("sub", template);
         let token = sign(&json!({"alg": "HS256"}), &json!({"sub": sub}));
         let Outcome::Allow(grant) = judge(settings, &token) else {
             panic!("{template} is filled");
@@ -229,10 +231,7 @@ fn a_token_in_the_user_name_says_who_the_user_is() {
 
 #[test]
 fn a_claim_that_is_missing_names_nobody() {
-    let settings = TokenSettings {
-        claims: vec![("sub".into(), "${username}".into())],
-        ..settings()
-    };
+    let settings = wanting("sub", "${username}");
     let tokens = Tokens::new(TokenKey::secret(SECRET).expect("long enough"), settings);
     let token = sign(&json!({"alg": "HS256"}), &json!({}));
     let nameless = AuthRequest {
@@ -252,6 +251,7 @@ fn a_token_brings_rules_in_either_form() {
     ]});
     let lists = json!({"acl": {"pub": ["a/#"], "sub": [], "all": ["own/${clientid}"]}});
     let publish = |topic, qos, retain| AclAction::Publish { topic, qos, retain };
+    let subscribe = |filter, qos| AclAction::Subscribe { filter, qos };
     let (allow, deny, open) = (Permission::Allow, Permission::Deny, Permission::Undecided);
     let (qos0, qos2) = (Qos::AtMostOnce, Qos::ExactlyOnce);
     let table = [
@@ -260,35 +260,16 @@ fn a_token_brings_rules_in_either_form() {
         (publish("a/y", qos2, false), open, allow),
         (publish("own/c", qos2, false), allow, allow),
         (publish("own/d", qos2, false), open, open),
-        (
-            AclAction::Subscribe {
-                filter: "own/c",
-                qos: qos2,
-            },
-            allow,
-            allow,
-        ),
-        (
-            AclAction::Subscribe {
-                filter: "a/#",
-                qos: qos0,
-            },
-            open,
-            open,
-        ),
+        (subscribe("own/c", qos2), allow, allow),
+        (subscribe("a/#", qos0), open, open),
     ];
     for (claims, second) in [(each, false), (lists, true)] {
         let Outcome::Allow(grant) = with(&claims) else {
             panic!("{claims} is fine");
         };
         let who = Principal {
-            client: "c",
-            username: None,
-            is_user: true,
             address: [127, 0, 0, 1].into(),
-            listener: "tcp:default",
-            zone: "",
-            grant: None,
+            ..principal(None, true)
         };
         let rules = grant.rules.expect("it has some");
         for (intent, first, other) in table {
@@ -309,22 +290,9 @@ fn rules_of_a_token_can_be_for_a_network() {
         let Outcome::Allow(grant) = with(&json!({"acl": [rule]})) else {
             panic!("{network} is fine");
         };
-        let who = Principal {
-            client: "c",
-            username: None,
-            is_user: false,
-            address: [192, 0, 2, 1].into(),
-            listener: "tcp:default",
-            zone: "",
-            grant: None,
-        };
-        let intent = AclAction::Publish {
-            topic: "a",
-            qos: Qos::AtMostOnce,
-            retain: false,
-        };
+        let who = principal(None, false);
         let rules = grant.rules.expect("it has some");
-        assert_eq!(rules.permit(&who, &intent), expected, "{network}");
+        assert_eq!(rules.permit(&who, &publish("a")), expected, "{network}");
     }
 }
 

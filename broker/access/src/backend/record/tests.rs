@@ -3,7 +3,7 @@
 use super::*;
 use crate::acl::RULES_MAX;
 
-fn row(pairs: &[(&str, &str)]) -> Row {
+pub(crate) fn row(pairs: &[(&str, &str)]) -> Row {
     let pairs = pairs.iter();
     pairs
         .map(|(name, value)| ((*name).into(), (*value).to_owned()))

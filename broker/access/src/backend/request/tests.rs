@@ -5,6 +5,7 @@ use wire_message::Qos;
 
 use super::*;
 use crate::backend::query::Request;
+use crate::backend::template;
 
 fn pairs(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
     let pairs = pairs.iter();
@@ -16,14 +17,8 @@ fn pairs(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
 fn facts<'a>(client: &'a str, username: &'a str, password: &'a str) -> Facts<'a> {
     Facts {
         client,
-        username: Some(username),
         password: Some(password),
-        peer: "192.0.2.1:5000".parse().expect("valid"),
-        wish: None,
-        attributes: None,
-        certificate: None,
-        listener: "tcp:default",
-        zone: "",
+        ..template::tests::facts(Some(username))
     }
 }
 

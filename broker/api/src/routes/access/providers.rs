@@ -237,15 +237,9 @@ async fn find(
 /// List the authenticator chain, in order
 #[utoipa::path(get, path = "/authentication", tag = "Access", responses((status = 200, body = [AuthenticatorView])))]
 pub(crate) async fn list_authenticators(context: Context) -> Json<Vec<AuthenticatorView>> {
-    let all = context
-        .broker
-        .providers(Purpose::Authentication)
-        .await
-        .into_iter();
-    Json(
-        all.map(|(provider, _)| AuthenticatorView::new(provider, &context))
-            .collect(),
-    )
+    let all = context.broker.providers(Purpose::Authentication).await;
+    let view = |(provider, _)| AuthenticatorView::new(provider, &context);
+    Json(all.into_iter().map(view).collect())
 }
 
 /// Show an authenticator
@@ -291,14 +285,9 @@ pub(crate) async fn authenticator_status(
 /// List the ACL sources, in order
 #[utoipa::path(get, path = "/authorization/sources", tag = "Access", responses((status = 200, body = SourcesView)))]
 pub(crate) async fn list_sources(context: Context) -> Json<SourcesView> {
-    let all = context
-        .broker
-        .providers(Purpose::Authorization)
-        .await
-        .into_iter();
-    let sources = all
-        .map(|(provider, _)| SourceView::new(provider, &context))
-        .collect();
+    let all = context.broker.providers(Purpose::Authorization).await;
+    let view = |(provider, _)| SourceView::new(provider, &context);
+    let sources = all.into_iter().map(view).collect();
     Json(SourcesView { sources })
 }
 

@@ -53,7 +53,7 @@ pub(crate) struct AclVerdict {
 }
 
 impl AclQuery {
-    fn wish(&self) -> Result<AclRequest, Problem> {
+    fn acl_request(&self) -> Result<AclRequest, Problem> {
         let (topic, qos, retain) = (self.topic.as_str(), quality(self.qos)?, self.retain);
         let invalid = |why: String| Problem::bad_request(format!("`topic`: {why}"));
         match self.action {
@@ -81,7 +81,7 @@ pub(crate) async fn check_acl(
     broker: BrokerHandle,
     Parameters(query): Parameters<AclQuery>,
 ) -> Result<Json<AclVerdict>, Problem> {
-    let wish = query.wish()?;
+    let request = query.acl_request()?;
     let given = |text: Option<String>| text.filter(|text| !text.is_empty());
     let address = given(query.peerhost).map_or(Ok(Ipv4Addr::LOCALHOST.into()), |text| {
         text.parse::<IpAddr>()
@@ -99,7 +99,7 @@ pub(crate) async fn check_acl(
         listener: listener.into(),
         grant: None,
     };
-    let (permission, reason) = broker.test_access(client, &wish).await;
+    let (permission, reason) = broker.test_access(client, &request).await;
     let result = match permission {
         Permission::Allow => "allow",
         Permission::Deny | Permission::Disconnect => "deny",

@@ -50,8 +50,8 @@ async fn read(
 ) -> Result<Json<ClientMessages>, Problem> {
     for shard in broker.shards() {
         let client = client.into();
-        let inquiry = AdminQuery::Messages(MessagesOf { client, are_sent });
-        match broker.inquire(shard, inquiry).await {
+        let query = AdminQuery::Messages(MessagesOf { client, are_sent });
+        match broker.inquire(shard, query).await {
             Some(AdminReply::Messages(Some(messages))) => {
                 let data = messages.into_iter().map(ClientMessage::from).collect();
                 return Ok(Json(ClientMessages { data }));

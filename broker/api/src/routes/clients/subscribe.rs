@@ -62,10 +62,10 @@ impl Audited for UnsubscribeRequest {
 /// What the client would be told, by whichever shard it lives on.
 async fn told(
     broker: &BrokerHandle,
-    inquiry: impl Fn() -> AdminQuery,
+    query: impl Fn() -> AdminQuery,
 ) -> Result<ReasonCode, Problem> {
     for shard in broker.shards() {
-        match broker.inquire(shard, inquiry()).await {
+        match broker.inquire(shard, query()).await {
             Some(AdminReply::Subscribed(Some(code))) => return Ok(code),
             Some(_) => {}
             None => return Err(Problem::silent_shard()),
@@ -96,14 +96,14 @@ async fn make(
         },
         ..Subscription::default()
     };
-    let inquiry = || {
+    let query = || {
         AdminQuery::Subscribe(Box::new(AdminSubscription {
             client: client.into(),
             filter: wanted.topic.as_str().into(),
             subscription,
         }))
     };
-    let code = told(broker, inquiry).await?;
+    let code = told(broker, query).await?;
     if code.is_error() {
         let (topic, code) = (&wanted.topic, code.byte());
         let message =
@@ -118,8 +118,8 @@ async fn make(
 }
 
 async fn end(broker: &BrokerHandle, client: &str, end: UnsubscribeRequest) -> Result<(), Problem> {
-    let inquiry = || AdminQuery::Unsubscribe(client.into(), end.topic.as_str().into());
-    told(broker, inquiry).await.map(drop)
+    let query = || AdminQuery::Unsubscribe(client.into(), end.topic.as_str().into());
+    told(broker, query).await.map(drop)
 }
 
 /// Subscribe on behalf of a connected client

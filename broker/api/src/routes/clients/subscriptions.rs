@@ -152,8 +152,8 @@ pub(crate) fn quality(number: u8) -> Result<Qos, Problem> {
     qos.ok_or_else(|| Problem::bad_request("`qos` must be 0, 1 or 2"))
 }
 
-pub(crate) fn subscriptions(finding: AdminReply) -> Option<ListPage<SubscriptionView>> {
-    if let AdminReply::Subscriptions(part) = finding {
+pub(crate) fn subscriptions(reply: AdminReply) -> Option<ListPage<SubscriptionView>> {
+    if let AdminReply::Subscriptions(part) = reply {
         Some(part)
     } else {
         None

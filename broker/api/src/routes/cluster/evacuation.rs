@@ -140,15 +140,6 @@ fn begin(
     Ok(StatusCode::OK)
 }
 
-fn end(broker: &BrokerHandle, name: &str) -> Result<StatusCode, Problem> {
-    is_asked(broker, name)?;
-    let nothing = || Problem::not_found("no evacuation or rebalance is in progress on this node");
-    broker
-        .end_evacuation()
-        .then_some(StatusCode::OK)
-        .ok_or_else(nothing)
-}
-
 /// Drain a node: move all its clients and sessions to other nodes, so that it can be taken out of the cluster
 #[utoipa::path(post, path = "/load_rebalance/{node}/evacuation/start", tag = "Nodes", params(("node" = String, Path,)), request_body = EvacuationRequest, responses((status = 200, description = "Started")))]
 pub(crate) async fn evacuate(
@@ -166,7 +157,12 @@ pub(crate) async fn end_evacuation(
     broker: BrokerHandle,
     Named(name): Named,
 ) -> Result<StatusCode, Problem> {
-    end(&broker, &name)
+    is_asked(&broker, &name)?;
+    let nothing = || Problem::not_found("no evacuation or rebalance is in progress on this node");
+    broker
+        .end_evacuation()
+        .then_some(StatusCode::OK)
+        .ok_or_else(nothing)
 }
 
 /// Rebalance a node: move the sessions that exceed its share to other nodes
@@ -186,7 +182,7 @@ pub(crate) async fn end_rebalance(
     broker: BrokerHandle,
     Named(name): Named,
 ) -> Result<StatusCode, Problem> {
-    end(&broker, &name)
+    end_evacuation(broker, Named(name)).await
 }
 
 /// Show the status of this node's evacuation or rebalance

@@ -133,12 +133,8 @@ pub(crate) async fn list_exhooks(
     broker: BrokerHandle,
     Extension(integration): Extension<Integration>,
 ) -> Json<Vec<ExhookView>> {
-    Json(
-        servers(&integration)
-            .iter()
-            .map(|it| view(it, &broker))
-            .collect(),
-    )
+    let servers = servers(&integration);
+    Json(servers.iter().map(|it| view(it, &broker)).collect())
 }
 
 /// Add an ExHook server at the end

@@ -103,11 +103,8 @@ impl Gateway {
         for shard in self.context.broker.shards() {
             for clients in clients.chunks(INQUIRY_ROWS_MAX) {
                 let (clients, command) = (clients.to_vec(), command.clone());
-                let found = self
-                    .context
-                    .broker
-                    .inquire(shard, AdminQuery::Gateway { clients, command })
-                    .await;
+                let query = AdminQuery::Gateway { clients, command };
+                let found = self.context.broker.inquire(shard, query).await;
                 let Some(AdminReply::Gateway(found)) = found else {
                     return Err(Problem::silent_shard());
                 };

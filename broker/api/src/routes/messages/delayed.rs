@@ -118,8 +118,8 @@ impl DelayedMessage {
 
 /// The next messages of a shard.
 async fn part(broker: &BrokerHandle, behind: Id) -> Result<Vec<DelayedView>, Problem> {
-    let inquiry = AdminQuery::Delayed(behind.message);
-    match broker.inquire(behind.shard, inquiry).await {
+    let query = AdminQuery::Delayed(behind.message);
+    match broker.inquire(behind.shard, query).await {
         Some(AdminReply::Delayed(views)) => Ok(views),
         Some(_) | None => Err(Problem::silent_shard()),
     }

@@ -118,8 +118,8 @@ pub(crate) async fn publish(
     broker: BrokerHandle,
     Body(message): Body<Message>,
 ) -> Result<Json<Published>, Problem> {
-    let posting = posting(message, TopicLimits::new(&broker))?;
-    let published = post(&broker, vec![posting]).await?;
+    let request = publish_request(message, TopicLimits::new(&broker))?;
+    let published = post(&broker, vec![request]).await?;
     let published = published.into_iter().next();
     published.map(Json).ok_or_else(Problem::silent_shard)
 }
@@ -133,32 +133,32 @@ pub(crate) async fn publish_bulk(
     Body(messages): Body<Vec<Message>>,
 ) -> Result<Json<Vec<Published>>, Problem> {
     let limits = TopicLimits::new(&broker);
-    let postings = messages.into_iter().enumerate().map(|(place, message)| {
-        posting(message, limits).map_err(|problem| Problem {
+    let requests = messages.into_iter().enumerate().map(|(place, message)| {
+        publish_request(message, limits).map_err(|problem| Problem {
             message: format!("message {place}: {}", problem.message),
             ..problem
         })
     });
-    let postings = postings.collect::<Result<Vec<_>, _>>()?;
-    post(&broker, postings).await.map(Json)
+    let requests = requests.collect::<Result<Vec<_>, _>>()?;
+    post(&broker, requests).await.map(Json)
 }
 
 /// Has one shard publish everything, which keeps the order; its engine routes to all others.
 async fn post(
     broker: &BrokerHandle,
-    postings: Vec<PublishRequest>,
+    requests: Vec<PublishRequest>,
 ) -> Result<Vec<Published>, Problem> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let first = now.unwrap_or_default().as_nanos();
-    let count = postings.len();
+    let count = requests.len();
     let mut published = Vec::with_capacity(count);
-    let mut postings = postings.into_iter().peekable();
-    while postings.peek().is_some() {
-        let batch: Vec<_> = postings.by_ref().take(POSTINGS_MAX).collect();
+    let mut requests = requests.into_iter().peekable();
+    while requests.peek().is_some() {
+        let batch: Vec<_> = requests.by_ref().take(POSTINGS_MAX).collect();
         let (wanted, before) = (batch.len(), published.len());
-        for (id, posting) in (first..).skip(before).zip(&batch) {
+        for (id, request) in (first..).skip(before).zip(&batch) {
             let id = format!("{id:016X}");
-            let topic = posting.topic.as_str();
+            let topic = request.topic.as_str();
             tracing::debug!(
                 code = "api_publish",
                 id,
@@ -167,8 +167,8 @@ async fn post(
             );
             published.push(Published { id });
         }
-        let finding = broker.inquire(ShardId(0), AdminQuery::Publish(batch)).await;
-        let Some(AdminReply::Published(taken)) = finding else {
+        let reply = broker.inquire(ShardId(0), AdminQuery::Publish(batch)).await;
+        let Some(AdminReply::Published(taken)) = reply else {
             return Err(Problem::silent_shard());
         };
         if taken < wanted {
@@ -182,7 +182,7 @@ async fn post(
 }
 
 /// A message as the engine takes it, if everything in it can be sent to clients.
-fn posting(message: Message, limits: TopicLimits) -> Result<PublishRequest, Problem> {
+fn publish_request(message: Message, limits: TopicLimits) -> Result<PublishRequest, Problem> {
     let topic = TopicName::try_from(message.topic.as_str());
     let topic = topic.map_err(|error| Problem::bad_request(format!("`topic`: {error}")))?;
     limits.check(&message.topic)?;
@@ -248,7 +248,7 @@ mod tests {
             levels_max: 3,
             bytes_max: 10,
         };
-        posting(message, limits).map_err(|problem| problem.message)
+        publish_request(message, limits).map_err(|problem| problem.message)
     }
 
     #[test]

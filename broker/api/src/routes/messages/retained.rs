@@ -161,8 +161,8 @@ async fn part(
     filter: TopicFilter,
     after: Option<RetainedCursor>,
 ) -> Result<shard_engine::RetainedPage, Problem> {
-    let inquiry = AdminQuery::Retained(RetainedQuery { filter, after });
-    match broker.inquire(shard, inquiry).await {
+    let query = AdminQuery::Retained(RetainedQuery { filter, after });
+    match broker.inquire(shard, query).await {
         Some(AdminReply::Retained(part)) => Ok(part),
         Some(_) | None => Err(Problem::silent_shard()),
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::Json;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
-use shard_engine::{AdminQuery, AdminReply, ListPage, PageRequest};
+use shard_engine::{AdminQuery, AdminReply, PageRequest};
 use utoipa::{IntoParams, ToSchema};
 use wire_message::ShardId;
 
@@ -132,22 +132,18 @@ async fn read(broker: &BrokerHandle, span: Span) -> Result<(Vec<Box<str>>, PageM
     // Whoever makes up a cursor may name a shard that there is not.
     let is_there = |from: &Cursor| broker.shards().any(|shard| shard == from.shard);
     let mut place = Some(span.from).filter(is_there);
-    while let Some(Cursor { shard, bookmark }) = place.filter(|_| rows.len() < span.limit) {
+    while let Some(Cursor { shard, cursor }) = place.filter(|_| rows.len() < span.limit) {
         let wanted = PageRequest {
-            from: bookmark,
+            from: cursor,
             skip: 0,
             rows_max: skip.saturating_add(span.limit - rows.len()),
             filter: (),
         };
         let found = broker.inquire(shard, AdminQuery::Topics(wanted)).await;
-        let Some(AdminReply::Topics(ListPage {
-            rows: mut new,
-            next,
-            ..
-        })) = found
-        else {
+        let Some(AdminReply::Topics(page)) = found else {
             return Err(Problem::silent_shard());
         };
+        let mut new = page.rows;
         for before in broker.shards().take_while(|before| *before < shard) {
             if new.is_empty() {
                 break;
@@ -158,8 +154,8 @@ async fn read(broker: &BrokerHandle, span: Span) -> Result<(Vec<Box<str>>, PageM
         let skipped = skip.min(new.len());
         skip -= skipped;
         rows.extend(new.into_iter().skip(skipped));
-        place = match next {
-            Some(bookmark) => Some(Cursor { shard, bookmark }),
+        place = match page.next {
+            Some(cursor) => Some(Cursor { shard, cursor }),
             None => broker.shards().find(|next| *next > shard).map(Cursor::of),
         };
     }

@@ -114,9 +114,9 @@ fn tell(
     tokio::spawn(async move {
         let _place = place;
         let telling = async {
-            while let Some(sight) = events.recv().await {
+            while let Some(event) = events.recv().await {
                 let mut text = String::new();
-                for packet in packets(&sight, form, PAYLOAD_BYTES) {
+                for packet in packets(&event, form, PAYLOAD_BYTES) {
                     text += &serde_json::to_string(&packet).unwrap_or_default();
                     text.push('\n');
                 }

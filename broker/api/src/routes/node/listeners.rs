@@ -231,11 +231,10 @@ async fn set(context: &Context, id: &str, is_open: bool) -> Result<Json<ConfigRe
     let is_known = all(&context.broker)
         .iter()
         .any(|listener| *listener.id == *id);
-    let key = if is_known {
-        key(id)?
-    } else {
+    if !is_known {
         return Err(no_listener());
-    };
+    }
+    let key = key(id)?;
     let values = BTreeMap::from([(format!("{key}.enable"), Some(is_open.to_string()))]);
     configs::change(context, values, false).await
 }

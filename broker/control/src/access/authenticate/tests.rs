@@ -17,12 +17,14 @@ fn access() -> AccessChain {
     access_of(UserKey::Username, "alice:$plain$open:superuser")
 }
 
-fn access_of(key: UserKey, users: &str) -> AccessChain {
+fn passwords(key: UserKey, users: &str) -> Authenticator {
     let users = Users::parse(users, Seed(1)).expect("valid");
-    let passwords = Passwords::of(key, users);
-    let chain = Chain::from_iter([Authenticator::Passwords(passwords)]);
+    Authenticator::Passwords(Passwords::of(key, users))
+}
+
+fn access_of(key: UserKey, users: &str) -> AccessChain {
     AccessChain {
-        chain: Arc::new(chain),
+        chain: Arc::new(Chain::from_iter([passwords(key, users)])),
         ..AccessChain::default()
     }
 }
@@ -41,7 +43,7 @@ fn start(access: AccessChain, timeout: Duration, answers: &Answers) -> AuthWorke
     AuthWorkers::open(settings, access, answers, Denials::new().0).expect("starts")
 }
 
-fn credentials(password: &str) -> Credentials {
+pub(in crate::access) fn credentials(password: &str) -> Credentials {
     Credentials {
         client: ClientId::new("c"),
         username: Some("alice".into()),
@@ -113,15 +115,9 @@ fn who_is_known_quickly_does_not_wait_for_others_passwords() {
 
 #[test]
 fn what_authenticators_say_is_counted() {
-    let users = |line| {
-        Passwords::of(
-            UserKey::Username,
-            Users::parse(line, Seed(1)).expect("valid"),
-        )
-    };
     let link = |name: &str, line| Link {
         name: name.into(),
-        ..Authenticator::Passwords(users(line)).into()
+        ..passwords(UserKey::Username, line).into()
     };
     let mut providers = Providers::default();
     for key in ["first", "second"] {

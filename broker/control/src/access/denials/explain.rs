@@ -30,16 +30,16 @@ pub(super) fn denied(access: &AccessChain, denial: &Denial) -> DenialEvent {
     let Denial {
         asker, act, reason, ..
     } = denial;
-    let (action, wish) = match act {
+    let (action, request) = match act {
         DeniedAction::Connect => ("connect", None),
-        DeniedAction::Keep(wish) => ("keep", Some(wish)),
+        DeniedAction::Keep(request) => ("keep", Some(request)),
         DeniedAction::Stay => ("stay", None),
-        DeniedAction::Will(wish) => ("will", Some(wish)),
-        DeniedAction::Wish(wish @ AclRequest::Publish { .. }) => ("publish", Some(wish)),
-        DeniedAction::Wish(wish @ AclRequest::Subscribe { .. }) => ("subscribe", Some(wish)),
+        DeniedAction::Will(request) => ("will", Some(request)),
+        DeniedAction::Wish(request @ AclRequest::Publish { .. }) => ("publish", Some(request)),
+        DeniedAction::Wish(request @ AclRequest::Subscribe { .. }) => ("subscribe", Some(request)),
     };
-    let why = why(access, denial, wish);
-    let topic = match wish {
+    let why = why(access, denial, request);
+    let topic = match request {
         Some(AclRequest::Publish { topic, .. } | AclRequest::Subscribe { filter: topic, .. }) => {
             &**topic
         }
@@ -62,12 +62,12 @@ pub(super) fn denied(access: &AccessChain, denial: &Denial) -> DenialEvent {
     }
 }
 
-/// What stands against a client, or against its `wish`.
-fn why(access: &AccessChain, denial: &Denial, wish: Option<&AclRequest>) -> String {
+/// What stands against a client, or against its `request`.
+fn why(access: &AccessChain, denial: &Denial, request: Option<&AclRequest>) -> String {
     let (asker, reason) = (&denial.asker, denial.reason);
-    let why = match (denial.deny_reason, wish) {
+    let why = match (denial.deny_reason, request) {
         (DenyReason::Access, None) => return outside(access, asker, reason),
-        (DenyReason::Access, Some(wish)) => return forbidden(access, asker, wish),
+        (DenyReason::Access, Some(request)) => return forbidden(access, asker, request),
         (DenyReason::Door, _) => closed(reason),
         (DenyReason::Expiry, _) => {
             "its credentials have expired: the token's `exp`, or the backend's `expire_at`"
@@ -141,8 +141,12 @@ fn outside(access: &AccessChain, asker: &OwnedPrincipal, reason: ReasonCode) -> 
 }
 
 /// What stands against a client's wish.
-pub(crate) fn forbidden(access: &AccessChain, asker: &OwnedPrincipal, wish: &AclRequest) -> String {
-    match access.policy.reason(&asker.who(), &wish.intent()) {
+pub(crate) fn forbidden(
+    access: &AccessChain,
+    asker: &OwnedPrincipal,
+    request: &AclRequest,
+) -> String {
+    match access.policy.reason(&asker.who(), &request.intent()) {
         DecisionReason::Backend(backend) => {
             let name = access.backends.name(backend).unwrap_or("authorization");
             format!("the decision of `{name}`, or of a later ACL source")

@@ -14,18 +14,18 @@ impl BrokerHandle {
     pub async fn test_access(
         &self,
         mut client: OwnedPrincipal,
-        wish: &AclRequest,
+        request: &AclRequest,
     ) -> (Permission, String) {
         let access = self.0.access.chain().await;
         let policy = &access.policy;
         client.is_user = client.username.is_some() && policy.proves_names();
         let has_hooks = access.hooks.as_ref().is_some_and(|it| it.authorizes());
-        if has_hooks && is_unmatched(policy, &client.who(), &wish.intent()) {
+        if has_hooks && is_unmatched(policy, &client.who(), &request.intent()) {
             let reason = "no rule matches, so plugins and ExHook servers are asked";
             return (Permission::Undecided, reason.to_owned());
         }
-        let (permission, is_matched) = policy.judge(&client.who(), &wish.intent());
-        let reason = match policy.reason(&client.who(), &wish.intent()) {
+        let (permission, is_matched) = policy.judge(&client.who(), &request.intent());
+        let reason = match policy.reason(&client.who(), &request.intent()) {
             DecisionReason::NoMatch if is_matched => "no ACL source is enabled".to_owned(),
             DecisionReason::NoMatch => "no rule matches (`authorization.no_match`)".to_owned(),
             DecisionReason::Backend(backend) => {
@@ -33,7 +33,7 @@ impl BrokerHandle {
                 format!("no earlier rule matches, so `{name}` is asked")
             }
             DecisionReason::Dynamic(..) | DecisionReason::Own | DecisionReason::Rule(_) => {
-                deciding_rule(&access, &client, wish)
+                deciding_rule(&access, &client, request)
             }
         };
         (permission, reason)

@@ -112,41 +112,18 @@ fn kept(expires_at: Option<UnixMillis>) -> Answer {
 #[test]
 fn the_server_tells_what_is_kept_and_is_asked_once() {
     let chain = chain(OnTimeout::Deny);
+    let (unknown, outdated) = (Err(Refusal::UNKNOWN), Err(Refusal::OUTDATED));
+    let alice = ("alice", &b"a"[..]);
     for (who, answer, takes_ms, expected) in [
-        (
-            ("alice", &b"a"[..]),
-            Some(kept(None)),
-            0,
-            Ok(("alice", true)),
-        ),
-        (("alice", b"x"), Some(kept(None)), 0, Err(Refusal::UNKNOWN)),
-        (
-            ("alice", b"a"),
-            Some(kept(None)),
-            60_001,
-            Err(Refusal::OUTDATED),
-        ),
-        (
-            ("alice", b"a"),
-            Some(kept(Some(UnixMillis(5)))),
-            5,
-            Err(Refusal::OUTDATED),
-        ),
-        (("bob", b"b"), Some(Answer::Ignore), 0, Ok(("bob", false))),
-        (
-            ("bob", b"x"),
-            Some(Answer::Ignore),
-            0,
-            Err(Refusal::UNKNOWN),
-        ),
-        (
-            ("carol", b"a"),
-            Some(Answer::Ignore),
-            0,
-            Err(Refusal::UNKNOWN),
-        ),
+        (alice, kept(None), 0, Ok(("alice", true))),
+        (("alice", b"x"), kept(None), 0, unknown),
+        (alice, kept(None), 60_001, outdated),
+        (alice, kept(Some(UnixMillis(5))), 5, outdated),
+        (("bob", b"b"), Answer::Ignore, 0, Ok(("bob", false))),
+        (("bob", b"x"), Answer::Ignore, 0, unknown),
+        (("carol", b"a"), Answer::Ignore, 0, unknown),
     ] {
-        let (_, verdict) = connect(&chain, who, answer, takes_ms).expect("a conversation");
+        let (_, verdict) = connect(&chain, who, Some(answer), takes_ms).expect("a conversation");
         let verdict = verdict.map(|grant| {
             assert!(grant.is_user && grant.answer.is_some() && grant.method.is_some());
             (grant.username, grant.superuser)

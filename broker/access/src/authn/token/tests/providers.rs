@@ -33,11 +33,7 @@ fn the_audience_may_be_a_list() {
         (json!([]), mismatch),
         (json!(null), mismatch),
     ] {
-        let settings = TokenSettings {
-            claims: vec![("aud".into(), "mqtt".into())],
-            ..settings()
-        };
-        let found = refusal(settings, &json!({"aud": audience}));
+        let found = refusal(wanting("aud", "mqtt"), &json!({"aud": audience}));
         assert_eq!(found.as_deref(), expected, "{audience}");
     }
 }

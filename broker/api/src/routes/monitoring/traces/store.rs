@@ -316,8 +316,8 @@ impl Recorder {
         };
         let until = Instant::now() + WRITE_EVERY;
         let mut next = Some(first);
-        while let Some(sight) = next {
-            for packet in packets(&sight, self.spec.payload_encode, self.spec.payload_limit) {
+        while let Some(event) = next {
+            for packet in packets(&event, self.spec.payload_encode, self.spec.payload_limit) {
                 let json = serde_json::to_value(&packet).unwrap_or_default();
                 let line = match self.spec.formatter {
                     Formatter::Json => json.to_string(),

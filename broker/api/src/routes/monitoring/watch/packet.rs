@@ -85,40 +85,40 @@ const fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// Every packet of a sight, in order, with `bytes_max` of payloads at the most. Passwords are never shown.
+/// Every packet of a trace event, in order, with `bytes_max` of payloads at the most. Passwords are never shown.
 pub(crate) fn packets(
-    sight: &TraceEvent,
+    event: &TraceEvent,
     payload: PayloadForm,
     bytes_max: usize,
 ) -> Vec<SeenPacket> {
-    let (from, reader) = if sight.is_from_client {
+    let (from, reader) = if event.is_from_client {
         ("client", Side::Server)
     } else {
         ("broker", Side::Client)
     };
     let mut seen = Vec::new();
-    let mut rest = &sight.packets[..];
+    let mut rest = &event.packets[..];
     while let Ok(Frame::Whole { size }) = frame(rest, u32::MAX) {
         let (packet, more) = rest.split_at(size as usize);
         rest = more;
         let mut row = SeenPacket {
-            time: time::text(sight.at),
-            clientid: sight.client.to_string(),
-            peername: sight.peer.to_string(),
+            time: time::text(event.at),
+            clientid: event.client.to_string(),
+            peername: event.peer.to_string(),
             from,
             packet: packet.first().map_or("", |first| name(*first)),
             size: packet.len(),
-            missed: if seen.is_empty() { sight.missed } else { 0 },
+            missed: if seen.is_empty() { event.missed } else { 0 },
             ..SeenPacket::default()
         };
-        if let Ok(packet) = Packet::decode(packet, sight.version, reader) {
+        if let Ok(packet) = Packet::decode(packet, event.version, reader) {
             row.describe(&packet, |it| payload.show(it, bytes_max));
         }
         // An alias may stand for it.
-        if let Some(topic) = &sight.topic {
+        if let Some(topic) = &event.topic {
             row.topic = Some(topic.as_str().to_owned());
         }
-        if let Some(ruling) = &sight.acl_trace {
+        if let Some(ruling) = &event.acl_trace {
             let texts = |topics: &[Box<str>]| topics.iter().map(ToString::to_string).collect();
             (row.allowed, row.denied) = (texts(&ruling.allowed), texts(&ruling.denied));
         }

@@ -8,9 +8,9 @@ use broker_access::{
 };
 use shard_engine::{CredentialKind, Grant};
 use wire_message::{ClientId, Qos, Seed};
-use wire_mqtt::Version;
 
 use super::*;
+use crate::access::authenticate::tests::credentials;
 
 fn asker(client: &str) -> OwnedPrincipal {
     OwnedPrincipal {
@@ -21,6 +21,14 @@ fn asker(client: &str) -> OwnedPrincipal {
         listener: "tcp:default".into(),
         zone: "".into(),
         grant: None,
+    }
+}
+
+fn publish(topic: &str) -> AclRequest {
+    AclRequest::Publish {
+        topic: topic.into(),
+        qos: Qos::AtMostOnce,
+        retain: false,
     }
 }
 
@@ -41,11 +49,11 @@ fn access() -> AccessChain {
     }
 }
 
-fn why(client: &str, act: DeniedAction, hindrance: DenyReason, reason: ReasonCode) -> String {
+fn why(client: &str, act: DeniedAction, deny_reason: DenyReason, reason: ReasonCode) -> String {
     let denial = Denial {
         asker: asker(client),
         act,
-        deny_reason: hindrance,
+        deny_reason,
         reason,
     };
     let event = denied(&access(), &denial);
@@ -58,11 +66,6 @@ fn why(client: &str, act: DeniedAction, hindrance: DenyReason, reason: ReasonCod
 
 #[test]
 fn a_denial_names_the_rule_and_its_line() {
-    let publish = |topic: &str| AclRequest::Publish {
-        topic: topic.into(),
-        qos: Qos::AtMostOnce,
-        retain: false,
-    };
     let (access, no) = (DenyReason::Access, ReasonCode::NotAuthorized);
     for (act, expected) in [
         (
@@ -94,6 +97,10 @@ fn a_denial_names_the_rule_and_its_line() {
         ReasonCode::Banned,
     );
     assert!(flapping.contains("flapping_detect"), "{flapping}");
+}
+
+#[test]
+fn a_denial_by_a_limit_names_its_setting() {
     let subscribe = DeniedAction::Wish(AclRequest::Subscribe {
         filter: "a".into(),
         qos: Qos::AtMostOnce,
@@ -102,65 +109,28 @@ fn a_denial_names_the_rule_and_its_line() {
         ReasonCode::QuotaExceeded,
         ReasonCode::ConnectionRateExceeded,
     );
-    for (act, hindrance, reason, expected) in [
-        (
-            DeniedAction::Connect,
-            DenyReason::Door,
-            many,
-            "`max_connections`",
-        ),
-        (
-            DeniedAction::Connect,
-            DenyReason::Door,
-            fast,
-            "`max_conn_rate`",
-        ),
-        (
-            DeniedAction::Connect,
-            DenyReason::Door,
-            no,
-            "`access_rules`",
-        ),
-        (
-            DeniedAction::Connect,
-            DenyReason::Pace,
-            fast,
-            "max_conn_rate_per_client",
-        ),
-        (
-            DeniedAction::Connect,
-            DenyReason::Limit,
-            many,
-            "max_connections",
-        ),
-        (
-            DeniedAction::Connect,
-            DenyReason::Limit,
-            fast,
-            "max_conn_rate",
-        ),
-        (subscribe, DenyReason::Limit, many, "max_subscriptions"),
-        (
-            DeniedAction::Connect,
-            DenyReason::Load,
-            ReasonCode::ServerBusy,
-            "overload_protection",
-        ),
+    let (no, busy) = (ReasonCode::NotAuthorized, ReasonCode::ServerBusy);
+    for (deny_reason, reason, expected) in [
+        (DenyReason::Door, many, "`max_connections`"),
+        (DenyReason::Door, fast, "`max_conn_rate`"),
+        (DenyReason::Door, no, "`access_rules`"),
+        (DenyReason::Pace, fast, "max_conn_rate_per_client"),
+        (DenyReason::Limit, many, "max_connections"),
+        (DenyReason::Limit, fast, "max_conn_rate"),
+        (DenyReason::Load, busy, "overload_protection"),
     ] {
-        let why = why("c", act, hindrance, reason);
+        let why = why("c", DeniedAction::Connect, deny_reason, reason);
         assert!(why.contains(expected), "{why}");
     }
+    let why = why("c", subscribe, DenyReason::Limit, many);
+    assert!(why.contains("max_subscriptions"), "{why}");
 }
 
 #[test]
 fn what_no_rule_is_behind_has_reasons_too() {
-    let publish = AclRequest::Publish {
-        topic: "$SYS/a".into(),
-        qos: Qos::AtMostOnce,
-        retain: false,
-    };
+    let publish = publish("$SYS/a");
     let (no, none) = (ReasonCode::NotAuthorized, ReasonCode::TopicNameInvalid);
-    for (act, hindrance, reason, expected) in [
+    for (act, deny_reason, reason, expected) in [
         (DeniedAction::Stay, DenyReason::Expiry, no, "`expire_at`"),
         (DeniedAction::Stay, DenyReason::Name, no, "a different user"),
         (DeniedAction::Connect, DenyReason::Method, no, "method"),
@@ -177,7 +147,7 @@ fn what_no_rule_is_behind_has_reasons_too() {
             "max_topic_levels",
         ),
     ] {
-        let why = why("c", act, hindrance, reason);
+        let why = why("c", act, deny_reason, reason);
         assert!(why.contains(expected), "{why}");
     }
 }
@@ -203,12 +173,7 @@ fn rules_that_came_with_the_client_are_named_as_such() {
         grant: Some(Arc::new(grant)),
         ..asker("c")
     };
-    let wish = AclRequest::Publish {
-        topic: "a".into(),
-        qos: Qos::AtMostOnce,
-        retain: false,
-    };
-    let why = forbidden(&access(), &asker, &wish);
+    let why = forbidden(&access(), &asker, &publish("a"));
     assert_eq!(why, "an ACL rule from its token or authentication backend");
 }
 
@@ -240,20 +205,11 @@ fn a_token_in_place_of_a_name_is_told_to_nobody() {
         };
         assert_eq!(&*denied(&access, &denial).username, expected);
         let credentials = Credentials {
-            client: ClientId::new("c"),
             username: Some("eve".into()),
             password: None,
-            version: Version::V5,
-            listener: "tcp:default".into(),
-            zone: Box::default(),
-            peer: ([192, 0, 2, 1], 5).into(),
-            process: None,
-            certificate: None,
-            step: None,
             proof: CredentialKind::Nothing,
             is_named: is_user,
-            known: None,
-            user_properties: Box::default(),
+            ..credentials("")
         };
         let event = refused(&access, &credentials, None, ReasonCode::ServerBusy);
         assert_eq!(&*event.username, expected);
@@ -278,11 +234,7 @@ fn of_what_is_very_long_the_beginning_is_told() {
             username: Some(long.as_str().into()),
             ..asker(&long)
         },
-        act: DeniedAction::Wish(AclRequest::Publish {
-            topic: long.as_str().into(),
-            qos: Qos::AtMostOnce,
-            retain: false,
-        }),
+        act: DeniedAction::Wish(publish(&long)),
         deny_reason: DenyReason::Access,
         reason: ReasonCode::NotAuthorized,
     };
