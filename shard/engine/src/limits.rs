@@ -348,5 +348,5 @@ pub const WITNESSES_MAX: usize = 1024;
 /// QoS 2 message twice that comes again.
 pub const GROUPS_SEARCHED_MAX: usize = 10;
 
-/// The edition of rights under which nothing was judged: see [`Access::edition`].
+/// The edition of rights under which nothing was judged: see [`crate::Access::edition`].
 pub(crate) const NEVER_JUDGED: u64 = 0;

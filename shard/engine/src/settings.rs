@@ -127,7 +127,7 @@ pub struct ShardInfo {
     pub seed: Seed,
     /// The process's epochs; the same on every shard.
     pub epochs: Arc<Epochs>,
-    /// Between the process's clock and wall time, until [`Engine::set_clock`].
+    /// Between the process's clock and wall time, until [`crate::Engine::set_clock`].
     pub clock: WallClock,
     /// Where the store's numbers begin; `None`: nothing is stored. The seed is the store's then.
     pub store: Option<Number>,

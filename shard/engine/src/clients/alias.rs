@@ -13,14 +13,14 @@ impl Clients {
     pub(super) fn alias(
         &mut self,
         key: ConnectionKey,
-        wish: &DeliveryOptions<'_>,
+        options: &DeliveryOptions<'_>,
         envelope: &Envelope<'_>,
     ) -> Option<AliasUse> {
         let connection = self.connections.get_mut(key)?;
         let (maximum, limit) = (connection.topic_alias_max, connection.packet_bytes_max);
         let form = Form {
             topic_alias: Some((maximum, true)),
-            ..envelope.form(connection.version, wish)
+            ..envelope.form(connection.version, options)
         };
         if limit < u32::MAX && size(envelope.message(), &form) > limit as usize {
             return None;

@@ -220,23 +220,23 @@ impl Clients {
     pub(crate) fn puts_off(
         &mut self,
         key: SessionKey,
-        wish: &DeliveryOptions<'_>,
+        options: &DeliveryOptions<'_>,
         envelope: &mut Envelope<'_>,
     ) -> bool {
         self.cluster.dedup().are_looked_for(envelope.message().qos)
-            && self.puts_aside(key, wish, envelope)
+            && self.puts_aside(key, options, envelope)
     }
 
     fn puts_aside(
         &mut self,
         key: SessionKey,
-        wish: &DeliveryOptions<'_>,
+        options: &DeliveryOptions<'_>,
         envelope: &mut Envelope<'_>,
     ) -> bool {
         let memory = self.cluster.dedup_mut().sessions.get_mut(&key);
         let aside = memory.and_then(|memory| memory.aside.as_mut());
         if let Some(aside) = aside.filter(|aside| aside.len() < ASIDE_MAX) {
-            aside.push(wish.delivery(envelope));
+            aside.push(options.delivery(envelope));
             return true;
         }
         self.has_had(key, envelope, CopySource::Own)
@@ -256,8 +256,8 @@ impl Clients {
                 continue;
             }
             let ids: Vec<u32> = delivery.subscription_ids().collect();
-            let wish = DeliveryOptions::of(&delivery, &ids);
-            self.deliver(key, &wish, &mut envelope, now, out);
+            let options = DeliveryOptions::of(&delivery, &ids);
+            self.deliver(key, &options, &mut envelope, now, out);
         }
     }
 

@@ -28,7 +28,7 @@ impl Clients {
     pub(crate) fn deliver(
         &mut self,
         key: SessionKey,
-        wish: &DeliveryOptions<'_>,
+        options: &DeliveryOptions<'_>,
         envelope: &mut Envelope<'_>,
         now: Instant,
         out: &mut Outputs,
@@ -41,45 +41,49 @@ impl Clients {
             Some((key, connection))
         });
         let may_go =
-            session.is_drained() && (wish.qos == Qos::AtMostOnce || session.outbound.has_room());
+            session.is_drained() && (options.qos == Qos::AtMostOnce || session.outbound.has_room());
         let Some((connection_key, connection)) =
             connection.filter(|(_, connection)| may_go && !connection.congested)
         else {
-            return self.enqueue(key, wish, envelope);
+            return self.enqueue(key, options, envelope);
         };
         let account = (&self.listeners, &mut self.counters);
         if let Some(until) = connection.delays(account, envelope.message(), now) {
             self.hold_back(connection_key, until);
-            return self.enqueue(key, wish, envelope);
+            return self.enqueue(key, options, envelope);
         }
         let unbounded = connection.packet_bytes_max == u32::MAX;
-        if wish.qos == Qos::AtMostOnce {
+        if options.qos == Qos::AtMostOnce {
             let (is_plain, version) = (connection.plain, connection.version);
             if connection.acks.as_ref().is_some_and(|acks| acks.delivers()) {
-                if !self.is_too_large(connection_key, wish, envelope) {
-                    self.send_once(connection_key, wish, envelope, Watermarks::NONE, out);
+                if !self.is_too_large(connection_key, options, envelope) {
+                    self.send_once(connection_key, options, envelope, Watermarks::NONE, out);
                 }
             } else if is_plain {
                 // What most deliveries are: a form that others may share, nothing to look up.
-                let encoded = envelope.encoded(version, wish, &mut out.bytes);
+                let encoded = envelope.encoded(version, options, &mut out.bytes);
                 self.counters.messages_delivered += 1;
-                self.raise_delivered(connection_key, envelope.message(), (wish.qos, wish.retain));
-                self.emit(connection_key, encoded, None, envelope, wish.qos, out);
+                self.raise_delivered(
+                    connection_key,
+                    envelope.message(),
+                    (options.qos, options.retain),
+                );
+                self.emit(connection_key, encoded, None, envelope, options.qos, out);
             } else {
-                self.send_publish(connection_key, wish, None, envelope, out);
+                self.send_publish(connection_key, options, None, envelope, out);
             }
             return Delivered::Done;
         }
-        if !unbounded && self.is_too_large(connection_key, wish, envelope) {
+        if !unbounded && self.is_too_large(connection_key, options, envelope) {
             return Delivered::Done;
         }
         if self.stored(key).is_some() {
-            self.deliver_stored(key, connection_key, wish, envelope, out);
+            self.deliver_stored(key, connection_key, options, envelope, out);
             return Delivered::Done;
         }
-        let delivery = wish.delivery(envelope);
+        let delivery = options.delivery(envelope);
         let id = self.put_in_flight(key, delivery, now);
-        self.send_publish(connection_key, wish, id, envelope, out);
+        self.send_publish(connection_key, options, id, envelope, out);
         Delivered::Done
     }
 
@@ -101,13 +105,13 @@ impl Clients {
     fn enqueue(
         &mut self,
         key: SessionKey,
-        wish: &DeliveryOptions<'_>,
+        options: &DeliveryOptions<'_>,
         envelope: &mut Envelope<'_>,
     ) -> Delivered {
         if self.stored(key).is_some() {
-            return self.enqueue_stored(key, wish, envelope);
+            return self.enqueue_stored(key, options, envelope);
         }
-        let delivery = wish.delivery(envelope);
+        let delivery = options.delivery(envelope);
         self.enqueue_in_memory(key, delivery).0
     }
 
@@ -189,13 +193,13 @@ impl Clients {
         let message = delivery.message().clone();
         let mut envelope = Envelope::shared(&message, now);
         let ids: Vec<u32> = delivery.subscription_ids().collect();
-        let wish = DeliveryOptions {
+        let options = DeliveryOptions {
             group: delivery.group(),
             ..DeliveryOptions::of(&delivery, &ids)
         };
         let stored = self.stored(key).filter(|_| delivery.record().is_some());
-        let is_dropped = self.is_too_large(connection, &wish, &envelope);
-        if wish.qos == Qos::AtMostOnce || is_dropped {
+        let is_dropped = self.is_too_large(connection, &options, &envelope);
+        if options.qos == Qos::AtMostOnce || is_dropped {
             if let Some(number) = stored {
                 self.write_removal(number, &delivery, None);
             }
@@ -205,11 +209,11 @@ impl Clients {
             if stored.is_some() && self.is_strict(connection) {
                 self.store.journal_mut().hurry();
                 let waits = self.waits_written();
-                self.send_once(connection, &wish, &envelope, waits, out);
+                self.send_once(connection, &options, &envelope, waits, out);
             } else if self.has_waiting_publish(connection) {
-                self.send_once(connection, &wish, &envelope, Watermarks::NONE, out);
+                self.send_once(connection, &options, &envelope, Watermarks::NONE, out);
             } else {
-                self.send_publish(connection, &wish, None, &mut envelope, out);
+                self.send_publish(connection, &options, None, &mut envelope, out);
             }
             return;
         }
@@ -219,11 +223,11 @@ impl Clients {
         }
         if self.stored(key).is_some() {
             // A retained message: it has not been in the queue, and is written down with its id.
-            self.deliver_stored(key, connection, &wish, &mut envelope, out);
+            self.deliver_stored(key, connection, &options, &mut envelope, out);
             return;
         }
         let id = self.put_in_flight(key, delivery, now);
-        self.send_publish(connection, &wish, id, &mut envelope, out);
+        self.send_publish(connection, &options, id, &mut envelope, out);
     }
 
     /// Sends the next packet of a resumed session again; false if the window is full.

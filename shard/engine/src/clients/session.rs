@@ -121,7 +121,7 @@ impl Session {
     }
 
     /// Tells the client's tenant how many subscriptions it has.
-    pub(crate) fn tell_tenant(&self) {
+    pub(crate) fn update_tenant(&self) {
         if let Some(permit) = self.permit() {
             permit.set_subscriptions(self.subscriptions.len());
         }
@@ -197,8 +197,8 @@ impl Session {
     }
 
     /// The client is gone, and its will is still to be published.
-    pub(crate) fn set_author(&mut self, asker: OwnedPrincipal, wish: AclRequest) {
-        self.extras.get_or_insert_default().author = Some(Box::new((asker, wish)));
+    pub(crate) fn set_author(&mut self, asker: OwnedPrincipal, request: AclRequest) {
+        self.extras.get_or_insert_default().author = Some(Box::new((asker, request)));
     }
 
     /// Retained messages on their way to new subscriptions.

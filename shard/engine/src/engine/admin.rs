@@ -44,7 +44,7 @@ impl Engine {
                 occasion: AclTrigger::Review,
                 verdicts,
                 lasts,
-            } => self.hear_review(connection, &verdicts, now + lasts, now, out),
+            } => self.handle_recheck(connection, &verdicts, now + lasts, now, out),
             ControlInput::Authorized {
                 connection,
                 occasion,
@@ -54,7 +54,7 @@ impl Engine {
             ControlInput::Hooked {
                 connection,
                 verdict,
-            } => self.hear_hook(connection, verdict, out),
+            } => self.handle_hook(connection, verdict, out),
             ControlInput::Inquire { question, inquiry } => {
                 let finding = self.admin_query(inquiry, now, out);
                 out.control(ControlOutput::Found { question, finding });

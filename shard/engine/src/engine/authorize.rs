@@ -64,17 +64,17 @@ impl Engine {
             retain: publish.retain,
         };
         let (permission, is_matched) = self.clients.judge(session, &intent);
-        let judged = [(intent, permission)];
+        let checked = [(intent, permission)];
         if self.tracer.is_some() {
-            self.note_acl_traces(key, |it| it.asker(session), &judged);
+            self.note_acl_traces(key, |it| it.asker(session), &checked);
         }
         let rights = if permission == Permission::Allow {
             Authorization::ALL
         } else {
-            self.rights_of(key, session, &judged, out)
+            self.rights_of(key, session, &checked, out)
         };
         let unmatched = u64::from(!is_matched);
-        let counts = self.decision_counts(key, session, &judged, &rights, unmatched);
+        let counts = self.decision_counts(key, session, &checked, &rights, unmatched);
         (rights, counts)
     }
 
@@ -107,12 +107,12 @@ impl Engine {
             unmatched += u64::from(!is_matched);
             (intent, permission)
         };
-        let judged: Vec<_> = intents.map(judge).collect();
+        let checked: Vec<_> = intents.map(judge).collect();
         if self.tracer.is_some() {
-            self.note_acl_traces(key, |it| it.asker(session), &judged);
+            self.note_acl_traces(key, |it| it.asker(session), &checked);
         }
-        let rights = self.rights_of(key, session, &judged, out);
-        let counts = self.decision_counts(key, session, &judged, &rights, unmatched);
+        let rights = self.rights_of(key, session, &checked, out);
+        let counts = self.decision_counts(key, session, &checked, &rights, unmatched);
         (rights, counts)
     }
 
@@ -160,11 +160,11 @@ impl Engine {
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
-        judged: &[(AclAction<'_>, Permission)],
+        checked: &[(AclAction<'_>, Permission)],
         out: &mut Outputs,
     ) -> Authorization {
         let asker = |clients: &Clients| clients.asker(session);
-        self.settle_rights(key, asker, judged, DeniedAction::Wish, out)
+        self.settle_rights(key, asker, checked, DeniedAction::Wish, out)
     }
 
     /// Puts together what the snapshot has decided and what the control side says about the rest, now or lately.
@@ -172,25 +172,25 @@ impl Engine {
         &mut self,
         key: ConnectionKey,
         asker: impl Fn(&Clients) -> Option<OwnedPrincipal>,
-        judged: &[(AclAction<'_>, Permission)],
+        checked: &[(AclAction<'_>, Permission)],
         act: fn(AclRequest) -> DeniedAction,
         out: &mut Outputs,
     ) -> Authorization {
         if self.clients.authorizer.cache_mut().has_earlier() {
-            self.renew_decisions(key, &asker, judged);
+            self.renew_decisions(key, &asker, checked);
         }
-        let is_answered = self.is_answered(key, &asker, judged);
-        let permissions = match self.permissions(key, judged, is_answered) {
+        let is_answered = self.is_answered(key, &asker, checked);
+        let permissions = match self.permissions(key, checked, is_answered) {
             Some(Ok(permissions)) => permissions,
             Some(Err(wishes)) => return self.ask_for_rights(key, asker, wishes, out),
             None => return Authorization::Forfeited,
         };
-        for ((intent, _), permission) in judged.iter().zip(&permissions) {
+        for ((intent, _), permission) in checked.iter().zip(&permissions) {
             if *permission != Permission::Allow {
                 let act = act(intent.to_request());
                 let clients = &mut self.clients;
                 let why = (DenyReason::Access, ReasonCode::NotAuthorized);
-                clients.tell_denial(&asker, act, why, out);
+                clients.report_denial(&asker, act, why, out);
             }
         }
         Authorization::of(&permissions)
@@ -201,14 +201,14 @@ impl Engine {
         &mut self,
         key: ConnectionKey,
         asker: &impl Fn(&Clients) -> Option<OwnedPrincipal>,
-        judged: &[(AclAction<'_>, Permission)],
+        checked: &[(AclAction<'_>, Permission)],
     ) {
         let clients = &mut self.clients;
         let Some(connection) = clients.connections.get(key) else {
             return;
         };
         let whose = (key, connection.peer);
-        for (intent, _) in judged {
+        for (intent, _) in checked {
             if let Some(edition) = clients.authorizer.cache_mut().earlier(whose, intent)
                 && let Some(asker) = asker(clients)
                 && let who = asker.who()
@@ -224,14 +224,14 @@ impl Engine {
         &self,
         key: ConnectionKey,
         asker: &impl Fn(&Clients) -> Option<OwnedPrincipal>,
-        judged: &[(AclAction<'_>, Permission)],
+        checked: &[(AclAction<'_>, Permission)],
     ) -> bool {
         let pending = self.clients.pending(key);
         let Some(pending) = pending.filter(|it| it.authorized.is_some()) else {
             return false;
         };
         asker(&self.clients).is_some_and(|asker| {
-            let intents = judged.iter().map(|(intent, _)| *intent);
+            let intents = checked.iter().map(|(intent, _)| *intent);
             let authorizer = &self.clients.authorizer;
             authorizer.is_current(pending.asked_by, &asker.who(), intents)
         })
@@ -241,15 +241,15 @@ impl Engine {
     fn permissions(
         &mut self,
         key: ConnectionKey,
-        judged: &[(AclAction<'_>, Permission)],
+        checked: &[(AclAction<'_>, Permission)],
         is_answered: bool,
     ) -> Option<Result<Vec<Permission>, Vec<AclRequest>>> {
         let connection = self.clients.connections.get_mut(key)?;
         let (decisions, now) = (self.clients.authorizer.cache_mut(), self.clients.now);
         let whose = (key, connection.peer);
-        let mut permissions: Vec<_> = judged.iter().map(|(_, permission)| *permission).collect();
+        let mut permissions: Vec<_> = checked.iter().map(|(_, permission)| *permission).collect();
         let mut open = Vec::new();
-        for ((intent, _), permission) in judged.iter().zip(&mut permissions) {
+        for ((intent, _), permission) in checked.iter().zip(&mut permissions) {
             if *permission == Permission::Undecided {
                 match decisions.find(whose, intent, now) {
                     Some(known) => *permission = known,
@@ -309,11 +309,11 @@ impl Engine {
         &self,
         key: ConnectionKey,
         session: SessionKey,
-        judged: &[(AclAction<'_>, Permission)],
+        checked: &[(AclAction<'_>, Permission)],
         rights: &Authorization,
         unmatched: u64,
     ) -> DecisionCounts {
-        let all = judged.len() as u64;
+        let all = checked.len() as u64;
         let (allowed, denied) = match rights {
             Authorization::Asked => return DecisionCounts::default(),
             Authorization::Forfeited => (0, 1),
@@ -323,7 +323,7 @@ impl Engine {
                 (all - denied, denied)
             }
         };
-        let undecided = judged.iter();
+        let undecided = checked.iter();
         let undecided = undecided.filter(|(_, permission)| *permission == Permission::Undecided);
         let undecided = undecided.count() as u64;
         let pending = self.clients.pending(key);

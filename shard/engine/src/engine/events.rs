@@ -30,7 +30,7 @@ impl Engine {
         (audience.0 || audience.1).then_some(audience)
     }
 
-    pub(super) fn tell_connected(
+    pub(super) fn notify_connected(
         &mut self,
         (connection, key): (ConnectionKey, SessionKey),
         connect: &Connect<'_>,
@@ -61,10 +61,10 @@ impl Engine {
             clients.rules.raise(&event, client.id, journal, clients.now);
         }
         let notice = to_system.then(|| notice(&event, now_s)).flatten();
-        self.tell(key, notice);
+        self.notify(key, notice);
     }
 
-    pub(super) fn tell_disconnected(
+    pub(super) fn notify_disconnected(
         &mut self,
         key: SessionKey,
         connection: &Connection,
@@ -93,11 +93,11 @@ impl Engine {
             clients.rules.raise(&event, client.id, journal, clients.now);
         }
         let notice = to_system.then(|| notice(&event, now_s)).flatten();
-        self.tell(key, notice);
+        self.notify(key, notice);
     }
 
     /// Tells where a client is now, and where it was.
-    pub(super) fn tell_moved(
+    pub(super) fn notify_moved(
         &mut self,
         key: SessionKey,
         connection: ConnectionKey,
@@ -115,10 +115,10 @@ impl Engine {
         let mut fields = who(&clients.event_connection(&view.client(), connection));
         let port = SocketAddr::from(connection.peer).port();
         let _ = write!(fields, ",\"port\":{port},\"before\":\"{before}\"");
-        self.tell(key, Some(("moved", fields)));
+        self.notify(key, Some(("moved", fields)));
     }
 
-    pub(super) fn tell_subscribed(
+    pub(super) fn notify_subscribed(
         &mut self,
         key: SessionKey,
         topic: &str,
@@ -137,11 +137,11 @@ impl Engine {
                 qos: subscription.qos,
                 properties: Some(&properties),
             };
-            self.tell_of_session(key, event, audience);
+            self.notify_session(key, event, audience);
         }
     }
 
-    pub(super) fn tell_unsubscribed(
+    pub(super) fn notify_unsubscribed(
         &mut self,
         key: SessionKey,
         id: SubscriptionId,
@@ -156,12 +156,12 @@ impl Engine {
                 qos,
                 properties,
             };
-            self.tell_of_session(key, event, audience);
+            self.notify_session(key, event, audience);
         }
     }
 
     /// Raises a subscription event, with the session's client in place of the event's.
-    fn tell_of_session(
+    fn notify_session(
         &mut self,
         key: SessionKey,
         event: Event<'_>,
@@ -179,7 +179,7 @@ impl Engine {
             let journal = clients.store.journal();
             clients.rules.raise(&event, own.id, journal, clients.now);
         }
-        self.tell(key, to_system.then(|| notice(&event, now_s)).flatten());
+        self.notify(key, to_system.then(|| notice(&event, now_s)).flatten());
     }
 
     /// Whether anybody wants to know. Most brokers have no such client, and most of these messages a
@@ -189,13 +189,13 @@ impl Engine {
     }
 
     /// Tells the other shards whether sessions of this one want to know.
-    pub(super) fn tell_system(&self) {
+    pub(super) fn notify_system(&self) {
         let count = self.router.counts().system;
         self.info.epochs.set_system(self.info.shard, count);
     }
 
     /// Publishes an event, if the client's id can stand in a topic.
-    fn tell(&mut self, key: SessionKey, notice: Option<Notice>) {
+    fn notify(&mut self, key: SessionKey, notice: Option<Notice>) {
         let (Some((event, fields)), Some(session)) = (notice, self.clients.sessions.get(key))
         else {
             return;

@@ -63,7 +63,7 @@ impl Engine {
                 Self::answer(from, answer, out);
             }
             RingMessage::RouteQuery(id, topic) => self.answer_route(from, id, &topic, out),
-            RingMessage::StoreBehind(is_behind) => self.hear_of_store(from, is_behind, out),
+            RingMessage::StoreBehind(is_behind) => self.handle_store_lag(from, is_behind, out),
         }
     }
 

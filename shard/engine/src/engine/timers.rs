@@ -9,7 +9,7 @@ use wire_mqtt::{AckKind, PacketId, ReasonCode, Version};
 use super::Engine;
 use super::connect::Detach;
 use crate::clients::{Clients, Connection, TimerId, UNARMED, Wait, limit};
-use crate::interface::{DeniedAction, DenyReason, Output, Outputs};
+use crate::interface::{DeniedAction, DenyReason, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::{PAUSE_GRACE_MAX, TIMERS_PER_TURN_MAX};
 
@@ -25,7 +25,7 @@ impl Engine {
             match TimerId::from_bits(bits) {
                 TimerId::Cluster => self.tick_cluster(now, out),
                 TimerId::Connection(key) => self.connection_timer(key, now, out),
-                TimerId::Denials => self.clients.tell_untold(out),
+                TimerId::Denials => self.clients.report_omitted(out),
                 TimerId::Delayed => self.publish_delayed(now),
                 TimerId::Dismiss => self.dismiss_more(now, out),
                 TimerId::GroupBacklog => self.group_backlog_timer(now, out),
@@ -33,7 +33,7 @@ impl Engine {
                 TimerId::ItemRetry(key) => self.internal.make_ready(key),
                 TimerId::Memory => self.shed_large_sessions(now, out),
                 TimerId::Retained => self.sweep_retained(now),
-                TimerId::Review => self.go_on_reviewing(now, out),
+                TimerId::Review => self.continue_recheck(now, out),
                 TimerId::Session(key) => self.session_timer(key, now, out),
                 TimerId::Stop => self.stop_timer(now, out),
                 TimerId::Subscribe(key) => self.subscribe_slice(key, now, out),
@@ -118,7 +118,7 @@ impl Engine {
                 let asker = |clients: &Clients| clients.asker(session?);
                 let why = (DenyReason::Expiry, ReasonCode::MaximumConnectTime);
                 self.clients
-                    .tell_denial(asker, DeniedAction::Stay, why, out);
+                    .report_denial(asker, DeniedAction::Stay, why, out);
                 self.disconnect(key, ReasonCode::MaximumConnectTime, now, out);
             }
             Some((_, Overdue::Rate)) => self.clients.arm_connection(key, now),
@@ -132,10 +132,7 @@ impl Engine {
             }
             Some((_, Overdue::Send)) => {
                 self.clients.counters.client_send_timeout += 1;
-                out.actions.push(Output::Close {
-                    connection: key,
-                    goodbye: false,
-                });
+                out.close(key);
                 self.forget_connection(key, Detach::Lost, "send_timeout", now, out);
             }
             None => {}

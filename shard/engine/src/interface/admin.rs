@@ -157,7 +157,7 @@ pub struct PublishRequest {
     pub topic: TopicName,
     /// What.
     pub payload: Box<[u8]>,
-    /// As [`MessageRef::properties`].
+    /// As [`wire_message::MessageRef::properties`].
     pub properties: Box<[u8]>,
     /// Quality of service.
     pub qos: Qos,

@@ -106,6 +106,14 @@ impl Outputs {
         self.actions.push(Output::Control(Box::new(output)));
     }
 
+    /// Has a connection closed whose client has not sent DISCONNECT.
+    pub(crate) fn close(&mut self, connection: ConnectionKey) {
+        self.actions.push(Output::Close {
+            connection,
+            goodbye: false,
+        });
+    }
+
     /// Has bytes sent to a connection; with those before them at once if these follow them.
     pub(crate) fn send(
         &mut self,

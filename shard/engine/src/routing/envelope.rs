@@ -136,23 +136,23 @@ impl<'a> Envelope<'a> {
         self.message.payload.len() >= SHARED_PAYLOAD_MIN
     }
 
-    /// The packet for receivers of `version` that wish `wish`, encoded on the first call only.
+    /// The packet for receivers of `version` with these `options`, encoded on the first call only.
     pub(crate) fn encoded(
         &mut self,
         version: Version,
-        wish: &DeliveryOptions<'_>,
+        options: &DeliveryOptions<'_>,
         bytes: &mut Vec<u8>,
     ) -> Encoded {
-        if !wish.ids.is_empty() && version == Version::V5 {
-            return self.encode(&self.form(version, wish), 0, bytes);
+        if !options.ids.is_empty() && version == Version::V5 {
+            return self.encode(&self.form(version, options), 0, bytes);
         }
         let number = usize::from(version == Version::V5) * 6
-            + usize::from(wish.qos.bits()) * 2
-            + usize::from(wish.retain);
+            + usize::from(options.qos.bits()) * 2
+            + usize::from(options.retain);
         if self.forms[number].packet_bytes > 0 {
             return self.forms[number];
         }
-        let encoded = self.encode(&self.form(version, wish), 0, bytes);
+        let encoded = self.encode(&self.form(version, options), 0, bytes);
         self.forms[number] = encoded;
         encoded
     }
@@ -182,12 +182,12 @@ impl<'a> Envelope<'a> {
     }
 
     /// The form for a receiver, without packet id, alias and DUP.
-    pub(crate) fn form<'f>(&self, version: Version, wish: &DeliveryOptions<'f>) -> Form<'f> {
+    pub(crate) fn form<'f>(&self, version: Version, options: &DeliveryOptions<'f>) -> Form<'f> {
         Form {
-            retain: wish.retain,
-            subscription_ids: wish.ids,
+            retain: options.retain,
+            subscription_ids: options.ids,
             expiry_remaining_s: self.expiry_remaining_s,
-            ..Form::new(version, wish.qos)
+            ..Form::new(version, options.qos)
         }
     }
 }

@@ -274,7 +274,7 @@ impl Rings {
     }
 
     /// Tells the other ones of the first `shards` the same of this one.
-    pub(crate) fn tell_behind(
+    pub(crate) fn notify_behind(
         &mut self,
         (here, shards): (ShardId, usize),
         is_behind: bool,

@@ -26,15 +26,15 @@ impl Clients {
             return true;
         };
         let ids: Vec<u32> = delivery.subscription_ids().collect();
-        let wish = DeliveryOptions::of(delivery, &ids);
+        let options = DeliveryOptions::of(delivery, &ids);
         let mount = self.mount_bytes(connection);
         let mut envelope = Envelope::shared(delivery.message(), now);
-        if self.is_too_large(connection, &wish, &envelope) {
+        if self.is_too_large(connection, &options, &envelope) {
             return false;
         }
         let form = Form {
             dup: true,
-            ..envelope.form(version, &wish)
+            ..envelope.form(version, &options)
         };
         let encoded = envelope.encode(&form, mount, &mut out.bytes);
         let qos = delivery.qos();
@@ -50,7 +50,7 @@ impl Clients {
     pub(super) fn is_too_large(
         &mut self,
         connection: ConnectionKey,
-        wish: &DeliveryOptions<'_>,
+        options: &DeliveryOptions<'_>,
         envelope: &Envelope<'_>,
     ) -> bool {
         let Some(receiver) = self.connections.get(connection) else {
@@ -60,7 +60,7 @@ impl Clients {
         if limit == u32::MAX {
             return false;
         }
-        let form = envelope.form(receiver.version, wish);
+        let form = envelope.form(receiver.version, options);
         // The mount point stays behind.
         let limit = limit as usize + self.mount_bytes(connection);
         let too_large = size(envelope.message(), &form) > limit;
@@ -80,7 +80,7 @@ impl Clients {
     pub(crate) fn send_publish(
         &mut self,
         key: ConnectionKey,
-        wish: &DeliveryOptions<'_>,
+        options: &DeliveryOptions<'_>,
         id: Option<PacketId>,
         envelope: &mut Envelope<'_>,
         out: &mut Outputs,
@@ -90,28 +90,28 @@ impl Clients {
         };
         let (version, topic_alias_max) = (connection.version, connection.topic_alias_max);
         let mounted = connection.mounted;
-        if wish.qos == Qos::AtMostOnce && self.is_too_large(key, wish, envelope) {
+        if options.qos == Qos::AtMostOnce && self.is_too_large(key, options, envelope) {
             return;
         }
         let mount = if mounted { self.mount_bytes(key) } else { 0 };
-        let alias = (topic_alias_max > 0).then(|| self.alias(key, wish, envelope));
+        let alias = (topic_alias_max > 0).then(|| self.alias(key, options, envelope));
         let encoded = match alias.flatten() {
             Some(AliasUse { alias, first_time }) => {
                 let topic_alias = Some((alias.get(), first_time));
                 let form = Form {
                     topic_alias,
-                    ..envelope.form(version, wish)
+                    ..envelope.form(version, options)
                 };
                 envelope.encode(&form, mount, &mut out.bytes)
             }
             None if mounted => {
-                envelope.encode(&envelope.form(version, wish), mount, &mut out.bytes)
+                envelope.encode(&envelope.form(version, options), mount, &mut out.bytes)
             }
-            None => envelope.encoded(version, wish, &mut out.bytes),
+            None => envelope.encoded(version, options, &mut out.bytes),
         };
         self.counters.messages_delivered += 1;
-        self.raise_delivered(key, envelope.message(), (wish.qos, wish.retain));
-        self.emit(key, encoded, id, envelope, wish.qos, out);
+        self.raise_delivered(key, envelope.message(), (options.qos, options.retain));
+        self.emit(key, encoded, id, envelope, options.qos, out);
     }
 
     /// Bytes of the client's mount point, which its deliveries leave out of their topics.

@@ -28,7 +28,7 @@ pub(super) struct Denials {
 
 impl Clients {
     /// Tells of a connection that was closed before its client was heard.
-    pub(crate) fn tell_closed(
+    pub(crate) fn report_closed(
         &mut self,
         listener: ListenerId,
         peer: SocketAddr,
@@ -50,7 +50,7 @@ impl Clients {
             })
         };
         let why = (DenyReason::Door, reason);
-        self.tell_denial(asker, DeniedAction::Connect, why, out);
+        self.report_denial(asker, DeniedAction::Connect, why, out);
     }
 
     /// A connected client as the control side knows it.
@@ -85,12 +85,12 @@ impl Clients {
         out: &mut Outputs,
     ) {
         let asker = |clients: &Self| clients.asker(key);
-        self.tell_denial(asker, act, (DenyReason::Access, reason), out);
+        self.report_denial(asker, act, (DenyReason::Access, reason), out);
     }
 
     /// `asker` is asked for only if there is something to tell.
     #[cold]
-    pub(crate) fn tell_denial(
+    pub(crate) fn report_denial(
         &mut self,
         asker: impl FnOnce(&Self) -> Option<OwnedPrincipal>,
         act: DeniedAction,
@@ -141,7 +141,7 @@ impl Clients {
         if is_about_topic(reason) {
             let act = DeniedAction::Wish(intent.to_request());
             let why = (DenyReason::Topic, reason);
-            self.tell_denial(|clients| clients.asker(key), act, why, out);
+            self.report_denial(|clients| clients.asker(key), act, why, out);
         }
     }
 
@@ -162,12 +162,12 @@ impl Clients {
         if is_about_topic(reason) {
             let act = DeniedAction::Will(intent.to_request());
             let why = (DenyReason::Topic, reason);
-            self.tell_denial(asker, act, why, out);
+            self.report_denial(asker, act, why, out);
         }
     }
 
     /// Tells how many denials were not told.
-    pub(crate) fn tell_untold(&mut self, out: &mut Outputs) {
+    pub(crate) fn report_omitted(&mut self, out: &mut Outputs) {
         let untold = core::mem::take(&mut self.diagnostics.denials.untold);
         if untold > 0 {
             out.control(ControlOutput::DeniedMore(untold));

@@ -181,8 +181,8 @@ impl Clients {
             return;
         };
         let ids: Vec<u32> = delivery.subscription_ids().collect();
-        let wish = DeliveryOptions::of(&delivery, &ids);
+        let options = DeliveryOptions::of(&delivery, &ids);
         let mut envelope = Envelope::shared(delivery.message(), now);
-        self.send_publish(key, &wish, Some(id), &mut envelope, out);
+        self.send_publish(key, &options, Some(id), &mut envelope, out);
     }
 }

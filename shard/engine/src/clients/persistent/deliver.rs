@@ -20,14 +20,14 @@ impl Clients {
         &mut self,
         key: SessionKey,
         connection: ConnectionKey,
-        wish: &DeliveryOptions<'_>,
+        options: &DeliveryOptions<'_>,
         envelope: &mut Envelope<'_>,
         out: &mut Outputs,
     ) {
         let mut record = self.next_record(envelope.message().topic);
         // The packet ids of a session are known from the front of its queue, and from records.
         record.has_flight = !self.settings.mqtt.queue.priorities.are_uniform();
-        let delivery = wish.delivery(envelope).with_record(record);
+        let delivery = options.delivery(envelope).with_record(record);
         let now = self.now;
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -35,15 +35,15 @@ impl Clients {
         let number = session.number;
         let id = session.outbound.push(delivery, now);
         let message = Arc::clone(envelope.owned());
-        self.write_entry(number, record, wish, id, &message);
+        self.write_entry(number, record, options, id, &message);
         match id {
-            Some(id) if wish.qos == Qos::ExactlyOnce && self.is_strict(connection) => {
+            Some(id) if options.qos == Qos::ExactlyOnce && self.is_strict(connection) => {
                 self.publish_when_durable(connection, id, out);
             }
             Some(id) if self.has_waiting_publish(connection) => {
                 self.publish_behind(connection, id, out);
             }
-            Some(_) | None => self.send_publish(connection, wish, id, envelope, out),
+            Some(_) | None => self.send_publish(connection, options, id, envelope, out),
         }
     }
 
@@ -81,7 +81,7 @@ impl Clients {
     pub(crate) fn send_once(
         &mut self,
         key: ConnectionKey,
-        wish: &DeliveryOptions<'_>,
+        options: &DeliveryOptions<'_>,
         envelope: &Envelope<'_>,
         waits: Watermarks,
         out: &mut Outputs,
@@ -90,13 +90,13 @@ impl Clients {
             return;
         };
         let (start, mount) = (out.bytes.len(), self.mount_bytes(key));
-        envelope.encode(&envelope.form(version, wish), mount, &mut out.bytes);
+        envelope.encode(&envelope.form(version, options), mount, &mut out.bytes);
         if envelope.has_shared_payload() {
             out.bytes.extend_from_slice(envelope.message().payload);
         }
-        self.counters.count_publish_sent(wish.qos);
+        self.counters.count_publish_sent(options.qos);
         self.counters.messages_delivered += 1;
-        self.raise_delivered(key, envelope.message(), (wish.qos, wish.retain));
+        self.raise_delivered(key, envelope.message(), (options.qos, options.retain));
         let packet = QueuedPacket::Once(index(out.bytes.len() - start));
         self.enqueue_packet(key, waits, packet, start, out);
     }

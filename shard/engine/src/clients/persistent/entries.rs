@@ -107,18 +107,18 @@ impl Clients {
         &mut self,
         session: Number,
         record: Record,
-        wish: &DeliveryOptions<'_>,
+        options: &DeliveryOptions<'_>,
         id: Option<PacketId>,
         message: &Arc<Message>,
     ) {
         let queued = Queued {
             session,
             priority: record.priority,
-            qos: wish.qos,
-            retain: wish.retain,
+            qos: options.qos,
+            retain: options.retain,
             packet_id: id.filter(|_| !record.has_flight),
-            group: NonZeroU64::new(wish.group_hash),
-            subscription_ids: wish.ids.to_vec(),
+            group: NonZeroU64::new(options.group_hash),
+            subscription_ids: options.ids.to_vec(),
         };
         let number = Number(record.number);
         if self.writing.is_open {

@@ -23,17 +23,17 @@ impl Clients {
     pub(crate) fn enqueue_stored(
         &mut self,
         key: SessionKey,
-        wish: &DeliveryOptions<'_>,
+        options: &DeliveryOptions<'_>,
         envelope: &mut Envelope<'_>,
     ) -> Delivered {
         let session = self.sessions.get(key);
         let is_present = session.is_some_and(|s| s.connection.is_some() && !s.is_paged());
-        if wish.qos == Qos::AtMostOnce && is_present {
+        if options.qos == Qos::AtMostOnce && is_present {
             // What a client misses because it is slow is not worth the disk.
-            return self.enqueue_in_memory(key, wish.delivery(envelope)).0;
+            return self.enqueue_in_memory(key, options.delivery(envelope)).0;
         }
         let record = self.next_record(envelope.message().topic);
-        let delivery = wish.delivery(envelope).with_record(record);
+        let delivery = options.delivery(envelope).with_record(record);
         let Some(session) = self.sessions.get_mut(key) else {
             return Delivered::Done;
         };
@@ -49,12 +49,12 @@ impl Clients {
             session.disk_mut().spill(entry);
         }
         if session.is_behind(entry) {
-            return self.enqueue_on_disk(key, entry, delivery, wish, envelope);
+            return self.enqueue_on_disk(key, entry, delivery, options, envelope);
         }
         let (delivered, kept) = self.enqueue_in_memory(key, delivery);
         if kept {
             let message = Arc::clone(envelope.owned());
-            self.write_entry(number, record, wish, None, &message);
+            self.write_entry(number, record, options, None, &message);
         }
         delivered
     }
@@ -116,7 +116,7 @@ impl Clients {
         key: SessionKey,
         entry: EntryKey,
         delivery: Delivery,
-        wish: &DeliveryOptions<'_>,
+        options: &DeliveryOptions<'_>,
         envelope: &mut Envelope<'_>,
     ) -> Delivered {
         let message = Arc::clone(envelope.owned());
@@ -124,13 +124,13 @@ impl Clients {
         let whole = part_bytes(&message, 1);
         let is_there = record.is_shared && !self.writing.waiting.is_empty();
         let added = ENTRY_BYTES + if is_there { 0 } else { whole };
-        let fits = match self.make_room(key, entry.priority, &message, (wish.qos, added)) {
+        let fits = match self.make_room(key, entry.priority, &message, (options.qos, added)) {
             Room::Free => true,
             Room::Borrowed => false,
             Room::Dropped => return Delivered::Done,
             Room::Refused => return Delivered::Refused,
         };
-        self.write_entry(entry.session, record, wish, None, &message);
+        self.write_entry(entry.session, record, options, None, &message);
         let Some(session) = self.sessions.get_mut(key) else {
             return Delivered::Done;
         };

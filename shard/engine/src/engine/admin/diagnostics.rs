@@ -37,7 +37,7 @@ impl Engine {
             // Nobody may come any more, and the log says so.
             Refused::Stopping => return,
         };
-        self.clients.tell_closed(listener, peer, reason, now, out);
+        self.clients.report_closed(listener, peer, reason, now, out);
     }
 
     /// Counts a connection that the driver has closed because of the client's address, and tells operators of it.
@@ -50,6 +50,6 @@ impl Engine {
     ) {
         self.count_denied();
         let reason = ReasonCode::NotAuthorized;
-        self.clients.tell_closed(listener, peer, reason, now, out);
+        self.clients.report_closed(listener, peer, reason, now, out);
     }
 }

@@ -80,7 +80,7 @@ impl Engine {
             AdminQuery::Forget(topic) => AdminReply::Done(self.forget_retained(&topic, now)),
             AdminQuery::ForgetRights(None) => {
                 self.clients.authorizer.invalidate(None);
-                self.review_all(NEVER_JUDGED, now);
+                self.recheck_all(NEVER_JUDGED, now);
                 AdminReply::Done(true)
             }
             AdminQuery::ForgetRights(Some(client)) => {
@@ -127,7 +127,7 @@ impl Engine {
         };
         if let Some(connection) = self.clients.connection_of(key) {
             self.clients.authorizer.invalidate(Some(connection));
-            self.review_anew(key, now, out);
+            self.recheck_anew(key, now, out);
         }
         true
     }

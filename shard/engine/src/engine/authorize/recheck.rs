@@ -67,12 +67,12 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let former = self.clients.authorizer.replace(access);
-        self.review_all(former.edition(), now);
+        self.recheck_all(former.edition(), now);
         out.control(ControlOutput::Replaced(former));
     }
 
     /// Has all sessions looked at, which were judged last under the rights of that edition.
-    pub(crate) fn review_all(&mut self, since: u64, now: Instant) {
+    pub(crate) fn recheck_all(&mut self, since: u64, now: Instant) {
         let Some(round) = &mut self.recheck.round else {
             self.recheck.round = Some(Round {
                 next: 0,
@@ -96,7 +96,7 @@ impl Engine {
     }
 
     /// Looks at the next sessions.
-    pub(crate) fn go_on_reviewing(&mut self, now: Instant, out: &mut Outputs) {
+    pub(crate) fn continue_recheck(&mut self, now: Instant, out: &mut Outputs) {
         let mut looked_at = 0;
         while looked_at < REVIEWS_PER_TURN_MAX {
             let Some(round) = self.recheck.round else {
@@ -121,24 +121,24 @@ impl Engine {
             });
             let session = self.clients.sessions.get(key);
             looked_at += 1 + session.map_or(0, |session| session.subscriptions.as_slice().len());
-            self.review(key, round.since, now, out);
+            self.recheck_session(key, round.since, now, out);
         }
         self.clients.schedule(now, TimerId::Review);
     }
 
     /// Judges a client that is connected as if nobody had done so before: it is another one to rules.
-    pub(crate) fn review_anew(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+    pub(crate) fn recheck_anew(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         self.recheck.external.discard_answer(key);
-        self.review(key, NEVER_JUDGED, now, out);
+        self.recheck_session(key, NEVER_JUDGED, now, out);
     }
 
     /// Takes from a client what it may not have: if it is gone, its will. `since`: under which rights it was judged last.
-    fn review(&mut self, key: SessionKey, since: u64, now: Instant, out: &mut Outputs) {
+    fn recheck_session(&mut self, key: SessionKey, since: u64, now: Instant, out: &mut Outputs) {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
         };
         let Some(connection_key) = session.connection else {
-            self.review_left_will(key, out);
+            self.recheck_left_will(key, out);
             return;
         };
         let Some(connection) = self.clients.connections.get(connection_key) else {
@@ -149,7 +149,7 @@ impl Engine {
         if let Some(reason) = self.clients.authorizer.policy().expels(&who, time) {
             self.clients.deny(key, DeniedAction::Stay, reason, out);
             // It would be published when the connection ends.
-            let mut lost = self.judge_held(key, since, now).lost;
+            let mut lost = self.check_held(key, since, now).lost;
             lost.retain(|(thing, _)| *thing == Held::Will);
             self.take_away(key, &lost, out);
             // MQTT 5.0 section 3.14.2.1: a ban can be told in CONNACK only.
@@ -164,7 +164,7 @@ impl Engine {
         if !self.clients.authorizer.is_restricted() {
             return;
         }
-        let RecheckVerdict { lost, open } = self.judge_held(key, since, now);
+        let RecheckVerdict { lost, open } = self.check_held(key, since, now);
         self.take_away(key, &lost, out);
         if !open.is_empty() {
             self.leave_to_others(key, since, now, out);
@@ -173,7 +173,7 @@ impl Engine {
 
     /// Keeps with the will of a client that is gone what rules may ask about it, if it is to be published later.
     pub(crate) fn note_author(&mut self, key: SessionKey, connection: &Connection, now: Instant) {
-        let Some(wish) = self.options_for(key, Held::Will, now) else {
+        let Some(request) = self.request_for(key, Held::Will, now) else {
             return;
         };
         let Some(session) = self.clients.sessions.get_mut(key) else {
@@ -186,38 +186,38 @@ impl Engine {
         if let Some(grant) = asker.grant.as_mut().filter(|it| it.tenant.is_some()) {
             Arc::make_mut(grant).tenant = None;
         }
-        session.set_author(asker, wish);
+        session.set_author(asker, request);
     }
 
     /// Takes back the will of a client that is gone, if it may not have it published any more. What others have said about it
     /// holds.
-    fn review_left_will(&mut self, key: SessionKey, out: &mut Outputs) {
+    fn recheck_left_will(&mut self, key: SessionKey, out: &mut Outputs) {
         let session = self.clients.sessions.get(key);
-        let Some((asker, wish)) = session.and_then(|session| session.author()) else {
+        let Some((asker, request)) = session.and_then(|session| session.author()) else {
             return;
         };
         let policy = self.clients.authorizer.policy();
-        match policy.permit(&asker.who(), &wish.intent()) {
+        match policy.permit(&asker.who(), &request.intent()) {
             Permission::Allow | Permission::Undecided => return,
             Permission::Deny | Permission::Disconnect => {}
         }
-        let (asker, act) = (asker.clone(), DeniedAction::Keep(wish.clone()));
+        let (asker, act) = (asker.clone(), DeniedAction::Keep(request.clone()));
         let why = (DenyReason::Access, ReasonCode::NotAuthorized);
-        self.clients.tell_denial(|_| Some(asker), act, why, out);
+        self.clients.report_denial(|_| Some(asker), act, why, out);
         self.clients.discard_will(key);
     }
 
     /// Looks at what a client has: its subscriptions and its will. What others have said about it holds if no change of rules
     /// since then is about it.
-    fn judge_held(&self, key: SessionKey, since: u64, now: Instant) -> RecheckVerdict {
-        let mut judged = RecheckVerdict::default();
+    fn check_held(&self, key: SessionKey, since: u64, now: Instant) -> RecheckVerdict {
+        let mut checked = RecheckVerdict::default();
         let clients = &self.clients;
         let Some(session) = clients.sessions.get(key) else {
-            return judged;
+            return checked;
         };
         let connection = session.connection;
         let Some(connection) = connection.and_then(|key| clients.connections.get(key)) else {
-            return judged;
+            return checked;
         };
         let holder = Placeholders {
             client: session.client.as_str(),
@@ -235,10 +235,10 @@ impl Engine {
         let ids = ids.map(|bits| SubscriptionId::from_bits(*bits));
         let ids = ids.filter(|id| automatic.is_empty() || !is_automatic(*id));
         for thing in iter::once(Held::Will).chain(ids.map(Held::Subscription)) {
-            let Some(wish) = self.options_for(key, thing, now) else {
+            let Some(request) = self.request_for(key, thing, now) else {
                 continue;
             };
-            let intent = wish.intent();
+            let intent = request.intent();
             match clients.authorizer.policy().permit(&who, &intent) {
                 Permission::Allow => {}
                 // It has what it may not ask for, because an operator has subscribed for it. That holds until a rule changes
@@ -246,17 +246,17 @@ impl Engine {
                 Permission::Deny | Permission::Disconnect
                     if thing != Held::Will
                         && clients.authorizer.policy().keeps(since, &who, &intent) => {}
-                Permission::Deny | Permission::Disconnect => judged.lost.push((thing, wish)),
+                Permission::Deny | Permission::Disconnect => checked.lost.push((thing, request)),
                 Permission::Undecided
                     if clients.authorizer.policy().keeps(since, &who, &intent) => {}
-                Permission::Undecided => judged.open.push((thing, wish)),
+                Permission::Undecided => checked.open.push((thing, request)),
             }
         }
-        judged
+        checked
     }
 
     /// What a client would have to want to get what it has, if it has it.
-    fn options_for(&self, key: SessionKey, thing: Held, now: Instant) -> Option<AclRequest> {
+    fn request_for(&self, key: SessionKey, thing: Held, now: Instant) -> Option<AclRequest> {
         match thing {
             Held::Subscription(id) => {
                 let (text, qos) = self.subscription(key, id)?;
@@ -285,13 +285,13 @@ impl Engine {
     /// after each return.
     fn take_away(&mut self, key: SessionKey, lost: &[(Held, AclRequest)], out: &mut Outputs) {
         let mut ids = Vec::new();
-        for (thing, wish) in lost {
+        for (thing, request) in lost {
             match thing {
                 Held::Subscription(id) => ids.push(*id),
                 Held::Will => {
                     let reason = ReasonCode::NotAuthorized;
                     self.clients
-                        .deny(key, DeniedAction::Keep(wish.clone()), reason, out);
+                        .deny(key, DeniedAction::Keep(request.clone()), reason, out);
                     self.clients.discard_will(key);
                 }
             }

@@ -11,7 +11,7 @@ use crate::access::Granted;
 use crate::clients::{Identity, Placeholders, Session, UNARMED};
 use crate::engine::Engine;
 use crate::engine::subscribe::Requested;
-use crate::interface::{Output, Outputs};
+use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::QueuedPacket as Waiting;
 use crate::routing::index;
@@ -82,7 +82,7 @@ impl Engine {
         } else {
             self.clients.signal(session, Signal::Created);
         }
-        self.tell_connected((key, session), connect, terms);
+        self.notify_connected((key, session), connect, terms);
         self.clients
             .raise_connack(key, (connect, client.as_str()), ReasonCode::Success);
         self.subscribe_for(key, session, now, out);
@@ -116,10 +116,7 @@ impl Engine {
             self.clients.counters.session_takenover += 1;
             self.clients
                 .send_disconnect(connection, ReasonCode::SessionTakenOver, None, out);
-            out.actions.push(Output::Close {
-                connection,
-                goodbye: false,
-            });
+            out.close(connection);
             let how = if clean_start {
                 Detach::Lost
             } else {
@@ -268,7 +265,7 @@ impl Engine {
         session.zone = zone;
         session.connection = Some(key);
         session.set_identity(identity);
-        session.tell_tenant();
+        session.update_tenant();
         session.expiry = terms.session_expiry;
         session.outbound.resume(terms.window);
         session

@@ -86,7 +86,7 @@ impl Engine {
     ) -> ReasonCode {
         let asker = |clients: &Clients| clients.new_asker(key, connect, newcomer);
         let clients = &mut self.clients;
-        clients.tell_denial(asker, DeniedAction::Connect, why, out);
+        clients.report_denial(asker, DeniedAction::Connect, why, out);
         if let Some(limit) = limit::of_deny_reason(why) {
             clients.set_limit(key, limit);
         }

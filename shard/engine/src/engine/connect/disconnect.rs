@@ -102,10 +102,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Step {
         self.clients.send_disconnect(key, reason, why, out);
-        out.actions.push(Output::Close {
-            connection: key,
-            goodbye: false,
-        });
+        out.close(key);
         self.forget_connection(key, Detach::Lost, event_reason(reason), now, out);
         Step::Gone
     }
@@ -121,10 +118,7 @@ impl Engine {
 
     /// Closes without a word.
     pub(crate) fn close(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) -> Step {
-        out.actions.push(Output::Close {
-            connection: key,
-            goodbye: false,
-        });
+        out.close(key);
         self.forget_connection(key, Detach::Lost, "protocol_error", now, out);
         Step::Gone
     }
@@ -172,7 +166,7 @@ impl Engine {
         };
         self.clients.live -= 1;
         self.clients.counters.client_disconnected += 1;
-        self.tell_disconnected(session_key, &connection, reason, properties);
+        self.notify_disconnected(session_key, &connection, reason, properties);
         self.clients.note_end(session_key, &connection, reason);
         if reason != TAKEN_OVER {
             self.clients.note_departure(session_key, now);

@@ -185,7 +185,7 @@ impl Engine {
             Some(Ok(granted)) => self.renew(key, method, &credentials, granted, now, out),
             Some(Err(reason)) => self.expel(key, reason, now, out),
             None if self.challenge(key, method, out) => Step::Done,
-            None => self.judge_anew(key, auth, credentials, now, out),
+            None => self.reauthorize(key, auth, credentials, now, out),
         };
         if !is_over && step != Step::Done {
             return step;
@@ -221,7 +221,7 @@ impl Engine {
         })
     }
 
-    fn judge_anew(
+    fn reauthorize(
         &mut self,
         key: ConnectionKey,
         auth: &Auth<'_>,
@@ -284,7 +284,7 @@ impl Engine {
             let asker = |clients: &Clients| clients.asker(key_of_session);
             let why = (DenyReason::Name, ReasonCode::NotAuthorized);
             self.clients
-                .tell_denial(asker, DeniedAction::Stay, why, out);
+                .report_denial(asker, DeniedAction::Stay, why, out);
             return self.expel(key, ReasonCode::NotAuthorized, now, out);
         }
         let expires_at = grant.and_then(|grant| grant.expires_at);
@@ -303,7 +303,7 @@ impl Engine {
         }
         let data = self.end_exchange(key).unwrap_or_default();
         self.send_auth(key, ReasonCode::Success, method, &data, out);
-        self.review_anew(key_of_session, now, out);
+        self.recheck_anew(key_of_session, now, out);
         Step::Done
     }
 

@@ -40,7 +40,7 @@ impl Engine {
         is_put_off
     }
 
-    /// What goes with a refusal in [`RETRY_AFTER`], if it is one for now only.
+    /// What goes with a refusal in [`crate::admission::RETRY_AFTER`], if it is one for now only.
     pub(super) fn retry_after(&mut self, reason: ReasonCode) -> Option<String> {
         let is_busy = reason == ReasonCode::ServerBusy;
         is_busy.then(|| (RETRY_S_MIN + self.rng.next() % RETRY_S_SPREAD).to_string())
@@ -141,10 +141,10 @@ impl Engine {
         let session = connection.session;
         self.clients.counters.client_moved += 1;
         if let Some(session) = session {
-            self.tell_moved(session, key, before.into());
+            self.notify_moved(session, key, before.into());
             // Gateways give out another port many times a day, and no rule is about ports.
             if before.ip() != peer.ip().to_canonical() {
-                self.review_anew(session, now, out);
+                self.recheck_anew(session, now, out);
             }
         }
     }

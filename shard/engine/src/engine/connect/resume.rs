@@ -68,7 +68,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<Result<Vec<SubscriptionId>, ReasonCode>> {
         let ResumeVerdict { mut lost, open } =
-            self.judge_subscriptions(key, connect, newcomer, session)?;
+            self.check_subscriptions(key, connect, newcomer, session)?;
         if open.is_empty() {
             return Some(Ok(lost));
         }
@@ -78,7 +78,7 @@ impl Engine {
         let (client, granted) = newcomer;
         let who = self.clients.newcomer(key, connect, client, granted)?;
         let answer = answer.filter(|answer| {
-            let intents = open.iter().map(|(_, wish)| wish.intent());
+            let intents = open.iter().map(|(_, request)| request.intent());
             answer.asked == open
                 && self
                     .clients
@@ -103,17 +103,17 @@ impl Engine {
     }
 
     /// Looks at each subscription of a session with the newcomer's eyes; `None` if either is gone.
-    fn judge_subscriptions(
+    fn check_subscriptions(
         &self,
         key: ConnectionKey,
         connect: &Connect<'_>,
         (client, granted): (&ClientId, &Granted),
         session: SessionKey,
     ) -> Option<ResumeVerdict> {
-        let mut judged = ResumeVerdict::default();
+        let mut checked = ResumeVerdict::default();
         let mount = self.identity(key, connect, (client, granted)).mount;
         if mount.is_empty() && !self.clients.authorizer.is_restricted() {
-            return Some(judged);
+            return Some(checked);
         }
         let who = self.clients.newcomer(key, connect, client, granted)?;
         let holder = Placeholders {
@@ -133,7 +133,7 @@ impl Engine {
             let (settings, filter) = (&self.clients.settings, target.filter().as_str());
             let Some(filter) = settings.as_ruled(filter, &mount) else {
                 // Another user's place.
-                judged.lost.push(id);
+                checked.lost.push(id);
                 continue;
             };
             let intent = AclAction::Subscribe {
@@ -149,11 +149,11 @@ impl Engine {
             match permission {
                 Permission::Allow => {}
                 _ if !automatic.is_empty() && is_automatic() => {}
-                Permission::Deny | Permission::Disconnect => judged.lost.push(id),
-                Permission::Undecided => judged.open.push((id, intent.to_request())),
+                Permission::Deny | Permission::Disconnect => checked.lost.push(id),
+                Permission::Undecided => checked.open.push((id, intent.to_request())),
             }
         }
-        Some(judged)
+        Some(checked)
     }
 
     fn ask_for_inheritance(
@@ -165,7 +165,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<()> {
         let asker = self.clients.new_asker(key, connect, newcomer)?;
-        let wishes = open.iter().map(|(_, wish)| wish.clone()).collect();
+        let wishes = open.iter().map(|(_, request)| request.clone()).collect();
         let asked_by = self.clients.authorizer.version();
         self.park(key, Wait::Inherited);
         let pending = self.clients.connections.get_mut(key)?.pending_mut();

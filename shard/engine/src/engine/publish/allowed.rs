@@ -136,7 +136,7 @@ impl Engine {
     }
 
     /// The answer to [`ControlOutput::Hook`].
-    pub(crate) fn hear_hook(&mut self, key: ConnectionKey, verdict: Verdict, out: &mut Outputs) {
+    pub(crate) fn handle_hook(&mut self, key: ConnectionKey, verdict: Verdict, out: &mut Outputs) {
         self.clients.complete_hooked(key, verdict);
         self.resume(key, Wait::Hook, out);
     }

@@ -10,7 +10,7 @@ use wire_mqtt::ReasonCode;
 use crate::clients::{Clients, Episode, Wait};
 use crate::engine::Engine;
 use crate::engine::connect::Detach;
-use crate::interface::{Block, BlockNotice, Cause, Output, Outputs, RingMessage};
+use crate::interface::{Block, BlockNotice, Cause, Outputs, RingMessage};
 use crate::key::SessionKey;
 use crate::limits::BLOCKING_FILTERS_MAX;
 
@@ -174,10 +174,7 @@ impl Engine {
             let reason = ReasonCode::QuotaExceeded;
             self.clients
                 .send_disconnect(connection, reason, Some(cause.about()), out);
-            out.actions.push(Output::Close {
-                connection,
-                goodbye: false,
-            });
+            out.close(connection);
             self.forget_connection(connection, Detach::Lost, cause.name(), now, out);
         } else {
             self.clients.note(key, cause, None);

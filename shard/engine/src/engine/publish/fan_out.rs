@@ -23,7 +23,7 @@ pub(crate) struct Copy {
 }
 
 impl Copy {
-    pub(crate) fn wish(&self) -> DeliveryOptions<'_> {
+    pub(crate) fn options(&self) -> DeliveryOptions<'_> {
         DeliveryOptions {
             qos: self.qos,
             retain: self.retain,
@@ -63,19 +63,21 @@ impl Engine {
                 }
                 index.filter(*id).for_each_subscriber(|subscriber| {
                     any = true;
-                    let Some((session, wish)) = clients.wish(&subscriber, envelope.message())
+                    let Some((session, options)) =
+                        clients.options_for(&subscriber, envelope.message())
                     else {
                         return;
                     };
                     let id = subscriber.subscription.identifier.map(Into::into);
-                    let wish = DeliveryOptions {
+                    let options = DeliveryOptions {
                         ids: id.as_slice(),
-                        ..wish
+                        ..options
                     };
-                    if clients.puts_off(session, &wish, envelope) {
+                    if clients.puts_off(session, &options, envelope) {
                         return;
                     }
-                    if clients.deliver(session, &wish, envelope, now, out) == Delivered::Refused {
+                    if clients.deliver(session, &options, envelope, now, out) == Delivered::Refused
+                    {
                         refused.push(session);
                     }
                 });
@@ -108,14 +110,14 @@ impl Engine {
         for subscriber in filters.flat_map(|id| index.filter(*id).subscribers()) {
             any = true;
             if is_meant(clients, subscriber.session)
-                && let Some((session, wish)) = clients.wish(&subscriber, message)
+                && let Some((session, options)) = clients.options_for(&subscriber, message)
             {
                 let ids = subscriber.subscription.identifier.map(Into::into);
                 let ids = ids.into_iter().collect();
                 copies.push(Copy {
                     session,
-                    qos: wish.qos,
-                    retain: wish.retain,
+                    qos: options.qos,
+                    retain: options.retain,
                     ids,
                 });
             }
@@ -151,11 +153,11 @@ impl Engine {
             clients.begin_message(stored.take(2).count());
         }
         for copy in copies {
-            let (session, wish) = (copy.session, copy.wish());
-            if clients.puts_off(session, &wish, envelope) {
+            let (session, options) = (copy.session, copy.options());
+            if clients.puts_off(session, &options, envelope) {
                 continue;
             }
-            if clients.deliver(session, &wish, envelope, now, out) == Delivered::Refused {
+            if clients.deliver(session, &options, envelope, now, out) == Delivered::Refused {
                 refused.push(session);
             }
         }
@@ -209,19 +211,21 @@ impl Engine {
                     ..member.subscription
                 },
             };
-            let Some((session, wish)) = self.clients.wish(&subscriber, envelope.message()) else {
+            let Some((session, options)) =
+                self.clients.options_for(&subscriber, envelope.message())
+            else {
                 continue;
             };
             let ids = member.subscription.identifier.map(Into::into);
-            let wish = DeliveryOptions {
+            let options = DeliveryOptions {
                 ids: ids.as_slice(),
                 group: Some(id.to_bits()),
                 group_hash: pick.hash,
-                ..wish
+                ..options
             };
             self.note_member(session, envelope, pick.hash);
             served ^= pick.hash;
-            if self.clients.deliver(session, &wish, envelope, now, out) == Delivered::Refused {
+            if self.clients.deliver(session, &options, envelope, now, out) == Delivered::Refused {
                 self.refused.push(session);
             }
         }
@@ -262,7 +266,7 @@ fn saturate(number: usize) -> u32 {
 impl Clients {
     /// What a subscriber gets of a message, without identifiers; `None` if it is its own and it
     /// does not want those.
-    fn wish(
+    fn options_for(
         &mut self,
         subscriber: &Subscriber,
         message: &MessageRef<'_>,

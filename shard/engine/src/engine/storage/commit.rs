@@ -17,7 +17,7 @@ impl Engine {
         self.announce_interest(out);
         if let Some(is_behind) = self.clients.store.poll_behind() {
             let place = (self.info.shard, self.info.shards);
-            self.rings.tell_behind(place, is_behind, out);
+            self.rings.notify_behind(place, is_behind, out);
         }
         let (batches, operations) = self.clients.store.journal_mut().end_turn(out);
         self.clients.counters.store_batches += batches;
@@ -81,7 +81,7 @@ impl Engine {
     }
 
     /// Another shard has as much to write as it may, or no longer.
-    pub(crate) fn hear_of_store(&mut self, from: ShardId, is_behind: bool, out: &mut Outputs) {
+    pub(crate) fn handle_store_lag(&mut self, from: ShardId, is_behind: bool, out: &mut Outputs) {
         self.rings.set_behind(from, is_behind);
         if !is_behind {
             self.let_writers_go_on(out);

@@ -114,14 +114,14 @@ impl Engine {
         let group = delivery.group();
         let named = group.map(|group| self.router.group_hash(group));
         let ids: Vec<u32> = delivery.subscription_ids().collect();
-        let wish = DeliveryOptions {
+        let options = DeliveryOptions {
             group,
             group_hash: named.unwrap_or(0),
             ..DeliveryOptions::of(&delivery, &ids)
         };
         self.clients.store.journal_mut().begin();
         self.clients
-            .write_entry(session, record, &wish, id, &message);
+            .write_entry(session, record, &options, id, &message);
         delivery.with_record(record)
     }
 

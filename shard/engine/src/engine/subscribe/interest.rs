@@ -79,7 +79,7 @@ impl Engine {
     }
 
     /// Tells the owners of a filter that a member of a shared subscription came or went.
-    pub(super) fn tell_presence(&mut self, interested: &Interested, out: &mut Outputs) {
+    pub(super) fn send_presence(&mut self, interested: &Interested, out: &mut Outputs) {
         for owner in self.owners_of(interested) {
             if owner == self.info.shard {
                 self.change_presence(interested, owner);

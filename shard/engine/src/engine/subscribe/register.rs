@@ -31,7 +31,7 @@ impl Engine {
     }
 
     /// Tells operators of a client that has as many subscriptions as it may, or as there is memory for.
-    fn tell_full(&mut self, session: SessionKey, text: &str, qos: Qos, out: &mut Outputs) {
+    fn report_full(&mut self, session: SessionKey, text: &str, qos: Qos, out: &mut Outputs) {
         let clients = &mut self.clients;
         let own_max = clients.mqtt_of(session).subscriptions_max as usize;
         let has = clients.sessions.get(session);
@@ -47,7 +47,7 @@ impl Engine {
         let filter = clients.visible(session, text).into();
         let act = DeniedAction::Wish(AclRequest::Subscribe { filter, qos });
         let why = (DenyReason::Limit, ReasonCode::QuotaExceeded);
-        clients.tell_denial(|clients| clients.asker(session), act, why, out);
+        clients.report_denial(|clients| clients.asker(session), act, why, out);
     }
 
     /// Enters a subscription into the local index and tells its owners. From here on messages that
@@ -76,7 +76,7 @@ impl Engine {
                 && session.subscriptions.len() < limit
                 && session.permit().is_none_or(TenantPermit::add_subscription);
         if !has_room {
-            self.tell_full(session_key, &text, subscription.qos, out);
+            self.report_full(session_key, &text, subscription.qos, out);
             self.set_code(key, place, ReasonCode::QuotaExceeded);
             if subscription.exclusive {
                 self.give_back(target.filter().to_owned(), index, out);
@@ -155,7 +155,7 @@ impl Engine {
         let is_system = is_system(target.filter());
         self.router.count_subscribed(is_shared, is_system);
         if is_system {
-            self.tell_system();
+            self.notify_system();
         }
     }
 
@@ -227,7 +227,7 @@ impl Engine {
         if item.code.is_error() {
             return;
         }
-        self.tell_subscribed(session, &item.text, item.subscription, properties);
+        self.notify_subscribed(session, &item.text, item.subscription, properties);
         let Some(id) = item.replay else { return };
         let listed = |s: &crate::clients::Session| s.subscriptions.contains(id.to_bits());
         if self.clients.sessions.get(session).is_some_and(listed) {

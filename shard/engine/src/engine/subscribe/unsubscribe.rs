@@ -84,7 +84,7 @@ impl Engine {
             return none;
         }
         let mark = session.mark;
-        self.tell_unsubscribed(key, id, (target, properties));
+        self.notify_unsubscribed(key, id, (target, properties));
         self.clients
             .write_unsubscription(key, text_of(target).into());
         self.end_subscription(key, id, mark, out);
@@ -96,7 +96,7 @@ impl Engine {
     pub(crate) fn forget_subscription(&mut self, key: SessionKey, id: SubscriptionId) {
         if let Some(session) = self.clients.sessions.get_mut(key) {
             session.subscriptions.remove(id.to_bits());
-            session.tell_tenant();
+            session.update_tenant();
             if let Some(replays) = session.replays_mut() {
                 replays.remove(id);
             }
@@ -144,7 +144,7 @@ impl Engine {
         let (is_shared, is_system) = (id.group().is_some(), is_system(interested.filter.as_ref()));
         self.router.count_unsubscribed(is_shared, is_system);
         if is_system {
-            self.tell_system();
+            self.notify_system();
         }
         Some(interested)
     }
@@ -161,7 +161,7 @@ impl Engine {
             let members = self.router.index_mut().group_mut(group);
             if members.set_online(index, online) {
                 let interested = Interested::new(self.router.index().target(id), mark, presence);
-                self.tell_presence(&interested, out);
+                self.send_presence(&interested, out);
             }
             if online {
                 self.pull_group_backlog(group);

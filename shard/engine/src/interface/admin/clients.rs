@@ -155,7 +155,7 @@ pub struct SlowView {
     pub client: ClientId,
     /// The message's topic, in the broker's names; empty if it was forgotten meanwhile.
     pub topic: Box<str>,
-    /// How long it took: what counts of that, see [`SlowKind`].
+    /// How long it took: what counts of that, see [`crate::SlowKind`].
     pub waits: Duration,
     /// What has become of the message.
     pub state: SlowState,

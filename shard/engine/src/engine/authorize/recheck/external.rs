@@ -130,21 +130,21 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Option<Asked> {
-        let mut things = self.judge_held(key, since, now).open;
+        let mut things = self.check_held(key, since, now).open;
         let clients = &mut self.clients;
         let connection = clients.sessions.get(key)?.connection?;
         let whose = (connection, clients.connections.get(connection)?.peer);
         // It may have asked for the same lately, or somebody was silent about something else.
         let cache = clients.authorizer.cache_mut();
-        let mut known = |wish: &AclRequest| cache.find(whose, &wish.intent(), now);
-        things.retain(|(_, wish)| known(wish) != Some(Permission::Allow));
+        let mut known = |request: &AclRequest| cache.find(whose, &request.intent(), now);
+        things.retain(|(_, request)| known(request) != Some(Permission::Allow));
         if things.is_empty() {
             return None;
         }
         let question = ControlOutput::Authorize {
             connection,
             asker: clients.asker(key)?,
-            wishes: things.iter().map(|(_, wish)| wish.clone()).collect(),
+            wishes: things.iter().map(|(_, request)| request.clone()).collect(),
             occasion: AclTrigger::Review,
         };
         clients.counters.client_authorize += 1;
@@ -160,7 +160,7 @@ impl Engine {
     }
 
     /// Hears what a client may keep, and asks about the next one.
-    pub(crate) fn hear_review(
+    pub(crate) fn handle_recheck(
         &mut self,
         connection: ConnectionKey,
         verdicts: &[Permission],
@@ -192,8 +192,8 @@ impl Engine {
         let client = clients.asker(key)?;
         let verdicts = verdicts.iter().chain(iter::repeat(&Permission::Undecided));
         let (mut lost, mut is_open) = (Vec::new(), false);
-        for ((thing, wish), verdict) in asked.things.into_iter().zip(verdicts) {
-            let intent = wish.intent();
+        for ((thing, request), verdict) in asked.things.into_iter().zip(verdicts) {
+            let intent = request.intent();
             // Meanwhile others may decide.
             let authorizer = &mut clients.authorizer;
             let counts = authorizer.is_current(asked.by, &client.who(), iter::once(intent));
@@ -204,11 +204,13 @@ impl Engine {
             let cache = authorizer.cache_mut();
             cache.note(whose, &intent, *verdict, until, now);
             if *verdict != Permission::Allow {
-                lost.push((thing, wish));
+                lost.push((thing, request));
             }
         }
         // It may have something else in that place by now.
-        lost.retain(|(thing, wish)| self.options_for(key, *thing, now).as_ref() == Some(wish));
+        lost.retain(|(thing, request)| {
+            self.request_for(key, *thing, now).as_ref() == Some(request)
+        });
         self.take_away(key, &lost, out);
         if is_open {
             self.recheck.external.silent.push((key, asked.since));

@@ -295,7 +295,7 @@ impl Engine {
             if message.expiry().is_past(now) || message.qos() == Qos::AtMostOnce {
                 continue;
             }
-            let wish = DeliveryOptions {
+            let options = DeliveryOptions {
                 qos: entry.qos,
                 retain: entry.retain,
                 ids: &entry.subscription_ids,
@@ -306,7 +306,7 @@ impl Engine {
             if is_plain && self.clients.has_had(key, &mut envelope, CopySource::Older) {
                 continue;
             }
-            let delivered = self.clients.deliver(key, &wish, &mut envelope, now, out);
+            let delivered = self.clients.deliver(key, &options, &mut envelope, now, out);
             if delivered == Delivered::Refused {
                 self.refused.push(key);
             }

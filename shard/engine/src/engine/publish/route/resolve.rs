@@ -103,11 +103,11 @@ impl Engine {
         let lookup = self.router.lookup(key, &self.info);
         let current = matches!(lookup, Lookup::Known { .. });
         for waiter in first {
-            self.tell_route(waiter, &held, out);
+            self.send_route(waiter, &held, out);
         }
         if current {
             for waiter in later {
-                self.tell_route(waiter, &held, out);
+                self.send_route(waiter, &held, out);
             }
         } else if !later.is_empty() {
             let pending = self.router.begin_resolving(key, &self.info);
@@ -115,7 +115,7 @@ impl Engine {
         }
     }
 
-    fn tell_route(&mut self, waiter: RouteWaiter, held: &PinnedRoute, out: &mut Outputs) {
+    fn send_route(&mut self, waiter: RouteWaiter, held: &PinnedRoute, out: &mut Outputs) {
         match waiter {
             RouteWaiter::Connection(key) => {
                 if let Some(connection) = self.clients.connections.get_mut(key) {

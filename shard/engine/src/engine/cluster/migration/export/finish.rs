@@ -5,7 +5,7 @@ use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
 use crate::engine::Engine;
-use crate::interface::{Address, Output, Outputs};
+use crate::interface::{Address, Outputs};
 use crate::key::SessionKey;
 
 impl Engine {
@@ -42,10 +42,7 @@ impl Engine {
         if let Some(connection) = connection {
             let reason = ReasonCode::SessionTakenOver;
             self.clients.send_disconnect(connection, reason, None, out);
-            out.actions.push(Output::Close {
-                connection,
-                goodbye: false,
-            });
+            out.close(connection);
             let how = crate::engine::connect::Detach::TakenOver;
             self.forget_connection(connection, how, "takenover", now, out);
         }

@@ -31,12 +31,12 @@ impl Engine {
                 || clients.cluster.dedup().awaits_rest(key)
         };
         for copy in self.copies(envelope.message(), matches, may_be_meant).1 {
-            let (key, wish) = (copy.session, copy.wish());
+            let (key, options) = (copy.session, copy.options());
             let is_meant = self.clients.cluster.residencies().is_among(key, leavers);
-            let passed_on = || (wish.delivery(envelope), leavers);
+            let passed_on = || (options.delivery(envelope), leavers);
             let dedup = self.clients.cluster.dedup_mut();
             if !dedup.puts_behind_rest(key, is_meant, passed_on) && is_meant {
-                self.deliver_passed_on((key, leavers.node), &wish, envelope, now, out);
+                self.deliver_passed_on((key, leavers.node), &options, envelope, now, out);
             }
         }
     }
@@ -48,11 +48,11 @@ impl Engine {
             if self.clients.cluster.residencies().is_among(key, leavers) {
                 let message = Arc::clone(delivery.message());
                 let ids: Vec<u32> = delivery.subscription_ids().collect();
-                let (wish, mut envelope) = (
+                let (options, mut envelope) = (
                     DeliveryOptions::of(&delivery, &ids),
                     Envelope::shared(&message, now),
                 );
-                self.deliver_passed_on((key, leavers.node), &wish, &mut envelope, now, out);
+                self.deliver_passed_on((key, leavers.node), &options, &mut envelope, now, out);
             }
         }
     }
@@ -60,13 +60,13 @@ impl Engine {
     fn deliver_passed_on(
         &mut self,
         (key, node): (SessionKey, u64),
-        wish: &DeliveryOptions<'_>,
+        options: &DeliveryOptions<'_>,
         envelope: &mut Envelope<'_>,
         now: Instant,
         out: &mut Outputs,
     ) {
         if !self.clients.has_had_passed_on(key, envelope, node)
-            && self.clients.deliver(key, wish, envelope, now, out) == Delivered::Refused
+            && self.clients.deliver(key, options, envelope, now, out) == Delivered::Refused
         {
             self.refused.push(key);
         }
