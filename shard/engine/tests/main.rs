@@ -8,4 +8,6 @@ mod allocations;
 mod conformance;
 mod corpus;
 mod engine;
+// With a path, its modules are the files beside it: the same that `engine` has.
+#[path = "engine/with_store.rs"]
 mod engine_stored;

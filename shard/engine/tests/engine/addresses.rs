@@ -1,18 +1,17 @@
 //! Clients whose addresses change while they are connected, and rules about addresses.
 
 use core::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
-    Access, AclAction, AclRules, AuthDecision, ControlOutput, CredentialKind, Input, Permission,
-    Principal, Settings, TransportInfo,
+    Access, AclAction, AclRules, AuthDecision, ControlOutput, CredentialKind, Permission,
+    Principal, TransportInfo,
 };
 use store_model::UnixMillis;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, ReasonCode, Version};
 
-use super::clients::{EXTERNAL_ACL, acl_answer};
+use super::clients::{EXTERNAL_ACL, acl_answer, settings_with_access};
 use super::harness::Broker;
 
 const HOME: &str = "127.0.0.1:4001";
@@ -56,17 +55,13 @@ impl Access for Fenced {
     }
 }
 
-fn broker(access: Arc<dyn Access>) -> Broker {
-    let settings = Settings {
-        access,
-        ..Settings::default()
-    };
-    Broker::with(settings, 1)
+fn broker(access: impl Access + 'static) -> Broker {
+    Broker::with(settings_with_access(access), 1)
 }
 
 #[test]
 fn whoever_moves_to_a_banned_address_is_told_to_go() {
-    let mut broker = broker(Arc::new(Fenced));
+    let mut broker = broker(Fenced);
     let client = broker.client(Version::V5, "c");
     broker.relocate(client, ABROAD);
     assert!(!broker.is_closed(client));
@@ -80,9 +75,8 @@ fn whoever_moves_to_a_banned_address_is_told_to_go() {
 
 #[test]
 fn subscriptions_end_that_the_new_address_does_not_allow() {
-    let mut broker = broker(Arc::new(Fenced));
-    let client = broker.client(Version::V5, "c");
-    broker.subscribe(client, "home/door", Qos::AtMostOnce);
+    let mut broker = broker(Fenced);
+    let client = broker.subscriber("c", "home/door", Qos::AtMostOnce);
     broker.subscribe(client, "street", Qos::AtMostOnce);
     broker.relocate(client, HOME);
     assert_eq!(broker.engines[0].gauges().subscriptions, 2);
@@ -99,7 +93,7 @@ fn subscriptions_end_that_the_new_address_does_not_allow() {
 /// Its browser connects for it, and is here.
 #[test]
 fn a_page_from_elsewhere_is_not_on_this_machine() {
-    let mut broker = broker(Arc::new(Fenced));
+    let mut broker = broker(Fenced);
     for (is_foreign, told) in [(false, "NoMatchingSubscribers"), (true, "NotAuthorized")] {
         let client = broker.open(0);
         let introduction = TransportInfo {
@@ -118,7 +112,7 @@ fn a_page_from_elsewhere_is_not_on_this_machine() {
 
 #[test]
 fn what_was_said_about_a_right_holds_for_the_address_that_it_was_said_about() {
-    let mut broker = broker(Arc::new(EXTERNAL_ACL));
+    let mut broker = broker(EXTERNAL_ACL);
     let client = broker.client(Version::V5, "c");
     // The address that was asked about, if anybody was.
     let publish = |broker: &mut Broker| {
@@ -130,7 +124,7 @@ fn what_was_said_about_a_right_holds_for_the_address_that_it_was_said_about() {
             return None;
         };
         let answer = acl_answer(connection, vec![Permission::Allow], Duration::from_secs(10));
-        broker.input(0, Input::Control(Box::new(answer)));
+        broker.control_input(0, answer);
         Some(asker.peer.ip().to_string())
     };
     assert_eq!(publish(&mut broker).as_deref(), Some("127.0.0.1"));

@@ -107,10 +107,8 @@ fn a_link_that_is_cut_for_a_while_doubles_nothing() {
         nodes.cut(0, 1, false);
         nodes.pass(Duration::from_secs(1));
         let mut got = Vec::new();
-        nodes.brokers[1].take_with(client, |packet| {
-            if let Packet::Publish(publish) = packet {
-                got.push(String::from_utf8_lossy(publish.payload).into_owned());
-            }
+        nodes.brokers[1].take_publishes(client, |publish| {
+            got.push(String::from_utf8_lossy(publish.payload).into_owned());
         });
         assert_eq!(got, ["a", "b", "c"], "{steps} steps");
         assert_eq!(kept(&nodes, 0), 0);

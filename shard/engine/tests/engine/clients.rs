@@ -1,5 +1,6 @@
 //! Shorthands for what clients send.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,8 +10,8 @@ use shard_engine::{
 };
 use wire_message::{Qos, TopicRef};
 use wire_mqtt::{
-    Ack, FilterRequest, FilterRequests, Packet, PacketId, Publish, ReasonCode, Subscribe,
-    SubscribeProperties, Will, WillProperties,
+    Ack, Disconnect, FilterRequest, FilterRequests, Filters, Packet, PacketId, Publish, ReasonCode,
+    Subscribe, SubscribeProperties, Unsubscribe, UserProperties, Version, Will, WillProperties,
 };
 
 use super::harness::{Broker, Client};
@@ -50,6 +51,14 @@ pub(crate) fn settings_with_listener(listener: ListenerSettings) -> Settings {
     Settings {
         listeners: vec![listener],
         ..Settings::default()
+    }
+}
+
+/// The default listener with a mount point.
+pub(crate) fn mounted_at(mountpoint: &str) -> ListenerSettings {
+    ListenerSettings {
+        mountpoint: mountpoint.into(),
+        ..ListenerSettings::default()
     }
 }
 
@@ -111,9 +120,21 @@ pub(crate) fn payloads(broker: &mut Broker, client: Client) -> Vec<String> {
 }
 
 impl Broker {
+    /// Gives a shard an input of the control plane.
+    pub(crate) fn control_input(&mut self, shard: usize, input: ControlInput) {
+        self.input(shard, Input::Control(Box::new(input)));
+    }
+
+    /// A connected MQTT 5 client with one subscription.
+    pub(crate) fn subscriber(&mut self, id: &str, filter: &str, qos: Qos) -> Client {
+        let client = self.client(Version::V5, id);
+        self.subscribe(client, filter, qos);
+        client
+    }
+
     /// Gives the first shard an input of the control plane, and lets everything settle.
     pub(crate) fn tell_first(&mut self, input: ControlInput) {
-        self.input(0, Input::Control(Box::new(input)));
+        self.control_input(0, input);
         self.settle();
     }
 
@@ -133,15 +154,11 @@ impl Broker {
             subscription_id,
             ..SubscribeProperties::default()
         };
-        let requests = FilterRequests::new(requests);
-        self.send(
-            client,
-            &Packet::Subscribe(Subscribe {
-                packet_id: id(77),
-                properties,
-                requests,
-            }),
-        );
+        let subscribe = Subscribe {
+            properties,
+            ..subscribe_packet(77, requests)
+        };
+        self.send(client, &Packet::Subscribe(subscribe));
         let mut codes = None;
         self.take_with(client, |packet| {
             if let Packet::Suback(suback) = packet {
@@ -149,6 +166,17 @@ impl Broker {
             }
         });
         codes.expect("a SUBSCRIBE is answered")
+    }
+
+    /// Sends UNSUBSCRIBE for one filter.
+    pub(crate) fn unsubscribe(&mut self, client: Client, filter: &str) {
+        let filters = [filter];
+        let unsubscribe = Unsubscribe {
+            packet_id: id(8),
+            user_properties: UserProperties::NONE,
+            filters: Filters::new(&filters),
+        };
+        self.send(client, &Packet::Unsubscribe(unsubscribe));
     }
 
     /// Publishes; QoS 1 and 2 with packet id 9.
@@ -159,6 +187,19 @@ impl Broker {
             ..Publish::new(topic(topic_text), payload.as_bytes())
         };
         self.send(client, &Packet::Publish(publish));
+    }
+
+    /// Publishes one message for each number, with the number as its payload.
+    pub(crate) fn publish_numbers(
+        &mut self,
+        client: Client,
+        to: &str,
+        all: Range<usize>,
+        qos: Qos,
+    ) {
+        for number in all {
+            self.publish(client, to, &number.to_string(), qos);
+        }
     }
 
     /// Publishes a retained message at QoS 0.
@@ -172,9 +213,19 @@ impl Broker {
 
     /// Acknowledges a QoS 1 delivery.
     pub(crate) fn puback(&mut self, client: Client, packet_id: u16) {
-        self.send(
-            client,
-            &Packet::Puback(Ack::new(id(packet_id), ReasonCode::Success)),
-        );
+        let ack = Ack::new(id(packet_id), ReasonCode::Success);
+        self.send(client, &Packet::Puback(ack));
+    }
+
+    /// Releases a QoS 2 publish.
+    pub(crate) fn pubrel(&mut self, client: Client, packet_id: u16) {
+        let ack = Ack::new(id(packet_id), ReasonCode::Success);
+        self.send(client, &Packet::Pubrel(ack));
+    }
+
+    /// Sends a normal DISCONNECT.
+    pub(crate) fn disconnect(&mut self, client: Client) {
+        let disconnect = Disconnect::new(ReasonCode::Success);
+        self.send(client, &Packet::Disconnect(disconnect));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use shard_engine::{ControlInput, ControlOutput, Durations, Input, QuestionId};
+use shard_engine::{ControlInput, ControlOutput, Durations, QuestionId};
 use wire_message::Qos;
 use wire_mqtt::{Ack, Packet, ReasonCode, Version};
 
@@ -15,7 +15,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// How long messages waited until they were sent.
 fn deliveries(broker: &mut Broker) -> Durations {
     let question = ControlInput::Report(QuestionId(1));
-    broker.input(0, Input::Control(Box::new(question)));
+    broker.control_input(0, question);
     let Some(ControlOutput::Report { delays, .. }) = broker.control.pop() else {
         unreachable!("it was asked")
     };
@@ -42,8 +42,7 @@ fn a_message_that_waits_for_the_disk_is_counted_when_it_is_sent() {
     broker.send(subscriber, &Packet::Pubcomp(ack));
     assert_eq!(deliveries(&mut broker), before);
     broker.pass(SECOND);
-    broker.store_rests = false;
-    broker.settle();
+    broker.resume_store();
     assert_eq!(payloads(&mut broker, subscriber), ["first", "second"]);
     let after = deliveries(&mut broker);
     assert_eq!((after.total(), after.up_to()[0].1), (2, 1));

@@ -11,7 +11,7 @@ use shard_engine::{
 use wire_message::{Qos, TopicFilter};
 use wire_mqtt::{Connect, ReasonCode, Version};
 
-use super::clients::{plain_will, settings_with_listener};
+use super::clients::{mounted_at, plain_will, settings_with_listener};
 use super::harness::Broker;
 use super::overloads;
 use super::rights::{change, forbidding};
@@ -97,10 +97,7 @@ fn what_nobody_may_is_told_of_like_what_rules_deny() {
 
 #[test]
 fn a_client_without_a_place_is_told_of() {
-    let mounted = ListenerSettings {
-        mountpoint: "${username}/".into(),
-        ..ListenerSettings::default()
-    };
+    let mounted = mounted_at("${username}/");
     let mut broker = Broker::with(settings_with_listener(mounted), 1);
     broker.connect(&Connect {
         username: Some("+"),
@@ -117,8 +114,7 @@ fn limits_are_told_of_like_rules() {
     let mut settings = overloads::settings(Settings::default());
     settings.mqtt.subscriptions_max = 1;
     let mut broker = Broker::with(settings, 1);
-    let client = broker.client(Version::V5, "c");
-    broker.subscribe(client, "a", Qos::AtMostOnce);
+    let client = broker.subscriber("c", "a", Qos::AtMostOnce);
     assert_eq!(told(&mut broker), [""; 0]);
     broker.subscribe(client, "b", Qos::AtMostOnce);
     assert_eq!(told(&mut broker), ["c do b"]);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use shard_engine::{
     Access, AclAction, AclRules, AdminQuery, AuthDecision, ControlInput, ControlOutput,
-    CredentialKind, Input, Permission, Principal, QuestionId,
+    CredentialKind, Permission, Principal, QuestionId,
 };
 use store_model::UnixMillis;
 use wire_message::Qos;
@@ -103,16 +103,13 @@ fn a_change_of_rules_has_only_that_asked_again_that_it_is_about() {
         (Edition::new(0, "x"), &everything),
     ] {
         let what = format!("{access:?}");
-        broker.input(
-            0,
-            Input::Control(Box::new(ControlInput::Access(Arc::new(access)))),
-        );
+        broker.control_input(0, ControlInput::Access(Arc::new(access)));
         assert_eq!(asked(&mut broker), expected, "{what}");
         assert_eq!(asked(&mut broker), [""; 0], "{what}: it is remembered");
     }
     let (question, inquiry) = (QuestionId(1), AdminQuery::ForgetRights(None));
     let forget = ControlInput::Inquire { question, inquiry };
-    broker.input(0, Input::Control(Box::new(forget)));
+    broker.control_input(0, forget);
     assert!(matches!(
         broker.control.pop(),
         Some(ControlOutput::Found { .. })

@@ -20,8 +20,7 @@ use super::harness::{Broker, SEED};
 #[test]
 fn a_delayed_message_is_published_when_its_time_has_come() {
     let mut broker = Broker::with(Settings::default(), 2);
-    let subscriber = broker.client(Version::V5, "s");
-    broker.subscribe(subscriber, "t/#", Qos::AtLeastOnce);
+    let subscriber = broker.subscriber("s", "t/#", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     // The harness's process began at Unix time 1,700,000,000, and 1,000 s have passed.
     for (topic, payload) in [
@@ -113,8 +112,7 @@ fn topics_are_rewritten_for_publishers_and_subscribers() {
         },
         1,
     );
-    let subscriber = broker.client(Version::V5, "s");
-    broker.subscribe(subscriber, "old/x", Qos::AtMostOnce);
+    let subscriber = broker.subscriber("s", "old/x", Qos::AtMostOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.publish(publisher, "old/x", "1", Qos::AtMostOnce);
     broker.publish(publisher, "new/x", "2", Qos::AtMostOnce);
@@ -162,10 +160,8 @@ fn comings_and_goings_are_told_below_sys() {
         },
         2,
     );
-    let watcher = broker.client(Version::V5, "w");
-    broker.subscribe(watcher, "$SYS/brokers/+/clients/c/#", Qos::AtMostOnce);
-    let client = broker.client(Version::V5, "c");
-    broker.subscribe(client, "t", Qos::AtMostOnce);
+    let watcher = broker.subscriber("w", "$SYS/brokers/+/clients/c/#", Qos::AtMostOnce);
+    let client = broker.subscriber("c", "t", Qos::AtMostOnce);
     broker.lose(client);
     broker.pass(Duration::from_secs(1));
     let topics: Vec<_> = broker
@@ -191,8 +187,7 @@ fn a_client_does_not_speak_for_the_broker() {
         ..Settings::default()
     };
     let mut broker = Broker::with(settings, 1);
-    let watcher = broker.client(Version::V5, "w");
-    broker.subscribe(watcher, "$SYS/#", Qos::AtMostOnce);
+    let watcher = broker.subscriber("w", "$SYS/#", Qos::AtMostOnce);
     let client = broker.client(Version::V5, "c");
     broker.pass(Duration::from_secs(1));
     broker.messages(watcher);
@@ -286,11 +281,8 @@ fn a_sticky_group_stays_with_its_member_until_that_goes() {
     let mut settings = Settings::default();
     settings.shared.groups = vec![("g".into(), Strategy::Sticky)];
     let mut broker = Broker::with(settings, 1);
-    let members = ["a", "b", "c"].map(|name| {
-        let member = broker.client(Version::V5, name);
-        broker.subscribe(member, "$share/g/t", Qos::AtMostOnce);
-        member
-    });
+    let members =
+        ["a", "b", "c"].map(|name| broker.subscriber(name, "$share/g/t", Qos::AtMostOnce));
     let publisher = broker.client(Version::V5, "p");
     for _ in 0..9 {
         broker.publish(publisher, "t", "x", Qos::AtMostOnce);

@@ -6,8 +6,8 @@ use std::time::Duration;
 use regex::Regex;
 use shard_engine::{
     AutoSubscription, ClientAttributes, ClientFilter, ControlInput, ControlOutput, DenyReason,
-    ExternalAccess, Grant, Input, ListenerSettings, MqttSettings, RewriteAction, RewriteRule,
-    Settings, Tenant, TenantSettings, Zone,
+    ExternalAccess, Grant, ListenerSettings, MqttSettings, RewriteAction, RewriteRule, Settings,
+    Tenant, TenantSettings, Zone,
 };
 use shard_session::Rate;
 use shard_topics::RetainHandling;
@@ -15,7 +15,7 @@ use store_model::UnixMillis;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicFilter};
 use wire_mqtt::{Connect, ReasonCode, Version};
 
-use super::clients::{payloads, topic};
+use super::clients::{mounted_at, payloads, topic};
 use super::harness::{Broker, Client};
 use super::inquiries::clients;
 use super::rights::{change, forbidding};
@@ -111,10 +111,7 @@ fn another_id_is_no_way_around_a_ban() {
 
 #[test]
 fn a_grant_can_name_the_client() {
-    let mounted = ListenerSettings {
-        mountpoint: "${username}/".into(),
-        ..ListenerSettings::default()
-    };
+    let mounted = mounted_at("${username}/");
     let settings = Settings {
         listeners: vec![mounted],
         ..forbidding(&["x"])
@@ -148,7 +145,7 @@ fn a_grant_can_name_the_client() {
                 publisher: PublisherId(0),
             };
             let message = ControlInput::Publish(Arc::new(message.to_message()));
-            broker.input(0, Input::Control(Box::new(message)));
+            broker.control_input(0, message);
             broker.pass(Duration::from_millis(1));
             assert_eq!(payloads(&mut broker, client), ["x"], "{name}");
         }
@@ -167,10 +164,7 @@ fn automatic(filter: &str) -> AutoSubscription {
 
 #[test]
 fn a_name_that_could_be_proved_and_is_not_has_no_place() {
-    let mounted = ListenerSettings {
-        mountpoint: "${username}/".into(),
-        ..ListenerSettings::default()
-    };
+    let mounted = mounted_at("${username}/");
     let settings = |connecting| Settings {
         access: Arc::new(ExternalAccess {
             connecting,
@@ -223,10 +217,7 @@ fn a_name_that_could_be_proved_and_is_not_has_no_place() {
 #[test]
 fn no_name_leads_out_of_its_place() {
     let mounted = |mountpoint: &str| Settings {
-        listeners: vec![ListenerSettings {
-            mountpoint: mountpoint.into(),
-            ..ListenerSettings::default()
-        }],
+        listeners: vec![mounted_at(mountpoint)],
         ..Settings::default()
     };
     let subscribed = |filter: &str| Settings {
@@ -286,10 +277,7 @@ fn attributes(pairs: &[(&str, &str)]) -> ClientAttributes {
 
 #[test]
 fn an_attribute_says_where_a_client_is() {
-    let mounted = ListenerSettings {
-        mountpoint: "of/${client_attrs.tenant}/".into(),
-        ..ListenerSettings::default()
-    };
+    let mounted = mounted_at("of/${client_attrs.tenant}/");
     let settings = Settings {
         listeners: vec![mounted],
         ..forbidding(&["x"])

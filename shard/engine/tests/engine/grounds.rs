@@ -1,11 +1,10 @@
 //! Who was let in and what clients were allowed, as it is counted.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
     Access, AclAction, AclRules, AuthDecision, ControlInput, ControlOutput, Counters,
-    CredentialKind, Grant, Permission, Principal, Settings,
+    CredentialKind, Grant, Permission, Principal,
 };
 use store_model::UnixMillis;
 use wire_message::Qos;
@@ -59,14 +58,7 @@ impl Access for Letters {
 }
 
 fn broker(shards: usize) -> Broker {
-    let access = Arc::new(Letters);
-    Broker::with(
-        Settings {
-            access,
-            ..Settings::default()
-        },
-        shards,
-    )
+    Broker::with(settings_with_access(Letters), shards)
 }
 
 /// By how much these counters rise while something happens.
@@ -124,8 +116,7 @@ fn each_right_is_counted_once_whichever_way_its_packet_takes() {
 fn rights_to_publishes_that_follow_each_other_are_counted_one_by_one() {
     const PUBLISH: [u8; 7] = [0x30, 5, 0, 1, b'a', 0, b'x'];
     let mut broker = broker(2);
-    let watcher = broker.client(Version::V5, "watcher");
-    broker.subscribe(watcher, "a", Qos::AtMostOnce);
+    let watcher = broker.subscriber("watcher", "a", Qos::AtMostOnce);
     let elsewhere = |id: &String| broker.home(id) != broker.home("watcher");
     let id = (0..99).map(|number| number.to_string()).find(elsewhere);
     let client = broker.client(Version::V5, &id.expect("there are two shards"));
@@ -141,8 +132,7 @@ fn rights_to_publishes_that_follow_each_other_are_counted_one_by_one() {
 #[test]
 fn what_others_decide_is_counted_as_asked_and_then_as_known() {
     let mut broker = broker(1);
-    let watcher = broker.client(Version::V5, "watcher");
-    broker.subscribe(watcher, "#", Qos::AtLeastOnce);
+    broker.subscriber("watcher", "#", Qos::AtLeastOnce);
     let client = broker.client(Version::V5, "c");
     let rights = rise(&mut broker, RIGHTS, |broker| {
         broker.publish(client, "e", "x", Qos::AtLeastOnce);

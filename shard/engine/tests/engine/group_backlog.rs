@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use shard_engine::Settings;
 use wire_message::Qos;
-use wire_mqtt::{Connect, Packet, Version};
+use wire_mqtt::{Connect, Version};
 
 use super::harness::{Broker, Client};
 
@@ -30,9 +30,7 @@ fn with_backlog(shards: usize, count: usize) -> Broker {
     }
     let source = broker.client(Version::V5, "source");
     broker.publish(source, "second", "private", Qos::AtLeastOnce);
-    for number in 0..count {
-        broker.publish(source, "jobs", &number.to_string(), Qos::AtLeastOnce);
-    }
+    broker.publish_numbers(source, "jobs", 0..count, Qos::AtLeastOnce);
     broker
 }
 
@@ -42,11 +40,9 @@ fn drain(broker: &mut Broker, client: Client) -> Vec<String> {
     loop {
         broker.pass(Duration::from_millis(200));
         let mut ids = Vec::new();
-        broker.take_with(client, |packet| {
-            if let Packet::Publish(publish) = packet {
-                ids.extend(publish.packet_id);
-                payloads.push(String::from_utf8_lossy(publish.payload).into_owned());
-            }
+        broker.take_publishes(client, |publish| {
+            ids.extend(publish.packet_id);
+            payloads.push(String::from_utf8_lossy(publish.payload).into_owned());
         });
         if ids.is_empty() {
             payloads.sort_by_key(|it| it.parse::<usize>().ok());

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
-    ConnectionKey, ControlOutput, Counters, Denial, Engine, Handover, Input, ListenerId, Next,
-    Output, Outputs, Refused, RingMessage, RingReply, Settings, ShardInfo, TransportInfo,
+    ConnectionKey, ControlOutput, Counters, Denial, Engine, Gauges, Handover, Input, ListenerId,
+    Next, Output, Outputs, Refused, RingMessage, Settings, ShardInfo, TransportInfo,
 };
 use shard_topics::{Epochs, TopicKey};
 use store_memory::{Disk, FaultPlan, MemoryStore};
 use store_model::{Answer as StoreAnswer, Number, Read, Reader, UnixMillis, WallClock};
 use wire_message::{ClientId, Instant, Seed, ShardId};
-use wire_mqtt::{Connect, Frame, Packet, Side, Version, frame};
+use wire_mqtt::{Connect, Frame, Packet, Publish, Side, Version, frame};
 
 /// The seed of every test's broker.
 pub(crate) const SEED: Seed = Seed(7);
@@ -32,9 +32,9 @@ pub(crate) struct Broker {
     pub(crate) denials_untold: u64,
     /// The time.
     pub(crate) now: Instant,
-    wires: BTreeMap<(u8, ConnectionKey), usize>,
+    wires: BTreeMap<(usize, ConnectionKey), usize>,
     peers: Vec<Peer>,
-    rings: VecDeque<(usize, usize, Item)>,
+    rings: VecDeque<(ShardId, Item)>,
     out: Outputs,
     pub(crate) store: Option<MemoryStore>,
     /// Whether the store does nothing for now.
@@ -46,11 +46,14 @@ pub(crate) struct Broker {
 /// What brokers are called that are nodes of a cluster.
 pub(crate) const NODE: &str = "a node";
 
+/// What is on its way to a shard.
 enum Item {
-    Durable(u64),
     Adopt(Handover, usize),
-    Answer(RingReply),
-    Entry(RingMessage),
+    Input(Input),
+}
+
+fn shard_id(index: usize) -> ShardId {
+    ShardId(u8::try_from(index).expect("few shards"))
 }
 
 /// The far end of a connection.
@@ -150,7 +153,7 @@ impl Broker {
         let now = Instant::from_secs(1_000);
         let engine = |shard: usize| {
             let place = ShardInfo {
-                shard: ShardId(u8::try_from(shard).expect("few shards")),
+                shard: shard_id(shard),
                 shards,
                 seed,
                 epochs: Arc::clone(&epochs),
@@ -190,12 +193,17 @@ impl Broker {
         engines.map(|engine| counter(engine.counters())).sum()
     }
 
+    /// A gauge of all shards.
+    pub(crate) fn gauge(&self, gauge: impl Fn(Gauges) -> u64) -> u64 {
+        self.engines.iter().map(Engine::gauges).map(gauge).sum()
+    }
+
     /// Gives every ring this many free slots.
     pub(crate) fn set_room(&mut self, slots: usize) {
         let shards = self.engines.len();
         for from in 0..shards {
             for to in (0..shards).filter(|to| *to != from) {
-                let to = ShardId(u8::try_from(to).expect("few shards"));
+                let to = shard_id(to);
                 self.input(from, Input::Room { to, slots });
             }
         }
@@ -233,8 +241,7 @@ impl Broker {
             ..Peer::default()
         });
         let client = self.peers.len() - 1;
-        self.wires
-            .insert((u8::try_from(shard).expect("few"), key), client);
+        self.wires.insert((shard, key), client);
         Client(client)
     }
 
@@ -363,14 +370,21 @@ impl Broker {
     /// The publishes received since the last call: topic and payload.
     pub(crate) fn messages(&mut self, client: Client) -> Vec<(String, String)> {
         let mut messages = Vec::new();
-        self.take_with(client, |packet| {
-            if let Packet::Publish(publish) = packet {
-                let topic = publish.topic.map_or("", |topic| topic.as_str());
-                let payload = String::from_utf8_lossy(publish.payload);
-                messages.push((topic.to_owned(), payload.into_owned()));
-            }
+        self.take_publishes(client, |publish| {
+            let topic = publish.topic.map_or("", |topic| topic.as_str());
+            let payload = String::from_utf8_lossy(publish.payload);
+            messages.push((topic.to_owned(), payload.into_owned()));
         });
         messages
+    }
+
+    /// Gives each PUBLISH received since the last call to `look`, and drops other packets.
+    pub(crate) fn take_publishes(&mut self, client: Client, mut look: impl FnMut(&Publish<'_>)) {
+        self.take_with(client, |packet| {
+            if let Packet::Publish(publish) = packet {
+                look(publish);
+            }
+        });
     }
 
     /// Gives each packet received since the last call to `look`.
@@ -431,6 +445,12 @@ impl Broker {
         }
     }
 
+    /// Lets the store work again, and everything settle.
+    pub(crate) fn resume_store(&mut self) {
+        self.store_rests = false;
+        self.settle();
+    }
+
     /// Lets the store do what it has to; whether it told anybody anything.
     fn settle_store(&mut self) -> bool {
         let Some(store) = self.store.as_mut().filter(|_| !self.store_rests) else {
@@ -439,7 +459,7 @@ impl Broker {
         while store.step() {}
         let mut moved = false;
         for shard in 0..self.engines.len() {
-            let id = ShardId(u8::try_from(shard).expect("few shards"));
+            let id = shard_id(shard);
             while let Some(event) = self.store.as_mut().and_then(|store| store.poll(id)) {
                 moved = true;
                 self.input(shard, Input::Store(event));
@@ -449,31 +469,16 @@ impl Broker {
     }
 
     fn settle_rings(&mut self) {
-        while let Some((from, to, item)) = self.rings.pop_front() {
-            let shard = ShardId(u8::try_from(from).expect("few shards"));
+        while let Some((to, item)) = self.rings.pop_front() {
+            let to = to.index();
             match item {
                 Item::Adopt(handover, client) => {
                     let key = self.engines[to].accept_handover(&handover, self.now);
                     self.peers[client].place = Some((to, key));
-                    self.wires
-                        .insert((u8::try_from(to).expect("few"), key), client);
+                    self.wires.insert((to, key), client);
                     self.read(client);
                 }
-                Item::Answer(answer) => self.input(
-                    to,
-                    Input::Answer {
-                        from: shard,
-                        answer,
-                    },
-                ),
-                Item::Durable(through) => self.input(
-                    to,
-                    Input::Durable {
-                        from: shard,
-                        through,
-                    },
-                ),
-                Item::Entry(entry) => self.input(to, Input::Entry { from: shard, entry }),
+                Item::Input(input) => self.input(to, input),
             }
         }
     }
@@ -499,30 +504,28 @@ impl Broker {
         bytes: &[u8],
         resumed: &mut Vec<usize>,
     ) {
-        let place = u8::try_from(shard).expect("few shards");
-        let id = ShardId(place);
+        let from = shard_id(shard);
         match output {
             Output::Ask(request, read) => {
                 let store = self.store.as_mut().expect("asked without a store");
-                store.ask(id, request, read);
+                store.ask(from, request, read);
             }
             Output::Durable { to, through } => {
-                self.rings
-                    .push_back((shard, to.index(), Item::Durable(through)));
+                let input = Input::Durable { from, through };
+                self.rings.push_back((to, Item::Input(input)));
             }
             Output::Store(batch) => {
                 let store = self.store.as_mut().expect("written without a store");
-                store.submit(id, batch).expect("the engine counts the room");
+                let submitted = store.submit(from, batch);
+                submitted.expect("the engine counts the room");
             }
             Output::Answer { to, answer } => {
-                self.rings
-                    .push_back((shard, to.index(), Item::Answer(answer)));
+                let input = Input::Answer { from, answer };
+                self.rings.push_back((to, Item::Input(input)));
             }
             Output::Close { connection, .. } => {
-                let client = self
-                    .wires
-                    .remove(&(place, connection))
-                    .expect("an open connection");
+                let client = self.wires.remove(&(shard, connection));
+                let client = client.expect("an open connection");
                 self.peers[client].closed = true;
                 self.peers[client].place = None;
             }
@@ -532,23 +535,20 @@ impl Broker {
                 to,
                 handover,
             } => {
-                let client = self
-                    .wires
-                    .remove(&(place, connection))
-                    .expect("an open connection");
+                let client = self.wires.remove(&(shard, connection));
+                let client = client.expect("an open connection");
                 self.peers[client].place = None;
-                self.rings
-                    .push_back((shard, to.index(), Item::Adopt(*handover, client)));
+                self.rings.push_back((to, Item::Adopt(*handover, client)));
             }
             Output::Push { to, entry } if to.index() >= self.engines.len() => {
                 let node = to.index() - self.engines.len();
                 self.posted.push((shard, node, entry));
             }
             Output::Push { to, entry } => {
-                self.rings
-                    .push_back((shard, to.index(), Item::Entry(entry)));
+                let input = Input::Entry { from, entry };
+                self.rings.push_back((to, Item::Input(input)));
             }
-            Output::Resume { connection } => resumed.push(self.wires[&(place, connection)]),
+            Output::Resume { connection } => resumed.push(self.wires[&(shard, connection)]),
             Output::Send {
                 connection,
                 range,
@@ -582,8 +582,7 @@ impl Broker {
     }
 
     fn sent(&mut self, shard: usize, connection: ConnectionKey, bytes: &[u8]) {
-        let place = u8::try_from(shard).expect("few shards");
-        let client = self.wires[&(place, connection)];
+        let client = self.wires[&(shard, connection)];
         self.peers[client].received.extend_from_slice(bytes);
         let bytes = u32::try_from(bytes.len()).expect("short");
         let mut more = Outputs::default();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shard_engine::{ControlInput, ControlOutput, Input, RuleOptions, RuleSet, Settings};
+use shard_engine::{ControlInput, ControlOutput, RuleOptions, RuleSet, Settings};
 use shard_plugins::{Plugin, PluginSettings};
 use shard_rules::{
     Evaluation, EventKind, EventSet, Hook, HookContext, HookInterest, Message, PendingVerdict,
@@ -65,7 +65,7 @@ fn install(broker: &mut Broker, hooks: Vec<Arc<dyn Hook>>) {
     let set = Arc::new(RuleSet::new(Vec::new(), options));
     for shard in 0..broker.engines.len() {
         let rules = ControlInput::Rules(Arc::clone(&set));
-        broker.input(shard, Input::Control(Box::new(rules)));
+        broker.control_input(shard, rules);
     }
 }
 
@@ -183,7 +183,7 @@ fn a_parked_packet_keeps_its_verdict_and_holds_up_only_its_own_connection() {
             connection,
             verdict,
         };
-        broker.input(shard, Input::Control(Box::new(answer)));
+        broker.control_input(shard, answer);
         assert_eq!(payloads(&mut broker, reader), expected);
         assert_eq!(
             (acks(&mut broker, waiting).len(), first.counts().calls),

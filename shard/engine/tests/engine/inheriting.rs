@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use shard_engine::{
     Access, AclAction, AclRequest, AclRules, AclTrigger, AuthDecision, AutoSubscription,
-    ControlInput, ControlOutput, CredentialKind, FlappingSettings, Input, ListenerSettings,
-    MqttSettings, Permission, Principal, Settings,
+    ControlInput, ControlOutput, CredentialKind, FlappingSettings, MqttSettings, Permission,
+    Principal, Settings,
 };
 use shard_topics::RetainHandling;
 use store_memory::Disk;
@@ -19,7 +19,7 @@ use store_model::UnixMillis;
 use wire_message::Qos;
 use wire_mqtt::{Ack, Connect, Packet, ReasonCode, Version};
 
-use super::clients::{id, payloads, settings_with_access, settings_with_listener};
+use super::clients::{id, mounted_at, payloads, settings_with_access, settings_with_listener};
 use super::harness::{Broker, Client};
 use super::nodes::Nodes;
 
@@ -76,8 +76,7 @@ fn come_back(broker: &mut Broker, username: &str) -> Client {
 }
 
 fn subscriptions(broker: &Broker) -> u64 {
-    let gauges = broker.engines.iter().map(shard_engine::Engine::gauges);
-    gauges.map(|gauges| gauges.subscriptions).sum()
+    broker.gauge(|it| it.subscriptions)
 }
 
 #[test]
@@ -90,17 +89,11 @@ fn what_waits_for_one_user_is_not_given_to_another() {
     let publisher = broker.client(Version::V5, "p");
     // These are on their way when she goes: the first she has taken over, but for the last word.
     broker.publish(publisher, "alice/1", "taken over", Qos::ExactlyOnce);
-    broker.send(
-        publisher,
-        &Packet::Pubrel(Ack::new(id(9), ReasonCode::Success)),
-    );
+    broker.pubrel(publisher, 9);
     broker.send(alice, &Packet::Pubrec(Ack::new(id(1), ReasonCode::Success)));
     broker.publish(publisher, "alice/2", "sent twice", Qos::AtLeastOnce);
     broker.publish(publisher, "alice/3", "sent once", Qos::ExactlyOnce);
-    broker.send(
-        publisher,
-        &Packet::Pubrel(Ack::new(id(9), ReasonCode::Success)),
-    );
+    broker.pubrel(publisher, 9);
     broker.publish(publisher, "all/1", "for all", Qos::AtLeastOnce);
     broker.lose(alice);
     // And these wait: more than are read from a disk at once.
@@ -154,13 +147,7 @@ fn the_same_user_gets_what_was_sent_before_he_unsubscribed() {
     broker.subscribe(alice, "alice/1", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.publish(publisher, "alice/1", "x", Qos::AtLeastOnce);
-    let filters = ["alice/1"];
-    let unsubscribe = wire_mqtt::Unsubscribe {
-        packet_id: id(8),
-        user_properties: wire_mqtt::UserProperties::NONE,
-        filters: wire_mqtt::Filters::new(&filters),
-    };
-    broker.send(alice, &Packet::Unsubscribe(unsubscribe));
+    broker.unsubscribe(alice, "alice/1");
     broker.lose(alice);
     for (username, due) in [
         ("alice", vec!["x"]),
@@ -193,8 +180,7 @@ fn answer(broker: &mut Broker, connection: shard_engine::ConnectionKey, verdicts
         verdicts,
         lasts: Duration::ZERO,
     };
-    broker.input(0, Input::Control(Box::new(answer)));
-    broker.settle();
+    broker.tell_first(answer);
 }
 
 fn wish(filter: &str) -> AclRequest {
@@ -290,7 +276,7 @@ fn an_answer_counts_for_what_was_asked_only() {
     let access = Arc::new(Own {
         others: Permission::Undecided,
     });
-    broker.input(0, Input::Control(Box::new(ControlInput::Access(access))));
+    broker.control_input(0, ControlInput::Access(access));
     answer(&mut broker, connection, vec![Permission::Allow]);
     assert!(broker.take(client).is_empty());
     let (connection, ..) = question(&mut broker).expect("it asks those who decide now");
@@ -346,10 +332,7 @@ fn who_has_taken_a_connection_stays_however_often_that_was_done() {
 
 #[test]
 fn a_session_does_not_lead_into_another_users_place() {
-    let mounted = ListenerSettings {
-        mountpoint: "${username}/".into(),
-        ..ListenerSettings::default()
-    };
+    let mounted = mounted_at("${username}/");
     let mut broker = Broker::with(settings_with_listener(mounted), 1);
     let alice = come_back(&mut broker, "alice");
     broker.subscribe(alice, "#", Qos::AtLeastOnce);

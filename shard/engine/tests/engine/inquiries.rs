@@ -6,7 +6,7 @@ use std::time::Duration;
 use shard_engine::limits::{INQUIRY_ROWS_MAX, INQUIRY_WORK_MAX};
 use shard_engine::{
     AdminQuery, AdminReply, AdminSubscription, ClientFilter, ClientView, ControlInput,
-    ControlOutput, Input, ListCursor, MqttSettings, PageRequest, PublishRequest, QuestionId,
+    ControlOutput, ListCursor, MqttSettings, PageRequest, PublishRequest, QuestionId,
     RetainedQuery, Settings, SubscriptionFilter, SubscriptionView,
 };
 use shard_topics::Subscription;
@@ -19,7 +19,7 @@ use super::harness::Broker;
 pub(crate) fn inquire(broker: &mut Broker, shard: usize, inquiry: AdminQuery) -> AdminReply {
     let question = QuestionId(7);
     let input = ControlInput::Inquire { question, inquiry };
-    broker.input(shard, Input::Control(Box::new(input)));
+    broker.control_input(shard, input);
     let found = broker.control.pop();
     broker.settle();
     let Some(ControlOutput::Found {
@@ -291,8 +291,7 @@ fn subscriptions_are_listed_with_their_options_also_in_the_middle_of_a_session()
 #[test]
 fn an_end_is_one_for_clients_that_are_there_and_for_those_that_are_not() {
     let mut broker = Broker::new();
-    let watcher = broker.client(Version::V5, "watcher");
-    broker.subscribe(watcher, "will", Qos::AtMostOnce);
+    let watcher = broker.subscriber("watcher", "will", Qos::AtMostOnce);
     let connect = Connect {
         clean_start: false,
         properties: ConnectProperties {

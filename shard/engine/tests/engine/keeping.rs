@@ -5,7 +5,7 @@ use std::time::Duration;
 use wire_message::Qos;
 use wire_mqtt::{Connect, FilterRequest, Packet, Publish, Version};
 
-use super::clients::{id, topic};
+use super::clients::{publish_packet, topic};
 use super::harness::Client;
 use super::knowing::subscribe;
 use super::nodes::Nodes;
@@ -46,8 +46,7 @@ impl Nodes {
     }
 
     pub(crate) fn count_retained(&self, node: usize) -> u64 {
-        let engines = self.brokers[node].engines.iter();
-        engines.map(|engine| engine.gauges().retained).sum()
+        self.brokers[node].gauge(|it| it.retained)
     }
 
     /// What the gossip has nodes do from time to time.
@@ -302,9 +301,7 @@ fn a_subscriber_never_ends_with_an_older_message_than_the_last_one_it_got() {
     let retain = |nodes: &mut Nodes, name: &str, payload: &[u8]| {
         let publish = Publish {
             retain: true,
-            qos: Qos::AtLeastOnce,
-            packet_id: Some(id(9)),
-            ..Publish::new(topic(name), payload)
+            ..publish_packet(name, payload, Qos::AtLeastOnce, 9)
         };
         nodes.brokers[0].send(publisher, &Packet::Publish(publish));
         nodes.settle();

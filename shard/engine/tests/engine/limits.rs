@@ -8,7 +8,7 @@ use shard_session::Overflow;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{id, settings_with_listener, topic};
+use super::clients::{id, publish_packet, settings_with_listener, topic};
 use super::harness::Broker;
 
 fn with(change: impl FnOnce(&mut Settings)) -> Broker {
@@ -18,12 +18,7 @@ fn with(change: impl FnOnce(&mut Settings)) -> Broker {
 }
 
 fn qos2(number: u16) -> Packet<'static> {
-    let publish = Publish::new(topic("t"), b"x");
-    Packet::Publish(Publish {
-        qos: Qos::ExactlyOnce,
-        packet_id: Some(id(number)),
-        ..publish
-    })
+    Packet::Publish(publish_packet("t", b"x", Qos::ExactlyOnce, number))
 }
 
 #[test]
@@ -206,18 +201,14 @@ fn v5_3_3_4_9_a_client_gets_no_more_than_its_receive_maximum_at_once() {
     let subscriber = broker.connect(&connect);
     broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
-    for number in 0..100 {
-        broker.publish(publisher, "t", &number.to_string(), Qos::AtLeastOnce);
-    }
+    broker.publish_numbers(publisher, "t", 0..100, Qos::AtLeastOnce);
     for number in 0..100 {
         let mut got = Vec::new();
-        broker.take_with(subscriber, |packet| {
-            if let Packet::Publish(publish) = packet {
-                got.push((
-                    publish.packet_id.expect("QoS 1").value(),
-                    publish.payload.to_vec(),
-                ));
-            }
+        broker.take_publishes(subscriber, |publish| {
+            got.push((
+                publish.packet_id.expect("QoS 1").value(),
+                publish.payload.to_vec(),
+            ));
         });
         assert_eq!(got.len(), 1);
         assert_eq!(got[0].1, number.to_string().as_bytes());
@@ -239,9 +230,7 @@ fn a_full_queue_drops_by_its_policy_and_counts() {
         broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
         broker.lose(subscriber);
         let publisher = broker.client(Version::V5, "p");
-        for number in 0..8 {
-            broker.publish(publisher, "t", &number.to_string(), Qos::AtLeastOnce);
-        }
+        broker.publish_numbers(publisher, "t", 0..8, Qos::AtLeastOnce);
         assert_eq!(broker.engines[0].counters().delivery_dropped_queue_full, 5);
         let subscriber = broker.connect(&connect);
         let messages = broker.messages(subscriber);
@@ -392,13 +381,11 @@ fn an_expired_message_is_not_delivered_and_a_live_one_shows_its_age() {
     broker.pass(Duration::from_secs(3));
     let subscriber = broker.connect(&connect);
     let mut got = Vec::new();
-    broker.take_with(subscriber, |packet| {
-        if let Packet::Publish(publish) = packet {
-            got.push((
-                publish.payload.to_vec(),
-                publish.properties.expiry_interval_s,
-            ));
-        }
+    broker.take_publishes(subscriber, |publish| {
+        got.push((
+            publish.payload.to_vec(),
+            publish.properties.expiry_interval_s,
+        ));
     });
     assert_eq!(got, [(b"long".to_vec(), Some(7))]);
 }

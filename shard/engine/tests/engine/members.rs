@@ -5,17 +5,15 @@ use core::num::NonZeroU16;
 use shard_engine::Settings;
 use shard_session::Overflow;
 use wire_message::Qos;
-use wire_mqtt::{Connect, ConnectProperties, Packet, PacketId, Version};
+use wire_mqtt::{Connect, ConnectProperties, PacketId, Version};
 
 use super::harness::Broker;
 
 #[test]
 fn what_a_group_did_not_acknowledge_goes_to_nobody_else() {
     let mut broker = Broker::new();
-    let other = broker.client(Version::V5, "other");
-    broker.subscribe(other, "t", Qos::AtLeastOnce);
-    let member = broker.client(Version::V5, "member");
-    broker.subscribe(member, "$share/g/t", Qos::AtLeastOnce);
+    let other = broker.subscriber("other", "t", Qos::AtLeastOnce);
+    let member = broker.subscriber("member", "$share/g/t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "publisher");
     broker.publish(publisher, "t", "x", Qos::AtLeastOnce);
     assert_eq!(broker.messages(member).len(), 1);
@@ -39,8 +37,7 @@ fn a_full_member_may_lose_its_session_while_others_are_served() {
         ..Connect::new(Version::V5, "slow")
     });
     broker.subscribe(slow, "t", Qos::AtLeastOnce);
-    let member = broker.client(Version::V5, "member");
-    broker.subscribe(member, "$share/g/+", Qos::AtMostOnce);
+    let member = broker.subscriber("member", "$share/g/+", Qos::AtMostOnce);
     let publisher = broker.client(Version::V5, "publisher");
     for _ in 0..3 {
         broker.publish(publisher, "t", "x", Qos::AtLeastOnce);
@@ -64,11 +61,9 @@ fn a_group_s_only_member_gets_again_what_it_has_not_acknowledged() {
         broker.publish(publisher, "t", "2", Qos::AtLeastOnce);
         let member = broker.connect(&lasting);
         let mut received = Vec::new();
-        broker.take_with(member, |packet| {
-            if let Packet::Publish(publish) = packet {
-                let id = publish.packet_id.map(PacketId::value);
-                received.push((publish.payload.to_vec(), publish.dup, id));
-            }
+        broker.take_publishes(member, |publish| {
+            let id = publish.packet_id.map(PacketId::value);
+            received.push((publish.payload.to_vec(), publish.dup, id));
         });
         let expected = [
             (b"1".to_vec(), true, Some(1)),
@@ -76,8 +71,7 @@ fn a_group_s_only_member_gets_again_what_it_has_not_acknowledged() {
         ];
         assert_eq!(received, expected, "{shards}");
         // Another one that is there has it instead.
-        let other = broker.client(Version::V5, "other");
-        broker.subscribe(other, "$share/g/t", Qos::AtLeastOnce);
+        let other = broker.subscriber("other", "$share/g/t", Qos::AtLeastOnce);
         broker.lose(member);
         assert_eq!(broker.messages(other).len(), 2, "{shards}");
         let member = broker.connect(&lasting);

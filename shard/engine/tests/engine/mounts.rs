@@ -1,18 +1,16 @@
 //! Rules that see the mount points of clients.
 
-use shard_engine::{ListenerSettings, Settings};
+use shard_engine::Settings;
 use wire_message::Qos;
 use wire_mqtt::{ReasonCode, Version};
 
+use super::clients::mounted_at;
 use super::harness::Broker;
 use super::rights::{forbidding, with_will};
 
 #[test]
 fn rules_can_see_mount_points() {
-    let mounted = ListenerSettings {
-        mountpoint: "of/c/".into(),
-        ..ListenerSettings::default()
-    };
+    let mounted = mounted_at("of/c/");
     for rules_see_mounts in [false, true] {
         let settings = Settings {
             listeners: vec![mounted.clone()],

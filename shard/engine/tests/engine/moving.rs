@@ -7,7 +7,7 @@ use shard_engine::Counters;
 use wire_message::Qos;
 use wire_mqtt::{Ack, Connect, Packet, ReasonCode, Version};
 
-use super::clients::{id, publish_packet};
+use super::clients::publish_packet;
 use super::harness::{Broker, Client};
 use super::nodes::{Nodes, PATIENCE};
 
@@ -83,11 +83,9 @@ impl Nodes {
         let mut payloads = Vec::new();
         loop {
             let mut ids = Vec::new();
-            self.brokers[node].take_with(client, |packet| {
-                if let Packet::Publish(publish) = packet {
-                    payloads.push(String::from_utf8_lossy(publish.payload).into_owned());
-                    ids.extend(publish.packet_id);
-                }
+            self.brokers[node].take_publishes(client, |publish| {
+                payloads.push(String::from_utf8_lossy(publish.payload).into_owned());
+                ids.extend(publish.packet_id);
             });
             if ids.is_empty() {
                 return payloads;
@@ -100,8 +98,7 @@ impl Nodes {
     }
 
     pub(crate) fn sessions(&self, node: usize) -> u64 {
-        let engines = self.brokers[node].engines.iter();
-        engines.map(|engine| engine.gauges().sessions).sum()
+        self.brokers[node].gauge(|it| it.sessions)
     }
 }
 
@@ -202,18 +199,11 @@ fn what_was_under_way_goes_on_elsewhere() {
         let broker = &mut nodes.brokers[1];
         broker.publish(publisher, "t", payload, Qos::ExactlyOnce);
         nodes.settle();
-        nodes.brokers[1].send(
-            publisher,
-            &Packet::Pubrel(Ack::new(id(9), ReasonCode::Success)),
-        );
+        nodes.brokers[1].pubrel(publisher, 9);
         nodes.settle();
     }
     let mut ids = Vec::new();
-    nodes.brokers[0].take_with(client, |packet| {
-        if let Packet::Publish(publish) = packet {
-            ids.extend(publish.packet_id);
-        }
-    });
+    nodes.brokers[0].take_publishes(client, |publish| ids.extend(publish.packet_id));
     assert_eq!(ids.len(), 2);
     let taken = Packet::Pubrec(Ack::new(ids[0], ReasonCode::Success));
     nodes.brokers[0].send(client, &taken);

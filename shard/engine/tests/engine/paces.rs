@@ -57,9 +57,7 @@ fn a_client_gets_messages_at_its_pace_in_order_and_loses_none() {
             let [one, other] = ["s", "o"].map(|id| broker.client(Version::V311, id));
             broker.subscribe(one, "t", qos);
             let publisher = broker.client(Version::V311, "p");
-            for number in 1000..1005 {
-                broker.publish(publisher, "t", &number.to_string(), qos);
-            }
+            broker.publish_numbers(publisher, "t", 1000..1005, qos);
             let mut got = broker.messages(one);
             assert_eq!(got.len(), 2, "{rates:?} {qos:?}");
             for more in [1, 1, 1, 0] {
@@ -87,8 +85,7 @@ fn what_waits_for_a_pace_is_bounded_by_the_queue() {
     let mut mqtt = MqttSettings::default();
     mqtt.queue.messages_max = 3;
     let mut broker = with(MESSAGES, mqtt);
-    let subscriber = broker.client(Version::V5, "s");
-    broker.subscribe(subscriber, "t", Qos::AtMostOnce);
+    let subscriber = broker.subscriber("s", "t", Qos::AtMostOnce);
     let publisher = broker.client(Version::V5, "p");
     for _ in 0..9 {
         broker.publish(publisher, "t", "", Qos::AtMostOnce);

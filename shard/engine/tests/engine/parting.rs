@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use wire_message::Qos;
-use wire_mqtt::Packet;
 
 use super::harness::Client;
 use super::moving::{is_present, lasting};
@@ -13,10 +12,8 @@ impl Nodes {
     /// The packet ids of messages that a client has got and does not answer.
     fn packet_ids(&mut self, node: usize, client: Client) -> Vec<u16> {
         let mut ids = Vec::new();
-        self.brokers[node].take_with(client, |packet| {
-            if let Packet::Publish(publish) = packet {
-                ids.extend(publish.packet_id.map(wire_mqtt::PacketId::value));
-            }
+        self.brokers[node].take_publishes(client, |publish| {
+            ids.extend(publish.packet_id.map(wire_mqtt::PacketId::value));
         });
         ids
     }

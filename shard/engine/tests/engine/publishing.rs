@@ -1,9 +1,9 @@
 //! Messages from publishers to subscribers.
 
 use wire_message::Qos;
-use wire_mqtt::{Ack, Connect, FilterRequest, Packet, Publish, ReasonCode, Version};
+use wire_mqtt::{Connect, FilterRequest, Packet, Publish, Version};
 
-use super::clients::{id, topic};
+use super::clients::{id, publish_packet, subscribe_packet, topic};
 use super::harness::Broker;
 
 fn pairs(messages: &[(&str, &str)]) -> Vec<(String, String)> {
@@ -35,10 +35,7 @@ fn a_message_reaches_subscribers_of_every_version_on_every_shard() {
             for subscriber in &subscribers {
                 assert_eq!(broker.messages(*subscriber), pairs(&[("a/b", "hello")]));
             }
-            broker.send(
-                publisher,
-                &Packet::Pubrel(Ack::new(id(9), ReasonCode::Success)),
-            );
+            broker.pubrel(publisher, 9);
         }
     }
 }
@@ -46,16 +43,12 @@ fn a_message_reaches_subscribers_of_every_version_on_every_shard() {
 #[test]
 fn v5_4_3_3_10_a_repeated_qos_2_publish_is_delivered_once() {
     let mut broker = Broker::with(shard_engine::Settings::default(), 2);
-    let subscriber = broker.client(Version::V5, "s");
-    broker.subscribe(subscriber, "t", Qos::ExactlyOnce);
+    let subscriber = broker.subscriber("s", "t", Qos::ExactlyOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.publish(publisher, "t", "1", Qos::ExactlyOnce);
     broker.publish(publisher, "t", "1", Qos::ExactlyOnce);
     assert_eq!(broker.messages(subscriber), pairs(&[("t", "1")]));
-    broker.send(
-        publisher,
-        &Packet::Pubrel(Ack::new(id(9), ReasonCode::Success)),
-    );
+    broker.pubrel(publisher, 9);
     broker.publish(publisher, "t", "2", Qos::ExactlyOnce);
     assert_eq!(broker.messages(subscriber), pairs(&[("t", "2")]));
 }
@@ -79,12 +72,10 @@ fn v5_3_3_4_2_overlapping_subscriptions_give_one_copy_with_all_identifiers() {
     let publisher = broker.client(Version::V5, "p");
     broker.publish(publisher, "a/b", "x", Qos::AtLeastOnce);
     let mut seen = Vec::new();
-    broker.take_with(subscriber, |packet| {
-        if let Packet::Publish(publish) = packet {
-            let mut ids: Vec<u32> = publish.properties.subscription_ids.iter().collect();
-            ids.sort_unstable();
-            seen.push((publish.qos, ids));
-        }
+    broker.take_publishes(subscriber, |publish| {
+        let mut ids: Vec<u32> = publish.properties.subscription_ids.iter().collect();
+        ids.sort_unstable();
+        seen.push((publish.qos, ids));
     });
     assert_eq!(seen, [(Qos::AtLeastOnce, vec![1, 2])]);
 }
@@ -103,17 +94,7 @@ fn retained_messages_reach_later_subscribers_by_exact_and_wildcard_filters() {
         let wildcard = broker.client(Version::V311, "w");
         for (client, filter, expected) in [(exact, "r/7", 1), (wildcard, "r/+", 300)] {
             let requests = [FilterRequest::new(filter, Qos::AtMostOnce)];
-            let properties = wire_mqtt::SubscribeProperties::default();
-            let requests = wire_mqtt::FilterRequests::new(&requests);
-            let packet_id = id(1);
-            broker.send(
-                client,
-                &Packet::Subscribe(wire_mqtt::Subscribe {
-                    packet_id,
-                    properties,
-                    requests,
-                }),
-            );
+            broker.send(client, &Packet::Subscribe(subscribe_packet(1, &requests)));
             broker.pass(std::time::Duration::from_secs(1));
             assert_eq!(
                 broker.messages(client).len(),
@@ -130,24 +111,15 @@ fn an_empty_retained_message_clears_the_topic() {
     let publisher = broker.client(Version::V5, "p");
     broker.retain(publisher, "r", "x");
     broker.retain(publisher, "r", "");
-    let subscriber = broker.client(Version::V5, "s");
-    broker.subscribe(subscriber, "r", Qos::AtMostOnce);
+    let subscriber = broker.subscriber("s", "r", Qos::AtMostOnce);
     assert!(broker.messages(subscriber).is_empty());
-    assert_eq!(
-        broker
-            .engines
-            .iter()
-            .map(|engine| engine.gauges().retained)
-            .sum::<u64>(),
-        0
-    );
+    assert_eq!(broker.gauge(|it| it.retained), 0);
 }
 
 #[test]
 fn topic_aliases_stand_for_topics() {
     let mut broker = Broker::new();
-    let subscriber = broker.client(Version::V5, "s");
-    broker.subscribe(subscriber, "long/topic", Qos::AtMostOnce);
+    let subscriber = broker.subscriber("s", "long/topic", Qos::AtMostOnce);
     let publisher = broker.client(Version::V5, "p");
     let mut publish = Publish::new(topic("long/topic"), b"1");
     publish.properties.topic_alias = std::num::NonZeroU16::new(3);
@@ -167,8 +139,7 @@ fn topic_aliases_stand_for_topics() {
 #[test]
 fn an_alias_that_comes_with_a_repeated_message_stands_for_its_topic() {
     let mut broker = Broker::new();
-    let subscriber = broker.client(Version::V5, "s");
-    broker.subscribe(subscriber, "t", Qos::ExactlyOnce);
+    let subscriber = broker.subscriber("s", "t", Qos::ExactlyOnce);
     let mut connect = Connect::new(Version::V5, "p");
     connect.clean_start = false;
     connect.properties.session_expiry_interval_s = Some(60);
@@ -179,9 +150,7 @@ fn an_alias_that_comes_with_a_repeated_message_stands_for_its_topic() {
     let publisher = broker.connect(&connect);
     let mut publish = Publish {
         dup: true,
-        qos: Qos::ExactlyOnce,
-        packet_id: Some(id(9)),
-        ..Publish::new(topic("t"), b"1")
+        ..publish_packet("t", b"1", Qos::ExactlyOnce, 9)
     };
     publish.properties.topic_alias = std::num::NonZeroU16::new(3);
     broker.send(publisher, &Packet::Publish(publish));

@@ -3,7 +3,7 @@
 use std::num::NonZeroU16;
 use std::time::Duration;
 
-use shard_engine::{ControlInput, Input, MemoryPressure, Settings};
+use shard_engine::{ControlInput, MemoryPressure, Settings};
 use shard_session::{Overflow, QueueLimits};
 use store_memory::Disk;
 use wire_message::Qos;
@@ -72,7 +72,7 @@ fn fill(broker: &mut Broker, client: Client) -> u32 {
 fn set_pressure(broker: &mut Broker, pressure: MemoryPressure) {
     for shard in 0..broker.engines.len() {
         let input = ControlInput::MemoryPressure(pressure);
-        broker.input(shard, Input::Control(Box::new(input)));
+        broker.control_input(shard, input);
     }
 }
 

@@ -4,8 +4,7 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use shard_engine::{
-    AdminQuery, AdminReply, Cause, ControlInput, ControlOutput, Diagnostic, Input, QuestionId,
-    Settings,
+    AdminQuery, AdminReply, Cause, ControlInput, ControlOutput, Diagnostic, QuestionId, Settings,
 };
 use wire_message::Qos;
 use wire_mqtt::{
@@ -21,7 +20,7 @@ pub(crate) fn troubles(broker: &mut Broker, client: &str) -> Vec<Diagnostic> {
     let question = QuestionId(1);
     let inquiry = AdminQuery::Troubles(client.into());
     let input = ControlInput::Inquire { question, inquiry };
-    broker.input(home, Input::Control(Box::new(input)));
+    broker.control_input(home, input);
     let found = broker.control.pop();
     let Some(ControlOutput::Found {
         finding: AdminReply::Troubles(troubles),
@@ -98,8 +97,7 @@ fn configured(shards: usize, change: impl FnOnce(&mut Settings)) -> Broker {
 fn a_taken_over_will_precedes_what_is_sent_with_the_new_connect() {
     for (number, clean_start) in (0..16).zip([true, false].into_iter().cycle()) {
         let mut broker = Broker::with(Settings::default(), 3);
-        let watcher = broker.client(Version::V5, "watcher");
-        broker.subscribe(watcher, "state/#", Qos::AtMostOnce);
+        let watcher = broker.subscriber("watcher", "state/#", Qos::AtMostOnce);
         let name = format!("state/{number}");
         let connect = Connect {
             clean_start,
@@ -129,8 +127,7 @@ fn a_taken_over_will_precedes_what_is_sent_with_the_new_connect() {
 fn a_bridge_gets_in_with_its_will_and_gets_retain_but_no_echo() {
     for version in [Version::V31, Version::V311] {
         let mut broker = Broker::with(Settings::default(), 2);
-        let other = broker.client(Version::V5, "other");
-        broker.subscribe(other, "$SYS/broker/#", Qos::AtMostOnce);
+        let other = broker.subscriber("other", "$SYS/broker/#", Qos::AtMostOnce);
         let connect = Connect {
             is_bridge: true,
             ..Connect::new(version, "edge")
@@ -144,10 +141,8 @@ fn a_bridge_gets_in_with_its_will_and_gets_retain_but_no_echo() {
         broker.publish(bridge, "t", "own", Qos::AtMostOnce);
         broker.retain(other, "t", "foreign");
         let mut got = Vec::new();
-        broker.take_with(bridge, |packet| {
-            if let Packet::Publish(publish) = packet {
-                got.push((publish.payload.to_vec(), publish.retain));
-            }
+        broker.take_publishes(bridge, |publish| {
+            got.push((publish.payload.to_vec(), publish.retain));
         });
         assert_eq!(got, [(b"foreign".to_vec(), true)]);
         broker.lose(bridge);
@@ -158,8 +153,7 @@ fn a_bridge_gets_in_with_its_will_and_gets_retain_but_no_echo() {
 #[test]
 fn a_3_x_publisher_may_leave_any_number_of_exchanges_open() {
     let mut broker = configured(1, |settings| settings.mqtt.inbound.awaited_max = 2);
-    let reader = broker.client(Version::V5, "reader");
-    broker.subscribe(reader, "t", Qos::AtMostOnce);
+    let reader = broker.subscriber("reader", "t", Qos::AtMostOnce);
     let writer = broker.client(Version::V311, "writer");
     for number in 1..=2_000 {
         let publish = publish_packet("t", b"x", Qos::ExactlyOnce, number);
@@ -212,8 +206,7 @@ fn a_retained_message_beyond_a_limit_is_refused_and_the_old_value_stays() {
 fn a_will_that_cannot_be_retained_is_delivered_and_leaves_no_older_value() {
     let mut broker = configured(2, |settings| settings.retained.payload_bytes_max = 6);
     let device = broker.connect(&with_will(&Connect::new(Version::V5, "device"), "t", true));
-    let watcher = broker.client(Version::V5, "watcher");
-    broker.subscribe(watcher, "t", Qos::AtMostOnce);
+    let watcher = broker.subscriber("watcher", "t", Qos::AtMostOnce);
     broker.retain(device, "t", "online");
     broker.lose(device);
     assert_eq!(broker.take_payloads(watcher), ["online", "offline"]);
@@ -233,8 +226,7 @@ fn a_retained_message_may_be_as_large_as_a_packet() {
 #[test]
 fn a_delay_beyond_the_maximum_is_refused() {
     let mut broker = Broker::new();
-    let client = broker.client(Version::V5, "c");
-    broker.subscribe(client, "t", Qos::AtMostOnce);
+    let client = broker.subscriber("c", "t", Qos::AtMostOnce);
     broker.publish(client, "$delayed/42949671/t", "x", Qos::AtLeastOnce);
     broker.pass(Duration::from_secs(1));
     let answers = broker.take(client);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use shard_engine::{
     AclRequest, AclTrigger, AdminQuery, AdminReply, ConnectionKey, ControlInput, ControlOutput,
-    Input, Permission, QuestionId,
+    Permission, QuestionId,
 };
 use wire_message::Qos;
 use wire_mqtt::{Connect, FilterRequest, Packet, Version};
@@ -24,7 +24,7 @@ fn broker() -> Broker {
 
 fn change(broker: &mut Broker, access: Edition) {
     let access = ControlInput::Access(Arc::new(access));
-    broker.input(0, Input::Control(Box::new(access)));
+    broker.control_input(0, access);
     broker.pass(LATER);
 }
 
@@ -215,7 +215,7 @@ fn an_operator_can_have_everything_judged_again() {
     subscribe(&mut broker, client, &["a", "b"]);
     let (question, inquiry) = (QuestionId(1), AdminQuery::ForgetRights(None));
     let forget = ControlInput::Inquire { question, inquiry };
-    broker.input(0, Input::Control(Box::new(forget)));
+    broker.control_input(0, forget);
     broker.control.clear();
     broker.pass(LATER);
     let verdicts = [Permission::Allow, Permission::Deny];
@@ -235,7 +235,7 @@ fn an_operator_can_have_one_client_judged_again() {
         inquiry: AdminQuery::ForgetRights(Some(client.into())),
     };
     for (client, is_here) in [("x", false), ("d", true)] {
-        broker.input(0, Input::Control(Box::new(forget(client))));
+        broker.control_input(0, forget(client));
         let is_found = |output: &ControlOutput| {
             let expected = AdminReply::Done(is_here);
             matches!(output, ControlOutput::Found { finding, .. } if *finding == expected)

@@ -6,8 +6,7 @@ use std::time::Duration;
 use regex::Regex;
 use shard_engine::{
     Access, AclAction, AclRules, AuthDecision, ControlInput, ControlOutput, CredentialKind,
-    DelayedSettings, Input, ListenerSettings, Permission, Principal, RewriteAction, RewriteRule,
-    Settings,
+    DelayedSettings, ListenerSettings, Permission, Principal, RewriteAction, RewriteRule, Settings,
 };
 use store_memory::Disk;
 use store_model::UnixMillis;
@@ -15,7 +14,8 @@ use wire_message::{Qos, TopicFilter};
 use wire_mqtt::{Connect, FilterRequest, Packet, ReasonCode, Version};
 
 use super::clients::{
-    EXTERNAL_ACL, acl_answer, payloads, plain_will, settings_with_access, subscribe_packet,
+    EXTERNAL_ACL, acl_answer, mounted_at, payloads, plain_will, settings_with_access,
+    subscribe_packet,
 };
 use super::harness::Broker;
 
@@ -75,10 +75,7 @@ pub(crate) fn forbidding(words: &[&'static str]) -> Settings {
 pub(crate) fn change(broker: &mut Broker, words: &[&'static str]) {
     for shard in 0..broker.engines.len() {
         let access = Arc::new(Forbidden(words.to_vec()));
-        broker.input(
-            shard,
-            Input::Control(Box::new(ControlInput::Access(access))),
-        );
+        broker.control_input(shard, ControlInput::Access(access));
     }
     broker.pass(Duration::from_millis(100));
 }
@@ -86,8 +83,7 @@ pub(crate) fn change(broker: &mut Broker, words: &[&'static str]) {
 #[test]
 fn what_is_not_allowed_is_not_published_and_the_publisher_is_told() {
     let mut broker = Broker::with(forbidding(&["no"]), 2);
-    let watcher = broker.client(Version::V5, "watcher");
-    broker.subscribe(watcher, "#", Qos::AtMostOnce);
+    let watcher = broker.subscriber("watcher", "#", Qos::AtMostOnce);
     broker.take(watcher);
     for version in [Version::V311, Version::V5] {
         let client = broker.client(version, "c");
@@ -175,10 +171,7 @@ fn who_tries_what_costs_the_connection_is_told_and_goes() {
 
 #[test]
 fn no_prefix_and_no_mount_point_leads_around_a_rule() {
-    let mounted = ListenerSettings {
-        mountpoint: "tenant/".into(),
-        ..ListenerSettings::default()
-    };
+    let mounted = mounted_at("tenant/");
     for listener in [ListenerSettings::default(), mounted] {
         let settings = Settings {
             listeners: vec![listener],
@@ -270,7 +263,7 @@ fn the_control_side_can_be_asked_about_a_will() {
             Permission::Deny
         };
         let answer = acl_answer(connection, vec![verdict], Duration::ZERO);
-        broker.input(0, Input::Control(Box::new(answer)));
+        broker.control_input(0, answer);
         let connack = broker.take(client).remove(0);
         assert_eq!(connack.contains("NotAuthorized"), !allowed, "{connack}");
     }
@@ -296,7 +289,7 @@ fn a_right_to_subscribe_is_none_to_publish() {
                 panic!("the control side is asked for each: {filter} {subscribes}");
             };
             let answer = acl_answer(connection, vec![Permission::Allow], Duration::ZERO);
-            broker.input(shard, Input::Control(Box::new(answer)));
+            broker.control_input(shard, answer);
             broker.settle();
         }
     }
@@ -314,7 +307,7 @@ fn an_answer_that_new_rules_have_overtaken_counts_for_nothing() {
         };
         if is_overtaken {
             let access = ControlInput::Access(Arc::new(EXTERNAL_ACL));
-            broker.input(0, Input::Control(Box::new(access)));
+            broker.control_input(0, access);
         }
         let answer = acl_answer(connection, vec![verdict], Duration::from_secs(10));
         broker.tell_first(answer);
@@ -344,7 +337,7 @@ fn an_answer_about_a_right_lasts_as_long_as_it_says() {
             Permission::Deny
         };
         let answer = acl_answer(connection, vec![verdict], Duration::from_secs(10));
-        broker.input(0, Input::Control(Box::new(answer)));
+        broker.control_input(0, answer);
         true
     };
     let (zero, one) = (Qos::AtMostOnce, Qos::AtLeastOnce);
@@ -369,7 +362,7 @@ fn an_answer_about_a_right_lasts_as_long_as_it_says() {
     assert!(publish(&mut broker, client, "t", one), "it is over");
     assert!(!publish(&mut broker, client, "t", one));
     let access = ControlInput::Access(Arc::new(EXTERNAL_ACL));
-    broker.input(0, Input::Control(Box::new(access)));
+    broker.control_input(0, access);
     assert!(
         publish(&mut broker, client, "t", one),
         "who decides is another"
@@ -382,8 +375,7 @@ fn new_rules_end_subscriptions_that_are_no_longer_allowed() {
     // More than are looked at in one turn.
     let clients: Vec<_> = (0..600)
         .map(|number| {
-            let client = broker.client(Version::V5, &format!("c{number}"));
-            broker.subscribe(client, "now/no", Qos::AtLeastOnce);
+            let client = broker.subscriber(&format!("c{number}"), "now/no", Qos::AtLeastOnce);
             broker.subscribe(client, "$share/g/now/no", Qos::AtLeastOnce);
             broker.subscribe(client, "yes", Qos::AtLeastOnce);
             client
@@ -391,20 +383,9 @@ fn new_rules_end_subscriptions_that_are_no_longer_allowed() {
         .collect();
     let publisher = broker.client(Version::V5, "p");
     change(&mut broker, &["now"]);
-    let revoked: u64 = broker
-        .engines
-        .iter()
-        .map(|engine| engine.counters().client_revoked)
-        .sum();
+    let revoked = broker.count(|it| it.client_revoked);
     assert_eq!(revoked, 1200);
-    assert_eq!(
-        broker
-            .engines
-            .iter()
-            .map(|engine| engine.gauges().subscriptions)
-            .sum::<u64>(),
-        600
-    );
+    assert_eq!(broker.gauge(|it| it.subscriptions), 600);
     broker.publish(publisher, "now/no", "x", Qos::AtMostOnce);
     broker.publish(publisher, "yes", "y", Qos::AtMostOnce);
     for client in &clients {
@@ -421,13 +402,12 @@ fn the_last_sessions_learn_new_rules_however_often_these_change() {
     let mut broker = Broker::with(forbidding(&[]), 1);
     let clients = 2500;
     for number in 0..clients {
-        let client = broker.client(Version::V5, &format!("c{number}"));
-        broker.subscribe(client, "no", Qos::AtMostOnce);
+        broker.subscriber(&format!("c{number}"), "no", Qos::AtMostOnce);
     }
     for _ in 0..8 {
         let access = Arc::new(Forbidden(vec!["no"]));
         let access = ControlInput::Access(access);
-        broker.input(0, Input::Control(Box::new(access)));
+        broker.control_input(0, access);
         broker.pass(Duration::from_millis(8));
     }
     let revoked = broker.engines[0].counters().client_revoked;
@@ -437,14 +417,13 @@ fn the_last_sessions_learn_new_rules_however_often_these_change() {
 #[test]
 fn new_rules_hold_for_the_next_publish() {
     let mut broker = Broker::with(forbidding(&[]), 1);
-    let client = broker.client(Version::V5, "c");
-    broker.subscribe(client, "a", Qos::AtMostOnce);
+    let client = broker.subscriber("c", "a", Qos::AtMostOnce);
     for _ in 0..3 {
         broker.publish(client, "a", "1", Qos::AtMostOnce);
     }
     assert_eq!(payloads(&mut broker, client).len(), 3);
     let access = Arc::new(Forbidden(vec!["a"]));
-    broker.input(0, Input::Control(Box::new(ControlInput::Access(access))));
+    broker.control_input(0, ControlInput::Access(access));
     broker.publish(client, "a", "2", Qos::AtMostOnce);
     assert!(payloads(&mut broker, client).is_empty());
 }
@@ -452,8 +431,7 @@ fn new_rules_hold_for_the_next_publish() {
 #[test]
 fn new_rules_take_wills_back_and_send_away_who_is_banned() {
     let mut broker = Broker::with(forbidding(&[]), 1);
-    let watcher = broker.client(Version::V5, "watcher");
-    broker.subscribe(watcher, "#", Qos::AtMostOnce);
+    let watcher = broker.subscriber("watcher", "#", Qos::AtMostOnce);
     let client = broker.connect(&with_will("c", "now/no"));
     let banned = broker.client(Version::V5, "mallory");
     change(&mut broker, &["now"]);
@@ -470,8 +448,7 @@ fn new_rules_take_wills_back_and_send_away_who_is_banned() {
 #[test]
 fn a_will_that_is_not_allowed_any_more_is_not_published_by_a_ban_or_after_its_delay() {
     let mut broker = Broker::with(forbidding(&[]), 1);
-    let watcher = broker.client(Version::V5, "watcher");
-    broker.subscribe(watcher, "#", Qos::AtMostOnce);
+    let watcher = broker.subscriber("watcher", "#", Qos::AtMostOnce);
     broker.connect(&with_will("mallory", "now/no"));
     for (client, text) in [("c", "now/no"), ("d", "yes")] {
         let mut connect = with_will(client, text);
@@ -506,8 +483,7 @@ fn a_session_that_is_resumed_has_learned_the_rules() {
 #[test]
 fn new_rules_cost_nobody_the_connection_for_what_was_allowed() {
     let mut broker = Broker::with(forbidding(&[]), 1);
-    let client = broker.client(Version::V5, "c");
-    broker.subscribe(client, "trap", Qos::AtMostOnce);
+    let client = broker.subscriber("c", "trap", Qos::AtMostOnce);
     change(&mut broker, &["x"]);
     assert!(!broker.is_closed(client));
     assert_eq!(broker.engines[0].gauges().subscriptions, 0);

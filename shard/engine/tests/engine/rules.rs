@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use shard_engine::limits::RULE_DEPTH_MAX;
 use shard_engine::{
-    BufferTarget, ControlInput, ControlOutput, Input, RuleAction, RuleCount, RuleCounters,
-    RuleEntry, RuleMode, RuleOptions, RuleReport, RuleSet, Settings,
+    BufferTarget, ControlInput, ControlOutput, RuleAction, RuleCount, RuleCounters, RuleEntry,
+    RuleMode, RuleOptions, RuleReport, RuleSet, Settings,
 };
 use shard_rules::{Republish, RepublishSettings, Rule};
 use store_memory::Disk;
 use store_model::{BufferKey, Number, walk_buffer};
 use wire_message::Qos;
-use wire_mqtt::{Disconnect, Packet, Publish, ReasonCode, Version};
+use wire_mqtt::{Packet, Publish, ReasonCode, Version};
 
 use super::clients::{id, payloads, topic};
 use super::harness::{Broker, Client};
@@ -60,16 +60,12 @@ fn set(rules: &[&RuleEntry]) -> Arc<RuleSet> {
 fn install(broker: &mut Broker, rules: &[&RuleEntry]) {
     let set = set(rules);
     for shard in 0..broker.engines.len() {
-        broker.input(
-            shard,
-            Input::Control(Box::new(ControlInput::Rules(Arc::clone(&set)))),
-        );
+        broker.control_input(shard, ControlInput::Rules(Arc::clone(&set)));
     }
 }
 
 pub(crate) fn subscriber(broker: &mut Broker, id: &str, filter: &str, qos: Qos) -> Client {
-    let client = broker.client(Version::V5, id);
-    broker.subscribe(client, filter, qos);
+    let client = broker.subscriber(id, filter, qos);
     broker.take(client);
     client
 }
@@ -257,8 +253,7 @@ fn an_acknowledgement_waits_until_the_outputs_are_durable() {
         broker.store_rests = true;
         broker.publish(publisher, "t", "x", Qos::AtLeastOnce);
         assert_eq!(acks(&mut broker, publisher), []);
-        broker.store_rests = false;
-        broker.settle();
+        broker.resume_store();
         assert_eq!(acks(&mut broker, publisher).len(), 1);
         let disk = broker.store.take().expect("there is one").crash();
         let mut broker = Broker::stored(Settings::default(), shards, disk);
@@ -339,23 +334,17 @@ fn the_life_of_a_client_raises_its_events_in_order() {
             [republish("out", "${event} ${detail}", "0")],
         )],
     );
-    let client = broker.client(Version::V5, "c");
-    broker.subscribe(client, "t", Qos::AtLeastOnce);
+    let client = broker.subscriber("c", "t", Qos::AtLeastOnce);
     broker.send(client, &Packet::Pingreq);
     broker.publish(client, "secret", "x", Qos::AtMostOnce);
     broker.publish(client, "nobody", "x", Qos::AtMostOnce);
     broker.publish(out, "t", "x", Qos::AtLeastOnce);
     let mut packet_id = None;
-    broker.take_with(client, |packet| {
-        if let Packet::Publish(publish) = packet {
-            packet_id = publish.packet_id;
-        }
+    broker.take_publishes(client, |publish| {
+        packet_id = publish.packet_id;
     });
     broker.puback(client, packet_id.expect("it is delivered").value());
-    broker.send(
-        client,
-        &Packet::Disconnect(Disconnect::new(ReasonCode::Success)),
-    );
+    broker.disconnect(client);
     let expected = [
         "client.check_authn_complete success",
         "client.connected -",

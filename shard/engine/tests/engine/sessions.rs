@@ -34,19 +34,15 @@ fn a_dormant_session_collects_messages_until_it_is_resumed() {
         broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
         broker.lose(subscriber);
         let publisher = broker.client(Version::V5, "p");
-        for number in 0..100 {
-            broker.publish(publisher, "t", &number.to_string(), Qos::AtLeastOnce);
-        }
+        broker.publish_numbers(publisher, "t", 0..100, Qos::AtLeastOnce);
         let (subscriber, present) = resuming(&mut broker, "s", 60);
         assert!(present);
         let mut received = Vec::new();
         loop {
             let mut ids = Vec::new();
-            broker.take_with(subscriber, |packet| {
-                if let Packet::Publish(publish) = packet {
-                    received.push(String::from_utf8_lossy(publish.payload).into_owned());
-                    ids.push(publish.packet_id.expect("QoS 1 has one").value());
-                }
+            broker.take_publishes(subscriber, |publish| {
+                received.push(String::from_utf8_lossy(publish.payload).into_owned());
+                ids.push(publish.packet_id.expect("QoS 1 has one").value());
             });
             if ids.is_empty() {
                 break;
@@ -67,9 +63,7 @@ fn a_long_queue_of_unacknowledgeable_messages_goes_out_whole() {
     broker.subscribe(subscriber, "t", Qos::AtMostOnce);
     broker.lose(subscriber);
     let publisher = broker.client(Version::V5, "p");
-    for number in 0..900 {
-        broker.publish(publisher, "t", &number.to_string(), Qos::AtMostOnce);
-    }
+    broker.publish_numbers(publisher, "t", 0..900, Qos::AtMostOnce);
     let (subscriber, _) = resuming(&mut broker, "s", 60);
     broker.pass(Duration::from_secs(1));
     assert_eq!(broker.messages(subscriber).len(), 900);
@@ -102,10 +96,8 @@ fn v5_4_4_0_1_unacknowledged_messages_are_sent_again_in_order_with_dup() {
     broker.lose(subscriber);
     let (subscriber, _) = resuming(&mut broker, "s", 60);
     let mut again = Vec::new();
-    broker.take_with(subscriber, |packet| {
-        if let Packet::Publish(publish) = packet {
-            again.push((publish.dup, publish.payload.to_vec()));
-        }
+    broker.take_publishes(subscriber, |publish| {
+        again.push((publish.dup, publish.payload.to_vec()));
     });
     let expected: Vec<_> = [b"1", b"2", b"3"]
         .map(|payload| (true, payload.to_vec()))
@@ -133,11 +125,9 @@ fn an_old_client_gets_again_what_it_does_not_acknowledge_in_time() {
         for _ in 0..3 {
             broker.pass(Duration::from_secs(2));
             let mut again = String::new();
-            broker.take_with(subscriber, |packet| {
-                if let Packet::Publish(publish) = packet {
-                    assert!(publish.dup);
-                    again += std::str::from_utf8(publish.payload).expect("it is a number");
-                }
+            broker.take_publishes(subscriber, |publish| {
+                assert!(publish.dup);
+                again += std::str::from_utf8(publish.payload).expect("it is a number");
             });
             assert_eq!(again, expected, "{version:?}");
             broker.pass(Duration::from_secs(8));
@@ -149,8 +139,7 @@ fn an_old_client_gets_again_what_it_does_not_acknowledge_in_time() {
 #[test]
 fn a_qos_2_message_comes_once_however_long_its_publisher_was_away() {
     let mut broker = Broker::new();
-    let subscriber = broker.client(Version::V5, "s");
-    broker.subscribe(subscriber, "t", Qos::AtMostOnce);
+    let subscriber = broker.subscriber("s", "t", Qos::AtMostOnce);
     let (publisher, _) = resuming(&mut broker, "p", 7_200);
     broker.publish(publisher, "t", "1", Qos::ExactlyOnce);
     broker.lose(publisher);
@@ -187,8 +176,7 @@ fn with_will(id: &str, delay_s: u32, expiry_s: u32) -> Connect<'_> {
 fn a_will_is_published_when_its_delay_or_the_session_is_over() {
     for (delay_s, expiry_s, due_s) in [(0, 60, 0), (10, 60, 10), (60, 10, 10), (10, 0, 0)] {
         let mut broker = Broker::with(shard_engine::Settings::default(), 2);
-        let watcher = broker.client(Version::V5, "w");
-        broker.subscribe(watcher, "will", Qos::AtMostOnce);
+        let watcher = broker.subscriber("w", "will", Qos::AtMostOnce);
         let client = broker.connect(&with_will("c", delay_s, expiry_s));
         broker.lose(client);
         if due_s > 0 {
@@ -206,8 +194,7 @@ fn a_will_lives_no_longer_than_any_message_may() {
         let mut settings = shard_engine::Settings::default();
         settings.mqtt.message_expiry_max_s = Some(30);
         let mut broker = Broker::with(settings, 1);
-        let watcher = broker.client(Version::V5, "w");
-        broker.subscribe(watcher, "will", Qos::AtMostOnce);
+        let watcher = broker.subscriber("w", "will", Qos::AtMostOnce);
         let mut connect = with_will("c", 0, 0);
         if let Some(will) = &mut connect.will {
             will.properties.expiry_interval_s = own;
@@ -215,10 +202,8 @@ fn a_will_lives_no_longer_than_any_message_may() {
         let client = broker.connect(&connect);
         broker.lose(client);
         let mut lives = Vec::new();
-        broker.take_with(watcher, |packet| {
-            if let Packet::Publish(publish) = packet {
-                lives.push(publish.properties.expiry_interval_s);
-            }
+        broker.take_publishes(watcher, |publish| {
+            lives.push(publish.properties.expiry_interval_s);
         });
         assert_eq!(lives, [Some(expected)], "{own:?}");
     }
@@ -227,8 +212,7 @@ fn a_will_lives_no_longer_than_any_message_may() {
 #[test]
 fn v5_3_1_3_9_a_client_that_comes_back_in_time_takes_its_will_back() {
     let mut broker = Broker::new();
-    let watcher = broker.client(Version::V5, "w");
-    broker.subscribe(watcher, "will", Qos::AtMostOnce);
+    let watcher = broker.subscriber("w", "will", Qos::AtMostOnce);
     let client = broker.connect(&with_will("c", 10, 60));
     broker.lose(client);
     broker.pass(Duration::from_secs(5));
@@ -244,8 +228,7 @@ fn v5_3_1_2_10_a_client_that_says_goodbye_takes_its_will_back() {
         (ReasonCode::DisconnectWithWill, 1),
     ] {
         let mut broker = Broker::new();
-        let watcher = broker.client(Version::V5, "w");
-        broker.subscribe(watcher, "will", Qos::AtMostOnce);
+        let watcher = broker.subscriber("w", "will", Qos::AtMostOnce);
         let client = broker.connect(&with_will("c", 0, 60));
         broker.send(client, &Packet::Disconnect(Disconnect::new(reason)));
         broker.pass(Duration::from_secs(1));

@@ -11,8 +11,7 @@ use super::harness::Broker;
 #[test]
 fn nothing_more_is_taken_from_clients_that_are_about_to_be_told_to_go() {
     let mut broker = Broker::new();
-    let subscriber = broker.client(Version::V5, "s");
-    broker.subscribe(subscriber, "t", Qos::ExactlyOnce);
+    let subscriber = broker.subscriber("s", "t", Qos::ExactlyOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.input(0, Input::Stop);
     broker.publish(publisher, "t", "late", Qos::ExactlyOnce);

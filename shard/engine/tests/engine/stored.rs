@@ -6,7 +6,7 @@ use store_model::{Answer, Read, Reader, WallClock};
 use wire_message::Qos;
 use wire_mqtt::{Ack, Connect, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{id, payloads, topic};
+use super::clients::{id, payloads, plain_will, publish_packet, topic};
 use super::harness::{Broker, CLOCK, Client};
 
 impl Broker {
@@ -19,19 +19,21 @@ impl Broker {
         self.store_rests = true;
         let client = self.connect(connect);
         meanwhile(self);
-        self.store_rests = false;
-        self.settle();
+        self.resume_store();
         client
     }
 
-    fn unsubscribe(&mut self, client: Client, filter: &str) {
-        let filters = [filter];
-        let unsubscribe = wire_mqtt::Unsubscribe {
-            packet_id: id(8),
-            user_properties: wire_mqtt::UserProperties::NONE,
-            filters: wire_mqtt::Filters::new(&filters),
-        };
-        self.send(client, &Packet::Unsubscribe(unsubscribe));
+    /// A connected client with a stored session and one subscription.
+    pub(crate) fn persistent_subscriber(&mut self, id: &str, filter: &str, qos: Qos) -> Client {
+        let (client, _) = resume(self, id);
+        self.subscribe(client, filter, qos);
+        client
+    }
+
+    /// Leaves a stored session with one subscription and no connection.
+    pub(crate) fn offline_subscriber(&mut self, id: &str, filter: &str, qos: Qos) {
+        let client = self.persistent_subscriber(id, filter, qos);
+        self.lose(client);
     }
 
     /// The power goes; what is left of the disk.
@@ -41,8 +43,7 @@ impl Broker {
 
     /// Messages in all queues.
     pub(crate) fn queued(&self) -> u64 {
-        let gauges = self.engines.iter().map(shard_engine::Engine::gauges);
-        gauges.map(|gauges| gauges.queued_messages).sum()
+        self.gauge(|it| it.queued_messages)
     }
 }
 
@@ -87,9 +88,7 @@ fn a_session_its_subscriptions_and_its_queue_outlast_a_crash() {
         broker.subscribe(subscriber, "t/+", Qos::AtLeastOnce);
         broker.lose(subscriber);
         let publisher = broker.client(Version::V5, "p");
-        for number in 0..5 {
-            broker.publish(publisher, "t/1", &number.to_string(), Qos::AtLeastOnce);
-        }
+        broker.publish_numbers(publisher, "t/1", 0..5, Qos::AtLeastOnce);
         let mut broker = restarted(broker, after);
         let publisher = broker.client(Version::V5, "p");
         broker.publish(publisher, "t/2", "after", Qos::AtLeastOnce);
@@ -108,8 +107,7 @@ fn a_session_its_subscriptions_and_its_queue_outlast_a_crash() {
 fn a_qos_2_message_is_delivered_once_over_a_crash() {
     for shards in [1, 2, 3] {
         let mut broker = stored(shards);
-        let (subscriber, _) = resume(&mut broker, "s");
-        broker.subscribe(subscriber, "t", Qos::ExactlyOnce);
+        let subscriber = broker.persistent_subscriber("s", "t", Qos::ExactlyOnce);
         let (publisher, _) = resume(&mut broker, "p");
         broker.take(publisher);
         broker.take(subscriber);
@@ -130,18 +128,13 @@ fn a_qos_2_message_is_delivered_once_over_a_crash() {
         assert!(present);
         broker.take(publisher);
         let again = Publish {
-            qos: Qos::ExactlyOnce,
             dup: true,
-            packet_id: Some(id(9)),
-            ..Publish::new(topic("t"), b"1")
+            ..publish_packet("t", b"1", Qos::ExactlyOnce, 9)
         };
         broker.send(publisher, &Packet::Publish(again));
         let received = broker.take(publisher);
         assert!(received[0].starts_with("Pubrec"), "{received:?}");
-        broker.send(
-            publisher,
-            &Packet::Pubrel(Ack::new(id(9), ReasonCode::Success)),
-        );
+        broker.pubrel(publisher, 9);
         let completed = broker.take(publisher);
         assert!(completed[0].starts_with("Pubcomp"), "{completed:?}");
         let (subscriber, present) = resume(&mut broker, "s");
@@ -155,9 +148,7 @@ fn a_qos_2_message_is_delivered_once_over_a_crash() {
 #[test]
 fn a_session_that_was_thrown_away_does_not_come_back() {
     let mut broker = stored(1);
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
-    broker.lose(subscriber);
+    broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
     let again = broker.client(Version::V5, "s");
     broker.lose(again);
     let mut broker = restarted(broker, 1);
@@ -168,8 +159,7 @@ fn a_session_that_was_thrown_away_does_not_come_back() {
 #[test]
 fn a_subscription_that_was_ended_does_not_come_back() {
     let mut broker = stored(2);
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "gone", Qos::AtLeastOnce);
+    let subscriber = broker.persistent_subscriber("s", "gone", Qos::AtLeastOnce);
     broker.subscribe(subscriber, "$share/g/kept", Qos::AtLeastOnce);
     broker.unsubscribe(subscriber, "gone");
     let mut broker = restarted(broker, 3);
@@ -222,8 +212,7 @@ fn retained_and_delayed_messages_and_wills_outlast_a_crash() {
     });
     broker.connect(&connect);
     let mut broker = restarted(broker, 3);
-    let client = broker.client(Version::V5, "c");
-    broker.subscribe(client, "r/#", Qos::AtLeastOnce);
+    let client = broker.subscriber("c", "r/#", Qos::AtLeastOnce);
     broker.subscribe(client, "d", Qos::AtLeastOnce);
     broker.subscribe(client, "w", Qos::AtLeastOnce);
     let now = payloads(&mut broker, client);
@@ -241,18 +230,11 @@ fn the_will_of_a_client_that_took_its_own_place_outlasts_a_crash() {
         let mut broker = stored(shards);
         for payload in [b"old", b"new"] {
             let mut connect = persistent(Version::V5, "w");
-            connect.will = Some(wire_mqtt::Will {
-                topic: topic("w"),
-                payload,
-                qos: Qos::AtLeastOnce,
-                retain: false,
-                properties: wire_mqtt::WillProperties::default(),
-            });
+            connect.will = Some(plain_will("w", payload, Qos::AtLeastOnce));
             broker.connect(&connect);
         }
         let mut broker = restarted(broker, shards);
-        let client = broker.client(Version::V5, "c");
-        broker.subscribe(client, "w", Qos::AtLeastOnce);
+        let client = broker.subscriber("c", "w", Qos::AtLeastOnce);
         broker.pass(std::time::Duration::from_secs(1));
         assert_eq!(payloads(&mut broker, client), ["new"], "{shards}");
     }
@@ -262,9 +244,7 @@ fn the_will_of_a_client_that_took_its_own_place_outlasts_a_crash() {
 fn members_of_shared_subscriptions_come_and_go_after_a_crash() {
     for (before, after) in [(1, 1), (3, 2)] {
         let mut broker = stored(before);
-        let (member, _) = resume(&mut broker, "m");
-        broker.subscribe(member, "$share/g/t", Qos::AtLeastOnce);
-        broker.lose(member);
+        broker.offline_subscriber("m", "$share/g/t", Qos::AtLeastOnce);
         let mut broker = restarted(broker, after);
         let publisher = broker.client(Version::V5, "p");
         let (member, present) = resume(&mut broker, "m");
@@ -280,9 +260,7 @@ fn members_of_shared_subscriptions_come_and_go_after_a_crash() {
 fn a_session_whose_time_was_over_does_not_come_back() {
     let mut broker = stored(1);
     // [v5 3.1.2-23]: it was to end with this connection.
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
-    broker.lose(subscriber);
+    broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
     let mut connect = persistent(Version::V5, "s");
     connect.properties.session_expiry_interval_s = Some(0);
     broker.connect(&connect);
@@ -294,23 +272,17 @@ fn a_session_whose_time_was_over_does_not_come_back() {
 #[test]
 fn a_qos_2_message_for_later_is_kept_once_over_a_crash() {
     let mut broker = stored(1);
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "d", Qos::ExactlyOnce);
+    broker.persistent_subscriber("s", "d", Qos::ExactlyOnce);
     let (publisher, _) = resume(&mut broker, "p");
     broker.publish(publisher, "$delayed/5/d", "late", Qos::ExactlyOnce);
     let mut broker = restarted(broker, 1);
     let (publisher, _) = resume(&mut broker, "p");
     let again = Publish {
-        qos: Qos::ExactlyOnce,
         dup: true,
-        packet_id: Some(id(9)),
-        ..Publish::new(topic("$delayed/5/d"), b"late")
+        ..publish_packet("$delayed/5/d", b"late", Qos::ExactlyOnce, 9)
     };
     broker.send(publisher, &Packet::Publish(again));
-    broker.send(
-        publisher,
-        &Packet::Pubrel(Ack::new(id(9), ReasonCode::Success)),
-    );
+    broker.pubrel(publisher, 9);
     let (subscriber, _) = resume(&mut broker, "s");
     broker.pass(std::time::Duration::from_secs(20));
     assert_eq!(payloads(&mut broker, subscriber), ["late"]);
@@ -319,8 +291,7 @@ fn a_qos_2_message_for_later_is_kept_once_over_a_crash() {
 #[test]
 fn no_pubrel_follows_a_shared_delivery_that_went_to_another_member() {
     let mut broker = stored(1);
-    let (member, _) = resume(&mut broker, "m");
-    broker.subscribe(member, "$share/g/t", Qos::AtLeastOnce);
+    let member = broker.persistent_subscriber("m", "$share/g/t", Qos::AtLeastOnce);
     broker.subscribe(member, "own", Qos::AtLeastOnce);
     broker.lose(member);
     let publisher = broker.client(Version::V5, "p");
@@ -328,8 +299,7 @@ fn no_pubrel_follows_a_shared_delivery_that_went_to_another_member() {
     // It waited, so its packet id has a record of its own.
     let (member, _) = resume(&mut broker, "m");
     assert_eq!(payloads(&mut broker, member), ["1"]);
-    let other = broker.client(Version::V5, "o");
-    broker.subscribe(other, "$share/g/t", Qos::AtLeastOnce);
+    let other = broker.subscriber("o", "$share/g/t", Qos::AtLeastOnce);
     broker.lose(member);
     assert_eq!(payloads(&mut broker, other), ["1"]);
     // With something that waits its session is read.
@@ -344,23 +314,18 @@ fn no_pubrel_follows_a_shared_delivery_that_went_to_another_member() {
 fn a_member_that_was_taken_over_and_did_not_come_back_gets_no_turn() {
     for shards in [1, 3] {
         let mut broker = stored(shards);
-        let (member, _) = resume(&mut broker, "m");
-        broker.subscribe(member, "$share/g/t", Qos::AtLeastOnce);
+        let member = broker.persistent_subscriber("m", "$share/g/t", Qos::AtLeastOnce);
         let publisher = broker.client(Version::V5, "p");
         broker.publish(publisher, "t", "in flight", Qos::AtLeastOnce);
-        let other = broker.client(Version::V5, "o");
-        broker.subscribe(other, "$share/g/t", Qos::AtLeastOnce);
+        let other = broker.subscriber("o", "$share/g/t", Qos::AtLeastOnce);
         // Its session is being read when the new connection is lost too.
         broker.store_rests = true;
         let again = broker.connect(&persistent(Version::V5, "m"));
         assert!(broker.is_closed(member) && broker.take(again).is_empty());
         broker.lose(again);
-        broker.store_rests = false;
-        broker.settle();
+        broker.resume_store();
         payloads(&mut broker, other);
-        for number in 0..4 {
-            broker.publish(publisher, "t", &number.to_string(), Qos::AtLeastOnce);
-        }
+        broker.publish_numbers(publisher, "t", 0..4, Qos::AtLeastOnce);
         assert_eq!(payloads(&mut broker, other), ["0", "1", "2", "3"]);
     }
 }
@@ -369,9 +334,7 @@ fn a_member_that_was_taken_over_and_did_not_come_back_gets_no_turn() {
 fn a_message_that_is_written_for_sessions_is_counted_once_however_many_there_are() {
     let mut broker = stored(1);
     for name in ["one", "two"] {
-        let (client, _) = resume(&mut broker, name);
-        broker.subscribe(client, "t", Qos::AtLeastOnce);
-        broker.lose(client);
+        broker.offline_subscriber(name, "t", Qos::AtLeastOnce);
     }
     let publisher = broker.client(Version::V5, "p");
     for _ in 0..3 {
@@ -384,8 +347,7 @@ fn a_message_that_is_written_for_sessions_is_counted_once_however_many_there_are
 #[test]
 fn times_are_written_and_read_by_the_wall_clock_of_the_moment() {
     let mut broker = stored(1);
-    let (client, _) = resume(&mut broker, "s");
-    broker.subscribe(client, "d", Qos::AtMostOnce);
+    let client = broker.persistent_subscriber("s", "d", Qos::AtMostOnce);
     let (leaving, _) = resume(&mut broker, "l");
     // The machine has slept for an hour.
     let clock = WallClock::ahead_by(CLOCK.ahead_ms() + 3_600_000);

@@ -7,7 +7,7 @@ use store_model::{Event, StoreState};
 use wire_message::Qos;
 use wire_mqtt::{Connect, FilterRequest, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{id, payloads, publish_packet, subscribe_packet, topic};
+use super::clients::{payloads, publish_packet, subscribe_packet};
 use super::harness::{Broker, Client};
 use super::stored::{persistent, restarted, resume, stored};
 
@@ -22,16 +22,14 @@ fn waiting() -> Settings {
 fn a_puback_waits_for_the_disk_if_a_stored_session_gets_the_message() {
     for shards in [1, 3] {
         let mut broker = stored(shards);
-        let (subscriber, _) = resume(&mut broker, "s");
-        broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
+        broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
         let publisher = broker.client(Version::V5, "p");
         broker.take(publisher);
         broker.store_rests = true;
         broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
         broker.publish(publisher, "nobody", "2", Qos::AtLeastOnce);
         assert_eq!(broker.take(publisher), Vec::<String>::new());
-        broker.store_rests = false;
-        broker.settle();
+        broker.resume_store();
         let acks = broker.take(publisher);
         assert_eq!(acks.len(), 2, "{acks:?}");
         assert!(acks.iter().all(|ack| ack.starts_with("Puback")), "{acks:?}");
@@ -52,11 +50,8 @@ fn acknowledged(broker: &mut Broker, client: Client) -> Vec<u16> {
 #[test]
 fn messages_that_come_at_once_are_acknowledged_in_their_order_whoever_gets_them() {
     let mut broker = stored(1);
-    let (away, _) = resume(&mut broker, "away");
-    broker.subscribe(away, "kept", Qos::AtLeastOnce);
-    broker.lose(away);
-    let there = broker.client(Version::V5, "there");
-    broker.subscribe(there, "passed", Qos::AtLeastOnce);
+    broker.offline_subscriber("away", "kept", Qos::AtLeastOnce);
+    broker.subscriber("there", "passed", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     let mut bytes = Vec::new();
     let topics = ["passed", "kept", "passed", "kept", "kept", "passed"];
@@ -70,8 +65,7 @@ fn messages_that_come_at_once_are_acknowledged_in_their_order_whoever_gets_them(
         broker.store_rests = true;
         broker.send_bytes(publisher, &bytes);
         assert_eq!(acknowledged(&mut broker, publisher), [1]);
-        broker.store_rests = false;
-        broker.settle();
+        broker.resume_store();
         assert_eq!(acknowledged(&mut broker, publisher), [2, 3, 4, 5, 6]);
     }
     assert_eq!(broker.queued(), 6);
@@ -83,16 +77,14 @@ fn acknowledgements_that_wait_for_the_disk_count_in_the_receive_maximum() {
     settings.mqtt.connect.receive_max = 3;
     settings.mqtt.inbound.receive_max = 3;
     let mut broker = Broker::stored(settings, 1, Disk::new());
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
+    broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     for _ in 0..2 {
         broker.store_rests = true;
         for name in ["t", "free", "t"] {
             broker.publish(publisher, name, "x", Qos::AtLeastOnce);
         }
-        broker.store_rests = false;
-        broker.settle();
+        broker.resume_store();
         assert_eq!(acknowledged(&mut broker, publisher).len(), 3);
     }
     broker.store_rests = true;
@@ -107,8 +99,7 @@ fn acknowledgements_that_wait_for_the_disk_count_in_the_receive_maximum() {
 #[test]
 fn a_client_without_a_receive_maximum_is_not_read_while_too_many_of_its_answers_wait() {
     let mut broker = stored(1);
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
+    broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V311, "p");
     let mut bytes = Vec::new();
     for number in 0..=LINE_PACKETS_MAX {
@@ -124,8 +115,7 @@ fn a_client_without_a_receive_maximum_is_not_read_while_too_many_of_its_answers_
     broker.store_rests = true;
     broker.send_bytes(publisher, &bytes);
     assert!(broker.is_paused(publisher));
-    broker.store_rests = false;
-    broker.settle();
+    broker.resume_store();
     let acknowledged = acknowledged(&mut broker, publisher).len();
     assert_eq!(acknowledged, LINE_PACKETS_MAX + 1);
     assert!(!broker.is_paused(publisher));
@@ -139,8 +129,7 @@ fn a_shard_that_has_too_much_to_write_holds_publishers_on_others() {
         names.find(|name| broker.home(name) == shard)
     };
     let names = [0, 1].map(|shard| name(shard).expect("names go on"));
-    let (subscriber, _) = resume(&mut broker, &names[0]);
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
+    let subscriber = broker.persistent_subscriber(&names[0], "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, &names[1]);
     broker.store_rests = true;
     let (payload, mut messages) = ("x".repeat(1 << 19), 0);
@@ -149,8 +138,7 @@ fn a_shard_that_has_too_much_to_write_holds_publishers_on_others() {
         messages += 1;
         assert!(messages < 200, "the shard takes everything");
     }
-    broker.store_rests = false;
-    broker.settle();
+    broker.resume_store();
     assert!(!broker.is_paused(publisher));
     assert_eq!(payloads(&mut broker, subscriber).len(), messages);
 }
@@ -158,8 +146,7 @@ fn a_shard_that_has_too_much_to_write_holds_publishers_on_others() {
 #[test]
 fn what_concerns_no_stored_session_does_not_wait() {
     let mut broker = stored(2);
-    let subscriber = broker.client(Version::V5, "s");
-    broker.subscribe(subscriber, "t", Qos::ExactlyOnce);
+    let subscriber = broker.subscriber("s", "t", Qos::ExactlyOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.take(publisher);
     broker.store_rests = true;
@@ -177,8 +164,7 @@ fn connack_and_suback_of_a_stored_session_wait_for_the_disk() {
     broker.send(client, &Packet::Subscribe(subscribe_packet(7, &requests)));
     broker.send(client, &Packet::Pingreq);
     assert_eq!(broker.take(client), Vec::<String>::new());
-    broker.store_rests = false;
-    broker.settle();
+    broker.resume_store();
     let packets = broker.take(client);
     let names: Vec<&str> = packets.iter().map(|packet| &packet[..4]).collect();
     assert_eq!(names, ["Conn", "Suba", "Ping"], "{packets:?}");
@@ -187,8 +173,7 @@ fn connack_and_suback_of_a_stored_session_wait_for_the_disk() {
 #[test]
 fn a_client_whose_promise_does_not_get_to_the_disk_is_told_0x97() {
     let mut broker = Broker::stored(waiting(), 1, Disk::new());
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
+    broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.take(publisher);
     broker.store_rests = true;
@@ -218,8 +203,7 @@ fn a_client_whose_promise_does_not_get_to_the_disk_is_told_0x97() {
 #[test]
 fn a_publish_while_the_store_can_not_write_is_held_then_refused_and_others_go_on() {
     let mut broker = Broker::stored(waiting(), 1, Disk::new());
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
+    let subscriber = broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     let old = broker.client(Version::V311, "old");
     let other = broker.client(Version::V5, "o");
@@ -249,9 +233,7 @@ fn a_publish_while_the_store_can_not_write_is_held_then_refused_and_others_go_on
 #[test]
 fn a_returning_session_is_refused_in_time_by_a_full_store_and_keeps_its_queue() {
     let mut broker = Broker::stored(waiting(), 1, Disk::new());
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
-    broker.lose(subscriber);
+    broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
     broker.input(0, Input::Store(Event::State(StoreState::Full)));
@@ -275,9 +257,7 @@ fn a_returning_session_is_refused_in_time_by_a_full_store_and_keeps_its_queue() 
 #[test]
 fn a_store_that_can_not_write_is_given_nothing_for_those_who_are_away_or_for_later() {
     let mut broker = Broker::stored(waiting(), 1, Disk::new());
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
-    broker.lose(subscriber);
+    broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.input(0, Input::Store(Event::State(StoreState::Full)));
     let before = broker.engines[0].counters().store_operations;
@@ -316,15 +296,13 @@ fn listeners_may_promise_less() {
         settings.listeners[0].durability = durability;
         let mut broker = Broker::stored(settings, 1, Disk::new());
         broker.store_rests = true;
-        let (subscriber, _) = resume(&mut broker, "s");
-        broker.subscribe(subscriber, "t", Qos::ExactlyOnce);
+        let subscriber = broker.persistent_subscriber("s", "t", Qos::ExactlyOnce);
         let (publisher, _) = resume(&mut broker, "p");
         broker.take(publisher);
         broker.publish(publisher, "t", "1", Qos::ExactlyOnce);
         assert_eq!(broker.take(publisher).len(), 1, "{durability:?}");
         assert_eq!(payloads(&mut broker, subscriber), ["1"]);
-        broker.store_rests = false;
-        broker.settle();
+        broker.resume_store();
         let written = broker.engines[0].counters().store_operations > 0;
         assert_eq!(written, durability == Durability::Relaxed);
     }
@@ -361,22 +339,19 @@ fn retained_messages_come_after_the_suback_that_promises_them() {
 fn a_publish_waits_from_the_first_stored_subscriber_to_the_last() {
     for shards in [1, 2] {
         let mut broker = stored(shards);
-        let clean = broker.client(Version::V5, "c");
-        broker.subscribe(clean, "t", Qos::AtLeastOnce);
+        broker.subscriber("c", "t", Qos::AtLeastOnce);
         let publisher = broker.client(Version::V5, "p");
         broker.take(publisher);
         let waits = |broker: &mut Broker| {
             broker.store_rests = true;
             broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
             let waits = broker.take(publisher).is_empty();
-            broker.store_rests = false;
-            broker.settle();
+            broker.resume_store();
             broker.take(publisher);
             waits
         };
         assert!(!waits(&mut broker));
-        let (subscriber, _) = resume(&mut broker, "s");
-        broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
+        broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
         assert!(waits(&mut broker));
         let again = broker.client(Version::V5, "s");
         assert!(!broker.is_closed(again));
@@ -387,8 +362,7 @@ fn a_publish_waits_from_the_first_stored_subscriber_to_the_last() {
 #[test]
 fn no_client_is_told_that_its_session_is_gone_before_that_is_durable() {
     let mut broker = stored(1);
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
+    let subscriber = broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
     broker.store_rests = true;
     let mut disconnect = wire_mqtt::Disconnect::new(ReasonCode::Success);
     disconnect.properties.session_expiry_interval_s = Some(0);
@@ -405,14 +379,8 @@ fn a_publish_that_ends_its_connection_has_not_come() {
     let mut broker = stored(1);
     let connect = persistent(Version::V311, "p");
     let publisher = broker.connect(&connect);
-    let publish = Publish {
-        qos: Qos::ExactlyOnce,
-        packet_id: Some(id(9)),
-        retain: false,
-        ..Publish::new(topic("t"), b"1")
-    };
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::ExactlyOnce);
+    let publish = publish_packet("t", b"1", Qos::ExactlyOnce, 9);
+    let subscriber = broker.persistent_subscriber("s", "t", Qos::ExactlyOnce);
     broker.input(0, Input::Store(Event::State(StoreState::Full)));
     broker.send(publisher, &Packet::Publish(publish));
     broker.pass(std::time::Duration::from_secs(20));
@@ -451,15 +419,13 @@ fn a_session_that_was_kept_in_memory_is_stored_when_its_client_comes_where_more_
         broker.store_rests = true;
         let subscriber = broker.connect(&persistent(Version::V5, "s"));
         assert_eq!(broker.take(subscriber), Vec::<String>::new());
-        broker.store_rests = false;
-        broker.settle();
+        broker.resume_store();
         assert_eq!(payloads(&mut broker, subscriber), ["sent", "waits"]);
         let publisher = broker.client(Version::V5, "p");
         broker.store_rests = true;
         broker.publish(publisher, "t", "new", Qos::AtLeastOnce);
         assert_eq!(broker.take(publisher), Vec::<String>::new());
-        broker.store_rests = false;
-        broker.settle();
+        broker.resume_store();
         assert_eq!(broker.take(publisher).len(), 1);
         broker.puback(subscriber, 1);
         let mut broker = restarted(broker, shards);

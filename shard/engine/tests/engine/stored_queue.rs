@@ -10,9 +10,9 @@ use shard_session::Priorities;
 use store_memory::{Disk, FaultPlan};
 use store_model::{Answer, Event, RequestId};
 use wire_message::{Expiry, MessageRef, PublisherId, Qos, ShardId};
-use wire_mqtt::{Ack, Connect, Packet, Publish, ReasonCode, Version};
+use wire_mqtt::{Connect, Packet, Publish, Version};
 
-use super::clients::{id, payloads, topic};
+use super::clients::{id, payloads, publish_packet, topic};
 use super::harness::{Broker, Client};
 use super::stored::{persistent, restarted, resume, stored};
 
@@ -31,11 +31,9 @@ pub(crate) fn drain(broker: &mut Broker, client: Client) -> Vec<String> {
 /// Takes those that are there and acknowledges them.
 fn take_some(broker: &mut Broker, client: Client) -> Vec<String> {
     let (mut some, mut ids) = (Vec::new(), Vec::new());
-    broker.take_with(client, |packet| {
-        if let Packet::Publish(publish) = packet {
-            some.push(String::from_utf8_lossy(publish.payload).into_owned());
-            ids.push(publish.packet_id.expect("QoS 1 has one").value());
-        }
+    broker.take_publishes(client, |publish| {
+        some.push(String::from_utf8_lossy(publish.payload).into_owned());
+        ids.push(publish.packet_id.expect("QoS 1 has one").value());
     });
     for id in ids {
         broker.puback(client, id);
@@ -56,18 +54,12 @@ fn large_queues() -> Settings {
 #[test]
 fn a_long_queue_is_read_page_by_page_and_in_order_while_more_comes() {
     let mut broker = Broker::stored(large_queues(), 1, Disk::new());
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
-    broker.lose(subscriber);
+    broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
-    for number in 0..1_000 {
-        broker.publish(publisher, "t", &number.to_string(), Qos::AtLeastOnce);
-    }
+    broker.publish_numbers(publisher, "t", 0..1_000, Qos::AtLeastOnce);
     assert_eq!(broker.queued(), 1_000);
     let (subscriber, _) = resume(&mut broker, "s");
-    for number in 1_000..1_100 {
-        broker.publish(publisher, "t", &number.to_string(), Qos::AtLeastOnce);
-    }
+    broker.publish_numbers(publisher, "t", 1_000..1_100, Qos::AtLeastOnce);
     assert_eq!(drain(&mut broker, subscriber), numbers(0..1_100));
     broker.publish(publisher, "t", "1100", Qos::AtLeastOnce);
     assert_eq!(drain(&mut broker, subscriber), ["1100"]);
@@ -82,12 +74,9 @@ fn a_long_queue_is_read_page_by_page_and_in_order_while_more_comes() {
 fn what_is_in_flight_is_sent_again_under_its_packet_ids_before_the_rest() {
     for crash in [false, true] {
         let mut broker = stored(1);
-        let (subscriber, _) = resume(&mut broker, "s");
-        broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
+        let subscriber = broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
         let publisher = broker.client(Version::V5, "p");
-        for number in 0..4 {
-            broker.publish(publisher, "t", &number.to_string(), Qos::AtLeastOnce);
-        }
+        broker.publish_numbers(publisher, "t", 0..4, Qos::AtLeastOnce);
         broker.puback(subscriber, 2);
         broker.lose(subscriber);
         broker.publish(publisher, "t", "4", Qos::AtLeastOnce);
@@ -97,12 +86,10 @@ fn what_is_in_flight_is_sent_again_under_its_packet_ids_before_the_rest() {
         let (subscriber, present) = resume(&mut broker, "s");
         assert!(present);
         let mut received = Vec::new();
-        broker.take_with(subscriber, |packet| {
-            if let Packet::Publish(publish) = packet {
-                let id = publish.packet_id.expect("QoS 1 has one").value();
-                let payload = String::from_utf8_lossy(publish.payload).into_owned();
-                received.push((payload, publish.dup, (!crash || publish.dup).then_some(id)));
-            }
+        broker.take_publishes(subscriber, |publish| {
+            let id = publish.packet_id.expect("QoS 1 has one").value();
+            let payload = String::from_utf8_lossy(publish.payload).into_owned();
+            received.push((payload, publish.dup, (!crash || publish.dup).then_some(id)));
         });
         let one = |payload: &str, dup, id| (payload.to_owned(), dup, id);
         let last = if crash { None } else { Some(5) };
@@ -119,8 +106,7 @@ fn what_is_in_flight_is_sent_again_under_its_packet_ids_before_the_rest() {
 #[test]
 fn packet_ids_go_on_elsewhere_after_each_start_from_the_same_state() {
     let mut broker = stored(1);
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
+    broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.publish(publisher, "t", "in flight", Qos::AtLeastOnce);
     let disk = broker.crash();
@@ -134,11 +120,7 @@ fn packet_ids_go_on_elsewhere_after_each_start_from_the_same_state() {
         let publisher = broker.client(Version::V5, "p");
         broker.publish(publisher, "t", "new", Qos::AtLeastOnce);
         let mut ids = Vec::new();
-        broker.take_with(subscriber, |packet| {
-            if let Packet::Publish(publish) = packet {
-                ids.extend(publish.packet_id);
-            }
-        });
+        broker.take_publishes(subscriber, |publish| ids.extend(publish.packet_id));
         assert_eq!((ids.len(), ids[0].value()), (2, 1));
         ids[1].value()
     };
@@ -155,13 +137,9 @@ fn the_oldest_of_a_dormant_queue_that_is_full_are_dropped() {
     let mut settings = Settings::default();
     settings.mqtt.queue.messages_max = 10;
     let mut broker = Broker::stored(settings, 1, Disk::new());
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
-    broker.lose(subscriber);
+    broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
-    for number in 0..50 {
-        broker.publish(publisher, "t", &number.to_string(), Qos::AtLeastOnce);
-    }
+    broker.publish_numbers(publisher, "t", 0..50, Qos::AtLeastOnce);
     assert_eq!(broker.queued(), 10);
     let (subscriber, _) = resume(&mut broker, "s");
     assert_eq!(drain(&mut broker, subscriber), numbers(40..50));
@@ -172,29 +150,19 @@ fn the_oldest_of_a_full_queue_of_an_earlier_run_are_dropped_but_for_those_in_fli
     let mut settings = Settings::default();
     settings.mqtt.queue.messages_max = 10;
     let mut broker = Broker::stored(settings.clone(), 1, Disk::new());
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
+    let subscriber = broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
-    for number in 0..2 {
-        broker.publish(publisher, "t", &number.to_string(), Qos::AtLeastOnce);
-    }
+    broker.publish_numbers(publisher, "t", 0..2, Qos::AtLeastOnce);
     broker.lose(subscriber);
-    for number in 2..12 {
-        broker.publish(publisher, "t", &number.to_string(), Qos::AtLeastOnce);
-    }
+    broker.publish_numbers(publisher, "t", 2..12, Qos::AtLeastOnce);
     let mut broker = Broker::stored(settings, 2, broker.crash());
     let publisher = broker.client(Version::V5, "p");
     // Of the first it is not known yet that they are too many.
     broker.store_rests = true;
-    for number in 12..15 {
-        broker.publish(publisher, "t", &number.to_string(), Qos::AtLeastOnce);
-    }
-    broker.store_rests = false;
-    broker.settle();
+    broker.publish_numbers(publisher, "t", 12..15, Qos::AtLeastOnce);
+    broker.resume_store();
     assert_eq!(broker.queued(), 10);
-    for number in 15..17 {
-        broker.publish(publisher, "t", &number.to_string(), Qos::AtLeastOnce);
-    }
+    broker.publish_numbers(publisher, "t", 15..17, Qos::AtLeastOnce);
     assert_eq!(broker.queued(), 10);
     let (subscriber, _) = resume(&mut broker, "s");
     let kept = [numbers(0..2), numbers(7..17)].concat();
@@ -205,13 +173,9 @@ fn the_oldest_of_a_full_queue_of_an_earlier_run_are_dropped_but_for_those_in_fli
 fn the_latest_message_is_kept_where_an_earlier_run_had_room_for_many_more() {
     let mut settings = Settings::default();
     let mut broker = Broker::stored(settings.clone(), 1, Disk::new());
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
-    broker.lose(subscriber);
+    broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
-    for number in 0..400 {
-        broker.publish(publisher, "t", &number.to_string(), Qos::AtLeastOnce);
-    }
+    broker.publish_numbers(publisher, "t", 0..400, Qos::AtLeastOnce);
     settings.mqtt.queue.messages_max = 10;
     let mut broker = Broker::stored(settings, 1, broker.crash());
     assert_eq!(broker.queued(), 400);
@@ -227,16 +191,11 @@ fn what_is_in_flight_leaves_the_queue_its_room() {
         let mut settings = Settings::default();
         settings.mqtt.queue.messages_max = 5;
         let mut broker = Broker::stored(settings.clone(), 1, Disk::new());
-        let (subscriber, _) = resume(&mut broker, "s");
-        broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
+        let subscriber = broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
         let publisher = broker.client(Version::V5, "p");
-        for number in 0..8 {
-            broker.publish(publisher, "t", &number.to_string(), Qos::AtLeastOnce);
-        }
+        broker.publish_numbers(publisher, "t", 0..8, Qos::AtLeastOnce);
         broker.lose(subscriber);
-        for number in 8..13 {
-            broker.publish(publisher, "t", &number.to_string(), Qos::AtLeastOnce);
-        }
+        broker.publish_numbers(publisher, "t", 8..13, Qos::AtLeastOnce);
         if crash {
             broker = Broker::stored(settings, 1, broker.crash());
         }
@@ -251,9 +210,7 @@ fn a_queue_far_above_its_bound_is_shortened_once_the_disk_can_be_read() {
     let mut settings = Settings::default();
     settings.mqtt.queue.bytes_max = 20_000;
     let mut broker = Broker::stored(settings, 1, Disk::new());
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
-    broker.lose(subscriber);
+    broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     let publish = |broker: &mut Broker, letter: &str| {
         broker.publish(publisher, "t", &letter.repeat(4_000), Qos::AtLeastOnce);
@@ -265,8 +222,7 @@ fn a_queue_far_above_its_bound_is_shortened_once_the_disk_can_be_read() {
     // It was asked which are the oldest.
     let unreadable = Event::Answer(RequestId(0), Answer::Unreadable);
     broker.input(0, Input::Store(unreadable));
-    broker.store_rests = false;
-    broker.settle();
+    broker.resume_store();
     for letter in ["b", "c"] {
         publish(&mut broker, letter);
     }
@@ -282,13 +238,9 @@ fn an_urgent_message_is_not_passed_over_that_comes_just_before_its_client() {
     let urgent = topic("t/urgent");
     settings.mqtt.queue.priorities = Priorities::new(vec![(urgent.to_owned(), 9)], 0);
     let mut broker = Broker::stored(settings, 1, Disk::new());
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t/+", Qos::AtLeastOnce);
-    broker.lose(subscriber);
+    broker.offline_subscriber("s", "t/+", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
-    for number in 0..3 {
-        broker.publish(publisher, "t/1", &number.to_string(), Qos::AtLeastOnce);
-    }
+    broker.publish_numbers(publisher, "t/1", 0..3, Qos::AtLeastOnce);
     broker.store_rests = true;
     let subscriber = broker.connect(&persistent(Version::V5, "s"));
     let store = broker.store.as_mut().expect("there is a store");
@@ -312,8 +264,7 @@ fn an_urgent_message_is_not_passed_over_that_comes_just_before_its_client() {
         }
         engine.handle_input(Input::Control(Box::new(message)), now, out);
     });
-    broker.store_rests = false;
-    broker.settle();
+    broker.resume_store();
     let received = drain(&mut broker, subscriber);
     assert_eq!(received, ["urgent", "0", "1", "2"]);
 }
@@ -336,9 +287,7 @@ fn left_in_flight(settings: Settings, connect: &Connect<'_>) -> Broker {
     let publisher = broker.client(Version::V5, "p");
     broker.publish(publisher, "t/1", "sent", Qos::AtLeastOnce);
     broker.lose(subscriber);
-    for number in 0..1_500 {
-        broker.publish(publisher, "t/urgent", &number.to_string(), Qos::AtLeastOnce);
-    }
+    broker.publish_numbers(publisher, "t/urgent", 0..1_500, Qos::AtLeastOnce);
     broker
 }
 
@@ -375,9 +324,7 @@ fn an_urgent_message_is_not_left_behind_that_comes_while_the_disk_can_not_be_rea
     broker.subscribe(subscriber, "t/+", Qos::AtLeastOnce);
     broker.lose(subscriber);
     let publisher = broker.client(Version::V5, "p");
-    for number in 0..400 {
-        broker.publish(publisher, "t/1", &number.to_string(), Qos::AtLeastOnce);
-    }
+    broker.publish_numbers(publisher, "t/1", 0..400, Qos::AtLeastOnce);
     let subscriber = broker.connect(&connect);
     let mut received = Vec::new();
     for round in 0..20 {
@@ -394,8 +341,7 @@ fn an_urgent_message_is_not_left_behind_that_comes_while_the_disk_can_not_be_rea
     for plan in [unreadable, calm] {
         let store = broker.store.as_mut().expect("there is a store");
         store.change_plan(plan);
-        broker.store_rests = false;
-        broker.settle();
+        broker.resume_store();
     }
     broker.pass(Duration::from_secs(2));
     received.extend(drain(&mut broker, subscriber));
@@ -409,22 +355,17 @@ fn an_urgent_message_is_not_left_behind_that_comes_while_the_disk_can_not_be_rea
 #[test]
 fn qualities_of_service_keep_their_order_among_each_other() {
     let mut broker = stored(1);
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::ExactlyOnce);
+    let subscriber = broker.persistent_subscriber("s", "t", Qos::ExactlyOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.lose(subscriber);
     broker.publish(publisher, "t", "0", Qos::ExactlyOnce);
     broker.publish(publisher, "t", "1", Qos::AtLeastOnce);
     let (subscriber, _) = resume(&mut broker, "s");
     broker.store_rests = true;
-    broker.send(
-        publisher,
-        &Packet::Pubrel(Ack::new(id(9), ReasonCode::Success)),
-    );
+    broker.pubrel(publisher, 9);
     broker.publish(publisher, "t", "2", Qos::ExactlyOnce);
     broker.publish(publisher, "t", "3", Qos::AtLeastOnce);
-    broker.store_rests = false;
-    broker.settle();
+    broker.resume_store();
     assert_eq!(payloads(&mut broker, subscriber), ["0", "1", "2", "3"]);
 }
 
@@ -433,16 +374,11 @@ fn the_oldest_are_dropped_though_many_come_while_they_are_looked_for() {
     let mut settings = Settings::default();
     settings.mqtt.queue.messages_max = 10;
     let mut broker = Broker::stored(settings, 1, Disk::new());
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
-    broker.lose(subscriber);
+    broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.store_rests = true;
-    for number in 0..30 {
-        broker.publish(publisher, "t", &number.to_string(), Qos::AtLeastOnce);
-    }
-    broker.store_rests = false;
-    broker.settle();
+    broker.publish_numbers(publisher, "t", 0..30, Qos::AtLeastOnce);
+    broker.resume_store();
     let (subscriber, _) = resume(&mut broker, "s");
     assert_eq!(drain(&mut broker, subscriber), numbers(20..30));
 }
@@ -454,13 +390,10 @@ fn retained_messages_in_flight_are_not_lost_with_the_connection() {
         let publisher = broker.client(Version::V5, "p");
         let kept = Publish {
             retain: true,
-            qos: Qos::ExactlyOnce,
-            packet_id: Some(id(9)),
-            ..Publish::new(topic("r"), b"kept")
+            ..publish_packet("r", b"kept", Qos::ExactlyOnce, 9)
         };
         broker.send(publisher, &Packet::Publish(kept));
-        let (subscriber, _) = resume(&mut broker, "s");
-        broker.subscribe(subscriber, "r", Qos::ExactlyOnce);
+        let subscriber = broker.persistent_subscriber("s", "r", Qos::ExactlyOnce);
         broker.settle();
         broker.lose(subscriber);
         if crash {
@@ -513,12 +446,9 @@ fn retained_messages_go_on_where_the_subscriber_was_cut_off() {
 #[test]
 fn what_is_in_flight_is_not_read_again_with_what_comes_later() {
     let mut broker = stored(1);
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
+    let subscriber = broker.persistent_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
-    for number in 0..3 {
-        broker.publish(publisher, "t", &number.to_string(), Qos::AtLeastOnce);
-    }
+    broker.publish_numbers(publisher, "t", 0..3, Qos::AtLeastOnce);
     broker.lose(subscriber);
     // Loaded, with all in flight, while more comes before the client is there.
     let late = broker.connect_while(&persistent(Version::V5, "s"), |broker| {
@@ -530,9 +460,7 @@ fn what_is_in_flight_is_not_read_again_with_what_comes_later() {
 #[test]
 fn a_stored_message_of_qos_0_leaves_when_it_can_not_come_again() {
     let mut broker = stored(1);
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
-    broker.lose(subscriber);
+    broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.publish(publisher, "t", "1", Qos::AtMostOnce);
     let (subscriber, _) = resume(&mut broker, "s");
@@ -547,17 +475,14 @@ fn a_dormant_queue_keeps_its_bound_in_bytes() {
     let mut settings = Settings::default();
     settings.mqtt.queue.bytes_max = 20_000;
     let mut broker = Broker::stored(settings, 1, Disk::new());
-    let (subscriber, _) = resume(&mut broker, "s");
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
-    broker.lose(subscriber);
+    broker.offline_subscriber("s", "t", Qos::AtLeastOnce);
     let publisher = broker.client(Version::V5, "p");
     broker.store_rests = true;
     for number in 0..8_u8 {
         let payload = char::from(b'0' + number).to_string().repeat(4_000);
         broker.publish(publisher, "t", &payload, Qos::AtLeastOnce);
     }
-    broker.store_rests = false;
-    broker.settle();
+    broker.resume_store();
     let (subscriber, _) = resume(&mut broker, "s");
     let first: Vec<String> = drain(&mut broker, subscriber)
         .iter()

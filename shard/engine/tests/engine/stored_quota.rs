@@ -16,8 +16,7 @@ use super::stored_queue::{drain, numbers};
 impl Broker {
     /// Bytes that wait for absent clients, on all shards.
     fn waiting_bytes(&self) -> u64 {
-        let gauges = self.engines.iter().map(shard_engine::Engine::gauges);
-        gauges.map(|gauges| gauges.waiting_bytes).sum()
+        self.gauge(|it| it.waiting_bytes)
     }
 
     fn dropped_for_all(&self) -> u64 {
@@ -53,8 +52,7 @@ fn at_the_bound_new_messages_for_absent_clients_are_dropped_until_there_is_room(
     let mut broker = Broker::stored(bounded(10_000), 1, Disk::new());
     broker.leave_subscribed(&names(1));
     let publisher = broker.client(Version::V5, "p");
-    let present = broker.client(Version::V5, "present");
-    broker.subscribe(present, "t", Qos::AtLeastOnce);
+    let present = broker.subscriber("present", "t", Qos::AtLeastOnce);
     for letter in ["a", "b", "c", "d"] {
         broker.publish(publisher, "t", &letter.repeat(4_000), Qos::AtLeastOnce);
     }
@@ -202,14 +200,10 @@ fn what_a_full_queue_loses_others_keep_however_late_the_disk_answers() {
         settings.mqtt.queue.messages_max = 10;
         let mut broker = Broker::stored(settings.clone(), 1, Disk::new());
         for (name, filter) in [("full", "t/+"), ("other", "t/few")] {
-            let (subscriber, _) = resume(&mut broker, name);
-            broker.subscribe(subscriber, filter, Qos::AtLeastOnce);
-            broker.lose(subscriber);
+            broker.offline_subscriber(name, filter, Qos::AtLeastOnce);
         }
         let publisher = broker.client(Version::V5, "p");
-        for number in 0..8 {
-            broker.publish(publisher, "t/few", &number.to_string(), Qos::AtLeastOnce);
-        }
+        broker.publish_numbers(publisher, "t/few", 0..8, Qos::AtLeastOnce);
         let mut broker = Broker::stored(settings, 1, broker.crash());
         let publisher = broker.client(Version::V5, "p");
         let calm = FaultPlan::calm(pattern as u64);
@@ -225,8 +219,7 @@ fn what_a_full_queue_loses_others_keep_however_late_the_disk_answers() {
             for _ in 0..burst {
                 broker.publish(publisher, "t/more", "more", Qos::AtLeastOnce);
             }
-            broker.store_rests = false;
-            broker.settle();
+            broker.resume_store();
         }
         let store = broker.store.as_mut().expect("there is a store");
         store.change_plan(calm);

@@ -39,15 +39,11 @@ fn shared_messages_go_round_the_members_of_all_shards() {
         let mut broker = Broker::with(Settings::default(), shards);
         let members: Vec<_> = (0..6)
             .map(|number| {
-                let member = broker.client(Version::V5, &format!("m{number}"));
-                broker.subscribe(member, "$share/g/t/#", Qos::AtLeastOnce);
-                member
+                broker.subscriber(&format!("m{number}"), "$share/g/t/#", Qos::AtLeastOnce)
             })
             .collect();
         let publisher = broker.client(Version::V5, "p");
-        for number in 0..60 {
-            broker.publish(publisher, "t/x", &number.to_string(), Qos::AtMostOnce);
-        }
+        broker.publish_numbers(publisher, "t/x", 0..60, Qos::AtMostOnce);
         let counts: Vec<_> = members
             .iter()
             .map(|member| broker.messages(*member).len())
@@ -66,9 +62,7 @@ fn what_a_member_did_not_acknowledge_goes_to_another_when_it_leaves() {
             broker.subscribe(member, "$share/g/t", Qos::AtLeastOnce);
         }
         let publisher = broker.client(Version::V5, "p");
-        for number in 0..10 {
-            broker.publish(publisher, "t", &number.to_string(), Qos::AtLeastOnce);
-        }
+        broker.publish_numbers(publisher, "t", 0..10, Qos::AtLeastOnce);
         broker.lose(leaves);
         broker.pass(Duration::from_secs(1));
         let mut seen = BTreeMap::new();

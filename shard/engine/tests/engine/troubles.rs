@@ -4,11 +4,11 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use shard_engine::{
-    AdminQuery, AdminReply, Cause, ControlInput, ControlOutput, Diagnostic, Input, PageRequest,
+    AdminQuery, AdminReply, Cause, ControlInput, ControlOutput, Diagnostic, PageRequest,
     QuestionId, Settings, SlowKind, SlowSettings,
 };
 use wire_message::Qos;
-use wire_mqtt::{Connect, Disconnect, Packet, ReasonCode, Version};
+use wire_mqtt::{Connect, ReasonCode, Version};
 
 use super::harness::{Broker, Client};
 use super::nodes::Nodes;
@@ -43,10 +43,7 @@ fn a_client_that_is_well_has_none() {
     broker.subscribe(client, "t", Qos::AtLeastOnce);
     broker.publish(client, "t", "x", Qos::AtLeastOnce);
     broker.take(client);
-    broker.send(
-        client,
-        &Packet::Disconnect(Disconnect::new(ReasonCode::Success)),
-    );
+    broker.disconnect(client);
     assert_eq!(short(&mut broker, "c"), []);
 }
 
@@ -131,7 +128,7 @@ fn slow_clients(broker: &mut Broker, longer_than: Duration) -> Vec<String> {
     };
     let (question, inquiry) = (QuestionId(1), AdminQuery::Slow(wanted));
     let input = ControlInput::Inquire { question, inquiry };
-    broker.input(0, Input::Control(Box::new(input)));
+    broker.control_input(0, input);
     let Some(ControlOutput::Found {
         finding: AdminReply::Slow(part),
         ..
@@ -177,7 +174,7 @@ fn who_was_slow_is_known_for_a_while() {
         let ask = |broker: &mut Broker, inquiry| {
             let question = QuestionId(1);
             let input = ControlInput::Inquire { question, inquiry };
-            broker.input(0, Input::Control(Box::new(input)));
+            broker.control_input(0, input);
             match broker.control.pop() {
                 Some(ControlOutput::Found { finding, .. }) => finding,
                 other => unreachable!("an inquiry is answered at once: {other:?}"),

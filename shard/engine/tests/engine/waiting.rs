@@ -16,6 +16,12 @@ use super::clients::{
 };
 use super::harness::Broker;
 
+/// The ring to shard 0 has no free slot.
+const FULL_RING: Input = Input::Room {
+    to: ShardId(0),
+    slots: 0,
+};
+
 /// Two shards, a subscriber on the one and a publisher on the other.
 fn across(broker: &mut Broker) -> (super::harness::Client, super::harness::Client) {
     let name = |broker: &Broker, shard: usize| {
@@ -25,8 +31,7 @@ fn across(broker: &mut Broker) -> (super::harness::Client, super::harness::Clien
             .expect("names go on")
     };
     let (subscriber, publisher) = (name(broker, 0), name(broker, 1));
-    let subscriber = broker.client(Version::V5, &subscriber);
-    broker.subscribe(subscriber, "t", Qos::AtLeastOnce);
+    let subscriber = broker.subscriber(&subscriber, "t", Qos::AtLeastOnce);
     (subscriber, broker.client(Version::V5, &publisher))
 }
 
@@ -36,16 +41,8 @@ fn a_full_ring_stops_the_publisher_and_loses_nothing() {
     let (subscriber, publisher) = across(&mut broker);
     broker.publish(publisher, "t", "0", Qos::AtMostOnce);
     assert_eq!(broker.messages(subscriber).len(), 1);
-    broker.input(
-        1,
-        Input::Room {
-            to: ShardId(0),
-            slots: 0,
-        },
-    );
-    for number in 1..10 {
-        broker.publish(publisher, "t", &number.to_string(), Qos::AtMostOnce);
-    }
+    broker.input(1, FULL_RING);
+    broker.publish_numbers(publisher, "t", 1..10, Qos::AtMostOnce);
     assert!(broker.is_paused(publisher));
     assert!(broker.messages(subscriber).is_empty());
     broker.set_room(4096);
@@ -95,21 +92,12 @@ fn publishes_that_fill_a_ring_do_not_keep_clients_from_connecting() {
 fn a_publish_takes_one_ring_entry_for_each_shard_however_many_subscribe_there() {
     let mut broker = Broker::with(Settings::default(), 3);
     for number in 0..60 {
-        let subscriber = broker.client(Version::V5, &format!("s{number}"));
-        broker.subscribe(subscriber, "t", Qos::AtMostOnce);
+        broker.subscriber(&format!("s{number}"), "t", Qos::AtMostOnce);
     }
     let publisher = broker.client(Version::V5, "p");
     broker.publish(publisher, "t", "x", Qos::AtMostOnce);
-    let forwarded: u64 = broker
-        .engines
-        .iter()
-        .map(|engine| engine.counters().messages_forward)
-        .sum();
-    let delivered: u64 = broker
-        .engines
-        .iter()
-        .map(|engine| engine.counters().messages_delivered)
-        .sum();
+    let forwarded = broker.count(|it| it.messages_forward);
+    let delivered = broker.count(|it| it.messages_delivered);
     assert_eq!((forwarded, delivered), (2, 60));
 }
 
@@ -121,12 +109,9 @@ fn a_client_above_its_rate_is_read_later_and_loses_nothing() {
         ..ListenerSettings::default()
     };
     let mut broker = Broker::with(settings_with_listener(listener), 1);
-    let subscriber = broker.client(Version::V5, "s");
-    broker.subscribe(subscriber, "t", Qos::AtMostOnce);
+    let subscriber = broker.subscriber("s", "t", Qos::AtMostOnce);
     let publisher = broker.client(Version::V5, "p");
-    for number in 0..25 {
-        broker.publish(publisher, "t", &number.to_string(), Qos::AtMostOnce);
-    }
+    broker.publish_numbers(publisher, "t", 0..25, Qos::AtMostOnce);
     assert_eq!(broker.messages(subscriber).len(), 5);
     assert!(broker.is_paused(publisher));
     broker.pass(Duration::from_millis(1_050));
@@ -146,8 +131,7 @@ fn a_subscribe_that_waits_pays_for_no_publish() {
     let settings = settings_with_listener(listener);
     // Half of the filters are another shard's, so that SUBSCRIBE waits after it is consumed.
     let mut broker = Broker::with(settings, 2);
-    let subscriber = broker.client(Version::V5, "s");
-    broker.subscribe(subscriber, "t", Qos::AtMostOnce);
+    let subscriber = broker.subscriber("s", "t", Qos::AtMostOnce);
     let publisher = broker.client(Version::V5, "p");
     for number in 0..20 {
         let filter = format!("f{number}");
@@ -173,13 +157,7 @@ fn a_held_client_is_not_taken_for_silent() {
         ..connect
     });
     broker.publish(publisher, "t", "0", Qos::AtMostOnce);
-    broker.input(
-        1,
-        Input::Room {
-            to: ShardId(0),
-            slots: 0,
-        },
-    );
+    broker.input(1, FULL_RING);
     broker.publish(publisher, "t", "1", Qos::AtMostOnce);
     broker.pass(Duration::from_secs(20));
     assert!(!broker.is_closed(publisher));
@@ -195,8 +173,7 @@ fn a_client_that_was_not_read_because_of_its_rate_was_not_silent() {
     let mut settings = Settings::default();
     settings.listeners[0].bytes_rate = Some(rate);
     let mut broker = Broker::with(settings, 1);
-    let subscriber = broker.client(Version::V5, "s");
-    broker.subscribe(subscriber, "t", Qos::AtMostOnce);
+    let subscriber = broker.subscriber("s", "t", Qos::AtMostOnce);
     let publisher = broker.connect(&Connect {
         keep_alive_s: 2,
         ..Connect::new(Version::V5, "p")
@@ -239,7 +216,7 @@ fn the_control_side_decides_who_may_connect() {
                 Ok(Grant::default())
             },
         };
-        broker.input(0, Input::Control(Box::new(answer)));
+        broker.control_input(0, answer);
         let connack = broker.take(client).remove(0);
         assert_eq!(broker.is_closed(client), refused, "{connack}");
         assert_eq!(connack.contains("BadUserNameOrPassword"), refused);
@@ -265,7 +242,7 @@ fn the_control_side_decides_who_may_publish_and_subscribe() {
     assert_eq!(wishes, [wish]);
     let verdicts = vec![Permission::Deny];
     let answer = acl_answer(connection, verdicts, Duration::ZERO);
-    broker.input(0, Input::Control(Box::new(answer)));
+    broker.control_input(0, answer);
     assert!(broker.take(client)[0].contains("NotAuthorized"));
     assert_eq!(broker.engines[0].counters().client_authorize, 1);
     broker.send(client, &Packet::Pingreq);

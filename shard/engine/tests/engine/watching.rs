@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use shard_engine::limits::SIGHT_BYTES_PER_S_MAX;
 use shard_engine::{
-    AdminQuery, AdminReply, ControlInput, ControlOutput, Input, QuestionId, Settings, TraceEvent,
+    AdminQuery, AdminReply, ControlInput, ControlOutput, QuestionId, Settings, TraceEvent,
     TraceTarget,
 };
 use wire_message::{Qos, TopicFilter, TopicName, TopicRef};
@@ -16,7 +16,7 @@ use super::rights::forbidding;
 fn watch(broker: &mut Broker, watched: &[TraceTarget]) {
     for shard in 0..broker.engines.len() {
         let input = ControlInput::Watch(Arc::from(watched));
-        broker.input(shard, Input::Control(Box::new(input)));
+        broker.control_input(shard, input);
     }
 }
 
@@ -72,10 +72,7 @@ fn all_that_a_watched_client_sends_and_gets_is_told_and_nothing_else() {
     got.extend(broker.take(client));
     broker.publish(client, "a/c", "own", Qos::AtMostOnce);
     got.extend(broker.take(client));
-    broker.send(
-        client,
-        &Packet::Disconnect(Disconnect::new(ReasonCode::Success)),
-    );
+    broker.disconnect(client);
     let seen = sights(&mut broker);
     assert!(
         seen.iter()
@@ -146,13 +143,12 @@ fn what_is_published_to_a_watched_topic_is_told_whoever_sends_or_gets_it() {
 #[test]
 fn messages_of_a_topic_are_counted_whoever_else_is_watched() {
     let mut broker = Broker::with(Settings::default(), 1);
-    let client = broker.client(Version::V5, "c");
-    broker.subscribe(client, "#", Qos::AtLeastOnce);
+    let client = broker.subscriber("c", "#", Qos::AtLeastOnce);
     let counted = TraceTarget::Counted(TopicFilter::try_from("a/+").expect("valid"));
     let counts = |broker: &mut Broker| {
         let (question, inquiry) = (QuestionId(1), AdminQuery::TopicCounts);
         let input = ControlInput::Inquire { question, inquiry };
-        broker.input(0, Input::Control(Box::new(input)));
+        broker.control_input(0, input);
         let Some(ControlOutput::Found {
             finding: AdminReply::TopicCounts(counts),
             ..
@@ -196,8 +192,7 @@ fn messages_of_a_topic_are_counted_whoever_else_is_watched() {
 #[test]
 fn what_a_watched_rule_has_decided_is_told_and_nothing_else() {
     let mut broker = Broker::with(forbidding(&["no"]), 1);
-    let watcher = broker.client(Version::V5, "watcher");
-    broker.subscribe(watcher, "yes", Qos::AtMostOnce);
+    broker.subscriber("watcher", "yes", Qos::AtMostOnce);
     let client = broker.client(Version::V311, "c");
     broker.publish(client, "yes", "quick", Qos::AtMostOnce);
     watch(

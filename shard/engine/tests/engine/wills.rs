@@ -97,8 +97,11 @@ fn a_will_that_is_stuck_holds_the_next_connection_for_a_bounded_time() {
         .map(|it| format!("watcher{it}"))
         .take(100)
         .find(|it| broker.home(it) != broker.home("device"));
-    let watcher = broker.client(Version::V5, &watcher.expect("some id lives there"));
-    broker.subscribe(watcher, "state", Qos::AtMostOnce);
+    broker.subscriber(
+        &watcher.expect("some id lives there"),
+        "state",
+        Qos::AtMostOnce,
+    );
     broker.connect(&device(false));
     let client = broker.open(broker.home("device"));
     broker.set_room(0);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use shard_engine::{AdminQuery, AdminReply, AdminSubscription, ControlInput, Input};
+use shard_engine::{AdminQuery, AdminReply, AdminSubscription, ControlInput};
 use shard_topics::Subscription;
 use wire_mqtt::{Connect, ReasonCode, Version};
 
@@ -24,7 +24,7 @@ fn subscribe(broker: &mut Broker, filter: &str) {
 
 fn change(broker: &mut Broker, number: u64, about: &'static str) {
     let access = ControlInput::Access(Arc::new(Edition::strict(number, about)));
-    broker.input(0, Input::Control(Box::new(access)));
+    broker.control_input(0, access);
     broker.pass(Duration::from_millis(100));
 }
 
