@@ -21,24 +21,12 @@ use crate::acl::{AclRule, Bans, DynamicAcl, DynamicRule, Effect, RuleScope, Rule
 use crate::authn::Progress;
 use crate::backend::{BackendId, BackendQuery, Request};
 
-pub use transition::PolicyTransition;
-
+pub use self::admission::Anonymous;
 pub use self::diff::{Excerpt, PolicyDiff};
+pub use self::transition::PolicyTransition;
 
 /// Changes of rules that are remembered. More: what backends said before them is asked again.
 const CHANGES_MAX: usize = 8;
-
-/// From where clients may connect that prove nothing about themselves.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Anonymous {
-    /// From everywhere.
-    Anywhere,
-    /// From the same machine.
-    #[default]
-    Loopback,
-    /// From nowhere.
-    Nowhere,
-}
 
 /// Somebody who knows what clients may do.
 #[derive(Debug)]

@@ -226,14 +226,11 @@ impl<'a> Round<'a> {
     fn end(&mut self, mut broker: Broker, ledger: &Ledger) -> Result<(), String> {
         // Now and then in peace, which must lose nothing either.
         let peaceful = self.settings.ending != Ending::Wiped && self.chance.once_in(6);
-        if self.settings.ending == Ending::Kill && self.settings.durability != Durability::Strict {
-            // The store syncs while it preallocates its logs. That holds up writes for as long as the disk takes.
-            if !self
-                .stage
-                .until(FINISH_WITHIN, |_| broker.has_written_all())
-            {
-                return Err("the store never catches up".to_owned());
-            }
+        // The store syncs while it preallocates its logs. That holds up writes for as long as the disk takes.
+        let (stage, settings) = (&mut self.stage, self.settings);
+        let waits = settings.ending == Ending::Kill && settings.durability != Durability::Strict;
+        if waits && !stage.until(FINISH_WITHIN, |_| broker.has_written_all()) {
+            return Err("the store never catches up".to_owned());
         }
         let now = self.stage.log.now();
         if peaceful {

@@ -21,3 +21,6 @@ pub(crate) use self::reason::{DecisionCounts, DecisionReason};
 pub use self::tls_suite::TlsSuite;
 pub(crate) use self::transport_info::PeerAddress;
 pub use self::transport_info::{Certificate, PeerProcess, TransportInfo};
+
+/// The policy version under which nothing was decided: see [`Access::edition`].
+pub(crate) const NEVER_JUDGED: u64 = 0;

@@ -347,6 +347,3 @@ pub const WITNESSES_MAX: usize = 1024;
 /// Shared subscriptions of a topic among which several are told apart that one place has served. Full: further ones can get a
 /// QoS 2 message twice that comes again.
 pub const GROUPS_SEARCHED_MAX: usize = 10;
-
-/// The edition of rights under which nothing was judged: see [`crate::Access::edition`].
-pub(crate) const NEVER_JUDGED: u64 = 0;

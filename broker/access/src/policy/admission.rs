@@ -5,6 +5,18 @@ use wire_mqtt::ReasonCode;
 
 use super::Policy;
 
+/// From where clients may connect that prove nothing about themselves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Anonymous {
+    /// From everywhere.
+    Anywhere,
+    /// From the same machine.
+    #[default]
+    Loopback,
+    /// From nowhere.
+    Nowhere,
+}
+
 impl Policy {
     /// What becomes of a client with this proof, unless it is banned.
     pub(super) fn word_without_bans(

@@ -5,10 +5,11 @@ use core::hash::BuildHasher as _;
 use shard_table::Recent;
 use wire_message::{Instant, Seed};
 
+use super::NEVER_JUDGED;
 use super::policy::{Access, AclAction, Permission};
 use super::transport_info::PeerAddress;
 use crate::key::ConnectionKey;
-use crate::limits::{DECISIONS_MAX, NEVER_JUDGED};
+use crate::limits::DECISIONS_MAX;
 
 /// The cached ACL decisions of all connections, in one table because most have none.
 #[derive(Debug)]

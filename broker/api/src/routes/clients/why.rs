@@ -37,7 +37,7 @@ pub(crate) struct Why {
 
 /// A problem of a client, possibly repeated
 #[derive(Serialize, ToSchema)]
-#[schema(as = Diagnostic)]
+#[schema(as = Trouble)]
 pub(crate) struct DiagnosticView {
     /// Its effect: `delay`, `denial`, `disconnect` or `drop`
     kind: &'static str,

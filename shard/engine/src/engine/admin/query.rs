@@ -15,10 +15,11 @@ mod topics;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId};
 use wire_mqtt::ReasonCode;
 
+use crate::access::NEVER_JUDGED;
 use crate::engine::Engine;
 use crate::engine::subscribe::Requested;
 use crate::interface::{AdminQuery, AdminReply, ListPage, Outputs, PageRequest, PublishRequest};
-use crate::limits::{INQUIRY_ROWS_MAX, INQUIRY_WORK_MAX, NEVER_JUDGED};
+use crate::limits::{INQUIRY_ROWS_MAX, INQUIRY_WORK_MAX};
 
 /// A page of a list that is being collected.
 struct Search<T> {

@@ -11,13 +11,13 @@ use shard_topics::SubscriptionId;
 use wire_message::{FilterTarget, Instant, Qos};
 use wire_mqtt::{ReasonCode, UserProperties};
 
-use crate::access::{Access, AclRequest, Permission};
+use crate::access::{Access, AclRequest, NEVER_JUDGED, Permission};
 use crate::clients::{Connection, Placeholders, TimerId, named};
 use crate::engine::Engine;
 use crate::engine::events::text_as_indexed;
 use crate::interface::{Cause, ControlOutput, DeniedAction, DenyReason, Outputs, OwnedPrincipal};
 use crate::key::SessionKey;
-use crate::limits::{NEVER_JUDGED, REVIEWS_PER_TURN_MAX};
+use crate::limits::REVIEWS_PER_TURN_MAX;
 use crate::settings::RewriteAction;
 
 use self::external::ExternalRecheck;
