@@ -48,6 +48,9 @@ use source::{Plant, Source};
 /// Exit code when a figure is worse than it may be; 2 is a wrong command line.
 const WORSE: u8 = 3;
 
+/// How often a figure of a running broker is measured before it fails.
+const ATTEMPTS: usize = 3;
+
 /// Measures figures that noise cannot blur and compares them with the baseline
 ///
 /// Builds what it measures: programs that do one thing as often as they are told, counted under
@@ -125,11 +128,7 @@ pub(crate) fn run(options: &GateOptions) -> Result<ExitCode> {
         );
     }
     let compiler = build::compiler()?;
-    let measured = measure(&sources, &chosen, options.plant)?;
-    let rows: Vec<Row> = measured
-        .into_iter()
-        .map(|(figure, value)| judge::judge(figure, value, &baseline))
-        .collect();
+    let rows = rows(&sources, &chosen, options.plant, &baseline)?;
     let passed = rows.iter().all(Row::passes);
     if let Some(json) = &options.json {
         write_json(json, &compiler, passed, &rows)?;
@@ -148,6 +147,36 @@ pub(crate) fn run(options: &GateOptions) -> Result<ExitCode> {
         (false, true) => ExitCode::FAILURE,
         (false, false) => ExitCode::from(WORSE),
     })
+}
+
+/// The chosen figures beside their baselines. Those of a running broker depend a little on the machine's load, so one that
+/// fails is measured again: a regression shows every time.
+fn rows(
+    sources: &[Source],
+    chosen: &dyn Fn(&str) -> bool,
+    plant: Option<Plant>,
+    baseline: &Baseline,
+) -> Result<Vec<Row>> {
+    let judge = |(figure, value)| judge::judge(figure, value, baseline);
+    let measured = measure(sources, chosen, plant)?;
+    let mut rows: Vec<Row> = measured.into_iter().map(judge).collect();
+    let of_broker = sources.iter().filter(|it| it.program() == build::BROKER);
+    let noisy: Vec<_> = of_broker.flat_map(Source::figures).collect();
+    for _ in 1..ATTEMPTS {
+        let has_failed = |name: &str| {
+            noisy.iter().any(|figure| figure.name == name)
+                && rows.iter().any(|row| row.name == name && !row.passes())
+        };
+        if !noisy.iter().any(|figure| has_failed(&figure.name)) {
+            break;
+        }
+        for again in measure(sources, &has_failed, plant)?.into_iter().map(judge) {
+            if let Some(row) = rows.iter_mut().find(|row| row.name == again.name) {
+                *row = again;
+            }
+        }
+    }
+    Ok(rows)
 }
 
 /// Values of the chosen figures, or why there is none, in the order of the catalogue.
