@@ -126,7 +126,10 @@ def test_nothing_is_left_of_those_who_went(broker):
     assert resident(broker) - memory < 4 * MB
 
 
-@pytest.mark.config({"mqtt.max_packet_size": "17MB", "mqtt.max_mqueue_bytes": "64MB"})
+@pytest.mark.config(
+    # The readers take their turns, so the last one reads nothing for as long as the others need.
+    {"mqtt.max_packet_size": "17MB", "mqtt.max_mqueue_bytes": "64MB", "listeners.tcp.default.tcp_options.send_timeout": "5m"}
+)
 @pytest.mark.skein
 def test_a_large_message_to_many_is_kept_once(broker):
     """Twenty readers, half of them slow: 16 MiB once, not twenty times."""
