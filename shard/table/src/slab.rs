@@ -91,6 +91,7 @@ impl<T, K> Slab<T, K> {
 
     /// The entry, if the key's entry is still there.
     #[must_use]
+    #[inline]
     pub fn get(&self, key: Key<K>) -> Option<&T> {
         let (number, slot) = place(key);
         self.pages.get(number)?.get(slot, key.generation())
@@ -98,6 +99,7 @@ impl<T, K> Slab<T, K> {
 
     /// The entry, to change it, if the key's entry is still there.
     #[must_use]
+    #[inline]
     pub fn get_mut(&mut self, key: Key<K>) -> Option<&mut T> {
         let (number, slot) = place(key);
         self.pages.get_mut(number)?.get_mut(slot, key.generation())

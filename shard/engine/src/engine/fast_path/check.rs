@@ -25,6 +25,15 @@ pub(super) struct FastCheck<'a> {
     now: Instant,
 }
 
+/// What the ACL check borrows. One argument, so that the call passes little on the stack.
+struct Acl<'a> {
+    key: ConnectionKey,
+    /// The topic's.
+    hash: u64,
+    authorizer: &'a mut Authorizer,
+    listeners: &'a Listeners,
+}
+
 impl Clients {
     /// Parses the PUBLISH at the start of `input`, if it is a simple one and the connection `is_ready`. Changes nothing.
     #[expect(
@@ -85,15 +94,13 @@ impl FastCheck<'_> {
     ) -> Option<(SessionKey, BatchOrigin, DecisionReason)> {
         let (session, connection, now) = (self.session, self.connection, self.now);
         let basis = if self.authorizer.is_restricted() {
-            let (client, topic) = ((self.keys.0, &*connection), (current.topic, current.hash));
-            session.may_publish(
-                plain.qos,
-                topic,
-                client,
-                self.authorizer,
-                self.listeners,
-                now,
-            )?
+            let mut acl = Acl {
+                key: self.keys.0,
+                hash: current.hash,
+                authorizer: self.authorizer,
+                listeners: self.listeners,
+            };
+            session.may_publish(plain, current.topic, connection, &mut acl, now)?
         } else {
             DecisionReason::Freedom
         };
@@ -129,28 +136,27 @@ impl Session {
     #[inline(never)]
     fn may_publish(
         &self,
-        qos: Qos,
-        (topic, hash): (TopicRef<'_>, u64),
-        (key, connection): (ConnectionKey, &Connection),
-        authorizer: &mut Authorizer,
-        listeners: &Listeners,
+        plain: &PlainPublish<'_>,
+        topic: TopicRef<'_>,
+        connection: &Connection,
+        acl: &mut Acl<'_>,
         now: Instant,
     ) -> Option<DecisionReason> {
         let intent = AclAction::Publish {
             topic: topic.as_str(),
-            qos,
+            qos: plain.qos,
             retain: false,
         };
-        let whose = (key, connection.peer);
+        let whose = (acl.key, connection.peer);
         // Others are asked only where the rules say nothing, so their answer spares the rules. It does not if the rules may
         // see another client by now.
-        let known = authorizer.cache_mut();
-        let known = known.find_hashed(whose, &intent, hash, now);
+        let known = acl.authorizer.cache_mut();
+        let known = known.find_hashed(whose, &intent, acl.hash, now);
         if let Some(known) = known.filter(|_| !connection.renewed) {
             return (known == Permission::Allow).then_some(DecisionReason::Remembered);
         }
-        let who = self.who(connection, listeners);
-        match authorizer.policy().judge(&who, &intent) {
+        let who = self.who(connection, acl.listeners);
+        match acl.authorizer.policy().judge(&who, &intent) {
             (Permission::Allow, _) if who.grant.is_some_and(|grant| grant.superuser) => {
                 Some(DecisionReason::Superuser)
             }
