@@ -152,6 +152,7 @@ impl Cluster {
             folder,
             shards: &[(); NODES].map(|()| *chance.pick(&[1, 2])),
             waits: chance.once_in(2),
+            is_mixed: settings.other != settings.binary,
         };
         let network = Network::new(NODES)?;
         let nodes = (0..NODES).map(|number| Node::new(number, &plan));
@@ -160,7 +161,7 @@ impl Cluster {
             network,
             waits: plan.waits,
             other: settings.other.clone(),
-            is_mixed: settings.other != settings.binary,
+            is_mixed: plan.is_mixed,
         };
         for node in &mut cluster.nodes {
             node.start()?;

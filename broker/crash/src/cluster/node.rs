@@ -36,6 +36,8 @@ pub(super) struct Plan<'a> {
     pub(super) shards: &'a [u32],
     /// Whether SUBACK waits for all nodes.
     pub(super) waits: bool,
+    /// Whether nodes start as an earlier version.
+    pub(super) is_mixed: bool,
 }
 
 /// The command line of a node.
@@ -66,12 +68,18 @@ impl Node {
             .collect();
         let (own, shards) = (address(number), plan.shards[number]);
         let wait = if plan.waits { "cluster" } else { "node" };
+        // By default, 0.1.0 drops what exceeds 1,000 queued messages.
+        let limits = if plan.is_mixed {
+            "mqtt.max_mqueue_len = infinity\nmqtt.max_mqueue_bytes = infinity\n"
+        } else {
+            ""
+        };
         let config = format!(
             "listeners.tcp.default.bind = \"{own}:{PORT}\"\n\
              node.name = node{number}\nnode.data_dir = \"{}\"\nnode.shards = {shards}\n\
              cluster.key_file = \"{}\"\ncluster.bind = \"{own}:{GOSSIP_PORT}\"\n\
              cluster.seeds = [{}]\nmqtt.subscribe_wait = {wait}\n\
-             authentication_settings.allow_anonymous = true\n",
+             authentication_settings.allow_anonymous = true\n{limits}",
             folder.join("data").display(),
             plan.key.display(),
             seeds.join(", ")
