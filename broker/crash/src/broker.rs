@@ -155,14 +155,20 @@ impl Broker {
         tasks.map(tell).collect::<Vec<_>>().join("; ")
     }
 
-    /// Whether the thread that writes the store sleeps, which it does when it has written all that it was given.
-    pub(crate) fn has_written_all(&self) -> bool {
-        let tasks = fs::read_dir(format!("/proc/{}/task", self.pid));
-        let mut tasks = tasks.into_iter().flatten().flatten();
-        tasks.any(|task| {
-            let stat = fs::read_to_string(task.path().join("stat"));
-            stat.is_ok_and(|stat| stat.contains(" (store) S "))
-        })
+    /// A condition that holds once none of its threads has been seen waiting for the disk for `time`.
+    pub(crate) fn unblocked_for(&self, time: Duration) -> impl FnMut() -> bool + use<> {
+        let (folder, mut since) = (format!("/proc/{}/task", self.pid), Instant::now());
+        move || {
+            let mut tasks = fs::read_dir(&folder).into_iter().flatten().flatten();
+            let is_blocked = |task: fs::DirEntry| {
+                let stat = fs::read_to_string(task.path().join("stat"));
+                stat.is_ok_and(|stat| stat.contains(") D "))
+            };
+            if tasks.any(is_blocked) {
+                since = Instant::now();
+            }
+            since.elapsed() >= time
+        }
     }
 
     /// Ends it at once, as it is.

@@ -229,7 +229,8 @@ impl<'a> Round<'a> {
         // The store syncs while it preallocates its logs. That holds up writes for as long as the disk takes.
         let (stage, settings) = (&mut self.stage, self.settings);
         let waits = settings.ending == Ending::Kill && settings.durability != Durability::Strict;
-        if waits && !stage.until(FINISH_WITHIN, |_| broker.has_written_all()) {
+        let mut has_caught_up = broker.unblocked_for(WRITING_TAKES);
+        if waits && !stage.until(FINISH_WITHIN, |_| has_caught_up()) {
             return Err("the store never catches up".to_owned());
         }
         let now = self.stage.log.now();
