@@ -145,26 +145,23 @@ impl Broker {
     /// Its threads: name, where the kernel has them wait (0: nowhere), and how long they have run and waited to run, in
     /// nanoseconds.
     pub(crate) fn threads(&self) -> String {
-        let tasks = fs::read_dir(format!("/proc/{}/task", self.pid));
-        let tasks = tasks.into_iter().flatten().flatten();
         let tell = |task: fs::DirEntry| {
             let read = |name| fs::read_to_string(task.path().join(name)).unwrap_or_default();
             let words = ["comm", "wchan", "schedstat"].map(|name| read(name).trim().to_owned());
             words.join(" ")
         };
-        tasks.map(tell).collect::<Vec<_>>().join("; ")
+        tasks(self.pid).map(tell).collect::<Vec<_>>().join("; ")
     }
 
     /// A condition that holds once none of its threads has been seen waiting for the disk for `time`.
     pub(crate) fn unblocked_for(&self, time: Duration) -> impl FnMut() -> bool + use<> {
-        let (folder, mut since) = (format!("/proc/{}/task", self.pid), Instant::now());
+        let (pid, mut since) = (self.pid, Instant::now());
         move || {
-            let mut tasks = fs::read_dir(&folder).into_iter().flatten().flatten();
             let is_blocked = |task: fs::DirEntry| {
                 let stat = fs::read_to_string(task.path().join("stat"));
                 stat.is_ok_and(|stat| stat.contains(") D "))
             };
-            if tasks.any(is_blocked) {
+            if tasks(pid).any(is_blocked) {
                 since = Instant::now();
             }
             since.elapsed() >= time
@@ -221,6 +218,12 @@ impl Drop for Broker {
             let _ = self.child.wait();
         }
     }
+}
+
+/// The folders of a process's threads in `/proc`; none if it has ended.
+fn tasks(pid: Pid) -> impl Iterator<Item = fs::DirEntry> {
+    let tasks = fs::read_dir(format!("/proc/{pid}/task"));
+    tasks.into_iter().flatten().flatten()
 }
 
 /// The broker that strace, which is `parent`, has started.
