@@ -1,7 +1,7 @@
 //! The published message.
 
 use crate::topic_name::trusted;
-use crate::{Expiry, Instant, Qos, TopicRef};
+use crate::{Expiry, Instant, Qos, TopicRef, append};
 
 /// Who published a message, as far as the broker needs to know: for No Local and for ordering.
 ///
@@ -55,7 +55,7 @@ impl MessageRef<'_> {
         let mut body = Vec::with_capacity(topic.len() + self.properties.len() + self.payload.len());
         body.extend_from_slice(topic);
         body.extend_from_slice(self.properties);
-        body.extend_from_slice(self.payload);
+        append(&mut body, self.payload);
         Message {
             topic_bytes: u32_len(topic),
             properties_bytes: u32_len(self.properties),

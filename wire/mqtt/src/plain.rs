@@ -2,13 +2,16 @@
 
 use wire_message::Qos;
 
-use crate::{AckKind, PacketId, Version, varint, varint_size};
+use crate::{AckKind, PacketId, PublishProperties, Side, Version, varint, varint_size};
 
 /// First byte of a PUBLISH with quality of service 0, without DUP and RETAIN.
 const PLAIN: u8 = 0x30;
 
 /// The bits of the quality of service in the first byte.
 const QOS: u8 = 0x06;
+
+/// The bit of the RETAIN flag.
+const RETAIN: u8 = 0x01;
 
 /// A PUBLISH without DUP, RETAIN, properties and padding.
 ///
@@ -38,15 +41,48 @@ impl<'a> PlainPublish<'a> {
     )]
     #[inline(always)]
     pub fn parse(input: &'a [u8], version: Version) -> Option<(Self, u32)> {
+        let (raw, size) = RawPublish::parse(input, version)?;
+        let plain = Self {
+            topic: raw.topic,
+            payload: raw.payload,
+            qos: raw.qos,
+            packet_id: raw.packet_id,
+        };
+        raw.is_plain().then_some((plain, size))
+    }
+}
+
+/// A PUBLISH without DUP and padding, whose topic and properties are *not checked*.
+///
+/// If its topic is valid and it [is forwardable](Self::is_forwardable), its bytes may be passed on as those of a [`PlainPublish`],
+/// with or [without](Self::clear_retain) its RETAIN flag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RawPublish<'a> {
+    /// The bytes of the topic.
+    pub topic: &'a [u8],
+    /// The encoded properties, without their length.
+    pub properties: &'a [u8],
+    /// The application's bytes.
+    pub payload: &'a [u8],
+    /// As published.
+    pub qos: Qos,
+    /// The RETAIN flag.
+    pub retain: bool,
+    /// The offset of the packet id in the packet, and the id; `None` with QoS 0.
+    pub packet_id: Option<(u32, PacketId)>,
+}
+
+impl<'a> RawPublish<'a> {
+    /// As [`PlainPublish::parse`].
+    #[must_use]
+    #[expect(clippy::inline_always, reason = "as above")]
+    #[inline(always)]
+    pub fn parse(input: &'a [u8], version: Version) -> Option<(Self, u32)> {
         let (&first, rest) = input.split_first()?;
-        if first & !QOS != PLAIN {
+        if first & !(QOS | RETAIN) != PLAIN {
             return None;
         }
-        let (remaining, size) = varint::decode(rest).ok()??;
-        if size != varint_size(remaining) {
-            return None;
-        }
-        let body = rest.get(size as usize..)?.get(..remaining as usize)?;
+        let (body, size, _) = split_counted(rest)?;
         let (length, rest) = body.split_first_chunk()?;
         let length = u16::from_be_bytes(*length);
         let (topic, mut rest) = rest.split_at_checked(length.into())?;
@@ -64,21 +100,68 @@ impl<'a> PlainPublish<'a> {
                 (qos, Some((1 + size + 2 + u32::from(length), id)))
             }
         };
-        let payload = match version {
-            Version::V31 | Version::V311 => rest,
-            Version::V5 => match rest.split_first()? {
-                (0, payload) => payload,
-                _ => return None,
-            },
+        let (properties, payload) = match (version, rest) {
+            (Version::V31 | Version::V311, _) => (&[][..], rest),
+            (Version::V5, [0, payload @ ..]) => (&[][..], payload),
+            (Version::V5, _) => {
+                let (properties, _, payload) = split_counted(rest)?;
+                (properties, payload)
+            }
         };
-        let plain = Self {
+        let raw = Self {
             topic,
+            properties,
             payload,
             qos,
+            retain: first & RETAIN != 0,
             packet_id,
         };
-        Some((plain, 1 + size + remaining))
+        Some((raw, 1 + size + u32::try_from(body.len()).ok()?))
     }
+
+    /// Whether it is a [`PlainPublish`].
+    #[must_use]
+    #[inline]
+    pub const fn is_plain(&self) -> bool {
+        self.properties.is_empty() && !self.retain
+    }
+
+    /// Clears the RETAIN flag of each such packet at the start of `packets`.
+    pub fn clear_retain(mut packets: &mut [u8], version: Version) {
+        while let Some((_, size)) = RawPublish::parse(packets, version)
+            && let Some(([first, ..], rest)) = packets.split_at_mut_checked(size as usize)
+        {
+            *first &= !RETAIN;
+            packets = rest;
+        }
+    }
+
+    /// Whether a client's properties are valid and all go to subscribers unchanged: no expiry interval, no topic alias.
+    #[must_use]
+    #[inline]
+    pub fn is_forwardable(&self) -> bool {
+        self.properties.is_empty() || are_forwardable(self.properties)
+    }
+}
+
+#[inline(never)]
+fn are_forwardable(section: &[u8]) -> bool {
+    PublishProperties::decode(section, Side::Server)
+        .is_ok_and(|set| set.expiry_interval_s.is_none() && set.topic_alias.is_none())
+}
+
+/// Splits off the bytes that an unpadded variable byte integer counts: these, the integer's size, and the rest.
+#[expect(clippy::inline_always, reason = "as above")]
+#[inline(always)]
+fn split_counted(input: &[u8]) -> Option<(&[u8], u32, &[u8])> {
+    let (count, size) = varint::decode(input).ok()??;
+    if size != varint_size(count) {
+        return None;
+    }
+    let (counted, rest) = input
+        .get(size as usize..)?
+        .split_at_checked(count as usize)?;
+    Some((counted, size, rest))
 }
 
 /// Bytes of an acknowledgement as [`plain_ack`] takes it.
@@ -105,7 +188,7 @@ pub fn plain_ack(input: &[u8]) -> Option<(AckKind, PacketId)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Ack, Packet, Publish, PublishProperties, ReasonCode, Side, encode_ack};
+    use crate::{Ack, Packet, Publish, ReasonCode, encode_ack};
     use proptest::prelude::*;
 
     const VERSIONS: [Version; 3] = [Version::V31, Version::V311, Version::V5];
@@ -139,6 +222,44 @@ mod tests {
                 }
             }
         }
+    }
+
+    proptest! {
+        /// A packet is forwardable exactly if it is valid and the general encoder would write the same bytes.
+        #[test]
+        fn a_forwardable_publish_is_delivered_as_it_came(
+            properties in prop::collection::vec(prop::sample::select(PROPERTIES), 0..4),
+        ) {
+            let section = properties.concat();
+            let length = u8::try_from(section.len()).expect("short");
+            let packet = [&[0x30, length + 5, 0, 1, b't', length][..], &section, b"x"].concat();
+            let (raw, size) = RawPublish::parse(&packet, Version::V5).expect("it is whole");
+            prop_assert_eq!((raw.properties, raw.payload), (&section[..], &b"x"[..]));
+            prop_assert_eq!(size as usize, packet.len());
+            let mut scratch = Vec::new();
+            let decoded = Publish::decode(&packet, Version::V5, Side::Server);
+            let is_same = decoded.is_ok_and(|it| it.properties.forward(&mut scratch) == section);
+            prop_assert_eq!(raw.is_forwardable(), is_same);
+        }
+    }
+
+    /// Payload format, content type, user property, expiry, alias, subscription identifier, a wildcard response topic, unknown.
+    const PROPERTIES: &[&[u8]] = &[
+        &[0x01, 1],
+        &[0x03, 0, 1, b'a'],
+        &[0x26, 0, 1, b'k', 0, 1, b'v'],
+        &[0x02, 0, 0, 0, 9],
+        &[0x23, 0, 1],
+        &[0x0b, 1],
+        &[0x08, 0, 1, b'#'],
+        &[0x7f],
+    ];
+
+    #[test]
+    fn only_the_retain_flags_are_cleared() {
+        let mut packets = *b"\x31\x04\x00\x01t\x31\x33\x05\x00\x01t\x00\x01";
+        RawPublish::clear_retain(&mut packets, Version::V311);
+        assert_eq!(&packets, b"\x30\x04\x00\x01t\x31\x32\x05\x00\x01t\x00\x01");
     }
 
     #[test]

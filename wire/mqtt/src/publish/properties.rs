@@ -53,7 +53,7 @@ impl<'a> PublishProperties<'a> {
         clippy::wildcard_enum_match_arm,
         reason = "the walk refuses the properties of other packets"
     )]
-    pub(super) fn decode(section: &'a [u8], side: Side) -> Result<Self, DecodeError> {
+    pub(crate) fn decode(section: &'a [u8], side: Side) -> Result<Self, DecodeError> {
         let mut set = Self::default();
         decode(section, Carrier::PUBLISH, |property, value| {
             match property {
