@@ -15,11 +15,14 @@
 //! | `--connects N` | 0 | not messages, but clients that come and go; prints those greeted |
 //! | `--version 4\|5` | 5 | MQTT 3.1.1 or 5.0 |
 //! | `--shards 1\|2` | 1 | 2: publishers on one shard, subscribers on the other |
+//! | `--spread N` | | N shards, with clients on all of them; also prints ring entries and wakes |
 //! | `--far 1` | | publishers on one node, subscribers on another, with a link between them |
 //! | `--compressed 1` | | the same, and what goes over the link is compressed |
 //! | `--qos 0\|1\|2` | 0 | of publishes and subscriptions, with all acknowledgements |
 //! | `--publishers N` | 1 | several: each with its topic, below one wildcard filter (fan-in) |
 //! | `--subscribers N` | 1 | of one filter (fan-out) |
+//! | `--topics KIND` | | `pairs`: a subscriber for each publisher; `new`: the same, never twice the same topic; `scattered`: new topics for one subscriber after the other |
+//! | `--kind KIND` | | of messages: `expiry` (the general path), `alias`, `property`, `retained`, `shared` |
 //! | `--batch N` | 1 | packets of a publisher that come at once |
 //! | `--stored 0\|1` | 0 | 1: sessions outlive connections, in a store that takes no time |
 //! | `--remembered 0\|1` | 0 | 1: others have said who may publish, and that is remembered |
@@ -39,21 +42,27 @@ mod lane;
 
 use std::hint::black_box;
 
-use lane::{Lane, LaneSettings};
+use lane::{Kind, Lane, LaneSettings, Topics};
 use wire_message::Qos;
 use wire_mqtt::Version;
 
-const USAGE: &str = "a number follows each option; see the head of the bench";
+const USAGE: &str = "a value follows each option; see the head of the bench";
 
 fn main() {
     let (mut messages, mut connects, mut planted) = (20_000, 0, 0);
     let mut settings = LaneSettings::new(Version::V5, 1);
     let mut arguments = std::env::args().skip(1);
     while let Some(name) = arguments.next() {
-        let value: usize = arguments
-            .next()
-            .and_then(|value| value.parse().ok())
-            .expect(USAGE);
+        let word = arguments.next().expect(USAGE);
+        if name == "--topics" {
+            settings.topics = Topics::named(&word).expect(USAGE);
+            continue;
+        }
+        if name == "--kind" {
+            settings.kind = Kind::named(&word).expect(USAGE);
+            continue;
+        }
+        let value: usize = word.parse().expect(USAGE);
         match (name.as_str(), value) {
             ("--messages", _) => messages = value,
             ("--connects", _) => connects = value,
@@ -61,6 +70,7 @@ fn main() {
             ("--version", 5) => settings.version = Version::V5,
             ("--version", _) => settings.version = Version::V311,
             ("--shards", _) => settings.shards = value,
+            ("--spread", _) => (settings.is_spread, settings.shards) = (true, value),
             ("--far", 1) => (settings.far, settings.shards) = (true, 2),
             ("--compressed", 1) => {
                 (settings.far, settings.shards, settings.compressed) = (true, 2, true);
@@ -87,7 +97,8 @@ fn main() {
         println!("{} greeted", lane.greeted() - before);
         return;
     }
-    lane.run(1_000);
+    lane.run(settings.warm_up());
+    let (before, (entries, wakes)) = (lane.delivered(), lane.crossings());
     match planted {
         0 => lane.run(messages),
         _ => (0..messages).for_each(|_| {
@@ -96,6 +107,12 @@ fn main() {
         }),
     }
     println!("{} messages", lane.delivered());
+    if settings.is_spread {
+        let (all_entries, all_wakes) = lane.crossings();
+        println!("delivered {}", lane.delivered() - before);
+        println!("entries {}", all_entries - entries);
+        println!("wakes {}", all_wakes - wakes);
+    }
 }
 
 /// What a worse broker would do for each message.

@@ -20,6 +20,7 @@ mod pending;
 mod persistent;
 mod residency;
 mod retained_replay;
+mod retained_runs;
 mod rewrite;
 mod session;
 
@@ -49,7 +50,7 @@ use crate::access::Authorizer;
 use crate::admission::Admission;
 use crate::interface::{Evacuation, Outputs};
 use crate::key::{ConnectionKey, OfConnection, OfSession, SessionKey};
-use crate::metrics::{Counters, Latencies};
+use crate::metrics::{Counters, Latencies, Traffic};
 use crate::persistence::{Persistence, QueuedPacket, Watermarks};
 use crate::routing::index;
 use crate::settings::{Settings, ShardInfo};
@@ -61,11 +62,12 @@ pub(crate) use self::deliver::Delivered;
 pub(crate) use self::diagnostics::{topic_of, waited};
 pub(crate) use self::listeners::{Dismissal, Listeners};
 pub(crate) use self::pending::{
-    Authorization, Authorized, Claimed, EnhancedAuth, Pending, ResumeCheck, Wait,
+    Authorization, Authorized, Claimed, EnhancedAuth, Pending, Prefetching, ResumeCheck, Wait,
 };
 pub(crate) use self::persistent::{from_record, order, to_record};
 pub(crate) use self::residency::{NOT_YET, end_doubt, joined, served, witness};
 pub(crate) use self::retained_replay::{PAUSE_MAX, PAUSE_MIN, RetainedReplay, is_owed};
+pub(crate) use self::retained_runs::{RetainOutcome, Run};
 pub(crate) use self::rewrite::{
     EffectiveTopic, Placeholders, keeps_limits, named, rewritten, split_prefix,
 };
@@ -328,22 +330,16 @@ impl Clients {
             let packet = waiting(index(out.bytes.len() - start));
             self.enqueue_packet(key, Watermarks::NONE, packet, start, out);
         } else {
-            self.sent_now(key, (0, 1), start, out);
+            self.sent_now(key, Traffic::of_others(1), start, out);
         }
     }
 
-    /// Sends what was encoded from `start` on: so many PUBLISH and other `packets`.
-    fn sent_now(
-        &mut self,
-        key: ConnectionKey,
-        packets: (u32, u32),
-        start: usize,
-        out: &mut Outputs,
-    ) {
+    /// Sends what was encoded from `start` on, which is these `packets`.
+    fn sent_now(&mut self, key: ConnectionKey, packets: Traffic, start: usize, out: &mut Outputs) {
         let range = index(start)..index(out.bytes.len());
         let bytes = range.end - range.start;
         out.send(key, range, None);
-        self.counters.packets_sent += u64::from(packets.0 + packets.1);
+        self.counters.packets_sent += packets.packets();
         self.add_unsent(key, bytes, packets);
     }
 
@@ -352,16 +348,16 @@ impl Clients {
         let (start, count) = (out.bytes.len(), index(self.answers.len()) / PLAIN_ACK_BYTES);
         out.bytes.extend_from_slice(&self.answers);
         self.answers.clear();
-        self.sent_now(key, (0, count), start, out);
+        self.sent_now(key, Traffic::of_others(count), start, out);
     }
 
-    /// Notes bytes given to the driver, of so many PUBLISH and other `packets`.
-    pub(crate) fn add_unsent(&mut self, key: ConnectionKey, bytes: u32, packets: (u32, u32)) {
+    /// Notes bytes given to the driver, which are these `packets`.
+    pub(crate) fn add_unsent(&mut self, key: ConnectionKey, bytes: u32, packets: Traffic) {
         self.counters.bytes_sent += u64::from(bytes);
         let Some(connection) = self.connections.get_mut(key) else {
             return;
         };
-        connection.sent.add(bytes, packets.0, packets.1);
+        connection.sent.add(bytes, packets.messages, packets.others);
         connection.unsent = connection.unsent.saturating_add(bytes);
         let listener = self.listeners.of(connection.listener);
         if connection.unsent > listener.unsent_bytes_max && connection.stalled == UNARMED {

@@ -6,6 +6,7 @@ mod cluster;
 mod connect;
 mod events;
 mod fast_path;
+mod park;
 mod publish;
 mod receive;
 mod replies;
@@ -18,18 +19,20 @@ mod timers;
 use core::net::SocketAddr;
 use std::sync::Arc;
 
+use shard_topics::Subscriber;
 use store_model::WallClock;
 use wire_message::{Instant, ShardId};
 
 use self::admin::Tracer;
 use self::authorize::Recheck;
 use self::cluster::Cluster;
+use self::fast_path::Expanded;
 use self::publish::{Delayed, GroupBacklog, InternalPublishes};
 use self::shutdown::Stopping;
 use self::subscribe::{RetainedStore, Subscribing};
 use crate::admission::Refused;
 use crate::clients::{Clients, Connection};
-use crate::interface::{Handover, Input, MemoryPressure, Outputs};
+use crate::interface::{GroupPick, Handover, Input, MemoryPressure, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::metrics::Counters;
 use crate::rng::Rng;
@@ -67,6 +70,11 @@ pub struct Engine {
     /// Sessions whose clients are to be disconnected at the end of the call, because their queues
     /// are full; empty between calls.
     refused: Vec<SessionKey>,
+    /// Memory for [`Receivers`](crate::routing::Receivers).
+    receivers: Vec<Subscriber>,
+    expanded: Expanded,
+    /// Memory for the shards that are picked for a message's shared subscriptions.
+    picks: Vec<(ShardId, GroupPick)>,
 }
 
 impl Engine {
@@ -97,6 +105,9 @@ impl Engine {
             cluster: Cluster::new(&info),
             tracer: None,
             refused: Vec::new(),
+            receivers: Vec::new(),
+            expanded: Expanded::default(),
+            picks: Vec::new(),
             clients: Clients::new(settings, &info, now),
             info,
         };

@@ -6,6 +6,9 @@ use core::time::Duration;
 /// connections, which are not read until there is room.
 pub const RING_ENTRIES: usize = 4096;
 
+/// The same in a process of many shards. Full: as above.
+pub const RING_ENTRIES_MIN: usize = 1024;
+
 /// Requests of one shard to another that await an answer, and so entries in the ring of answers.
 /// Full: as if the ring of entries were full; the ring of answers itself never is.
 pub const REQUESTS_PER_PEER_MAX: usize = 1024;
@@ -215,6 +218,10 @@ pub const UNTOLD_BYTES_MAX: usize = 64 * 1024;
 /// rest.
 pub const PACKETS_BYTES_MAX: usize = 16 * 1024;
 
+/// Packets of a connection whose routes are requested, or whose retained messages are stored, in one round trip. Full: the next
+/// ones take another.
+pub const LOOKAHEAD_PACKETS_MAX: usize = 128;
+
 /// Messages taken from a session's queue for its client at once. Full: the rest goes out when the
 /// client acknowledges or the driver has sent what it holds.
 pub const PUMP_MESSAGES_MAX: usize = 256;
@@ -296,7 +303,7 @@ pub const REWRITE_RULES_MAX: usize = 30;
 pub const DELAY_S_MAX: u64 = 42_949_670;
 
 const _: () = assert!(
-    PACKETS_PER_TURN_MAX * 4 <= RING_ENTRIES,
+    PACKETS_PER_TURN_MAX * 4 <= RING_ENTRIES_MIN,
     "one turn cannot fill a ring"
 );
 const _: () = assert!(
@@ -308,7 +315,7 @@ const _: () = assert!(
     "a tick has a RPC"
 );
 const _: () = assert!(
-    RING_RESERVE * 4 <= RING_ENTRIES,
+    RING_RESERVE * 4 <= RING_ENTRIES_MIN,
     "most of a ring is for publishes"
 );
 

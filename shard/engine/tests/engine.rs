@@ -5,6 +5,7 @@ const STORED: bool = false;
 
 mod addresses;
 mod at_most_once;
+mod batches;
 mod catching_up;
 mod clients;
 mod cluster;

@@ -197,13 +197,11 @@ impl Outbound {
 
     /// The same for a message that will never be sent again, whatever happens: its client gets it on
     /// this connection or not at all.
-    pub fn push_unkept(&mut self, qos: Qos, sight: Sight, now: Instant) -> Option<PacketId> {
-        let awaited = match qos {
-            Qos::AtMostOnce => return None,
-            Qos::AtLeastOnce => Awaited::Puback,
-            Qos::ExactlyOnce => Awaited::Pubrec,
-        };
-        self.put(Stage::Bare(awaited, sight), now)
+    pub fn push_unkept(&mut self, sight: Sight, now: Instant) -> Option<PacketId> {
+        if sight.qos == Qos::AtMostOnce {
+            return None;
+        }
+        self.put(Stage::Unkept(Some(sight)), now)
     }
 
     fn put(&mut self, stage: Stage, now: Instant) -> Option<PacketId> {

@@ -2,7 +2,7 @@
 
 use wire_message::Seed;
 
-use crate::{Bucket, DEPTH_MAX, DepthSet, TopicKey};
+use crate::{Bucket, DepthSet, TopicKey};
 
 /// Buckets that need no memory of their own.
 const FEW: usize = 7;
@@ -49,21 +49,26 @@ impl Buckets {
     }
 }
 
-fn for_each_bucket(key: TopicKey<'_>, depths: DepthSet, seed: Seed, mut take: impl FnMut(Bucket)) {
+#[inline]
+pub(crate) fn for_each_bucket(
+    key: TopicKey<'_>,
+    depths: DepthSet,
+    seed: Seed,
+    mut take: impl FnMut(Bucket),
+) {
     take(key.bucket());
-    if depths.is_empty() {
-        return;
-    }
-    let text = key.topic().as_str();
-    let ends = text
-        .bytes()
-        .enumerate()
-        .filter(|(_, byte)| *byte == b'/')
-        .map(|(end, _)| end);
-    // The whole topic counts as its own prefix: `#` also matches the level above it.
-    for (depth, end) in (1..=DEPTH_MAX).zip(ends.chain([text.len()])) {
+    let (text, deepest) = (key.topic().as_str().as_bytes(), depths.deepest());
+    let mut end = 0;
+    for depth in 1..=deepest {
+        // The whole topic counts as its own prefix: `#` also matches the level above it.
+        let Some(rest) = text.get(end..) else { return };
+        end += rest
+            .iter()
+            .position(|byte| *byte == b'/')
+            .unwrap_or(rest.len());
         if depths.contains(depth) {
-            take(Bucket::of(seed.hash(&text.as_bytes()[..end])));
+            take(Bucket::of(seed.hash(&text[..end])));
         }
+        end += 1;
     }
 }

@@ -1,11 +1,12 @@
 //! Counters, shared by all shards, that say when a cached route is stale.
 
-use core::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use core::sync::atomic::{AtomicU16, AtomicU32, AtomicU64, Ordering};
 
 use cluster_link::{PEERS_MAX, Peer};
 use wire_message::{Instant, SHARDS_MAX, ShardId};
 
 use crate::bits::{high_64, low_64};
+use crate::summary::Summary;
 use crate::{BUCKETS, Bucket};
 
 /// The prefix depths (1 to [`crate::DEPTH_MAX`]) at which wildcard filters have their key.
@@ -35,6 +36,12 @@ impl DepthSet {
         self.0 == 0
     }
 
+    /// The greatest depth; 0 if there is none.
+    #[must_use]
+    pub const fn deepest(self) -> usize {
+        (self.0 | 1).ilog2() as usize
+    }
+
     /// The depths of either set.
     #[must_use]
     pub const fn union(self, other: Self) -> Self {
@@ -57,7 +64,7 @@ impl DepthSet {
 ///
 /// The only memory that shards share for writing. Every word has one writer: the owner of the
 /// bucket, or the shard whose depths it holds (two counters have several, and are only
-/// ever added to and subtracted from). In a cluster, shards also tell each other here when they have heard other nodes, and when
+/// ever added to and subtracted from; so have the words of bits for buckets, but not the bits). In a cluster, shards also tell each other here when they have heard other nodes, and when
 /// sessions have left without these knowing.
 ///
 /// # Memory order
@@ -68,10 +75,15 @@ impl DepthSet {
 /// synchronising steps (rings, kernel), so a publish sent after that SUBACK is looked up by a shard
 /// to which the bump is visible: its cached route fails the comparison, and the question it then
 /// asks reaches the owner after the change. Depth bits are set before the depth counter is bumped
-/// and read after it is loaded: who sees the old set has the old count, and fails the comparison.
+/// and read after it is loaded: who sees the old set has the old count, and fails the comparison. The same
+/// holds for a bucket's summary and its counter.
 #[derive(Debug)]
 pub struct Epochs {
     counters: Box<[AtomicU32]>,
+    /// By bucket; empty with one shard, and in a cluster.
+    summaries: Box<[AtomicU16]>,
+    /// A bit for each bucket whose summary is not empty: few enough to stay in the CPU's cache.
+    in_use: Box<[AtomicU64]>,
     depths: Box<[[AtomicU64; 2]]>,
     depth_counter: AtomicU32,
     /// Subscriptions to what the broker tells about itself, by the shard of their sessions.
@@ -88,7 +100,7 @@ pub struct Epochs {
 }
 
 impl Epochs {
-    /// Counters for a process of `shards` shards, all zero, 256 KiB.
+    /// Counters for a process of `shards` shards, all zero, 392 KiB.
     ///
     /// # Panics
     ///
@@ -100,6 +112,10 @@ impl Epochs {
             "a process has 1 to {SHARDS_MAX} shards"
         );
         Self {
+            summaries: (0..if shards > 1 { BUCKETS } else { 0 })
+                .map(|_| AtomicU16::new(0))
+                .collect(),
+            in_use: (0..BUCKETS / 64).map(|_| AtomicU64::new(0)).collect(),
             counters: (0..BUCKETS).map(|_| AtomicU32::new(0)).collect(),
             depths: (0..shards)
                 .map(|_| [AtomicU64::new(0), AtomicU64::new(0)])
@@ -126,6 +142,7 @@ impl Epochs {
             heard: pairs.clone().map(|_| AtomicU64::new(0)).collect(),
             left: pairs.map(|_| Default::default()).collect(),
             in_cluster: true,
+            summaries: Box::default(),
             ..Self::new(shards)
         }
     }
@@ -160,6 +177,35 @@ impl Epochs {
         // One writer: a load and a store do, without a locked instruction.
         let value = counter.load(Ordering::Relaxed);
         counter.store(value.wrapping_add(1), Ordering::Release);
+    }
+
+    /// Who wants the filters of `bucket`. What other nodes want is not known by bucket.
+    #[inline]
+    pub(crate) fn summary(&self, bucket: Bucket) -> Summary {
+        let Some(bits) = self.summaries.get(bucket.index()) else {
+            return Summary::Mixed;
+        };
+        let word = self.in_use[bucket.index() / 64].load(Ordering::Acquire);
+        if word >> (bucket.index() % 64) & 1 == 0 {
+            return Summary::Empty;
+        }
+        Summary::from_bits(bits.load(Ordering::Acquire))
+    }
+
+    /// For the bucket's owner, before it bumps the counter.
+    pub(crate) fn set_summary(&self, bucket: Bucket, summary: Summary) {
+        if let Some(bits) = self.summaries.get(bucket.index()) {
+            bits.store(summary.to_bits(), Ordering::Release);
+            let (word, bit) = (
+                &self.in_use[bucket.index() / 64],
+                1 << (bucket.index() % 64),
+            );
+            if summary == Summary::Empty {
+                word.fetch_and(!bit, Ordering::AcqRel);
+            } else {
+                word.fetch_or(bit, Ordering::AcqRel);
+            }
+        }
     }
 
     /// Makes every cached route stale. For any shard.

@@ -8,6 +8,7 @@ mod slice;
 mod walk;
 mod wanted;
 
+use core::cell::Cell;
 use std::sync::Arc;
 
 use wire_message::{FilterRef, Map, Seed, ShardId, ShareGroup};
@@ -17,8 +18,9 @@ use self::shared::SharedSet;
 use self::slice::Slice;
 use self::wanted::WantedSet;
 use crate::index::group_hash;
+use crate::summary::{BucketCounts, Summary};
 use crate::versions::DepthCounts;
-use crate::{Epochs, FilterId, FilterKey, Holder, Route, TopicKey, filter_key};
+use crate::{DepthSet, Epochs, FilterId, FilterKey, Holder, Route, TopicKey, filter_key};
 
 pub use self::far::node_shard;
 pub use self::nodes::WishChange;
@@ -56,6 +58,9 @@ pub struct Interest {
     everywhere: Slice,
     everywhere_version: u32,
     depths: DepthCounts,
+    /// The depths in use on any shard, and the depth counter that they were read after.
+    all_depths: Cell<(u32, DepthSet)>,
+    subscriptions: BucketCounts,
     claims: Map<Box<str>, Holder>,
     /// What other nodes want, if there may be any.
     far: Option<Box<Far>>,
@@ -70,6 +75,7 @@ impl Interest {
             .then(|| Box::new(Far::new(shard, seed, epochs.shards())));
         Self {
             far,
+            subscriptions: BucketCounts::new(epochs.shards()),
             shard,
             seed,
             epochs,
@@ -77,6 +83,7 @@ impl Interest {
             everywhere: Slice::new(seed),
             everywhere_version: 0,
             depths: DepthCounts::new(),
+            all_depths: Cell::default(),
             claims: Map::with_hasher(seed),
         }
     }
@@ -92,7 +99,7 @@ impl Interest {
     /// Once for each session, or once for each shard and mark that has any: what is added is counted.
     pub fn add(&mut self, filter: FilterRef<'_>, shard: ShardId, mark: Mark) -> bool {
         self.change_plain(
-            filter,
+            (filter, Some(Summary::Only(shard))),
             |exact, hash| exact.add(hash, shard, mark),
             |set| set.add(shard, mark),
         )
@@ -105,7 +112,7 @@ impl Interest {
     /// If nothing was added that could be removed: corrupt routing must not continue.
     pub fn remove(&mut self, filter: FilterRef<'_>, shard: ShardId, mark: Mark) -> bool {
         self.change_plain(
-            filter,
+            (filter, None),
             |exact, hash| exact.remove(hash, shard, mark),
             |set| set.remove(shard, mark),
         )
@@ -126,7 +133,7 @@ impl Interest {
         presence: Presence,
     ) {
         let (name, seed) = (group.as_str(), self.seed);
-        let (is_first, id) = self.change_shared(filter, name, |set| {
+        let (is_first, id) = self.change_shared((filter, Some(Summary::Mixed)), name, |set| {
             set.join(
                 name,
                 group_hash(name, filter.as_str(), seed),
@@ -153,7 +160,7 @@ impl Interest {
     ) {
         let name = group.as_str();
         let (is_last, id) =
-            self.change_shared(filter, name, |set| set.leave(name, shard, presence));
+            self.change_shared((filter, None), name, |set| set.leave(name, shard, presence));
         if is_last {
             self.note(false, filter, name, id);
         }
@@ -202,16 +209,23 @@ impl Interest {
     #[must_use]
     pub fn answer(&self, key: TopicKey<'_>) -> Route {
         let mut route = Route::default();
-        self.owned.route(key, &mut route);
-        if let Some(far) = &self.far {
-            far.route(key, &mut route);
-        }
+        self.add_owned(key, &mut route);
         route
+    }
+
+    /// Adds that to `route`.
+    pub(crate) fn add_owned(&self, key: TopicKey<'_>, route: &mut Route) {
+        self.owned.route(key, route);
+        if let Some(far) = &self.far {
+            far.route(key, route);
+        }
     }
 
     /// Adds the filters that every shard holds.
     pub fn everywhere(&self, key: TopicKey<'_>, route: &mut Route) {
-        self.everywhere.route(key, route);
+        if self.everywhere.has_patterns() {
+            self.everywhere.route(key, route);
+        }
         if let Some(far) = &self.far {
             far.everywhere(key, route);
         }
@@ -223,9 +237,39 @@ impl Interest {
         self.everywhere_version
     }
 
+    /// The depth counter and [`Epochs::depths`], which reads two words of every shard and is therefore cached.
+    pub(crate) fn all_depths(&self) -> (u32, DepthSet) {
+        let counter = self.epochs.load_depth_counter();
+        if self.all_depths.get().0 != counter {
+            self.all_depths.set((counter, self.epochs.depths()));
+        }
+        self.all_depths.get()
+    }
+
+    /// Counts a subscription that is `added`, or else removed, in its bucket's summary.
+    fn summarize(&mut self, key: FilterKey, added: Option<Summary>) {
+        let (FilterKey::Exact(bucket) | FilterKey::Prefix(bucket, _)) = key else {
+            return;
+        };
+        let (count, before) = (self.subscriptions.of(bucket), self.epochs.summary(bucket));
+        *count = if added.is_some() {
+            *count + 1
+        } else {
+            count.saturating_sub(1)
+        };
+        let after = if *count == 0 {
+            Summary::Empty
+        } else {
+            before.join(added.unwrap_or_default())
+        };
+        if after != before {
+            self.epochs.set_summary(bucket, after);
+        }
+    }
+
     fn change_plain(
         &mut self,
-        filter: FilterRef<'_>,
+        (filter, added): (FilterRef<'_>, Option<Summary>),
         exact: impl FnOnce(&mut exact::ExactInterest, u64) -> bool,
         wildcard: impl FnOnce(&mut WantedSet) -> bool,
     ) -> bool {
@@ -233,6 +277,7 @@ impl Interest {
             return false;
         }
         let key = filter_key(filter, self.seed);
+        self.summarize(key, added);
         if let FilterKey::Exact(_) = key {
             let hash = self.seed.hash(filter.as_str().as_bytes());
             let is_watched = self.is_watched();
@@ -257,7 +302,7 @@ impl Interest {
 
     fn change_shared(
         &mut self,
-        filter: FilterRef<'_>,
+        (filter, added): (FilterRef<'_>, Option<Summary>),
         group: &str,
         act: impl FnOnce(&mut SharedSet) -> bool,
     ) -> (bool, FilterId) {
@@ -265,6 +310,7 @@ impl Interest {
             return (false, FilterId(0));
         }
         let key = filter_key(filter, self.seed);
+        self.summarize(key, added);
         let filters = &mut self.slice(key).shared;
         let act = |set: &mut SharedSet| {
             let before = set.members(group);

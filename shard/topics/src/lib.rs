@@ -2,7 +2,7 @@
 //!
 //! - [`Index`]: the subscriptions of this shard's own sessions, from a topic to subscribers.
 //! - [`Interest`]: the slice of all filters that this shard owns, from a topic to shards.
-//! - [`Epochs`]: the counters, shared by all shards, that say when a cached route is stale.
+//! - [`Epochs`]: the counters, shared by all shards, that say when a cached route is stale, and a summary of each bucket.
 //! - [`RouteCache`]: what this shard learnt about topics, valid while no counter has moved.
 //! - [`Retained`]: the retained messages of the topics that this shard owns.
 //! - [`Strategy`]: how one member of a shared subscription is picked.
@@ -23,12 +23,14 @@ mod index;
 mod interest;
 mod pending;
 mod pool;
+mod query;
 mod retained;
 mod route;
 mod route_cache;
 mod strategy;
 mod subscribers;
 mod subscription;
+mod summary;
 mod table;
 mod topic_key;
 mod versions;
@@ -42,9 +44,10 @@ pub use group::{Group, GroupId, Member};
 pub use index::{Entry, Index, Subscribed, SubscriptionId, Unsubscribed};
 pub use interest::{Interest, Mark, Place, Presence, WishChange, node_shard};
 pub use pending::Pending;
+pub use query::RouteQuery;
 pub use retained::{Retained, RetainedCursor, RetainedFull, RetainedLimits};
-pub use route::{GroupRoute, GroupShard, Route};
-pub use route_cache::{Current, Local, Lookup, RouteCache, RouteCacheLimits};
+pub use route::{GroupRoute, GroupRoutes, GroupShard, Route};
+pub use route_cache::{Current, Local, Lookup, Prefetch, RouteCache, RouteCacheLimits};
 pub use strategy::{Cursors, Pick, Strategy};
 pub use subscription::{RetainHandling, SessionIndex, Subscriber, Subscription};
 pub use topic_key::{FilterKey, TopicKey, filter_key};

@@ -3,6 +3,7 @@
 use wire_message::{Seed, ShardId, ShardSet};
 
 use crate::buckets::Buckets;
+use crate::summary::Summary;
 use crate::{Epochs, Interest, Route, TopicKey};
 
 /// What is known of a topic's route while owners are being asked.
@@ -24,16 +25,19 @@ pub(crate) struct Stamp {
 
 impl Stamp {
     /// Reads the counters that the topic's route depends on.
-    pub(crate) fn new(
-        key: TopicKey<'_>,
-        seed: Seed,
-        epochs: &Epochs,
-        everywhere_version: u32,
-    ) -> Self {
-        let depth_counter = epochs.load_depth_counter();
-        let buckets = Buckets::new(key, epochs.depths(), seed);
-        let sum = epochs.sum(buckets.as_slice(), depth_counter) + u64::from(everywhere_version);
+    pub(crate) fn new(key: TopicKey<'_>, seed: Seed, epochs: &Epochs, interest: &Interest) -> Self {
+        let (depth_counter, depths) = interest.all_depths();
+        let buckets = Buckets::new(key, depths, seed);
+        let sum = epochs.sum(buckets.as_slice(), depth_counter);
+        let sum = sum + u64::from(interest.everywhere_version());
         Self { buckets, sum }
+    }
+
+    /// The shards that may own a filter that matches the topic.
+    pub(crate) fn owners(&self, epochs: &Epochs) -> impl Iterator<Item = ShardId> {
+        let buckets = self.buckets.as_slice().iter();
+        let used = buckets.filter(|bucket| epochs.summary(**bucket) != Summary::Empty);
+        used.map(|bucket| bucket.owner(epochs.shards()))
     }
 
     /// Whether no counter has moved.
@@ -62,14 +66,25 @@ impl Pending {
             !epochs.is_alone(),
             "one shard asks its index, see `RouteCache::lookup`"
         );
-        let stamp = Stamp::new(key, seed, epochs, interest.everywhere_version());
-        let buckets = stamp.buckets.as_slice().iter();
-        let mut owners: ShardSet = buckets
-            .map(|bucket| bucket.owner(epochs.shards()))
-            .collect();
+        Self::begin(
+            key,
+            Stamp::new(key, seed, epochs, interest),
+            epochs,
+            interest,
+        )
+    }
+
+    #[inline]
+    pub(crate) fn begin(
+        key: TopicKey<'_>,
+        stamp: Stamp,
+        epochs: &Epochs,
+        interest: &Interest,
+    ) -> Self {
+        let mut owners: ShardSet = stamp.owners(epochs).collect();
         let mut route = Route::default();
         if owners.remove(interest.shard()) {
-            route = interest.answer(key);
+            interest.add_owned(key, &mut route);
         }
         interest.everywhere(key, &mut route);
         Self {
@@ -98,6 +113,11 @@ impl Pending {
             self.route.merge(answer);
         }
         self.owners.is_empty()
+    }
+
+    /// Whether every owner has answered, and no counter has moved since they were asked.
+    pub(crate) fn is_current(&self, epochs: &Epochs, interest: &Interest) -> bool {
+        self.owners.is_empty() && self.stamp.is_valid(epochs, interest.everywhere_version())
     }
 
     pub(crate) fn into_parts(self) -> (Route, Stamp) {

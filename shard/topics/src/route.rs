@@ -1,8 +1,11 @@
 //! Where a topic's messages go.
 
+use core::ops::Deref;
+use std::sync::Arc;
+
 use wire_message::{ShardId, ShardSet};
 
-/// The shards that want a topic's messages. 80 bytes and its groups.
+/// The shards that want a topic's messages. 72 bytes and its groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
     /// Shards with a plain subscriber, online or not.
@@ -10,7 +13,48 @@ pub struct Route {
     /// Those of them where a persistent session subscribes: an acknowledgement waits for them.
     pub persistent: ShardSet,
     /// Shared subscriptions; each gets every message once.
-    pub groups: Vec<GroupRoute>,
+    pub groups: GroupRoutes,
+}
+
+/// The shared subscriptions of a route. Cloning them allocates nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GroupRoutes(Option<Arc<Vec<GroupRoute>>>);
+
+impl GroupRoutes {
+    /// Whether there are none.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// The list, to which the caller adds a group unless it finds one.
+    pub(crate) fn to_mut(&mut self) -> &mut Vec<GroupRoute> {
+        Arc::make_mut(self.0.get_or_insert_default())
+    }
+}
+
+impl Deref for GroupRoutes {
+    type Target = [GroupRoute];
+
+    fn deref(&self) -> &[GroupRoute] {
+        self.0.as_deref().map_or(&[], Vec::as_slice)
+    }
+}
+
+impl Extend<GroupRoute> for GroupRoutes {
+    fn extend<I: IntoIterator<Item = GroupRoute>>(&mut self, groups: I) {
+        for group in groups {
+            self.to_mut().push(group);
+        }
+    }
+}
+
+impl FromIterator<GroupRoute> for GroupRoutes {
+    fn from_iter<I: IntoIterator<Item = GroupRoute>>(groups: I) -> Self {
+        let mut all = Self::default();
+        all.extend(groups);
+        all
+    }
 }
 
 /// A shared subscription on a topic: its members by shard.
@@ -53,6 +97,14 @@ pub struct GroupShard {
 }
 
 impl Route {
+    /// The route to plain subscribers of one shard.
+    pub(crate) fn to(shard: ShardId) -> Self {
+        Self {
+            shards: ShardSet::one(shard),
+            ..Self::default()
+        }
+    }
+
     /// Whether nobody wants the topic's messages.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -65,7 +117,7 @@ impl Route {
             .groups
             .iter()
             .map(|group| group.group.len() + group.filter.len() + size_of_val(&*group.shards));
-        self.groups.capacity() * size_of::<GroupRoute>() + groups.sum::<usize>()
+        self.groups.len() * size_of::<GroupRoute>() + groups.sum::<usize>()
     }
 
     /// Adds the part of the route that another owner knows.
@@ -74,6 +126,8 @@ impl Route {
     pub fn merge(&mut self, other: Self) {
         self.shards.union_with(&other.shards);
         self.persistent.union_with(&other.persistent);
-        self.groups.extend(other.groups);
+        if let Some(groups) = other.groups.0 {
+            self.groups.extend(Arc::unwrap_or_clone(groups));
+        }
     }
 }

@@ -2,15 +2,19 @@
 
 mod cached;
 mod clock;
+mod miss;
 mod places;
+mod prefetch;
 
 use std::sync::Arc;
 
-use wire_message::{Seed, TopicRef};
+use wire_message::{Qos, Seed, TopicRef};
 
-use self::cached::Cached;
-use self::clock::Clock;
+use self::clock::{Admission, Clock};
+use self::miss::admission;
 use crate::{Epochs, FilterId, FilterSet, Index, Interest, Pending, Route, TopicKey};
+
+pub use self::prefetch::Prefetch;
 
 /// Bounds of a [`RouteCache`]. Full: an entry that was not used for long makes room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,9 +48,14 @@ pub struct Current<'a> {
     pub hash: u64,
     /// Where the messages go.
     pub route: &'a Route,
-    /// Matches in this shard's index.
+    /// Matches in this shard's index. They may be left out if the route does not lead to this shard.
     pub local: &'a [FilterId],
+    /// Whether the route is a guess: one other shard, which may find that nobody subscribes. No other shard has a subscriber.
+    pub is_guess: bool,
 }
+
+/// What routes are made from.
+type Tables<'a> = (&'a Epochs, &'a Interest, &'a Index);
 
 /// What the cache knows of a topic for the sessions of its own shard, up to date.
 #[derive(Clone, Copy, Debug)]
@@ -59,12 +68,6 @@ pub struct Local<'a> {
     pub matches: &'a [FilterId],
 }
 
-/// What [`RouteCache::refresh`] came to.
-enum Refreshed {
-    Ask(Pending),
-    Known(usize),
-}
-
 /// Routes and local matches by topic, valid while no counter they were built from has moved.
 ///
 /// One entry serves both sides: the publisher's shard takes the route from it, the subscribers'
@@ -73,6 +76,10 @@ enum Refreshed {
 pub struct RouteCache {
     seed: Seed,
     entries: Clock,
+    /// The route and the matches of the last topic that was not admitted.
+    uncached: (Route, Vec<FilterId>),
+    /// Routes for the next misses.
+    prefetch: Prefetch,
     /// The filters of rules. [`Self::current`] knows no topic that one of them matches.
     tapped: Option<Arc<FilterSet>>,
 }
@@ -84,6 +91,8 @@ impl RouteCache {
         Self {
             seed,
             entries: Clock::new(limits),
+            uncached: Default::default(),
+            prefetch: Prefetch::default(),
             tapped: None,
         }
     }
@@ -94,10 +103,17 @@ impl RouteCache {
         self.entries.clear();
     }
 
+    /// Whether the topic matches one of those filters.
+    #[must_use]
+    pub fn is_tapped(&self, topic: TopicRef<'_>) -> bool {
+        let tapped = self.tapped.as_ref();
+        tapped.is_some_and(|filters| filters.matches(topic))
+    }
+
     /// The route of a topic on which a session of this shard publishes.
     ///
     /// Needs no other shard when the cache holds a valid route, or when this shard owns every key
-    /// of the topic. In a process of one shard the route is made from `index` alone.
+    /// of the topic that is in use. In a process of one shard the route is made from `index` alone.
     pub fn lookup(
         &mut self,
         key: TopicKey<'_>,
@@ -106,85 +122,99 @@ impl RouteCache {
         index: &Index,
     ) -> Lookup<'_> {
         let place = match self.entries.find(key) {
-            Some(place) if self.entries.get(place).is_valid(epochs, interest, index) => place,
-            _ => match self.refresh(key, epochs, interest, index) {
-                Refreshed::Ask(pending) => return Lookup::Ask(pending),
-                Refreshed::Known(place) => place,
-            },
+            Some(place) if self.entries.get(place).is_valid(epochs, interest, index) => Some(place),
+            found => {
+                match self.refresh(key, (found, Admission::Eager), (epochs, interest, index)) {
+                    Ok(place) => place,
+                    Err(stamp) => return Lookup::Ask(Pending::begin(key, stamp, epochs, interest)),
+                }
+            }
         };
-        let (route, local) = self.entries.get(place).known();
+        if place.is_none() && !epochs.is_alone() {
+            self.match_uncached(key, index);
+        }
+        let (route, local) = self.known(place);
         Lookup::Known { route, local }
     }
 
-    /// What is known of the topic with these bytes, if it is known and up to date: for topics that
-    /// have not been checked. One that is found here has been.
+    /// [`Self::lookup`] for the unchecked bytes of a topic. `None` if it is invalid or tapped, or if other shards must be asked.
+    /// Only a topic that is not cached is checked, and must be `is_allowed`. For `qos` 0 the route may be a [guess](Current::is_guess).
     #[inline]
-    pub fn current(
-        &mut self,
-        topic: &[u8],
-        epochs: &Epochs,
-        interest: &Interest,
-        index: &Index,
-    ) -> Option<Current<'_>> {
+    pub fn current<'a>(
+        &'a mut self,
+        topic: &'a [u8],
+        tables @ (epochs, interest, index): Tables<'_>,
+        (qos, is_allowed): (Qos, impl FnOnce(TopicRef<'_>) -> bool),
+    ) -> Option<Current<'a>> {
         let hash = self.seed.hash(topic);
-        let place = self.entries.find_bytes(hash, topic)?;
-        let cached = self.entries.get(place);
-        if self.entries.is_tapped(place) || !cached.is_valid(epochs, interest, index) {
+        let found = self.entries.find_bytes(hash, topic);
+        let is_valid = |place: &usize| self.entries.get(*place).is_valid(epochs, interest, index);
+        let Some(place) = found.filter(is_valid) else {
+            let key = checked(topic, hash).filter(|key| is_allowed(key.topic()))?;
+            return self.refresh_current(key, (found, qos), tables);
+        };
+        if self.entries.is_tapped(place) {
             return None;
         }
+        let cached = self.entries.get(place);
         let (route, local) = cached.known();
         Some(Current {
             topic: cached.topic(),
             hash,
             route,
             local,
+            is_guess: false,
         })
     }
 
-    /// What is known of the topic with these bytes for this shard's own sessions, if it is up to date: for a
-    /// message that came from another shard. See [`Self::current`].
+    /// [`Self::local_matches`] for the unchecked bytes of a topic; `None` if it is invalid.
     #[inline]
-    pub fn current_local(&mut self, topic: &[u8], index: &Index) -> Option<Local<'_>> {
+    pub fn current_local<'a>(
+        &'a mut self,
+        topic: &'a [u8],
+        qos: Qos,
+        index: &Index,
+    ) -> Option<Local<'a>> {
         let hash = self.seed.hash(topic);
-        let place = self.entries.find_bytes(hash, topic)?;
-        let cached = self.entries.get(place);
-        cached.is_local_valid(index).then(|| Local {
-            topic: cached.topic(),
+        let (topic, matches) = match self.entries.find_bytes(hash, topic) {
+            Some(place) if self.entries.get(place).is_local_valid(index) => {
+                let cached = self.entries.get(place);
+                (cached.topic(), cached.local())
+            }
+            found => {
+                let key = checked(topic, hash)?;
+                (
+                    key.topic(),
+                    self.refresh_local(key, (found, admission(qos)), index),
+                )
+            }
+        };
+        Some(Local {
+            topic,
             hash,
-            matches: cached.local(),
+            matches,
         })
+    }
+
+    /// Whether the topic's route is cached and valid.
+    pub fn has_route(&mut self, key: TopicKey<'_>, epochs: &Epochs, interest: &Interest) -> bool {
+        let cached = self.entries.find(key).map(|place| self.entries.get(place));
+        cached.is_some_and(|it| it.is_route_valid(epochs, interest.everywhere_version()))
+    }
+
+    /// Has the next misses served from `prefetch`. What is left of the previous one is still to be used, and is cached.
+    pub fn set_prefetch(&mut self, prefetch: Prefetch, index: &Index) {
+        let previous = core::mem::replace(&mut self.prefetch, prefetch);
+        for (key, pending) in previous.unused() {
+            let found = self.entries.find(key);
+            self.update(key, found, index, |it| it.set_route(pending.clone()));
+        }
     }
 
     /// The topic whose text has this hash, if it is still known.
     #[must_use]
     pub fn topic(&self, hash: u64) -> Option<TopicRef<'_>> {
         self.entries.topic(hash)
-    }
-
-    /// Brings the topic's entry up to date.
-    #[cold]
-    #[inline(never)]
-    fn refresh(
-        &mut self,
-        key: TopicKey<'_>,
-        epochs: &Epochs,
-        interest: &Interest,
-        index: &Index,
-    ) -> Refreshed {
-        let place = self.local(key, index);
-        let cached = self.entries.get(place);
-        if epochs.is_alone() {
-            self.entries.change(place, |cached| {
-                cached.set_route_from(index, interest.shard());
-            });
-        } else if !cached.is_route_valid(epochs, interest.everywhere_version()) {
-            let pending = Pending::new(key, self.seed, epochs, interest);
-            if !pending.owners().is_empty() {
-                return Refreshed::Ask(pending);
-            }
-            self.set_route(place, pending);
-        }
-        Refreshed::Known(place)
     }
 
     /// Keeps a route whose last owner has answered, and returns it with the local matches.
@@ -205,16 +235,20 @@ impl RouteCache {
             pending.owners().is_empty(),
             "a route is stored when every owner has answered"
         );
-        let place = self.local(key, index);
-        self.set_route(place, pending);
+        let found = self.entries.find(key);
+        let place = self.update(key, found, index, |it| it.set_route(pending));
         self.entries.get(place).known()
     }
 
     /// The filters of this shard's own sessions that match the topic: for a message that came from
     /// another shard.
     pub fn local_matches(&mut self, key: TopicKey<'_>, index: &Index) -> &[FilterId] {
-        let place = self.local(key, index);
-        self.entries.get(place).local()
+        match self.entries.find(key) {
+            Some(place) if self.entries.get(place).is_local_valid(index) => {
+                self.entries.get(place).local()
+            }
+            found => self.refresh_local(key, (found, Admission::Eager), index),
+        }
     }
 
     /// Forgets a topic on which nothing more is expected.
@@ -241,33 +275,11 @@ impl RouteCache {
     pub const fn bytes(&self) -> usize {
         self.entries.bytes()
     }
+}
 
-    /// The place of the topic's entry, with valid local matches.
-    fn local(&mut self, key: TopicKey<'_>, index: &Index) -> usize {
-        match self.entries.find(key) {
-            Some(place) if self.entries.get(place).is_local_valid(index) => place,
-            Some(place) => {
-                self.entries
-                    .change(place, |cached| cached.set_local(key, index, self.seed));
-                place
-            }
-            None => {
-                let mut cached = Box::new(Cached::new(key));
-                cached.set_local(key, index, self.seed);
-                let is_tapped = self
-                    .tapped
-                    .as_ref()
-                    .is_some_and(|filters| filters.matches(key.topic()));
-                self.entries.insert(key.hash(), cached, is_tapped)
-            }
-        }
-    }
-
-    fn set_route(&mut self, place: usize, pending: Pending) {
-        let (route, stamp) = pending.into_parts();
-        self.entries
-            .change(place, |cached| cached.set_route(route, stamp));
-    }
+#[inline(never)]
+fn checked(topic: &[u8], hash: u64) -> Option<TopicKey<'_>> {
+    Some(TopicKey::with_hash(TopicRef::from_bytes(topic).ok()?, hash))
 }
 
 #[cfg(test)]

@@ -19,6 +19,11 @@ impl<'a> TopicKey<'a> {
         Self { topic, hash }
     }
 
+    /// With a hash that was computed before.
+    pub(crate) const fn with_hash(topic: TopicRef<'a>, hash: u64) -> Self {
+        Self { topic, hash }
+    }
+
     /// The topic.
     #[must_use]
     pub const fn topic(self) -> TopicRef<'a> {

@@ -28,11 +28,23 @@ pub use protobuf::{PROTOBUF_TYPE, protobuf, wants_protobuf};
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Counters that are also given for each shard, to see an imbalance between them.
-const PER_SHARD: [&str; 4] = [
-    "messages.received",
-    "messages.sent",
-    "messages.forward",
-    "ring.full",
+const PER_SHARD: [(&str, &str); 4] = [
+    (
+        "messages.received",
+        "Messages that the shard received from its clients",
+    ),
+    (
+        "messages.sent",
+        "Messages that the shard sent to its clients",
+    ),
+    (
+        "messages.forward",
+        "Messages that the shard forwarded to other shards and nodes",
+    ),
+    (
+        "ring.full",
+        "Times a publish on the shard waited because the queue to another shard was full",
+    ),
 ];
 
 /// All figures in the text format 0.0.4.
@@ -140,9 +152,9 @@ fn shards(snapshot: &Snapshot, all: &mut Families) {
         }
     }
     loops(snapshot, all);
-    for wanted in PER_SHARD {
+    for (wanted, about) in PER_SHARD {
         let name = format!("skein_shard_{}_total", wanted.replace('.', "_"));
-        all.family(name, Kind::Counter, format!("{wanted} of the shard"));
+        all.family(name, Kind::Counter, about);
         for (index, shard) in snapshot.known() {
             let mut counters = shard.counters.iter();
             let found = counters.find(|(dotted, _, _)| *dotted == wanted);

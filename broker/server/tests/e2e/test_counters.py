@@ -400,6 +400,7 @@ def test_a_route_is_asked_for_once(start):
     client = broker.client("c")
     misses = 0
     for number in range(20):
+        broker.client(f"s{number}").subscribe(f"t/{number}")
         before = counters(broker)
         for _ in range(3):
             client.publish(f"t/{number}", "x", 1)

@@ -116,7 +116,7 @@ def test_every_transport_under_the_seccomp_rules_of_docker(idle):
     idle.stop()
 
 
-@pytest.mark.config({"node.shards": 2})
+@pytest.mark.config({"node.shards": 2, "node.cpus": str(min(os.sched_getaffinity(0)))})
 @pytest.mark.parametrize("name", ["io_uring", "epoll"])
 def test_forbidden_cpu_affinity_is_a_warning(idle, name):
     idle.settings["node.io"] = name

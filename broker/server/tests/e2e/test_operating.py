@@ -193,6 +193,21 @@ def test_messages_on_their_way_are_listed(broker):
     assert api(broker, "GET", "/clients/none/mqueue_messages")[0] == 404
 
 
+@pytest.mark.parametrize("expiry", [0, 60])
+def test_every_unacknowledged_message_is_listed_whether_or_not_the_session_persists(broker, expiry):
+    broker.client("c", props={"session_expiry": expiry}).subscribe(("a", 2))
+    publisher = broker.client("p")
+    for payload, qos in [("x", 1), ("xy", 2), ("xyz", 1)]:
+        publisher.publish("a", payload, qos)
+
+    def listed():
+        rows = api(broker, "GET", "/clients/c/inflight_messages")[1]["data"]
+        return [(row["topic"], row["payload_size"], row["qos"]) for row in rows]
+
+    until(lambda: len(listed()) == 3, "three messages are in flight")
+    assert listed() == [("a", 1, 1), ("a", 2, 2), ("a", 3, 1)]
+
+
 def test_a_part_of_the_broker_has_a_log_level_of_its_own(broker):
     level = "warning,shard_engine=debug"
     assert run(broker, "log", level) == level + "\n"

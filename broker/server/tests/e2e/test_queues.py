@@ -147,8 +147,16 @@ def test_clients_cannot_grow_the_broker_beyond_its_budget(broker, grow):
 @pytest.mark.config({"node.max_memory": "200MB"})
 def test_the_broker_sheds_the_largest_sessions_and_takes_clients_again(broker):
     grow_until_refused(broker, queue_much)
+
+    def serves_a_new_client():
+        try:
+            return broker.client("new").publish("u", "x", 1).code == 0x10
+        except (AssertionError, Closed):
+            return False
+
     until(lambda: "Memory is well below" in broker.log(), "the pressure ends", 60, pause=0.2)
-    assert broker.client("new").publish("u", "x", 1).code == 0x10
+    # It can return while the rest of the publisher's burst is read.
+    until(serves_a_new_client, "a new client is served", 60, pause=0.2)
 
 
 @pytest.mark.config({"node.max_memory": "200MB"})

@@ -4,6 +4,7 @@ mod crowd;
 mod link;
 mod plugins;
 mod rules;
+mod traffic;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,17 +16,17 @@ use shard_engine::{
 };
 use shard_topics::Epochs;
 use store_model::{Event, Number, UnixMillis, WallClock};
-use wire_message::{ClientId, Instant, Qos, Seed, ShardId, TopicRef};
+use wire_message::{ClientId, Instant, Qos, Seed, ShardId, ShardSet};
 use wire_mqtt::{
-    Connect, FilterRequest, FilterRequests, Frame, Packet, PacketId, Publish, Subscribe,
+    Connect, FilterRequest, FilterRequests, Frame, Packet, PacketId, Subscribe,
     SubscribeProperties, Version, frame,
 };
 
 use link::{Link, OTHER, counted_carry, counted_progress, counted_push};
+pub(crate) use traffic::{Kind, Topics};
 
 const SEED: Seed = Seed(1);
 const NOW: Instant = Instant::from_secs(1);
-const PAYLOAD: [u8; 256] = [b'x'; 256];
 
 /// What is measured.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +35,10 @@ pub(crate) struct LaneSettings {
     pub(crate) version: Version,
     /// 1: everybody is on one shard; 2: the publishers on the first, the subscribers on the second.
     pub(crate) shards: usize,
+    /// Whether publishers and subscribers are on all shards instead.
+    pub(crate) is_spread: bool,
+    pub(crate) topics: Topics,
+    pub(crate) kind: Kind,
     /// Whether these are shards of different nodes.
     pub(crate) far: bool,
     /// Whether the link between nodes is compressed.
@@ -62,6 +67,9 @@ impl LaneSettings {
         Self {
             version,
             shards,
+            is_spread: false,
+            topics: Topics::Same,
+            kind: Kind::Plain,
             far: false,
             compressed: false,
             qos: Qos::AtMostOnce,
@@ -105,6 +113,12 @@ pub(crate) struct Lane {
     next_id: u16,
     delivered: u64,
     greeted: u64,
+    /// Messages published, for new topics.
+    sequence: usize,
+    /// Entries and replies that went through rings.
+    entries: u64,
+    /// Wakes, if every shard that is sent something sleeps.
+    wakes: u64,
 }
 
 impl Lane {
@@ -117,14 +131,17 @@ impl Lane {
             subscribed: false,
             unsubscribed: false,
         };
+        let defaults = Settings::default();
         let engine_settings = Arc::new(Settings {
+            route_cache_topics: Self::routes_cached(&settings)
+                .unwrap_or(defaults.route_cache_topics),
             events,
             access: Arc::new(ExternalAccess {
                 connecting: false,
                 acting: settings.remembered,
             }),
             rules: rules::rule_set(&settings),
-            ..Settings::default()
+            ..defaults
         });
         let shards = settings.shards;
         let epochs = Arc::new(Epochs::new(shards));
@@ -159,33 +176,13 @@ impl Lane {
             next_id: 1,
             delivered: 0,
             greeted: 0,
+            sequence: 0,
+            entries: 0,
+            wakes: 0,
         };
         lane.meet();
         lane.add_clients();
         lane
-    }
-
-    fn add_clients(&mut self) {
-        let (settings, shards) = (self.settings, self.settings.shards);
-        let several = settings.publishers > 1;
-        for number in 0..settings.subscribers {
-            let client = self.connect(shards - 1, &format!("s{number}-"));
-            let filter = if several {
-                "site/plant7/+/t1"
-            } else {
-                "site/plant7/line3/t1"
-            };
-            self.subscribe(client, filter);
-        }
-        for number in 0..settings.publishers {
-            let client = self.connect(0, &format!("p{number}-"));
-            let topic = if several {
-                format!("site/plant7/line{number}/t1")
-            } else {
-                "site/plant7/line3/t1".into()
-            };
-            self.add_publisher(client, &topic);
-        }
     }
 
     /// Publishes `messages` times, by one publisher after the other; every batch is delivered, and
@@ -193,10 +190,7 @@ impl Lane {
     #[allow(dead_code, reason = "not everybody measures messages")]
     pub(crate) fn run(&mut self, messages: usize) {
         let mut turn = 0;
-        for number in 0..messages.div_ceil(self.settings.batch) {
-            if number % (256 / self.settings.batch).max(1) == 0 {
-                self.room();
-            }
+        for _ in 0..messages.div_ceil(self.settings.batch) {
             self.publish(turn);
             turn = (turn + 1) % self.publishers.len();
             self.end_turns();
@@ -274,6 +268,12 @@ impl Lane {
         self.delivered
     }
 
+    /// Ring entries and wakes so far.
+    #[allow(dead_code, reason = "only one program counts them")]
+    pub(crate) const fn crossings(&self) -> (u64, u64) {
+        (self.entries, self.wakes)
+    }
+
     /// The first shard, and its time, to be asked something.
     #[allow(dead_code, reason = "only one program asks")]
     pub(crate) fn engine(&mut self) -> (&mut Engine, Instant) {
@@ -284,23 +284,6 @@ impl Lane {
     #[allow(dead_code, reason = "the benchmark has more options than the test")]
     pub(crate) const fn greeted(&self) -> u64 {
         self.greeted
-    }
-
-    /// Has a publisher send a batch.
-    fn publish(&mut self, publisher: usize) {
-        let (client, packet) = &self.publishers[publisher];
-        let (client, at) = (*client, self.packet_id_at);
-        let unsent = &mut self.clients[client].unsent;
-        for _ in 0..self.settings.batch {
-            let start = unsent.len();
-            unsent.extend_from_slice(packet);
-            if self.settings.qos != Qos::AtMostOnce {
-                let place = start + at;
-                unsent[place..place + 2].copy_from_slice(&self.next_id.to_be_bytes());
-                self.next_id = self.next_id % 60_000 + 1;
-            }
-        }
-        self.send(client);
     }
 
     /// Gives an engine what a client has to send.
@@ -333,7 +316,8 @@ impl Lane {
             for to in (0..self.engines.len()).filter(|to| *to != from) {
                 let input = Input::Room {
                     to: shard_id(to),
-                    slots: 4096,
+                    // Entries arrive at once.
+                    slots: usize::MAX,
                 };
                 counted_input(&mut self.engines[from], input, &mut self.outs[from]);
                 self.perform(from);
@@ -401,26 +385,6 @@ impl Lane {
         self.end_turns();
     }
 
-    fn add_publisher(&mut self, client: usize, topic: &str) {
-        let payload = if self.settings.rules > 0 {
-            rules::PAYLOAD
-        } else {
-            &PAYLOAD
-        };
-        let mut publish = Publish::new(TopicRef::new(topic).expect("valid"), payload);
-        publish.qos = self.settings.qos;
-        if publish.qos != Qos::AtMostOnce {
-            publish.packet_id = PacketId::new(1);
-        }
-        let mut packet = Vec::new();
-        Packet::Publish(publish)
-            .encode(self.settings.version, &mut packet)
-            .expect("valid");
-        // First byte, two of the length, two of the topic's.
-        self.packet_id_at = 5 + topic.len();
-        self.publishers.push((client, packet));
-    }
-
     fn feed(&mut self, client: usize, packet: &Packet<'_>) {
         let unsent = &mut self.clients[client].unsent;
         packet.encode(self.settings.version, unsent).expect("valid");
@@ -433,6 +397,13 @@ impl Lane {
             return;
         }
         let mut out = core::mem::take(&mut self.outs[shard]);
+        let mut woken = ShardSet::EMPTY;
+        for action in &out.actions {
+            if let Output::Push { to, .. } | Output::Answer { to, .. } = action {
+                self.entries += 1;
+                self.wakes += u64::from(woken.insert(*to));
+            }
+        }
         for action in out.actions.drain(..) {
             self.perform_one(shard, action, &out.bytes);
         }

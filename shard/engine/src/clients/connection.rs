@@ -63,6 +63,8 @@ pub(crate) struct Connection {
     pub(crate) mounted: bool,
     /// Whether the client counts as slow: messages wait in the session's queue.
     pub(crate) congested: bool,
+    /// Whether more of the session's queue is to follow as soon as the driver has sent something.
+    pub(crate) has_backlog: bool,
     /// Whether what promises something waits for the disk.
     pub(crate) strict: bool,
     /// Whether CONNACK waits, and so everything else.
@@ -124,6 +126,7 @@ impl Connection {
             plain: false,
             mounted: false,
             congested: false,
+            has_backlog: false,
             strict: false,
             silent: false,
             renewed: false,

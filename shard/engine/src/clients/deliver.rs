@@ -177,6 +177,11 @@ impl Clients {
             });
         }
         // More is possible, but this client has had its share of the turn.
+        let connection = self.connection_of(key);
+        if let Some(connection) = connection.and_then(|key| self.connections.get_mut(key)) {
+            connection.has_backlog = true;
+        }
+        // In case nothing is sent: all may have been dropped, or wait for the disk.
         self.arm_session(key, now);
         false
     }

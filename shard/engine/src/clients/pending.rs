@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use cluster_link::link::Witness;
-use shard_topics::SubscriptionId;
+use shard_topics::{Prefetch, SubscriptionId};
 use wire_message::{ClientId, Instant};
 use wire_mqtt::ReasonCode;
 
 use super::connection::Connection;
+use super::retained_runs::RetainedRuns;
 use super::tap::Hooked;
 use crate::access::{
     AclRequest, Certificate, DeferringPolicy, Granted, PeerProcess, Permission, TransportInfo,
 };
-use crate::interface::{AuthState, Cause, NotRetained};
+use crate::interface::{AuthState, Cause};
 use crate::key::SessionKey;
-use crate::persistence::Watermarks;
 use crate::routing::PinnedRoute;
 
 /// The state of a connection whose front packet is parked.
@@ -26,10 +26,8 @@ pub(crate) struct Pending {
     pub(crate) waiting: Option<Wait>,
     /// Its rates are paid.
     pub(crate) charged: bool,
-    /// Its retained message is with its owner; what is to be durable before it is acknowledged.
-    pub(crate) stored: Option<Watermarks>,
-    /// The owner refused to retain its message.
-    pub(crate) not_retained: Option<NotRetained>,
+    /// Its retained message, and perhaps those of the next packets, are with their owners. Outlasts the packet.
+    pub(crate) retained: RetainedRuns,
     /// The limit that ends or refuses the connection, as `skein why` names it.
     pub(crate) limit: Option<&'static str>,
     /// Until when it waits for the store.
@@ -40,6 +38,8 @@ pub(crate) struct Pending {
     pub(super) hooked: Option<Box<Hooked>>,
     /// The route of its topic.
     pub(crate) route: Option<Box<PinnedRoute>>,
+    /// The routes of the next packets.
+    pub(crate) prefetch: Option<Box<Prefetching>>,
     /// Who has its message from earlier attempts, if all were asked.
     pub(crate) witnesses: Option<Vec<Witness>>,
     /// Who the client is by its transport.
@@ -66,6 +66,14 @@ pub(crate) struct Pending {
     pub(crate) inherited: Option<Box<ResumeCheck>>,
     /// How far it has come that proves who it is in several steps. Outlasts the packet.
     pub(crate) exchange: Option<Box<EnhancedAuth>>,
+}
+
+/// Routes that are being requested ahead.
+#[derive(Debug)]
+pub(crate) struct Prefetching {
+    pub(crate) routes: Prefetch,
+    /// Owners that have not answered.
+    pub(crate) awaited: usize,
 }
 
 /// The control plane's ACL decisions for a packet.
@@ -127,15 +135,16 @@ impl Pending {
     }
 
     /// What is left of the note when its packet is consumed; `None`: nothing.
-    pub(crate) fn outlast(&mut self) -> Option<Self> {
+    fn outlast(&mut self) -> Option<Self> {
         let rest = Self {
+            retained: core::mem::take(&mut self.retained),
             // A SUBSCRIBE is consumed and still waits; what it was granted is not for the next packet.
             waiting: self.waiting,
             exchange: self.exchange.take(),
             ..Self::default()
         };
         if rest.exchange.is_none() {
-            return rest.waiting.is_some().then_some(rest);
+            return (rest.waiting.is_some() || !rest.retained.is_empty()).then_some(rest);
         }
         Some(Self {
             transport_info: self.transport_info.take(),
@@ -148,6 +157,18 @@ impl Pending {
 }
 
 impl Connection {
+    /// So many bytes of packets were applied: what they had been granted is used up.
+    #[inline]
+    pub(crate) fn consume(&mut self, bytes: u32) {
+        if let Some(pending) = self.pending.as_deref_mut() {
+            pending.retained.consume(bytes);
+            match pending.outlast() {
+                Some(rest) => *pending = rest,
+                None => self.pending = None,
+            }
+        }
+    }
+
     /// The note, made if there is none.
     pub(crate) fn pending_mut(&mut self) -> &mut Pending {
         self.pending.get_or_insert_default()

@@ -1,9 +1,10 @@
-//! The fast paths: for simple publishes (no flags, properties or shared subscriptions) and plain acknowledgements.
+//! The fast paths: for simple publishes (no DUP, expiry or shared subscriptions) and plain acknowledgements.
 //!
 //! They bypass `publish.rs`, `publish/route.rs`, `publish/delivery_ack.rs` and `clients/deliver.rs`, and leave any other packet
 //! to those before changing anything. The results of one call are batched: the acknowledgements to the client, and the
 //! publishes for each other shard.
 
+mod alias;
 mod batch;
 mod check;
 mod delivery_ack;
@@ -16,22 +17,25 @@ use core::ops::Range;
 use std::sync::Arc;
 
 use shard_session::{Delivery, Sight};
-use shard_topics::{Entry, Subscriber, Subscription};
+use shard_topics::Subscriber;
 use wire_message::{Instant, Message, MessageRef, Qos, TopicRef, append};
-use wire_mqtt::{PacketId, PlainPublish, Version};
+use wire_mqtt::{PacketId, RawPublish, Version};
 
 use super::Engine;
-use crate::clients::{Clients, Delivered};
+use crate::clients::Clients;
 use crate::interface::{BatchOrigin, MemoryPressure, Outputs, usual_message};
 use crate::key::{ConnectionKey, SessionKey};
-use crate::routing::{DeliveryOptions, Envelope, index};
+use crate::metrics::Traffic;
+use crate::routing::{Envelope, Receivers, index};
 use crate::settings::Settings;
+
+pub(super) use self::alias::Expanded;
 
 /// A simple publish or a [batch](batch) of them, with the progress of its fan-out.
 struct FastPublish<'m, 'a> {
     packet: &'a [u8],
     /// The first of them.
-    plain: &'m PlainPublish<'a>,
+    plain: &'m RawPublish<'a>,
     sender: &'m BatchOrigin,
     topic: TopicRef<'a>,
     /// The topic's.
@@ -51,7 +55,7 @@ struct FastPublish<'m, 'a> {
 }
 
 impl Settings {
-    /// Whether a publish without flags and properties can be a simple one.
+    /// Whether any publish can be a simple one.
     pub(crate) fn allows_fast_path(&self) -> bool {
         let mqtt = &self.mqtt;
         self.rewrite.is_empty()
@@ -79,7 +83,7 @@ impl Engine {
         }
         let size = match input.first()? {
             0x30..=0x3f => {
-                let size = self.publish_fast(key, input, out);
+                let size = self.publish_fast::<false>(key, input, out);
                 size.or_else(|| self.publish_otherwise(key, input, out))
             }
             _ => self.acknowledge_fast(key, input, out),
@@ -95,6 +99,15 @@ impl Engine {
         input: &[u8],
         out: &mut Outputs,
     ) -> Option<u32> {
+        let connection = self.clients.connections.get(key)?;
+        if connection.pending.is_some() {
+            return self.publish_retained(key, input, out);
+        }
+        if connection.aliases.is_some()
+            && let Some(size) = self.publish_aliased(key, input, out)
+        {
+            return Some(size);
+        }
         let is_in_cluster = self.info.epochs.is_in_cluster();
         is_in_cluster.then(|| self.forward_fast(key, input, out))?
     }
@@ -131,13 +144,8 @@ impl Clients {
         subscriber: &Subscriber,
         out: &mut Outputs,
     ) -> Option<SessionKey> {
-        let (key, session) = self.sessions.at_mut(subscriber.session.0)?;
+        let (_, session) = self.sessions.at_mut(subscriber.session.0)?;
         let subscription = &subscriber.subscription;
-        if !SEVERAL && subscription.no_local && session.publisher == fast.sender.publisher {
-            self.counters.delivery_dropped += 1;
-            self.counters.delivery_dropped_no_local += 1;
-            return None;
-        }
         let qos = fast.plain.qos.min(subscription.qos);
         if let Some(connection_key) = session.connection
             && let Some(connection) = self.connections.get_mut(connection_key)
@@ -146,7 +154,8 @@ impl Clients {
             && !connection.congested
             && session.is_drained()
             && qos == fast.plain.qos
-            && !(SEVERAL && subscription.no_local)
+            && !(fast.plain.retain && (subscription.retain_as_published || session.is_fed()))
+            && !(subscription.no_local && session.publisher == fast.sender.publisher)
             && are_alike(connection.version, fast.sender.version)
             && (subscription.identifier.is_none() || fast.sender.version != Version::V5)
             && (qos == Qos::AtMostOnce || !session.is_stored() && session.outbound.has_room())
@@ -159,7 +168,7 @@ impl Clients {
                 let delivery = Delivery::new(fast.kept(self.now), qos, false);
                 outbound.push(delivery, self.now)
             } else {
-                outbound.push_unkept(qos, fast.sight(), self.now)
+                outbound.push_unkept(fast.sight(), self.now)
             };
             let (bytes, count) = (
                 index(fast.packet.len()),
@@ -171,7 +180,7 @@ impl Clients {
                 connection.sent.add(bytes, count, 0);
                 self.counters.bytes_sent += u64::from(bytes);
             } else {
-                self.add_unsent(connection_key, bytes, (count, 0));
+                self.add_unsent(connection_key, bytes, Traffic::of_messages(count));
             }
             return None;
         }
@@ -179,7 +188,7 @@ impl Clients {
             self.apart.push(*subscriber);
             return None;
         }
-        self.deliver_unusually(fast, key, *subscription, out)
+        self.deliver_unusually(fast, subscriber, out)
     }
 
     /// Delivers to a subscriber who does not get the packet as it came, or not now.
@@ -187,38 +196,24 @@ impl Clients {
     fn deliver_unusually(
         &mut self,
         fast: &mut FastPublish<'_, '_>,
-        key: SessionKey,
-        subscription: Subscription,
+        subscriber: &Subscriber,
         out: &mut Outputs,
     ) -> Option<SessionKey> {
-        let id = subscription.identifier.map(Into::into);
-        let wish = DeliveryOptions {
-            qos: fast.plain.qos.min(subscription.qos),
-            retain: false,
-            ids: id.as_slice(),
-            group: None,
-            group_hash: 0,
-        };
         let now = self.now;
-        let envelope = fast.envelope(now);
-        if self.puts_off(key, &wish, envelope) {
-            return None;
-        }
-        let delivered = self.deliver(key, &wish, envelope, now, out);
-        (delivered == Delivered::Refused).then_some(key)
+        self.deliver_to(subscriber, fast.envelope(now), now, out)
     }
 
-    /// Delivers to all subscribers to a filter; those whose sessions are to go are `refused`.
+    /// Delivers to all receivers; those whose sessions are to go are `refused`.
     #[inline(never)]
-    fn deliver_to_filter(
+    fn deliver_to_all(
         &mut self,
         fast: &mut FastPublish<'_, '_>,
-        filter: Entry<'_>,
+        receivers: Receivers<'_>,
         refused: &mut Vec<SessionKey>,
         out: &mut Outputs,
     ) {
-        fast.is_for_one = fast.plain.qos != Qos::AtMostOnce && filter.subscribers_count() == 1;
-        filter.for_each_subscriber(|subscriber| {
+        fast.is_for_one = fast.plain.qos != Qos::AtMostOnce && receivers.only().is_some();
+        receivers.for_each(|subscriber| {
             refused.extend(self.deliver_fast::<false>(fast, &subscriber, out));
         });
     }
@@ -247,7 +242,7 @@ const fn are_alike(one: Version, other: Version) -> bool {
 impl<'m, 'a> FastPublish<'m, 'a> {
     fn new(
         packet: &'a [u8],
-        plain: &'m PlainPublish<'a>,
+        plain: &'m RawPublish<'a>,
         sender: &'m BatchOrigin,
         (topic, hash): (TopicRef<'a>, u64),
     ) -> Self {
@@ -266,7 +261,7 @@ impl<'m, 'a> FastPublish<'m, 'a> {
         }
     }
 
-    /// Has the packet sent as it came, but for its packet id.
+    /// Has the packet sent as it came, but for its packet id and RETAIN flag.
     #[inline]
     fn send(&mut self, connection: ConnectionKey, id: Option<PacketId>, out: &mut Outputs) {
         self.sent += 1;
@@ -274,6 +269,9 @@ impl<'m, 'a> FastPublish<'m, 'a> {
         let range = self.copy.get_or_insert_with(|| {
             let start = out.bytes.len();
             append(&mut out.bytes, self.packet);
+            if self.plain.retain {
+                RawPublish::clear_retain(&mut out.bytes[start..], self.sender.version);
+            }
             // The first receiver has its packet id in the copy itself.
             if let Some((at, id)) = patch.take() {
                 let place = start + at as usize;
@@ -286,10 +284,16 @@ impl<'m, 'a> FastPublish<'m, 'a> {
     }
 
     /// What is remembered of the message for a client that it is never sent again to.
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "the payload of a simple publish is small"
+    )]
     const fn sight(&self) -> Sight {
         Sight {
             topic_hash: self.hash,
             received_at: self.arrived_at,
+            payload_bytes: self.plain.payload.len() as u32,
+            qos: self.plain.qos,
         }
     }
 

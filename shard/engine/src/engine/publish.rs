@@ -8,6 +8,7 @@ mod delivery_ack;
 mod fan_out;
 mod group_backlog;
 mod internal;
+mod lookahead;
 mod redispatch;
 mod retain_or_delay;
 mod route;
@@ -197,16 +198,7 @@ impl Engine {
             return step;
         }
         let mut scratch = Vec::new();
-        let message = MessageRef {
-            topic: named.as_ref(),
-            payload: publish.payload,
-            properties: publish.properties.forward(&mut scratch),
-            qos: publish.qos,
-            retain: publish.retain,
-            expiry: self.expiry(publish, now),
-            received_at: self.clients.rules.stamp(now),
-            publisher: self.publisher(session),
-        };
+        let message = self.message_of(session, publish, named.as_ref(), &mut scratch, now);
         let step = self.publish_allowed((key, session), publish, (message, is_repeated), now, out);
         // One that is held comes again.
         if step == Step::Done {
@@ -217,9 +209,27 @@ impl Engine {
         step
     }
 
-    fn publisher(&self, key: SessionKey) -> PublisherId {
+    /// The message that a session's PUBLISH brings; `scratch` may get its properties.
+    #[inline]
+    fn message_of<'m>(
+        &mut self,
+        key: SessionKey,
+        publish: &Publish<'m>,
+        topic: TopicRef<'m>,
+        scratch: &'m mut Vec<u8>,
+        now: Instant,
+    ) -> MessageRef<'m> {
         let session = self.clients.sessions.get(key);
-        session.map_or(PublisherId::BROKER, |session| session.publisher)
+        MessageRef {
+            topic,
+            payload: publish.payload,
+            properties: publish.properties.forward(scratch),
+            qos: publish.qos,
+            retain: publish.retain,
+            expiry: self.expiry(publish, now),
+            publisher: session.map_or(PublisherId::BROKER, |session| session.publisher),
+            received_at: self.clients.rules.stamp(now),
+        }
     }
 
     /// A PUBLISH that is allowed goes to the delayed ones, or to its retained store and its
@@ -299,9 +309,14 @@ impl Engine {
         }
     }
 
+    /// Takes the route that the packet has waited for, and passes those for the next packets to the cache.
     fn held_route(&mut self, key: ConnectionKey) -> Option<Box<PinnedRoute>> {
-        let connection = self.clients.connections.get_mut(key)?;
-        connection.pending.as_mut()?.route.take()
+        let pending = self.clients.connections.get_mut(key)?.pending.as_mut()?;
+        if let Some(prefetch) = pending.prefetch.take() {
+            let (routes, index) = self.router.routes_mut();
+            routes.set_prefetch(prefetch.routes, index);
+        }
+        pending.route.take()
     }
 
     /// The topic, through its alias if the packet has one.

@@ -8,9 +8,8 @@ use wire_mqtt::{
 
 use super::Engine;
 use super::shutdown::Stopping;
-use crate::admission::Cost;
-use crate::clients::{Wait, limit};
-use crate::interface::{MemoryPressure, Next, Output, Outputs, Received};
+use crate::clients::limit;
+use crate::interface::{MemoryPressure, Next, Outputs, Received};
 use crate::key::ConnectionKey;
 use crate::limits::{PACKETS_PER_TURN_MAX, SHORT_PACKET_BYTES_MAX};
 use crate::routing::index;
@@ -148,7 +147,18 @@ impl Engine {
                 return Err(Next::Gone);
             }
         };
+        let following = &rest[size..];
+        if is_retained_publish(rest)
+            && is_retained_publish(following)
+            && self.clients.pending(key).is_none()
+            && self.retain_ahead(key, rest, now, out)
+        {
+            return Err(Next::Paused);
+        }
         let step = self.packet(key, &rest[..size], now, out);
+        if step == Step::Parked && !following.is_empty() {
+            self.prefetch_routes(key, following, out);
+        }
         if self.tracer.is_some() {
             self.send_acl_traces(&rest[..size], step, now, out);
         }
@@ -213,12 +223,7 @@ impl Engine {
             connection.keep_alive.packet_received(now);
             let traffic = &mut connection.received;
             traffic.add(bytes, is_publish.into(), (!is_publish).into());
-            if let Some(pending) = connection.pending.as_deref_mut() {
-                match pending.outlast() {
-                    Some(rest) => *pending = rest,
-                    None => connection.pending = None,
-                }
-            }
+            connection.consume(bytes);
         }
     }
 
@@ -309,91 +314,14 @@ impl Engine {
         self.refuse_malformed_connect(key, connect_version(bytes), error, now, out)
     }
 
-    /// Pays for a packet by the client's rates; false if it must wait.
-    fn pay(&mut self, key: ConnectionKey, bytes: &[u8], now: Instant) -> bool {
-        let Some(connection) = self.clients.connections.get_mut(key) else {
-            return true;
-        };
-        let Some(throttle) = connection.throttle.as_mut() else {
-            return true;
-        };
-        if connection.pending.as_ref().is_some_and(|it| it.charged) {
-            return true;
-        }
-        let settings = self.clients.listeners.of(connection.listener);
-        let cost = Cost::of(bytes, connection.version);
-        // Who has to wait for his own rates takes nothing from others.
-        let own = throttle.charge(settings, cost, now);
-        // Nor does anybody who publishes nothing have to wait for the bytes of those who do.
-        let bytes = if cost.messages > 0 { cost.bytes } else { 0 };
-        let wait = own.or_else(|| throttle.reserve(settings, Cost { bytes, ..cost }, now));
-        let pending = connection.pending_mut();
-        pending.charged = own.is_none();
-        let Some(until) = wait else { return true };
-        pending.waiting = Some(Wait::Rate(until));
-        self.clients.counters.client_throttled += 1;
-        self.clients.note_wait(key, Wait::Rate(until));
-        self.clients.arm_connection(key, until);
-        false
-    }
-
-    /// Whether a packet more may be answered; if not, it is held.
-    ///
-    /// Deliveries wait in the session while the client is slow. Answers have no place to wait, so
-    /// whoever asks without taking answers is not read. The bound is above what deliveries alone
-    /// can reach: a client that writes before it reads must get its packets through.
-    fn may_answer(&mut self, key: ConnectionKey) -> bool {
-        let Some(connection) = self.clients.connections.get(key) else {
-            return true;
-        };
-        if connection.acks.as_ref().is_some_and(|acks| acks.is_full()) {
-            // It is not the client that keeps them waiting.
-            self.clients.note_wait(key, Wait::Store);
-            if let Some(connection) = self.clients.connections.get_mut(key) {
-                connection.pending_mut().waiting = Some(Wait::Sent);
-            }
-            return false;
-        }
-        if !connection.congested {
-            return true;
-        }
-        let listener = self.clients.listeners.of(connection.listener);
-        let deliveries = listener.unsent_bytes_max;
-        let packet = self.clients.mqtt_at(key).connect.packet_bytes_max;
-        let limit = deliveries.saturating_mul(2).saturating_add(packet);
-        if connection.unsent <= limit {
-            return true;
-        }
-        self.park(key, Wait::Sent);
-        false
-    }
-
     /// Whether the client speaks 5.0, and so can be told reasons.
     pub(super) fn is_v5(&self, key: ConnectionKey) -> bool {
         let connection = self.clients.connections.get(key);
         connection.is_some_and(|c| c.version == Version::V5)
     }
+}
 
-    /// Leaves the front packet of a connection where it is until [`Self::resume`].
-    pub(super) fn park(&mut self, key: ConnectionKey, wait: Wait) {
-        if let Some(connection) = self.clients.connections.get_mut(key) {
-            connection.pending_mut().waiting = Some(wait);
-        }
-        self.clients.note_wait(key, wait);
-    }
-
-    /// Has the driver feed the front packet again, if it waits for `wait`.
-    pub(super) fn resume(&mut self, key: ConnectionKey, wait: Wait, out: &mut Outputs) {
-        let Some(connection) = self.clients.connections.get_mut(key) else {
-            return;
-        };
-        if let Some(pending) = connection.pending.as_mut()
-            && pending.waiting == Some(wait)
-        {
-            pending.waiting = None;
-            // It was not read: only from here on is its silence its own.
-            connection.keep_alive.packet_received(self.clients.now);
-            out.actions.push(Output::Resume { connection: key });
-        }
-    }
+/// Whether `input` begins like a PUBLISH with the RETAIN flag.
+fn is_retained_publish(input: &[u8]) -> bool {
+    input.first().is_some_and(|first| first & 0xf1 == 0x31)
 }

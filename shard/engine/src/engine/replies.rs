@@ -3,7 +3,6 @@
 use wire_message::{Instant, ShardId};
 
 use super::Engine;
-use crate::clients::Wait;
 use crate::interface::{Outputs, RingReply};
 use crate::persistence::Watermarks;
 use crate::routing::Request;
@@ -38,20 +37,14 @@ impl Engine {
                 request @ (Request::Arrival(..) | Request::Interest(_) | Request::Nobody),
                 RingReply::Claimed(..) | RingReply::Known(_),
             ) => self.known(request, now, out),
-            (Request::Store(key), RingReply::Stored(_, entry)) => {
-                if let Some(connection) = self.clients.connections.get_mut(key) {
-                    connection.pending_mut().stored = Some(Watermarks::on(from, entry));
-                }
-                self.resume(key, Wait::Stored, out);
+            (Request::Store(key, run), RingReply::Stored(_, entry)) => {
+                self.run_retained(key, run, Ok(Watermarks::on(from, entry)), out);
             }
             (Request::StoreItem(key), RingReply::Stored(_, entry)) => {
                 self.item_stored(key, Ok(Watermarks::on(from, entry)), now);
             }
-            (Request::Store(key), RingReply::NotStored(_, why)) => {
-                if let Some(connection) = self.clients.connections.get_mut(key) {
-                    connection.pending_mut().not_retained = Some(why);
-                }
-                self.resume(key, Wait::Stored, out);
+            (Request::Store(key, run), RingReply::NotStored(_, why)) => {
+                self.run_retained(key, run, Err(why), out);
             }
             (Request::StoreItem(key), RingReply::NotStored(_, why)) => {
                 self.item_stored(key, Err(why), now);
@@ -62,8 +55,13 @@ impl Engine {
             (Request::Retained(session), RingReply::Retained(_, chunk)) => {
                 self.retained_answered(session, from, chunk.map(|chunk| *chunk), now, out);
             }
-            (Request::Route(key), RingReply::Route(_, route)) => {
-                self.route_answered(from, key, *route, out);
+            (Request::Route(key), RingReply::Route(_, query)) => {
+                for (_, route) in query.into_routes() {
+                    self.route_answered(from, key, route, out);
+                }
+            }
+            (Request::Prefetch(key), RingReply::Route(_, query)) => {
+                self.prefetch_answered(from, key, *query, out);
             }
             (request, answer) => unreachable!("{answer:?} is no answer to {request:?}"),
         }
@@ -79,7 +77,8 @@ impl Engine {
             | Request::GroupBacklog
             | Request::Retained(_)
             | Request::Route(_)
-            | Request::Store(_)
+            | Request::Prefetch(_)
+            | Request::Store(..)
             | Request::StoreItem(_) => unreachable!("{request:?} wants more than that"),
         }
     }

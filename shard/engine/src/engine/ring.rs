@@ -4,7 +4,7 @@ use wire_message::{Instant, ShardId};
 
 use super::Engine;
 use super::cluster::AfterBarrier;
-use crate::interface::{Outputs, RingMessage, RingReply};
+use crate::interface::{Outputs, Publish, RingMessage, RingReply};
 
 impl Engine {
     // It is large, and would cost all inputs a frame as large as its own.
@@ -41,30 +41,58 @@ impl Engine {
             RingMessage::Presence(interested) => self.change_presence(&interested, from),
             RingMessage::Packets(packets) => {
                 let sent = self.clients.counters.messages_sent;
-                self.packets_forwarded(&packets.borrowed(), now, out);
+                let unwanted = self.packets_forwarded(&packets.borrowed(), now, out);
+                if packets.has_guess {
+                    self.clients.counters.messages_dropped += unwanted;
+                    self.clients.counters.messages_dropped_no_subscribers += unwanted;
+                }
                 if !packets.is_far {
                     self.crossed(packets.received_at, sent, now);
                 }
             }
-            RingMessage::Publish(publish) => {
-                let sent = self.clients.counters.messages_sent;
-                let received_at = publish.message.arrived_at();
-                self.forwarded(from, publish, now, out);
-                self.crossed(received_at, sent, now);
-            }
+            RingMessage::Publish(publish) => self.publishes_forwarded(from, [publish], now, out),
+            RingMessage::Publishes(all) => self.publishes_forwarded(from, all, now, out),
             RingMessage::RetainedQuery(id, query) => {
                 self.answer_retained(from, id, *query, now, out);
             }
-            RingMessage::RetainedStore(id, message, retaining) => {
+            RingMessage::RetainedStore(id, message, retaining, is_urgent) => {
                 let answer = match self.store_retained(&message, retaining, now, out) {
-                    Ok(()) => RingReply::Stored(id, self.clients.store.note_written(from, true)),
+                    Ok(()) => {
+                        RingReply::Stored(id, self.clients.store.note_written(from, is_urgent))
+                    }
                     Err(why) => RingReply::NotStored(id, why),
                 };
                 Self::answer(from, answer, out);
             }
-            RingMessage::RouteQuery(id, topic) => self.answer_route(from, id, &topic, out),
+            RingMessage::RouteQuery(id, mut query) => {
+                query.answer(self.router.interest());
+                Self::answer(from, RingReply::Route(id, query), out);
+            }
             RingMessage::StoreBehind(is_behind) => self.handle_store_lag(from, is_behind, out),
         }
+    }
+
+    /// Delivers the messages of one entry.
+    fn publishes_forwarded(
+        &mut self,
+        from: ShardId,
+        publishes: impl IntoIterator<Item = Publish>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let sent = self.clients.counters.messages_sent;
+        let (mut is_stored, mut is_urgent, mut received_at) = (false, false, now);
+        for publish in publishes {
+            is_stored |= publish.stored;
+            is_urgent |= publish.stored && publish.urgent;
+            received_at = publish.message.arrived_at();
+            self.forwarded(publish, now, out);
+        }
+        // Only now: the entry is durable when all that it had written is.
+        if is_stored {
+            self.clients.store.note_written(from, is_urgent);
+        }
+        self.crossed(received_at, sent, now);
     }
 
     /// Counts how long messages took from another shard to here; `sent` is how many had been sent to clients before.

@@ -2,7 +2,7 @@
 
 use cluster_link::link::PacketsFreight;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef, append};
-use wire_mqtt::{PlainPublish, Version};
+use wire_mqtt::{RawPublish, Version};
 
 /// Packets as they came, one after the other; at most [`crate::PACKETS_BYTES_MAX`], if there are several.
 ///
@@ -86,11 +86,13 @@ impl<'a> PublishBatchRef<'a> {
     }
 
     /// The packet that begins at byte `at`, and its parts.
-    #[inline]
-    pub(crate) fn parse(&self, at: usize) -> Option<(PlainPublish<'a>, &'a [u8])> {
+    #[expect(clippy::inline_always, reason = "its result must stay in registers")]
+    #[inline(always)]
+    pub(crate) fn parse(&self, at: usize) -> Option<(RawPublish<'a>, &'a [u8])> {
         let rest = self.bytes.get(at..)?;
-        let (plain, size) = PlainPublish::parse(rest, self.sender.version)?;
-        Some((plain, &rest[..size as usize]))
+        let (plain, size) = RawPublish::parse(rest, self.sender.version)?;
+        // Nodes send only plain packets this way: nobody has checked others.
+        (plain.is_plain() || !self.sender.is_far).then(|| (plain, &rest[..size as usize]))
     }
 
     /// Each packet's message.
@@ -105,7 +107,7 @@ impl<'a> PublishBatchRef<'a> {
     }
 
     /// The message of one of the packets; `None` if its topic is none, which the sender has seen to.
-    pub(crate) fn checked(&self, plain: &PlainPublish<'a>) -> Option<MessageRef<'a>> {
+    pub(crate) fn checked(&self, plain: &RawPublish<'a>) -> Option<MessageRef<'a>> {
         let topic = TopicRef::from_bytes(plain.topic).ok()?;
         let BatchOrigin { publisher, now, .. } = self.sender;
         Some(usual_message(plain, topic, publisher, now))
@@ -136,8 +138,8 @@ impl BatchOrigin {
 /// Where the first byte of a PUBLISH has its quality of service.
 pub(crate) const QOS_BITS: u8 = 6;
 
-/// Simple publishes of one client for the receiver's sessions, in order: without RETAIN and
-/// properties, and for no shared subscription.
+/// Simple publishes of one client for the receiver's sessions, in order: without expiry and topic alias, and
+/// for no shared subscription. Those for another node have neither RETAIN nor properties.
 #[derive(Clone, Debug)]
 pub struct PublishBatch {
     /// Who published them.
@@ -152,6 +154,8 @@ pub struct PublishBatch {
     pub qos_max: Qos,
     /// Whether somebody waits until the receiver has them.
     pub is_awaited: bool,
+    /// Whether some were sent without knowing that they have a subscriber. The receiver counts those that have none as dropped.
+    pub has_guess: bool,
     /// The packets.
     pub(crate) buffer: BatchBuffer,
 }
@@ -175,9 +179,9 @@ impl PublishBatch {
     }
 }
 
-/// The message of a publish without RETAIN and properties.
+/// The message of a simple publish.
 pub(crate) const fn usual_message<'a>(
-    plain: &PlainPublish<'a>,
+    plain: &RawPublish<'a>,
     topic: TopicRef<'a>,
     publisher: PublisherId,
     received_at: Instant,
@@ -185,9 +189,9 @@ pub(crate) const fn usual_message<'a>(
     MessageRef {
         topic,
         payload: plain.payload,
-        properties: &[],
+        properties: plain.properties,
         qos: plain.qos,
-        retain: false,
+        retain: plain.retain,
         expiry: Expiry::NEVER,
         received_at,
         publisher,

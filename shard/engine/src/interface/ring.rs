@@ -13,14 +13,17 @@ use std::sync::Arc;
 
 use cluster_link::Peer;
 use cluster_link::link::{Leavers, Witness};
-use shard_topics::{Mark, Presence, RetainedCursor, Route, SessionIndex};
+use shard_topics::{Mark, Presence, RetainedCursor, RouteQuery, SessionIndex};
 use store_model::{EntryKey, Number, Origin, Receipt};
-use wire_message::{Instant, Message, TopicFilter, TopicName};
+use wire_message::{Instant, Message, TopicFilter};
 
 use super::batch::PublishBatch;
 use super::cluster::{InterestUpdate, RpcEnvelope, SpoolRef};
 use crate::access::{Certificate, Granted, PeerProcess, TlsSuite, TransportInfo};
 use crate::settings::ListenerId;
+
+/// The initial capacity of [`RingMessage::Publishes`].
+const PUBLISHES_AT_FIRST: usize = 16;
 
 /// The requester's number for a request, given back in the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -85,13 +88,15 @@ pub enum RingMessage {
     Packets(Box<PublishBatch>),
     /// Deliver to the receiver's sessions.
     Publish(Publish),
-    /// Which shards have sessions for the topic? Answered with [`RingReply::Route`].
-    RouteQuery(RequestId, Box<TopicName>),
+    /// Consecutive [`Self::Publish`] entries in one. Not for other nodes.
+    Publishes(Vec<Publish>),
+    /// Which shards have sessions for these topics? Answered with [`RingReply::Route`].
+    RouteQuery(RequestId, Box<RouteQuery>),
     /// Retained messages, please. Answered with [`RingReply::Retained`].
     RetainedQuery(RequestId, Box<RetainedQuery>),
     /// Retain the message, or forget the topic's if the payload is empty. Answered with
-    /// [`RingReply::Stored`] or [`RingReply::NotStored`].
-    RetainedStore(RequestId, Arc<Message>, Retaining),
+    /// [`RingReply::Stored`] or [`RingReply::NotStored`]. The flag says whether somebody waits until that is durable.
+    RetainedStore(RequestId, Arc<Message>, Retaining, bool),
     /// Whether the sender has as much to write as it may: then what its stored sessions are to get is held.
     StoreBehind(bool),
 }
@@ -124,7 +129,7 @@ pub enum InterestOptions {
 }
 
 /// A message for the receiver's sessions: one entry, however many they are.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Publish {
     /// The message.
     pub message: Arc<Message>,
@@ -142,6 +147,19 @@ pub struct Publish {
 }
 
 impl RingMessage {
+    /// Adds a message to an entry of messages.
+    pub(crate) fn join(&mut self, publish: Publish) {
+        if let Self::Publishes(all) = self {
+            return all.push(publish);
+        }
+        let Self::Publish(first) = core::mem::replace(self, Self::StoreBehind(false)) else {
+            unreachable!("only messages share an entry");
+        };
+        let mut all = Vec::with_capacity(PUBLISHES_AT_FIRST);
+        all.extend([first, publish]);
+        *self = Self::Publishes(all);
+    }
+
     /// Whether it is answered.
     pub(crate) const fn is_request(&self) -> bool {
         match self {
@@ -163,6 +181,7 @@ impl RingMessage {
             | Self::Packets(_)
             | Self::Presence(_)
             | Self::Publish(_)
+            | Self::Publishes(_)
             | Self::StoreBehind(_) => false,
         }
     }
@@ -250,8 +269,8 @@ pub enum RingReply {
     NotStored(RequestId, NotRetained),
     /// The next retained messages; `None`: they are being fetched from another node, ask again.
     Retained(RequestId, Option<Box<RetainedChunk>>),
-    /// The owner's part of a topic's route.
-    Route(RequestId, Box<Route>),
+    /// The query, with the routes filled in.
+    Route(RequestId, Box<RouteQuery>),
     /// The message is retained, and durable with the requester's entry of this number; 0: it is
     /// not stored.
     Stored(RequestId, u64),

@@ -276,9 +276,9 @@ counters! {
     session_left_behind = "session.left_behind",
     /// Older sessions from other nodes whose messages were merged into the current session.
     session_merged = "session.merged",
-    /// Route cache hits.
+    /// Publishes that were routed without waiting for another shard.
     route_hits = "route.cache_hit",
-    /// Route cache misses.
+    /// Routes that were requested from other shards.
     route_misses = "route.cache_miss",
     /// Times a publish waited because the queue to another shard was full.
     ring_full = "ring.full",

@@ -12,6 +12,24 @@ pub struct Traffic {
 }
 
 impl Traffic {
+    /// So many PUBLISH packets, whose bytes are still to be added.
+    pub(crate) const fn of_messages(messages: u32) -> Self {
+        Self {
+            bytes: 0,
+            messages,
+            others: 0,
+        }
+    }
+
+    /// The same for other packets.
+    pub(crate) const fn of_others(others: u32) -> Self {
+        Self {
+            bytes: 0,
+            messages: 0,
+            others,
+        }
+    }
+
     /// Packets of all types.
     #[must_use]
     pub fn packets(self) -> u64 {

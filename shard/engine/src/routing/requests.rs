@@ -27,12 +27,14 @@ pub(crate) enum Request {
     Interest(SubscribeKey),
     /// Nothing: nobody waits for the answer.
     Nobody,
+    /// Routes for the packets behind a connection's front packet.
+    Prefetch(ConnectionKey),
     /// Retained messages for a session's replay.
     Retained(SessionKey),
     /// A part of a route.
     Route(ResolvingKey),
-    /// A retained message being stored, for a connection's front packet.
-    Store(ConnectionKey),
+    /// A retained message being stored, for one of a connection's runs of retained publishes.
+    Store(ConnectionKey, usize),
     /// A retained message being stored, for a publish of the engine itself.
     StoreItem(InternalKey),
 }

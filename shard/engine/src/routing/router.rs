@@ -6,6 +6,7 @@ use shard_topics::{
     Current, Cursors, FilterId, GroupId, Index, Interest, Lookup, Pending, RouteCache,
     RouteCacheLimits, SessionIndex, Subscription, SubscriptionId, TopicKey,
 };
+use wire_message::{Qos, TopicRef};
 
 use crate::key::SessionKey;
 use crate::limits::ROUTE_BYTES_PER_TOPIC;
@@ -78,17 +79,24 @@ impl Router {
         &mut self.cursors
     }
 
-    /// The cached route of a topic if the fast paths may use it, with the index that has its filters.
+    /// The route of a topic if the fast paths may use it, with the index that has its filters. `checks` are those of
+    /// [`RouteCache::current`].
     #[expect(clippy::inline_always, reason = "it only splits a borrow")]
     #[inline(always)]
-    pub(crate) fn current(
-        &mut self,
-        topic: &[u8],
+    pub(crate) fn current<'a>(
+        &'a mut self,
+        topic: &'a [u8],
         info: &ShardInfo,
-    ) -> Option<(Current<'_>, &Index)> {
-        let (interest, index) = (&self.interest, &self.index);
-        let current = self.routes.current(topic, &info.epochs, interest, index)?;
-        Some((current, index))
+        checks: (Qos, impl FnOnce(TopicRef<'_>) -> bool),
+    ) -> Option<(Current<'a>, &'a Index)> {
+        let tables = (&*info.epochs, &self.interest, &self.index);
+        let current = self.routes.current(topic, tables, checks)?;
+        Some((current, &self.index))
+    }
+
+    /// Whether the topic's route is cached and valid.
+    pub(crate) fn has_route(&mut self, key: TopicKey<'_>, info: &ShardInfo) -> bool {
+        self.routes.has_route(key, &info.epochs, &self.interest)
     }
 
     /// The route of a topic, or whom to ask for it.

@@ -186,7 +186,8 @@ fn publishes_of_another_node_go_on_at_once_unless_something_is_before_them() {
     one.send(PUBLISH);
     exchange(&mut one, &mut other);
     other.received.clear();
-    let strange = b"\x30\x06\x00\x03a/cx";
+    // One with the RETAIN flag takes the general path.
+    let strange = b"\x31\x06\x00\x03a/cx";
     for packet in [PUBLISH, strange, PUBLISH] {
         one.send(packet);
     }
@@ -201,7 +202,8 @@ fn publishes_of_another_node_go_on_at_once_unless_something_is_before_them() {
     }
     assert_eq!(other.engine.settled_frames(inlet), other.arrived - 2);
     other.take(Vec::new());
-    assert_eq!(other.received, [PUBLISH, strange, PUBLISH].concat());
+    let delivered = b"\x30\x06\x00\x03a/cx";
+    assert_eq!(other.received, [PUBLISH, delivered, PUBLISH].concat());
 }
 
 #[test]

@@ -65,7 +65,8 @@ fn a_long_queue_of_unacknowledgeable_messages_goes_out_whole() {
     let publisher = broker.client(Version::V5, "p");
     broker.publish_numbers(publisher, "t", 0..900, Qos::AtMostOnce);
     let (subscriber, _) = resuming(&mut broker, "s", 60);
-    broker.pass(Duration::from_secs(1));
+    // As fast as the client takes them: no timer is needed.
+    broker.settle();
     assert_eq!(broker.messages(subscriber).len(), 900);
 }
 

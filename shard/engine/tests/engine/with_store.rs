@@ -6,6 +6,7 @@ const STORED: bool = true;
 mod addresses;
 mod at_most_once;
 mod away;
+mod batches;
 mod catching_up;
 mod clients;
 mod connecting;

@@ -13,13 +13,10 @@ pub struct Sight {
     pub topic_hash: u64,
     /// When the broker received it.
     pub received_at: Instant,
-}
-
-impl Sight {
-    const NONE: Self = Self {
-        topic_hash: 0,
-        received_at: Instant::ZERO,
-    };
+    /// The size of its payload.
+    pub payload_bytes: u32,
+    /// The QoS of the delivery.
+    pub qos: Qos,
 }
 
 /// A message that its client has not taken over.
@@ -36,8 +33,8 @@ pub enum Untaken<'a> {
 pub(super) enum Stage {
     /// PUBLISH was sent, and the message is kept to be sent again.
     Kept(Delivery),
-    /// Nobody needs the message any more.
-    Bare(Awaited, Sight),
+    /// PUBLISH was sent, and will not be sent again; `None` once PUBREL was sent. A third variant would cost 8 bytes.
+    Unkept(Option<Sight>),
 }
 
 /// The acknowledgement that a packet id waits for.
@@ -51,13 +48,14 @@ pub(super) enum Awaited {
 
 impl Stage {
     /// PUBREL was sent.
-    pub(super) const RELEASED: Self = Self::Bare(Awaited::Pubcomp, Sight::NONE);
+    pub(super) const RELEASED: Self = Self::Unkept(None);
 
     pub(super) fn awaited(&self) -> Awaited {
         match self {
             Self::Kept(delivery) if delivery.qos() == Qos::AtLeastOnce => Awaited::Puback,
-            Self::Kept(_) => Awaited::Pubrec,
-            Self::Bare(awaited, _) => *awaited,
+            Self::Unkept(Some(sight)) if sight.qos == Qos::AtLeastOnce => Awaited::Puback,
+            Self::Kept(_) | Self::Unkept(Some(_)) => Awaited::Pubrec,
+            Self::Unkept(None) => Awaited::Pubcomp,
         }
     }
 
@@ -65,22 +63,22 @@ impl Stage {
     pub(super) const fn untaken(&self) -> Option<Untaken<'_>> {
         match self {
             Self::Kept(delivery) => Some(Untaken::Kept(delivery)),
-            Self::Bare(Awaited::Pubcomp, _) => None,
-            Self::Bare(_, sight) => Some(Untaken::Seen(*sight)),
+            Self::Unkept(Some(sight)) => Some(Untaken::Seen(*sight)),
+            Self::Unkept(None) => None,
         }
     }
 
     pub(super) fn into_delivery(self) -> Option<Delivery> {
         match self {
             Self::Kept(delivery) => Some(delivery),
-            Self::Bare(..) => None,
+            Self::Unkept(_) => None,
         }
     }
 
     pub(super) const fn delivery(&self) -> Option<&Delivery> {
         match self {
             Self::Kept(delivery) => Some(delivery),
-            Self::Bare(..) => None,
+            Self::Unkept(_) => None,
         }
     }
 
@@ -88,8 +86,8 @@ impl Stage {
     pub(super) const fn resend(&self, id: PacketId) -> Option<Resend<'_>> {
         match self {
             Self::Kept(delivery) => Some(Resend::Publish(id, delivery)),
-            Self::Bare(Awaited::Pubcomp, _) => Some(Resend::Pubrel(id)),
-            Self::Bare(..) => None,
+            Self::Unkept(Some(_)) => None,
+            Self::Unkept(None) => Some(Resend::Pubrel(id)),
         }
     }
 }

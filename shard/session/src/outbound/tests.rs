@@ -433,13 +433,21 @@ fn a_message_that_is_taken_back_is_not_sent_again() {
     assert_eq!(outbound.len(), 2);
 }
 
+fn sight(qos: Qos) -> Sight {
+    Sight {
+        topic_hash: 7,
+        received_at: T0,
+        payload_bytes: 1,
+        qos,
+    }
+}
+
 proptest! {
     /// What is not kept has the same packet ids and gets the same answers as what is.
     #[test]
     fn a_client_notices_nothing_of_what_is_kept(
         steps in prop::collection::vec((0..5_u8, 1..12_u16), 0..200), window in 1..10_u16,
     ) {
-        let sight = Sight { topic_hash: 7, received_at: T0 };
         let (mut keeping, mut other) = (Outbound::new(window), Outbound::new(window));
         for (step, value) in steps {
             let done = |answer: Acknowledged| match answer {
@@ -454,14 +462,14 @@ proptest! {
             if step < 2 {
                 let qos = if step == 0 { Qos::AtLeastOnce } else { Qos::ExactlyOnce };
                 let kept = keeping.push(delivery(qos, 0), T0);
-                prop_assert_eq!(other.push_unkept(qos, sight, T0), kept);
+                prop_assert_eq!(other.push_unkept(sight(qos), T0), kept);
             } else {
                 prop_assert_eq!(act(&mut other), done(act(&mut keeping)));
             }
             prop_assert_eq!(other.len(), keeping.len());
             prop_assert_eq!(other.has_room(), keeping.has_room());
-            let untaken = other.untaken().map(|untaken| untaken == Untaken::Seen(sight));
-            prop_assert_eq!(untaken.filter(|seen| *seen).count(), keeping.untaken().count());
+            let seen = keeping.deliveries().map(|it| Untaken::Seen(sight(it.qos())));
+            prop_assert!(other.untaken().eq(seen));
             prop_assert_eq!(other.deliveries().count(), 0);
         }
     }
@@ -470,11 +478,7 @@ proptest! {
 #[test]
 fn what_is_not_kept_is_not_repeated() {
     let mut outbound = Outbound::new(10);
-    let sight = Sight {
-        topic_hash: 7,
-        received_at: T0,
-    };
-    outbound.push_unkept(Qos::AtLeastOnce, sight, T0);
+    outbound.push_unkept(sight(Qos::AtLeastOnce), T0);
     let (interval, later) = (Duration::from_secs(1), Instant::from_secs(5));
     assert_eq!(outbound.next_retry(interval, later), None);
     outbound.retry(interval, later, |resend| panic!("{resend:?}"));

@@ -99,15 +99,15 @@ impl Far {
             online: members.online,
             offline: members.offline,
         });
-        let known = route
-            .groups
+        let groups = route.groups.to_mut();
+        let known = groups
             .iter_mut()
             .find(|known| known.group == group.group && known.filter == group.filter);
         if let Some(known) = known {
             known.shards = known.shards.iter().copied().chain(members).collect();
             return;
         }
-        route.groups.push(GroupRoute {
+        groups.push(GroupRoute {
             hash: group_hash(&group.group, &group.filter, self.seed),
             shards: members.collect(),
             group: group.group.clone(),

@@ -1,5 +1,7 @@
 //! Filters with the shards that want them.
 
+use core::cell::RefCell;
+
 use wire_message::{FilterRef, Seed};
 
 use super::exact::ExactInterest;
@@ -15,6 +17,8 @@ pub(super) struct Slice {
     pub(super) exact: ExactInterest,
     pub(super) wildcards: Filters<WantedSet>,
     pub(super) shared: Filters<SharedSet>,
+    /// Memory for lookups.
+    matches: RefCell<Vec<FilterId>>,
 }
 
 impl Slice {
@@ -23,19 +27,25 @@ impl Slice {
             exact: ExactInterest::new(Table::new()),
             wildcards: Filters::new(seed),
             shared: Filters::new(seed),
+            matches: RefCell::default(),
         }
+    }
+
+    /// Whether there is a wildcard filter or a shared subscription.
+    pub(super) const fn has_patterns(&self) -> bool {
+        self.wildcards.len() + self.shared.len() > 0
     }
 
     /// Adds to `route` what matches the topic.
     pub(super) fn route(&self, key: TopicKey<'_>, route: &mut Route) {
         self.exact.route(key.hash(), route);
-        let mut matches: Vec<FilterId> = Vec::new();
+        let mut matches = self.matches.borrow_mut();
         self.wildcards.lookup(key, &mut matches);
         for id in matches.drain(..) {
             self.wildcards.get(id).route(route);
         }
         self.shared.lookup(key, &mut matches);
-        for id in matches {
+        for id in matches.drain(..) {
             route
                 .groups
                 .extend(self.shared.get(id).routes(self.shared.text(id)));

@@ -4,14 +4,14 @@ use wire_message::{Seed, ShardId, TopicName, TopicRef};
 
 use crate::buckets::Buckets;
 use crate::pending::Stamp;
-use crate::{Epochs, FilterId, GroupRoute, GroupShard, Index, Interest, Route, TopicKey};
+use crate::{Epochs, FilterId, GroupRoute, GroupShard, Index, Interest, Pending, Route, TopicKey};
 
 /// A topic, its route if it was asked for, and its matches in the shard's own index.
 #[derive(Debug)]
 pub(super) struct Cached {
     topic: TopicName,
     route: Option<(Route, Option<Stamp>)>,
-    local: Box<[FilterId]>,
+    local: Vec<FilterId>,
     local_buckets: Buckets,
     local_sum: u64,
 }
@@ -22,7 +22,7 @@ impl Cached {
         Self {
             topic: key.topic().to_owned(),
             route: None,
-            local: Box::default(),
+            local: Vec::new(),
             local_buckets: Buckets::Few {
                 len: 0,
                 buckets: [key.bucket(); _],
@@ -84,46 +84,21 @@ impl Cached {
         let versions = index.versions();
         self.local_buckets = Buckets::new(key, versions.depths(), seed);
         self.local_sum = versions.sum(self.local_buckets.as_slice());
-        let mut matches = Vec::new();
-        index.lookup(key, &mut matches);
-        self.local = matches.into();
+        self.local.clear();
+        index.lookup(key, &mut self.local);
         if let Some((_, None)) = self.route {
             self.route = None;
         }
     }
 
-    pub(super) fn set_route(&mut self, route: Route, stamp: Stamp) {
+    pub(super) fn set_route(&mut self, pending: Pending) {
+        let (route, stamp) = pending.into_parts();
         self.route = Some((route, Some(stamp)));
     }
 
     /// Makes the route from the local matches, where `shard` is the only one.
     pub(super) fn set_route_from(&mut self, index: &Index, shard: ShardId) {
-        let mut route = Route::default();
-        for id in &self.local {
-            let entry = index.filter(*id);
-            if entry.subscribers_count() > 0 {
-                route.shards.insert(shard);
-            }
-            if entry.has_persistent() {
-                route.persistent.insert(shard);
-            }
-            for group in entry.groups().iter().map(|group| index.group(*group)) {
-                let count = |count: usize| u32::try_from(count).expect("fewer than 2^32 members");
-                let online = count(group.online());
-                let offline = count(group.members().len()) - online;
-                route.groups.push(GroupRoute {
-                    group: group.name().into(),
-                    filter: entry.text().into(),
-                    hash: group.hash(),
-                    shards: Box::new([GroupShard {
-                        shard,
-                        online,
-                        offline,
-                    }]),
-                });
-            }
-        }
-        self.route = Some((route, None));
+        self.route = Some((route_from(&self.local, index, shard), None));
     }
 
     /// Bytes of memory, the value itself included.
@@ -133,8 +108,38 @@ impl Cached {
         });
         size_of::<Self>()
             + self.topic.as_str().len()
-            + size_of_val(&*self.local)
+            + self.local.capacity() * size_of::<FilterId>()
             + self.local_buckets.heap_bytes()
             + route
     }
+}
+
+/// The route of a topic with these `matches`, where `shard` is the only one.
+pub(super) fn route_from(matches: &[FilterId], index: &Index, shard: ShardId) -> Route {
+    let mut route = Route::default();
+    for id in matches {
+        let entry = index.filter(*id);
+        if entry.subscribers_count() > 0 {
+            route.shards.insert(shard);
+        }
+        if entry.has_persistent() {
+            route.persistent.insert(shard);
+        }
+        for group in entry.groups().iter().map(|group| index.group(*group)) {
+            let count = |count: usize| u32::try_from(count).expect("fewer than 2^32 members");
+            let online = count(group.online());
+            let offline = count(group.members().len()) - online;
+            route.groups.to_mut().push(GroupRoute {
+                group: group.name().into(),
+                filter: entry.text().into(),
+                hash: group.hash(),
+                shards: Box::new([GroupShard {
+                    shard,
+                    online,
+                    offline,
+                }]),
+            });
+        }
+    }
+    route
 }

@@ -1,14 +1,33 @@
 //! Entries by topic, of which the ones not used for long make room: the clock algorithm.
+//!
+//! A topic is admitted at once while there is room, and otherwise when it is seen again soon. Topics that are used once therefore
+//! displace none.
 
 use wire_message::TopicRef;
 
 use super::RouteCacheLimits;
 use super::cached::Cached;
 use super::places::Places;
-use crate::TopicKey;
+use crate::bits::high_32;
+use crate::{Bucket, TopicKey};
 
 /// Bytes of an entry besides [`Cached`]: its slot in the hash table, its place in the clock.
 const OVERHEAD: usize = 48;
+
+/// Entries up to which [`Admission::Repeated`] admits every topic. A table of this size stays in the CPU's cache.
+const REPEATED_FROM: usize = 1024;
+
+/// Pairs of fingerprints of topics that were seen once, 8 KiB. Full: a new one replaces either of its pair.
+const SEEN_PAIRS: usize = 2048;
+
+/// When a topic that is not cached gets an entry at first sight.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Admission {
+    /// While there is room. In-flight windows name their topics by the cache.
+    Eager,
+    /// Only while there are few entries.
+    Repeated,
+}
 
 /// Entries, a hand that goes round over them, and the bounds.
 #[derive(Debug)]
@@ -19,6 +38,10 @@ pub(super) struct Clock {
     entries: Vec<Entry>,
     hand: usize,
     bytes: usize,
+    /// Fingerprints of topics that were not admitted, by hash; empty until there is one.
+    seen: Vec<[u16; 2]>,
+    /// Decides which of a pair is replaced: a fixed order could keep topics that take turns out forever.
+    chance: u32,
 }
 
 #[derive(Debug)]
@@ -40,6 +63,8 @@ impl Clock {
             entries: Vec::new(),
             hand: 0,
             bytes: 0,
+            seen: Vec::new(),
+            chance: 0,
         }
     }
 
@@ -134,6 +159,32 @@ impl Clock {
             self.hand += 1;
         }
         self.remove(self.hand);
+        // The newest entry stands there now.
+        self.hand += 1;
+    }
+
+    /// Whether a topic that is not cached is worth an entry. Notes that it was seen.
+    pub(super) fn admits(&mut self, hash: u64, admission: Admission) -> bool {
+        let open = match admission {
+            Admission::Eager => self.limits.entries_max,
+            Admission::Repeated => self.limits.entries_max.min(REPEATED_FROM),
+        };
+        if self.entries.len() < open {
+            return true;
+        }
+        self.seen.resize(SEEN_PAIRS, [0; 2]);
+        let pair = &mut self.seen[high_32(hash) as usize % SEEN_PAIRS];
+        // Never zero, as an empty slot is.
+        let fingerprint = Bucket::of(hash).0 | 1;
+        if pair.contains(&fingerprint) {
+            return true;
+        }
+        self.chance = self
+            .chance
+            .wrapping_mul(1_664_525)
+            .wrapping_add(1_013_904_223);
+        pair[(self.chance >> 31) as usize] = fingerprint;
+        false
     }
 
     /// Takes out the entry `at` a place; the last one takes its place.

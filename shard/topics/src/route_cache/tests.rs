@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proptest::prelude::*;
-use wire_message::{FilterRef, FilterTarget, Seed, ShardId, ShardSet, TopicRef};
+use wire_message::{FilterRef, FilterTarget, Qos, Seed, ShardId, ShardSet, TopicRef};
 
 use super::*;
-use crate::{FilterKey, Mark, Presence, SessionIndex, Subscription, SubscriptionId, filter_key};
+use crate::{
+    FilterKey, Mark, Presence, RouteQuery, SessionIndex, Subscription, SubscriptionId, filter_key,
+};
 
 const SEED: Seed = Seed(11);
 
@@ -133,7 +135,7 @@ impl World {
             "{topic}"
         );
         let mut found = BTreeMap::new();
-        for group in &route.groups {
+        for group in route.groups.iter() {
             let text = format!("$share/{}/{}", group.group, group.filter);
             let counts = group
                 .shards
@@ -190,6 +192,54 @@ impl World {
         }
     }
 
+    /// Publishes as the fast path does, if no other shard must be asked.
+    fn guess(&mut self, shard: usize, topic: &str) {
+        let Shard {
+            index,
+            interest,
+            cache,
+        } = &mut self.shards[shard];
+        let tables = (&*self.epochs, &*interest, &*index);
+        let Some(current) = cache.current(
+            topic.as_bytes(),
+            tables,
+            (Qos::AtMostOnce, |_: TopicRef<'_>| true),
+        ) else {
+            return;
+        };
+        let (route, is_guess) = (current.route.clone(), current.is_guess);
+        let (shards, _, groups) = self.expected(topic);
+        if is_guess {
+            assert!(
+                groups.is_empty() && (shards.is_empty() || shards == route.shards),
+                "{topic}"
+            );
+        } else {
+            self.check(topic, &route);
+        }
+    }
+
+    /// Requests the routes of topics ahead; the owners answer at once.
+    fn prefetch(&mut self, shard: usize, topics: &[String]) {
+        let mut prefetch = Prefetch::default();
+        for key in topics.iter().map(|topic| key(topic)) {
+            if self.epochs.is_alone() || prefetch.contains(key) {
+                continue;
+            }
+            let pending = Pending::new(key, SEED, &self.epochs, &self.shards[shard].interest);
+            let owners = *pending.owners();
+            let place = prefetch.push(key, pending);
+            for owner in owners.iter() {
+                let mut query = RouteQuery::default();
+                query.push(place, key);
+                query.answer(&self.shards[owner.index()].interest);
+                prefetch.merge(owner, query);
+            }
+        }
+        let Shard { index, cache, .. } = &mut self.shards[shard];
+        cache.set_prefetch(prefetch, index);
+    }
+
     /// One owner answers a question; true if it was the last.
     fn answer(&mut self, number: usize) -> bool {
         let (shard, topic, pending) = &mut self.asked[number];
@@ -215,6 +265,8 @@ impl World {
 enum Step {
     Answer(usize),
     Arrive(usize, String),
+    Guess(usize, String),
+    Prefetch(usize, Vec<String>),
     Publish(usize, String, bool),
     Toggle(u8, u32, String, bool),
 }
@@ -237,6 +289,9 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         (0..9_usize).prop_map(Step::Answer),
         (0..5_usize, topic.clone()).prop_map(|(shard, topic)| Step::Arrive(shard, topic)),
+        (0..5_usize, topic.clone()).prop_map(|(shard, topic)| Step::Guess(shard, topic)),
+        (0..5_usize, prop::collection::vec(topic.clone(), 0..20))
+            .prop_map(|(shard, topics)| Step::Prefetch(shard, topics)),
         (0..5_usize, topic, any::<bool>())
             .prop_map(|(shard, topic, at_once)| Step::Publish(shard, topic, at_once)),
         (0..5_u8, 0..3_u32, filter, any::<bool>())
@@ -266,6 +321,8 @@ proptest! {
                     let local = cache.local_matches(key(&topic), index).to_vec();
                     world.check_local(shard % count, &topic, &local);
                 }
+                Step::Guess(shard, topic) => world.guess(shard % count, &topic),
+                Step::Prefetch(shard, topics) => world.prefetch(shard % count, &topics),
                 Step::Publish(shard, topic, at_once) => {
                     world.publish(shard % count, &topic, at_once);
                 }
@@ -282,6 +339,7 @@ proptest! {
 fn a_route_that_was_asked_for_before_a_change_is_asked_for_again() {
     let mut world = World::new(2);
     let publisher = 1 - key("a/b").owner(2).0;
+    world.toggle(1 - publisher, 0, "a/b", Mark::Transient);
     world.publish(publisher.into(), "a/b", false);
     assert!(world.answer(0), "one owner is asked");
     // The answer is on its way while a client of the publisher's own shard subscribes.
@@ -294,6 +352,41 @@ fn a_route_that_was_asked_for_before_a_change_is_asked_for_again() {
         world.asked.is_empty(),
         "a second publish needs no other shard"
     );
+}
+
+#[test]
+fn prefetched_routes_need_no_other_shard_even_after_the_next_prefetch() {
+    let mut world = World::new(2);
+    let publisher = usize::from(1 - key("a").owner(2).0);
+    world.toggle(0, 0, "a/+", Mark::Transient);
+    world.prefetch(publisher, &["a/1".into(), "a/2".into()]);
+    world.publish(publisher, "a/1", false);
+    world.prefetch(publisher, &["a/3".into()]);
+    world.publish(publisher, "a/2", false);
+    world.publish(publisher, "a/3", false);
+    assert!(world.asked.is_empty());
+    world.publish(publisher, "a/4", false);
+    assert_eq!(world.asked.len(), 1);
+}
+
+#[test]
+fn topics_that_come_back_displace_stale_ones_and_others_do_not() {
+    let mut world = World::new(1);
+    let limits = RouteCacheLimits {
+        entries_max: 256,
+        bytes_max: 1 << 20,
+    };
+    world.shards[0].cache = RouteCache::new(SEED, limits);
+    let publish = |world: &mut World, prefix: &str, count: usize| {
+        (0..count).for_each(|number| world.publish(0, &format!("{prefix}/{number}"), true));
+        let topics = (0..20).map(|number| format!("hot/{number}"));
+        let is_cached = |topic: &String| world.shards[0].cache.topic(key(topic).hash()).is_some();
+        topics.filter(is_cached).count()
+    };
+    publish(&mut world, "stale", 256);
+    let rounds: Vec<_> = (0..5).map(|_| publish(&mut world, "hot", 20)).collect();
+    assert_eq!(rounds[4], 20, "{rounds:?}");
+    assert_eq!(publish(&mut world, "once", 10_000), 20);
 }
 
 #[test]

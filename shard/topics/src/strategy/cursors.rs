@@ -17,10 +17,12 @@ pub struct Cursors {
 #[derive(Clone, Copy, Debug, Default)]
 struct Turn {
     next: u32,
+    /// The number of members when it was last the group's turn, and their [`stride`].
+    stride: (usize, usize),
     sticky: Option<ShardId>,
 }
 
-/// Shared subscriptions whose turn is remembered, 24 bytes each. Full: all turns start afresh.
+/// Shared subscriptions whose turn is remembered, 32 bytes each. Full: all turns start afresh.
 const TURNS_MAX: usize = 1 << 16;
 
 impl Cursors {
@@ -65,7 +67,10 @@ impl Cursors {
         if pick.strategy == Strategy::Sticky && turn.sticky.is_some_and(wanted) {
             return turn.sticky;
         }
-        let place = spread(turn.next as usize % total, total);
+        if turn.stride.0 != total {
+            turn.stride = (total, stride(total));
+        }
+        let place = turn.next as usize % total * turn.stride.1 % total;
         turn.next = turn.next.wrapping_add(1);
         turn.sticky = at(&group.shards, weight, place);
         turn.sticky
@@ -94,15 +99,15 @@ fn at(
     None
 }
 
-/// Turn `turn` of a cycle of `total`: every place once in a cycle, and neighbours far apart, so that
+/// The distance between turns in a cycle of `total`: every place comes once in a cycle, and neighbours are far apart, so that
 /// a shard's turns don't come all in a row.
-fn spread(turn: usize, total: usize) -> usize {
+fn stride(total: usize) -> usize {
     // `total + 1` is coprime to `total`, so the search ends there at the latest.
     let mut stride = (total * 5 / 8).max(1);
     while !coprime(stride, total) {
         stride += 1;
     }
-    turn * stride % total
+    stride
 }
 
 fn coprime(mut left: usize, mut right: usize) -> bool {

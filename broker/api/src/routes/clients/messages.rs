@@ -34,9 +34,9 @@ pub(crate) struct ClientMessages {
 impl From<MessageView> for ClientMessage {
     fn from(view: MessageView) -> Self {
         Self {
-            topic: view.message.topic().as_str().to_owned(),
+            topic: view.topic,
             qos: view.qos.bits(),
-            payload_size: view.message.payload().len(),
+            payload_size: view.payload_bytes,
             publish_at: time::text(view.since),
             expire_at: view.until.map(time::text),
         }

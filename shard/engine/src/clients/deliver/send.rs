@@ -9,6 +9,7 @@ use crate::clients::Clients;
 use crate::clients::tap::Dropped;
 use crate::interface::{Cause, Output, Outputs};
 use crate::key::ConnectionKey;
+use crate::metrics::Traffic;
 use crate::routing::{DeliveryOptions, Encoded, Envelope};
 
 impl Clients {
@@ -142,6 +143,6 @@ impl Clients {
         }
         self.counters.packets_sent += 1;
         self.counters.count_publish_sent(qos);
-        self.add_unsent(connection, encoded.packet_bytes, (1, 0));
+        self.add_unsent(connection, encoded.packet_bytes, Traffic::of_messages(1));
     }
 }

@@ -6,6 +6,7 @@ use wire_mqtt::{AckKind, PacketId, ReasonCode, Version, encode_ack};
 use crate::clients::Clients;
 use crate::interface::Outputs;
 use crate::key::ConnectionKey;
+use crate::metrics::Traffic;
 use crate::persistence::{AckQueue, DurableWaiter, QueuedPacket, Watermarks};
 use crate::routing::{DeliveryOptions, Envelope};
 
@@ -157,9 +158,11 @@ impl Clients {
             QueuedPacket::Bytes(_)
             | QueuedPacket::Connack(_)
             | QueuedPacket::Promise(_)
-            | QueuedPacket::Puback(..) => self.sent_now(key, (0, 1), start, out),
-            QueuedPacket::Once(_) => self.sent_now(key, (1, 0), start, out),
-            QueuedPacket::Pubacks(count) => self.sent_now(key, (0, count), start, out),
+            | QueuedPacket::Puback(..) => self.sent_now(key, Traffic::of_others(1), start, out),
+            QueuedPacket::Once(_) => self.sent_now(key, Traffic::of_messages(1), start, out),
+            QueuedPacket::Pubacks(count) => {
+                self.sent_now(key, Traffic::of_others(count), start, out);
+            }
             QueuedPacket::Publish(id) => self.publish_waited(key, id, out),
         }
     }

@@ -1,56 +1,62 @@
 //! Consecutive simple publishes of one client on one topic, delivered as one batch.
 
-use shard_topics::Entry;
 use wire_message::Qos;
-use wire_mqtt::{PlainPublish, Version};
+use wire_mqtt::{RawPublish, Version};
 
 use super::FastPublish;
-use crate::access::DecisionReason;
 use crate::clients::Clients;
 use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::{PACKETS_BYTES_MAX, PACKETS_PER_TURN_MAX, SHARED_PAYLOAD_MIN};
-use crate::routing::index;
+use crate::routing::{Receivers, index};
 
 impl<'a> FastPublish<'_, 'a> {
-    /// Has publishes go with this one, which stands at the start of `input`, if it has quality of service 0: those behind it
-    /// that have the same and are on the same topic. None of them is larger than `packet_bytes_max`. Gives their number.
-    #[inline]
-    pub(super) fn gather(&mut self, input: &'a [u8], packet_bytes_max: u32) -> u32 {
-        if input.len() > self.packet.len() && self.plain.qos == Qos::AtMostOnce {
-            self.gather_all(input, packet_bytes_max)
-        } else {
-            1
+    /// Adds the publishes that follow this one at the start of `input`, while they have QoS 0, the same topic, flags and properties, and
+    /// at most `packet_bytes_max` bytes each.
+    #[expect(
+        clippy::inline_always,
+        reason = "the call would cost more than the test"
+    )]
+    #[inline(always)]
+    pub(super) fn gather(&mut self, input: &'a [u8], packet_bytes_max: u32) {
+        if self.plain.qos == Qos::AtMostOnce
+            && may_repeat(self.plain.topic, &input[self.packet.len()..])
+        {
+            let first = (self.plain, self.packet.len());
+            let (bytes, count) = gathered(input, first, self.sender.version, packet_bytes_max);
+            (self.packet, self.count) = (&input[..bytes], count);
         }
-    }
-
-    #[inline(never)]
-    fn gather_all(&mut self, input: &'a [u8], packet_bytes_max: u32) -> u32 {
-        let first = (self.plain, self.packet.len());
-        let version = self.sender.version;
-        let (bytes, count) = gathered(input, first, version, packet_bytes_max, PACKETS_BYTES_MAX);
-        self.packet = &input[..bytes];
-        count
     }
 }
 
-/// How many bytes and packets of `input` are publishes that go with the first one, which has quality of service 0: at most
-/// `room` bytes.
+/// A cheap test for whether `next` can be a packet on `topic`: the topic's last byte is in its place. Packets of 16 KiB and more
+/// fail it, and would not fit a batch.
 #[inline]
-pub(super) fn gathered(
+fn may_repeat(topic: &[u8], next: &[u8]) -> bool {
+    let (Some(last), Some(places)) = (topic.last(), next.get(topic.len() + 3..)) else {
+        return false;
+    };
+    let is_short = next.get(1).is_some_and(|length| *length < 0x80);
+    places.get(usize::from(!is_short)) == Some(last)
+}
+
+/// How many bytes and packets of `input` go with the first one.
+#[inline(never)]
+fn gathered(
     input: &[u8],
-    (first, bytes): (&PlainPublish<'_>, usize),
+    (first, bytes): (&RawPublish<'_>, usize),
     version: Version,
     packet_bytes_max: u32,
-    room: usize,
 ) -> (usize, u32) {
     let (mut bytes, mut count) = (bytes, 1);
-    while let Some((plain, size)) = PlainPublish::parse(&input[bytes..], version)
+    while let Some((plain, size)) = RawPublish::parse(&input[bytes..], version)
         && plain.topic == first.topic
-        && plain.qos == Qos::AtMostOnce
+        && plain.properties.len() == first.properties.len()
+        && (plain.properties.is_empty() || plain.properties == first.properties)
+        && (plain.qos, plain.retain) == (Qos::AtMostOnce, first.retain)
         && size <= packet_bytes_max
         && plain.payload.len() < SHARED_PAYLOAD_MIN
-        && bytes + size as usize <= room
+        && bytes + size as usize <= PACKETS_BYTES_MAX
         && (count as usize) < PACKETS_PER_TURN_MAX
     {
         bytes += size as usize;
@@ -68,46 +74,40 @@ impl Clients {
         }
     }
 
-    /// Delivers a client's publish at the start of `input`, with those that can be [gathered](FastPublish::gather), and counts them and
-    /// what became of them; their size.
+    /// Delivers and counts a client's [gathered](FastPublish::gather) publishes, of which the `first` bytes were admitted. Returns
+    /// their size.
     #[inline(never)]
-    pub(super) fn publish_several<'a>(
+    pub(super) fn publish_several(
         &mut self,
-        (key, input, packet_bytes_max): (ConnectionKey, &'a [u8], u32),
-        mut fast: FastPublish<'_, 'a>,
-        basis: DecisionReason,
-        filter: Entry<'_>,
+        (key, first): (ConnectionKey, usize),
+        mut fast: FastPublish<'_, '_>,
+        receivers: Receivers<'_>,
         refused: &mut Vec<SessionKey>,
         out: &mut Outputs,
     ) -> u32 {
-        let first = fast.packet.len();
-        let count = fast.gather_all(input, packet_bytes_max);
         let bytes = fast.packet.len();
-        self.count_batched(key, bytes - first, count - 1);
-        self.counters.count_right(basis, count);
-        self.count_fast_publishes(bytes, Qos::AtMostOnce, count);
-        self.deliver_several((&mut fast, count), filter, refused, out);
+        self.count_batched(key, bytes - first, fast.count - 1);
+        self.count_fast_publishes(bytes, Qos::AtMostOnce, fast.count);
+        self.deliver_several(&mut fast, receivers, refused, out);
         index(bytes)
     }
 
-    /// Delivers publishes that were gathered to all subscribers to a filter, and counts the receivers; those whose sessions are
-    /// to go are `refused`.
+    /// Delivers gathered publishes, and counts the deliveries. Sessions that are to be disconnected are `refused`.
     pub(super) fn deliver_several(
         &mut self,
-        (fast, count): (&mut FastPublish<'_, '_>, u32),
-        filter: Entry<'_>,
+        fast: &mut FastPublish<'_, '_>,
+        receivers: Receivers<'_>,
         refused: &mut Vec<SessionKey>,
         out: &mut Outputs,
     ) {
-        if count == 1 {
-            self.deliver_to_filter(fast, filter, refused, out);
+        if fast.count == 1 {
+            self.deliver_to_few(fast, receivers, refused, out);
             return self.count_fast_deliveries(fast);
         }
-        fast.count = count;
-        filter.for_each_subscriber(|subscriber| {
+        receivers.for_each(|subscriber| {
             refused.extend(self.deliver_fast::<true>(fast, &subscriber, out));
         });
-        fast.sent *= u64::from(count);
+        fast.sent *= u64::from(fast.count);
         self.count_fast_deliveries(fast);
         if !self.apart.is_empty() {
             self.deliver_apart(fast, refused, out);
@@ -124,7 +124,7 @@ impl Clients {
     ) {
         let mut subscribers = core::mem::take(&mut self.apart);
         let mut rest = together.packet;
-        while let Some((plain, size)) = PlainPublish::parse(rest, together.sender.version) {
+        while let Some((plain, size)) = RawPublish::parse(rest, together.sender.version) {
             let (packet, behind) = rest.split_at(size as usize);
             let topic = (together.topic, together.hash);
             let mut fast = FastPublish::new(packet, &plain, together.sender, topic);

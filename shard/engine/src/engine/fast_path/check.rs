@@ -1,16 +1,16 @@
 //! The admission check that all fast paths share: whether the packet is a simple PUBLISH, and the client may send it now.
 
 use shard_session::{Arrival, InboundLimits};
-use shard_topics::Current;
+use shard_topics::{Current, TopicKey};
 use wire_message::{Instant, Qos, TopicRef};
-use wire_mqtt::{PlainPublish, Version};
+use wire_mqtt::{RawPublish, Version};
 
 use crate::access::{AclAction, Authorizer, DecisionReason, Permission};
-use crate::clients::{Backpressure, Clients, Connection, Listeners, Session};
+use crate::clients::{Backpressure, Clients, Connection, Listeners, Session, keeps_limits};
 use crate::interface::BatchOrigin;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::SHARED_PAYLOAD_MIN;
-use crate::settings::MqttSettings;
+use crate::settings::{MqttSettings, Settings};
 
 /// A PUBLISH whose connection and form suit a fast path. The path looks at its route, and then calls [`Self::admit`].
 pub(super) struct FastCheck<'a> {
@@ -18,6 +18,7 @@ pub(super) struct FastCheck<'a> {
     connection: &'a mut Connection,
     pub(super) session: &'a mut Session,
     pub(super) mqtt: &'a MqttSettings,
+    settings: &'a Settings,
     listeners: &'a Listeners,
     authorizer: &'a mut Authorizer,
     backpressure: &'a mut Backpressure,
@@ -35,7 +36,8 @@ struct Acl<'a> {
 }
 
 impl Clients {
-    /// Parses the PUBLISH at the start of `input`, if it is a simple one and the connection `is_ready`. Changes nothing.
+    /// Parses the PUBLISH at the start of `input`, if it is a simple one with this RETAIN flag and the connection `is_ready`.
+    /// Changes nothing.
     #[expect(
         clippy::inline_always,
         reason = "the references must stay in registers"
@@ -44,17 +46,17 @@ impl Clients {
     pub(super) fn check_fast<'p>(
         &mut self,
         key: ConnectionKey,
-        input: &'p [u8],
+        (input, retain): (&'p [u8], bool),
         is_ready: impl FnOnce(&Connection) -> bool,
-    ) -> Option<(FastCheck<'_>, PlainPublish<'p>, &'p [u8])> {
+    ) -> Option<(FastCheck<'_>, RawPublish<'p>, &'p [u8])> {
         let connection = self.connections.get_mut(key)?;
         let session = connection.session?;
         if !connection.is_free() || !is_ready(connection) || connection.mounted || !self.fast {
             return None;
         }
-        let (plain, size) = PlainPublish::parse(input, connection.version)?;
+        let (plain, size) = RawPublish::parse(input, connection.version)?;
         let mqtt = self.settings.zone(connection.zone);
-        if is_special(&plain, size, mqtt) {
+        if plain.retain != retain || is_special(&plain, size, mqtt) {
             return None;
         }
         let check = FastCheck {
@@ -62,6 +64,7 @@ impl Clients {
             connection,
             session: self.sessions.get_mut(session)?,
             mqtt,
+            settings: &self.settings,
             listeners: &self.listeners,
             authorizer: &mut self.authorizer,
             backpressure: &mut self.backpressure,
@@ -70,9 +73,40 @@ impl Clients {
         };
         Some((check, plain, input.get(..size as usize)?))
     }
+
+    /// Whether the ACL allows a retained publish without asking the control plane. Nothing is counted.
+    pub(crate) fn is_allowed_to_retain(
+        &mut self,
+        key: ConnectionKey,
+        topic: TopicKey<'_>,
+        qos: Qos,
+    ) -> bool {
+        let Some(connection) = self.connections.get(key) else {
+            return false;
+        };
+        let Some(session) = connection.session.and_then(|key| self.sessions.get(key)) else {
+            return false;
+        };
+        let mut acl = Acl {
+            key,
+            hash: topic.hash(),
+            authorizer: &mut self.authorizer,
+            listeners: &self.listeners,
+        };
+        let publish = (topic.topic(), qos, true);
+        !acl.authorizer.is_restricted()
+            || session
+                .may_publish(publish, connection, &mut acl, self.now)
+                .is_some()
+    }
 }
 
 impl FastCheck<'_> {
+    /// Whether a topic that is not in the route cache is within the limits on topics.
+    pub(super) fn allows(&self, topic: TopicRef<'_>) -> bool {
+        keeps_limits(topic.as_str(), &self.settings.mqtt)
+    }
+
     /// Whether a subscriber to the topic blocks publishers.
     #[inline]
     pub(super) fn is_blocked(&mut self, current: &Current<'_>) -> bool {
@@ -89,10 +123,15 @@ impl FastCheck<'_> {
     #[inline(always)]
     pub(super) fn admit(
         self,
-        plain: &PlainPublish<'_>,
+        plain: &RawPublish<'_>,
         current: &Current<'_>,
     ) -> Option<(SessionKey, BatchOrigin, DecisionReason)> {
         let (session, connection, now) = (self.session, self.connection, self.now);
+        if !plain.properties.is_empty()
+            && (self.mqtt.payload_format_validated || !plain.is_forwardable())
+        {
+            return None;
+        }
         let basis = if self.authorizer.is_restricted() {
             let mut acl = Acl {
                 key: self.keys.0,
@@ -100,7 +139,12 @@ impl FastCheck<'_> {
                 authorizer: self.authorizer,
                 listeners: self.listeners,
             };
-            session.may_publish(plain, current.topic, connection, &mut acl, now)?
+            session.may_publish(
+                (current.topic, plain.qos, plain.retain),
+                connection,
+                &mut acl,
+                now,
+            )?
         } else {
             DecisionReason::Freedom
         };
@@ -114,18 +158,18 @@ impl FastCheck<'_> {
     }
 }
 
-/// Whether a publish is too large for the fast path, or to a topic of the broker.
+/// Whether a publish is too large for the fast path, to a topic of the broker, or by alias.
 #[inline]
-pub(super) fn is_special(plain: &PlainPublish<'_>, size: u32, mqtt: &MqttSettings) -> bool {
+pub(super) fn is_special(plain: &RawPublish<'_>, size: u32, mqtt: &MqttSettings) -> bool {
     size > mqtt.connect.packet_bytes_max
         || plain.payload.len() >= SHARED_PAYLOAD_MIN
-        || plain.topic.first() == Some(&b'$')
+        || plain.topic.first().is_none_or(|first| *first == b'$')
 }
 
 impl Connection {
     /// Whether it has neither a parked packet nor a rate limit.
     #[inline]
-    pub(super) const fn is_free(&self) -> bool {
+    pub(crate) const fn is_free(&self) -> bool {
         self.pending.is_none() && self.throttle.is_none()
     }
 }
@@ -136,16 +180,15 @@ impl Session {
     #[inline(never)]
     fn may_publish(
         &self,
-        plain: &PlainPublish<'_>,
-        topic: TopicRef<'_>,
+        (topic, qos, retain): (TopicRef<'_>, Qos, bool),
         connection: &Connection,
         acl: &mut Acl<'_>,
         now: Instant,
     ) -> Option<DecisionReason> {
         let intent = AclAction::Publish {
             topic: topic.as_str(),
-            qos: plain.qos,
-            retain: false,
+            qos,
+            retain,
         };
         let whose = (acl.key, connection.peer);
         // Others are asked only where the rules say nothing, so their answer spares the rules. It does not if the rules may
@@ -175,7 +218,7 @@ impl Session {
     #[inline(always)]
     pub(super) fn admits(
         &mut self,
-        plain: &PlainPublish<'_>,
+        plain: &RawPublish<'_>,
         connection: &Connection,
         mqtt: &MqttSettings,
         now: Instant,

@@ -3,19 +3,18 @@
 //! The publishes of one call share a frame. Their acknowledgements wait in the connection's ack queue until those nodes have
 //! confirmed it, so this path also takes the publishes that follow while that queue exists.
 
-use shard_topics::Current;
-use wire_message::{Qos, ShardId};
-use wire_mqtt::{AckKind, PlainPublish, ReasonCode};
+use shard_topics::Route;
+use wire_message::{Qos, ShardId, TopicRef};
+use wire_mqtt::{AckKind, RawPublish, ReasonCode};
 
 use super::FastPublish;
-use super::batch::gathered;
 use super::check::is_special;
 use crate::clients::Connection;
 use crate::engine::Engine;
 use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::Watermarks;
-use crate::routing::index;
+use crate::routing::Receivers;
 
 impl Engine {
     /// Takes the PUBLISH at the start of `input` if it is such a one, and gives its size; `None` if it
@@ -31,11 +30,17 @@ impl Engine {
         let refused = &mut self.refused;
         let is_congested = clients.store.journal().is_congested();
         let has_room = |it: &Connection| !it.acks.as_ref().is_some_and(|acks| acks.is_full());
-        let (mut check, plain, packet) = clients.check_fast(key, input, has_room)?;
-        let (current, index) = self.router.current(plain.topic, info)?;
+        let (mut check, plain, packet) = clients.check_fast(key, (input, false), has_room)?;
+        let allows = |it: TopicRef<'_>| check.allows(it);
+        let (current, index) = self
+            .router
+            .current(plain.topic, info, (plain.qos, allows))?;
         let (here, route, hash) = (info.shard, current.route, current.hash);
         let is_held = plain.qos != Qos::AtMostOnce && (is_congested || check.is_blocked(&current));
-        if is_held || !is_for_nodes(&current, info.shards) || !rings.have_room(&route.shards, here)
+        if is_held
+            || !plain.properties.is_empty()
+            || !is_for_nodes(route, info.shards)
+            || !rings.have_room(&route.shards, here)
         {
             return None;
         }
@@ -43,20 +48,25 @@ impl Engine {
         if plain.qos == Qos::ExactlyOnce && check.session.is_stored() {
             return None;
         }
+        let local = if route.shards.contains(here) {
+            current.local
+        } else {
+            &[]
+        };
+        let receivers = Receivers::of(local, index, &mut self.receivers)?;
         let is_strict = check.is_strict();
         let (session_key, sender, basis) = check.admit(&plain, &current)?;
         clients.counters.count_right(basis, 1);
         let mut fast = FastPublish::new(packet, &plain, &sender, (current.topic, hash));
-        let goes_on = input.len() > packet.len() && plain.qos != Qos::ExactlyOnce;
+        let goes_on = input.len() > packet.len() && plain.qos == Qos::AtLeastOnce;
         let run = goes_on.then_some((plain.topic, basis));
         let to = (&route.shards, here);
         clients.counters.messages_forward += rings.collect_all(to, sender, packet, run, out);
         let mut waits = Watermarks::NONE;
         let nodes = route.persistent.iter().filter(|_| is_strict);
         nodes.for_each(|node| waits.add(node, rings.await_collected(node)));
-        let filter = current.local.first();
-        if let Some(filter) = filter.filter(|_| route.shards.contains(here)) {
-            clients.deliver_to_filter(&mut fast, index.filter(*filter), refused, out);
+        if !receivers.is_empty() {
+            clients.deliver_to_all(&mut fast, receivers, refused, out);
         }
         clients.count_fast_publish(&fast);
         clients.count_fast_deliveries(&fast);
@@ -69,7 +79,7 @@ impl Engine {
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
-        plain: &PlainPublish<'_>,
+        plain: &RawPublish<'_>,
         waits: Watermarks,
         out: &mut Outputs,
     ) {
@@ -100,57 +110,48 @@ impl Engine {
         clients.send_ack_after(key, (kind, id, ReasonCode::Success), waits, out);
     }
 
-    /// Takes the PUBLISH at the start of `input` if it is like the one before it, which went to one other node or shard only,
-    /// with those that follow and are like it if nobody acknowledges them; their size, or `None` if it is not, and nothing was
-    /// done.
+    /// Takes the QoS 1 PUBLISH at the start of `input` if it is like the one before it, which went to one other node only, and
+    /// gives its size; `None` if it is not, and nothing was done.
     #[inline(never)]
     pub(super) fn extend_batch_fast(&mut self, key: ConnectionKey, input: &[u8]) -> Option<u32> {
         let (sender, to) = self.rings.run(input)?;
         let (clients, rings) = (&mut self.clients, &mut self.rings);
-        let (plain, size) = PlainPublish::parse(input, sender.version)?;
-        let mut bytes = size as usize;
+        let (plain, size) = RawPublish::parse(input, sender.version)?;
+        let (bytes, (_, id)) = (size as usize, plain.packet_id?);
         let connection = clients.connections.get(key)?;
         let mqtt = clients.settings.zone(connection.zone);
         let room = rings.room_in_run(to, plain.topic);
-        if is_special(&plain, size, mqtt) || room < bytes {
+        if is_special(&plain, size, mqtt) || !plain.properties.is_empty() || room < bytes {
             return None;
         }
-        let mut count = 1;
-        if let Some((_, id)) = plain.packet_id {
-            let session_key = connection.session?;
-            let session = clients.sessions.get_mut(session_key)?;
-            let acks = connection.acks.as_ref();
-            let has_place = acks.map_or(!connection.strict, |acks| !acks.is_full());
-            if !has_place || !session.admits(&plain, connection, mqtt, sender.now) {
+        let session_key = connection.session?;
+        let session = clients.sessions.get_mut(session_key)?;
+        let acks = connection.acks.as_ref();
+        let has_place = acks.map_or(!connection.strict, |acks| !acks.is_full());
+        if !has_place || !session.admits(&plain, connection, mqtt, sender.now) {
+            return None;
+        }
+        if acks.is_none() {
+            clients.answer_fast_publish(session_key, &plain, sender.version);
+        } else {
+            let waits = Watermarks::on(to, rings.await_collected(to));
+            if !clients.join_ack_queue(key, &waits, id) {
                 return None;
             }
-            if acks.is_none() {
-                clients.answer_fast_publish(session_key, &plain, sender.version);
-            } else {
-                let waits = Watermarks::on(to, rings.await_collected(to));
-                if !clients.join_ack_queue(key, &waits, id) {
-                    return None;
-                }
-            }
-        } else {
-            let size_max = mqtt.connect.packet_bytes_max;
-            (bytes, count) = gathered(input, (&plain, bytes), sender.version, size_max, room);
         }
         rings.prolong(to, &input[..bytes]);
-        clients.count_batched(key, bytes, count);
-        clients.counters.messages_forward += u64::from(count);
-        clients.counters.count_right(rings.basis(), count);
-        clients.count_fast_publishes(bytes, plain.qos, count);
-        Some(index(bytes))
+        clients.count_batched(key, bytes, 1);
+        clients.counters.messages_forward += 1;
+        clients.counters.count_right(rings.basis(), 1);
+        clients.count_fast_publishes(bytes, plain.qos, 1);
+        Some(size)
     }
 }
 
 /// Whether a topic is wanted by other nodes, and stored by no session here.
-fn is_for_nodes(current: &Current<'_>, shards: usize) -> bool {
-    let Current { route, local, .. } = current;
+fn is_for_nodes(route: &Route, shards: usize) -> bool {
     let is_node = |shard: ShardId| shard.index() >= shards;
     route.groups.is_empty()
-        && local.len() <= 1
         && route.persistent.iter().all(is_node)
         && route.shards.iter().any(is_node)
 }

@@ -1,7 +1,6 @@
 //! The fast path for QoS 1 publishes to persistent sessions of this shard.
 
-use shard_topics::Entry;
-use wire_message::Qos;
+use wire_message::TopicRef;
 use wire_mqtt::{AckKind, ReasonCode};
 
 use super::FastPublish;
@@ -9,6 +8,10 @@ use crate::clients::Clients;
 use crate::engine::Engine;
 use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
+use crate::routing::Receivers;
+
+/// The first byte of a QoS 1 PUBLISH without DUP and RETAIN.
+const PUBLISH_QOS1: u8 = 0x32;
 
 impl Engine {
     /// Takes the PUBLISH at the start of `input` if it is such a one, and gives its size; `None` if it
@@ -20,26 +23,27 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<usize> {
         let (clients, info) = (&mut self.clients, &self.info);
-        if clients.store.journal().is_congested() {
+        if input.first() != Some(&PUBLISH_QOS1) || clients.store.journal().is_congested() {
             return None;
         }
-        let (mut check, plain, packet) = clients.check_fast(key, input, |_| true)?;
-        if plain.qos != Qos::AtLeastOnce {
-            return None;
-        }
-        let (current, index) = self.router.current(plain.topic, info)?;
-        let (route, &[filter]) = (current.route, current.local) else {
-            return None;
-        };
+        let (mut check, plain, packet) = clients.check_fast(key, (input, false), |_| true)?;
+        let allows = |it: TopicRef<'_>| check.allows(it);
+        let (current, index) = self
+            .router
+            .current(plain.topic, info, (plain.qos, allows))?;
+        let route = current.route;
         let alone = route.shards.is_only(info.shard) && route.groups.is_empty();
         if !alone || route.persistent.is_empty() || check.is_blocked(&current) {
+            return None;
+        }
+        let receivers = Receivers::of(current.local, index, &mut self.receivers)?;
+        if receivers.is_empty() {
             return None;
         }
         let (_, sender, basis) = check.admit(&plain, &current)?;
         clients.counters.count_right(basis, 1);
         let mut fast = FastPublish::new(packet, &plain, &sender, (current.topic, current.hash));
-        let (filter, refused) = (index.filter(filter), &mut self.refused);
-        clients.deliver_and_store(key, &mut fast, filter, refused, out);
+        clients.deliver_and_store(key, &mut fast, receivers, &mut self.refused, out);
         clients.count_fast_publish(&fast);
         clients.count_fast_deliveries(&fast);
         Some(packet.len())
@@ -47,20 +51,18 @@ impl Engine {
 }
 
 impl Clients {
-    /// Delivers to the subscribers to a filter, and acknowledges what is stored when it is durable.
+    /// Delivers to all receivers, and acknowledges what is stored when it is durable.
     fn deliver_and_store(
         &mut self,
         key: ConnectionKey,
         fast: &mut FastPublish<'_, '_>,
-        filter: Entry<'_>,
+        receivers: Receivers<'_>,
         refused: &mut Vec<SessionKey>,
         out: &mut Outputs,
     ) {
         let before = self.store.journal().operations();
-        let stored = filter.subscribers();
-        let stored = stored.filter(|one| one.subscription.persistent);
-        self.begin_message(stored.take(2).count());
-        filter.for_each_subscriber(|subscriber| {
+        self.begin_message(receivers.persistent_count());
+        receivers.for_each(|subscriber| {
             refused.extend(self.deliver_fast::<false>(fast, &subscriber, out));
         });
         let now = self.now;

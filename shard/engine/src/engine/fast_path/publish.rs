@@ -1,20 +1,20 @@
 //! The fast path for publishes to non-persistent sessions of this node.
 
-use shard_topics::Entry;
-use wire_message::Qos;
-use wire_mqtt::{AckKind, PlainPublish, ReasonCode, Version, encode_ack};
+use wire_message::{Qos, ShardId, TopicRef};
+use wire_mqtt::{AckKind, RawPublish, ReasonCode, Version, encode_ack};
 
 use super::FastPublish;
 use crate::clients::Clients;
 use crate::engine::Engine;
 use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
+use crate::routing::Receivers;
 
 impl Engine {
     /// Takes the PUBLISH at the start of `input` if it is a simple one, with those like it that follow, and gives their size;
-    /// `None` if it is not, and nothing was done.
+    /// `None` if it is not, and nothing was done. `RETAINED` ones must have been stored.
     #[inline]
-    pub(super) fn publish_fast(
+    pub(super) fn publish_fast<const RETAINED: bool>(
         &mut self,
         key: ConnectionKey,
         input: &[u8],
@@ -22,69 +22,102 @@ impl Engine {
     ) -> Option<u32> {
         let (clients, info, rings) = (&mut self.clients, &self.info, &mut self.rings);
         let refused = &mut self.refused;
-        let (mut check, plain, packet) = clients.check_fast(key, input, |it| it.acks.is_none())?;
-        let (current, index) = self.router.current(plain.topic, info)?;
-        let (hash, route, local) = (current.hash, current.route, current.local);
-        if local.len() > 1 {
-            return None;
-        }
-        let here = info.shard;
+        let (mut check, plain, packet) =
+            clients.check_fast(key, (input, RETAINED), |it| it.acks.is_none())?;
+        let allows = |it: TopicRef<'_>| check.allows(it);
+        let (current, index) = self
+            .router
+            .current(plain.topic, info, (plain.qos, allows))?;
+        let (here, hash, route) = (info.shard, current.hash, current.route);
         let alone = info.epochs.is_alone() || route.shards.is_only(here);
-        let filter = (local.first().copied()).filter(|_| alone || route.shards.contains(here));
-        let reachable = alone || rings.have_room(&route.shards, here);
         let waits = plain.qos != Qos::AtMostOnce
             && (!route.persistent.is_empty() || check.is_blocked(&current));
-        if waits || !route.groups.is_empty() || !reachable || alone && filter.is_none() {
+        let is_node = |to: ShardId| to.index() >= info.shards;
+        let reachable = alone
+            || rings.have_room(&route.shards, here)
+                && (plain.is_plain() || !route.shards.iter().any(is_node));
+        if waits || !route.groups.is_empty() || !reachable {
+            return None;
+        }
+        let local = if alone || route.shards.contains(here) {
+            current.local
+        } else {
+            &[]
+        };
+        let receivers = Receivers::of(local, index, &mut self.receivers)?;
+        if alone && receivers.is_empty() {
             return None;
         }
         let size_max = check.mqtt.connect.packet_bytes_max;
         let (session_key, sender, basis) = check.admit(&plain, &current)?;
         let mut fast = FastPublish::new(packet, &plain, &sender, (current.topic, hash));
-        if input.len() > packet.len()
-            && alone
-            && plain.qos == Qos::AtMostOnce
-            && let Some(filter) = filter
-        {
-            let input = (key, input, size_max);
-            let filter = index.filter(filter);
-            return Some(clients.publish_several(input, fast, basis, filter, refused, out));
-        }
-        clients.counters.count_right(basis, 1);
+        fast.gather(input, size_max);
+        clients.counters.count_right(basis, fast.count);
         if !alone {
-            let goes_on = input.len() > packet.len() && plain.qos == Qos::AtMostOnce;
-            let run = goes_on.then_some((plain.topic, basis));
-            let to = (&route.shards, here);
-            clients.counters.messages_forward += rings.collect_all(to, sender, packet, run, out);
+            let others = rings.collect_all((&route.shards, here), sender, fast.packet, None, out);
+            clients.counters.messages_forward += others * u64::from(fast.count);
+            if current.is_guess {
+                rings.mark_guess(&route.shards);
+            }
         }
-        if let Some(filter) = filter {
-            clients.deliver_to_few(&mut fast, index.filter(filter), refused, out);
+        if fast.count > 1 {
+            return Some(clients.publish_several(
+                (key, packet.len()),
+                fast,
+                receivers,
+                refused,
+                out,
+            ));
         }
+        clients.deliver_to_few(&mut fast, receivers, refused, out);
         clients.end_fast_publish(session_key, &fast);
         Some(crate::routing::index(packet.len()))
+    }
+
+    /// The same for QoS 0 publishes whose retained messages were stored ahead.
+    #[inline(never)]
+    pub(super) fn publish_retained(
+        &mut self,
+        key: ConnectionKey,
+        input: &[u8],
+        out: &mut Outputs,
+    ) -> Option<u32> {
+        let connection = self.clients.connections.get_mut(key)?;
+        let stored = connection
+            .pending
+            .as_ref()
+            .filter(|it| it.waiting.is_none())?;
+        let input = input.get(..stored.retained.forwardable_bytes()?)?;
+        let pending = connection.pending.take();
+        let size = self.publish_fast::<true>(key, input, out);
+        let connection = self.clients.connections.get_mut(key)?;
+        connection.pending = pending;
+        connection.consume(size?);
+        size
     }
 }
 
 impl Clients {
-    /// Delivers to all subscribers to a filter, which most often is one; those whose sessions are to go are `refused`.
+    /// Delivers to all receivers, which most often is one; those whose sessions are to go are `refused`.
     #[expect(
         clippy::inline_always,
         reason = "the call would take a thirtieth of the instructions of a fast publish"
     )]
     #[inline(always)]
-    fn deliver_to_few(
+    pub(super) fn deliver_to_few(
         &mut self,
         fast: &mut FastPublish<'_, '_>,
-        filter: Entry<'_>,
+        receivers: Receivers<'_>,
         refused: &mut Vec<SessionKey>,
         out: &mut Outputs,
     ) {
-        if let Some(only) = filter.only_subscriber() {
+        if let Some(only) = receivers.only() {
             fast.is_for_one = fast.plain.qos != Qos::AtMostOnce;
             if let Some(session) = self.deliver_fast::<false>(fast, &only, out) {
                 refused.push(session);
             }
-        } else {
-            self.deliver_to_filter(fast, filter, refused, out);
+        } else if !receivers.is_empty() {
+            self.deliver_to_all(fast, receivers, refused, out);
         }
     }
 
@@ -102,7 +135,7 @@ impl Clients {
     pub(super) fn answer_fast_publish(
         &mut self,
         session: SessionKey,
-        plain: &PlainPublish<'_>,
+        plain: &RawPublish<'_>,
         version: Version,
     ) {
         let Some((_, id)) = plain.packet_id else {

@@ -1,56 +1,60 @@
 //! The fast path for batches of publishes from another shard or node.
 
-use wire_message::{Instant, Qos, ShardId};
-use wire_mqtt::PlainPublish;
+use wire_message::{Instant, Qos, ShardId, TopicRef};
+use wire_mqtt::RawPublish;
 
 use super::FastPublish;
+use crate::clients::keeps_limits;
 use crate::engine::Engine;
 use crate::interface::{Outputs, PublishBatchRef};
-use crate::routing::Envelope;
+use crate::routing::{Envelope, Receivers};
 
 impl Engine {
-    /// Delivers publishes that another shard sent to sessions of this one.
+    /// Delivers publishes that another shard sent to sessions of this one. Returns how many matched no filter.
     pub(crate) fn packets_forwarded(
         &mut self,
         packets: &PublishBatchRef<'_>,
         now: Instant,
         out: &mut Outputs,
-    ) {
-        let mut done = 0;
+    ) -> u64 {
+        let (mut done, mut unwanted) = (0, 0);
         while let Some((plain, packet)) = packets.parse(done) {
-            let size = self.packet_forwarded(packets, done, (packet, &plain), out);
-            if size.is_none() {
+            if let Some((size, dropped)) =
+                self.packet_forwarded(packets, done, (packet, &plain), out)
+            {
+                done += size;
+                unwanted += u64::from(dropped);
+            } else {
                 self.forwarded_on_general_path(packets, &plain, now, out);
+                done += packet.len();
             }
-            done += size.unwrap_or(packet.len());
         }
+        unwanted
     }
 
-    /// Delivers one of them, which begins at byte `at`, if its topic is known to match one filter or none, with those like it
-    /// that follow. Gives their size; `None` if that is not known, and nothing was done.
+    /// Delivers one of them, which begins at byte `at`, with those like it that follow, and gives their size and
+    /// how many matched no filter. `None` if subscriptions of a session overlap, and nothing was done.
     #[inline]
     fn packet_forwarded(
         &mut self,
         packets: &PublishBatchRef<'_>,
         at: usize,
-        (packet, plain): (&[u8], &PlainPublish<'_>),
+        (packet, plain): (&[u8], &RawPublish<'_>),
         out: &mut Outputs,
-    ) -> Option<usize> {
+    ) -> Option<(usize, u32)> {
         let (clients, refused) = (&mut self.clients, &mut self.refused);
         let (routes, index) = self.router.routes_mut();
-        let local = routes.current_local(plain.topic, index)?;
-        if local.matches.len() > 1 {
-            return None;
-        }
-        let Some(filter) = local.matches.first().copied() else {
-            return Some(packet.len());
-        };
+        let local = routes.current_local(plain.topic, plain.qos, index)?;
+        let receivers = Receivers::of(local.matches, index, &mut self.receivers)?;
         let sender = packets.sender;
         let mut fast = FastPublish::new(packet, plain, &sender, (local.topic, local.hash));
         fast.arrived_at = packets.arrived_at(clients.now);
-        let count = fast.gather(&packets.bytes[at..], u32::MAX);
-        clients.deliver_several((&mut fast, count), index.filter(filter), refused, out);
-        Some(fast.packet.len())
+        fast.gather(&packets.bytes[at..], u32::MAX);
+        clients.deliver_several(&mut fast, receivers, refused, out);
+        Some((
+            fast.packet.len(),
+            if receivers.is_empty() { fast.count } else { 0 },
+        ))
     }
 
     /// Sends another node's to all who want them on this one, from byte `done` on and up to the first for which something
@@ -63,7 +67,7 @@ impl Engine {
     ) {
         while let Some((plain, _)) = packets.parse(*done)
             && self
-                .topic_from_node(packets, plain.topic, done, out)
+                .topic_from_node(packets, (plain.topic, plain.qos), done, out)
                 .is_some()
         {}
     }
@@ -72,15 +76,16 @@ impl Engine {
     fn topic_from_node(
         &mut self,
         packets: &PublishBatchRef<'_>,
-        topic: &[u8],
+        (topic, qos): (&[u8], Qos),
         done: &mut usize,
         out: &mut Outputs,
     ) -> Option<()> {
         let (clients, info, rings) = (&mut self.clients, &self.info, &mut self.rings);
         let refused = &mut self.refused;
-        let (current, index) = self.router.current(topic, info)?;
+        let allows = |it: TopicRef<'_>| keeps_limits(it.as_str(), &clients.settings.mqtt);
+        let (current, index) = self.router.current(topic, info, (qos, allows))?;
         let (here, route) = (info.shard, current.route);
-        if !clients.fast || current.local.len() > 1 {
+        if !clients.fast {
             return None;
         }
         // The node has sent it to the others itself.
@@ -88,9 +93,12 @@ impl Engine {
         let others = || route.shards.iter().filter(|to| *to != here && is_near(to));
         let has_others = others().next().is_some();
         let is_stored = route.persistent.iter().any(|to| is_near(&to));
-        let filter = current.local.first().copied();
-        let filter = filter.filter(|_| route.shards.contains(here));
-        let filter = filter.map(|filter| index.filter(filter));
+        let local = if route.shards.contains(here) {
+            current.local
+        } else {
+            &[]
+        };
+        let receivers = Receivers::of(local, index, &mut self.receivers)?;
         let sender = packets.sender;
         while let Some((plain, packet)) = packets.parse(*done) {
             let is_acknowledged = plain.qos != Qos::AtMostOnce;
@@ -103,15 +111,14 @@ impl Engine {
             }
             let mut fast = FastPublish::new(packet, &plain, &sender, (current.topic, current.hash));
             fast.arrived_at = packets.arrived_at(clients.now);
-            let count = fast.gather(&packets.bytes[*done..], u32::MAX);
+            fast.gather(&packets.bytes[*done..], u32::MAX);
             *done += fast.packet.len();
-            clients.count_from_node(has_others || filter.is_some(), count);
+            clients.count_from_node(has_others || !receivers.is_empty(), fast.count);
             if has_others {
-                let receivers = rings.collect(others(), sender, fast.packet, out);
-                clients.counters.messages_forward += receivers * u64::from(count);
+                let shards = rings.collect(others(), sender, fast.packet, out);
+                clients.counters.messages_forward += shards * u64::from(fast.count);
             }
-            let Some(filter) = filter else { continue };
-            clients.deliver_several((&mut fast, count), filter, refused, out);
+            clients.deliver_several(&mut fast, receivers, refused, out);
         }
         Some(())
     }
@@ -120,7 +127,7 @@ impl Engine {
     fn forwarded_on_general_path(
         &mut self,
         packets: &PublishBatchRef<'_>,
-        plain: &PlainPublish<'_>,
+        plain: &RawPublish<'_>,
         now: Instant,
         out: &mut Outputs,
     ) {

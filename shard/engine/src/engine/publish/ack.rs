@@ -93,7 +93,7 @@ impl Engine {
         }
         // One that has been retained already is not taken back.
         let pending = self.clients.connections.get(key)?.pending.as_ref();
-        if pending.is_some_and(|it| it.stored.is_some()) {
+        if pending.is_some_and(|it| matches!(it.retained.front(), Some(Ok(_)))) {
             return None;
         }
         let lasts =

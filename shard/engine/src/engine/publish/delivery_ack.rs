@@ -197,6 +197,11 @@ impl Engine {
         };
         connection.unsent = unsent;
         if !connection.congested {
+            if core::mem::take(&mut connection.has_backlog)
+                && let Some(session) = connection.session
+            {
+                self.pump(session, now, out);
+            }
             return;
         }
         connection.stalled = now;

@@ -10,7 +10,7 @@ use crate::clients::{Clients, Delivered, Dropped};
 use crate::engine::Engine;
 use crate::interface::{GroupPick, Outputs};
 use crate::key::SessionKey;
-use crate::routing::{DeliveryOptions, Envelope};
+use crate::routing::{DeliveryOptions, Envelope, Receivers};
 use crate::settings::Overlap;
 
 /// One copy for one session, although several of its subscriptions may match.
@@ -47,47 +47,32 @@ impl Engine {
         if matches.is_empty() || self.is_expired(envelope.message(), now) {
             return !matches.is_empty();
         }
+        let merges = self.clients.settings.mqtt.overlap == Overlap::One;
         let mut refused = core::mem::take(&mut self.refused);
-        let several = matches.len() > 1 && self.clients.settings.mqtt.overlap == Overlap::One;
-        let any = if several {
-            self.deliver_merged(envelope, matches, stored, now, out, &mut refused)
-        } else {
-            let (clients, index) = (&mut self.clients, self.router.index());
-            let mut any = false;
-            for id in matches {
-                if stored {
-                    let receivers = index.filter(*id).subscribers();
-                    let stored = receivers.filter(|one| one.subscription.persistent);
-                    let count = stored.take(2).count();
-                    clients.begin_message(count);
-                }
-                index.filter(*id).for_each_subscriber(|subscriber| {
-                    any = true;
-                    let Some((session, options)) =
-                        clients.options_for(&subscriber, envelope.message())
-                    else {
-                        return;
-                    };
-                    let id = subscriber.subscription.identifier.map(Into::into);
-                    let options = DeliveryOptions {
-                        ids: id.as_slice(),
-                        ..options
-                    };
-                    if clients.puts_off(session, &options, envelope) {
-                        return;
-                    }
-                    if clients.deliver(session, &options, envelope, now, out) == Delivered::Refused
-                    {
-                        refused.push(session);
-                    }
-                });
-                if stored {
-                    clients.end_message(envelope);
-                }
+        let mut scratch = core::mem::take(&mut self.receivers);
+        let (clients, index) = (&mut self.clients, self.router.index());
+        let mut any = false;
+        let mut deliver = |receivers: Receivers<'_>| {
+            if stored {
+                clients.begin_message(receivers.persistent_count());
             }
-            any
+            receivers.for_each(|subscriber| {
+                any = true;
+                refused.extend(clients.deliver_to(&subscriber, envelope, now, out));
+            });
+            if stored {
+                clients.end_message(envelope);
+            }
         };
-        self.refused = refused;
+        if let Some(receivers) = Receivers::of(matches, index, &mut scratch) {
+            deliver(receivers);
+        } else if merges {
+            any = self.deliver_merged(envelope, matches, stored, now, out, &mut refused);
+        } else {
+            let filters = matches.iter().map(|id| index.filter(*id));
+            filters.map(Receivers::Filter).for_each(deliver);
+        }
+        (self.refused, self.receivers) = (refused, scratch);
         any
     }
 
@@ -195,8 +180,9 @@ impl Engine {
                 }
                 continue;
             };
-            let name: Box<str> = self.router.index().group(id).name().into();
-            let choice = self.pick(envelope.message(), &name);
+            let name = self.router.index().group(id).name();
+            let strategy = self.clients.settings.shared.strategy_of(name);
+            let choice = self.pick(envelope.message(), strategy);
             let clients = &self.clients;
             let group = self.router.index_mut().group_mut(id);
             let member = group.pick(&choice, |session| {
@@ -264,6 +250,28 @@ fn saturate(number: usize) -> u32 {
 }
 
 impl Clients {
+    /// Delivers to one plain subscription. Returns the session if it is to be disconnected because its queue is full.
+    #[inline]
+    pub(crate) fn deliver_to(
+        &mut self,
+        subscriber: &Subscriber,
+        envelope: &mut Envelope<'_>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<SessionKey> {
+        let (session, options) = self.options_for(subscriber, envelope.message())?;
+        let id = subscriber.subscription.identifier.map(Into::into);
+        let options = DeliveryOptions {
+            ids: id.as_slice(),
+            ..options
+        };
+        if self.puts_off(session, &options, envelope) {
+            return None;
+        }
+        let delivered = self.deliver(session, &options, envelope, now, out);
+        (delivered == Delivered::Refused).then_some(session)
+    }
+
     /// What a subscriber gets of a message, without identifiers; `None` if it is its own and it
     /// does not want those.
     fn options_for(

@@ -1,11 +1,13 @@
 //! Storing a client's publish as a delayed or retained message.
 
+use std::sync::Arc;
+
 use shard_topics::TopicKey;
-use wire_message::{Instant, MessageRef};
+use wire_message::{Instant, Message, MessageRef, Qos};
 use wire_mqtt::{Publish, ReasonCode};
 
 use super::delayed::DelayError;
-use crate::clients::{Wait, limit};
+use crate::clients::{RetainOutcome, Run, Wait, limit};
 use crate::engine::Engine;
 use crate::engine::receive::Step;
 use crate::engine::subscribe::Excess;
@@ -74,36 +76,85 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Result<Watermarks, Step> {
-        let connection = self.clients.connections.get(key).ok_or(Step::Gone)?;
-        let pending = connection.pending.as_ref();
-        if let Some(waits) = pending.and_then(|it| it.stored.clone()) {
-            return Ok(waits);
+        if self.retain_outcome(key).is_none() {
+            let topic = TopicKey::new(envelope.message().topic, self.info.seed);
+            if self.rings.is_behind(topic.owner(self.info.shards)) {
+                return Err(self.park_for_store(key, now));
+            }
+            let message = (envelope.owned().clone(), publish.qos);
+            self.begin_retaining(key, message, Run::SINGLE, now, out);
+            if self.parks_for_retaining(key) {
+                return Err(Step::Parked);
+            }
         }
-        if let Some(why) = pending.and_then(|it| it.not_retained) {
-            return Err(self.refuse_unretained(key, publish, why, now, out));
-        }
-        let topic = TopicKey::new(envelope.message().topic, self.info.seed);
-        let owner = topic.owner(self.info.shards);
-        let message = envelope.owned().clone();
+        let outcome = self.retain_outcome(key).cloned().ok_or(Step::Gone)?;
+        outcome.map_err(|why| self.refuse_unretained(key, publish, why, now, out))
+    }
+
+    fn retain_outcome(&self, key: ConnectionKey) -> Option<&RetainOutcome> {
+        self.clients.pending(key)?.retained.front()
+    }
+
+    /// Has the owner retain the last message of a connection's next `run`, whose packets have the given QoS.
+    pub(super) fn begin_retaining(
+        &mut self,
+        key: ConnectionKey,
+        (message, qos): (Arc<Message>, Qos),
+        run: Run,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let Some(connection) = self.clients.connections.get_mut(key) else {
+            return;
+        };
+        let is_urgent = connection.strict && qos != Qos::AtMostOnce;
+        let run = connection.pending_mut().retained.push(run);
+        let owner = TopicKey::new(message.topic(), self.info.seed).owner(self.info.shards);
         if owner == self.info.shard {
             let before = self.clients.store.journal().operations();
-            if let Err(why) = self.store_retained(&message, Retaining::Client, now, out) {
-                return Err(self.refuse_unretained(key, publish, why, now, out));
-            }
-            let waits = self.clients.waits_since(before);
-            // It must not be stored again if the packet is held.
-            let connection = self.clients.connections.get_mut(key).ok_or(Step::Gone)?;
-            connection.pending_mut().stored = Some(waits.clone());
-            return Ok(waits);
+            let stored = self.store_retained(&message, Retaining::Client, now, out);
+            let outcome = stored.map(|()| self.clients.waits_since(before));
+            self.run_retained(key, run, outcome, out);
+        } else {
+            let id = self.rings.register(Request::Store(key, run));
+            let entry = RingMessage::RetainedStore(id, message, Retaining::Client, is_urgent);
+            self.rings.push(owner, entry, out);
         }
-        if self.rings.is_behind(owner) {
-            return Err(self.park_for_store(key, now));
+    }
+
+    /// Parks the connection if other shards are still to answer for its retained messages.
+    pub(super) fn parks_for_retaining(&mut self, key: ConnectionKey) -> bool {
+        let pending = self.clients.pending(key);
+        let waits = pending.is_some_and(|it| !it.retained.is_complete());
+        if waits {
+            self.park(key, Wait::Stored);
         }
-        let id = self.rings.register(Request::Store(key));
-        let entry = RingMessage::RetainedStore(id, message, Retaining::Client);
-        self.rings.push(owner, entry, out);
-        self.park(key, Wait::Stored);
-        Err(Step::Parked)
+        waits
+    }
+
+    /// The owner has stored or refused the last message of a connection's run.
+    pub(crate) fn run_retained(
+        &mut self,
+        key: ConnectionKey,
+        run: usize,
+        outcome: RetainOutcome,
+        out: &mut Outputs,
+    ) {
+        let Some(connection) = self.clients.connections.get_mut(key) else {
+            return;
+        };
+        let (runs, is_stored) = (&mut connection.pending_mut().retained, outcome.is_ok());
+        // The owner has counted the last one.
+        let superseded = runs.complete(run, outcome) - 1;
+        let counters = &mut self.clients.counters;
+        if is_stored {
+            counters.messages_retained += u64::from(superseded);
+        } else {
+            (0..superseded).for_each(|_| Excess::Full.count(counters));
+        }
+        if runs.is_complete() {
+            self.resume(key, Wait::Stored, out);
+        }
     }
 
     fn refuse_unretained(

@@ -3,9 +3,10 @@
 mod local;
 mod resolve;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use shard_topics::{GroupRoute, Lookup, Pick, Route, TopicKey};
+use shard_topics::{GroupRoute, Lookup, Pick, Route, Strategy, TopicKey};
 use store_model::Operation;
 use wire_message::{Instant, Message, MessageRef, Qos, ShardId, ShardSet};
 
@@ -97,15 +98,30 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Routed {
+        self.pick_shards(envelope, &route.groups, scope);
+        let picks = core::mem::take(&mut self.picks);
+        let routed = self.send_to_targets(envelope, (route, &picks, scope), matches, now, out);
+        self.picks = picks;
+        routed
+    }
+
+    /// The same once a shard has been picked for each shared subscription.
+    fn send_to_targets(
+        &mut self,
+        envelope: &mut Envelope<'_>,
+        (route, picks, scope): (&Route, &[(ShardId, GroupPick)], Scope),
+        matches: &[shard_topics::FilterId],
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Routed {
         let here = self.info.shard;
-        let picks = self.pick_shards(envelope, &route.groups, scope);
         let plain = scope == Scope::All;
         let (mut targets, mut storing) = if plain {
             (route.shards, route.persistent)
         } else {
             (ShardSet::EMPTY, ShardSet::EMPTY)
         };
-        for (shard, _) in &picks {
+        for (shard, _) in picks {
             targets.insert(*shard);
             // Whether members of groups are stored is known to their shards only.
             if self.clients.store.journal().is_on() {
@@ -135,33 +151,50 @@ impl Engine {
             let stored = storing.contains(shard);
             let picked = picks.iter().filter(|(to, _)| *to == shard);
             let picked = picked.map(|(_, pick)| *pick);
-            let picked: Vec<GroupPick> = picked.collect();
             let plain = plain && route.shards.contains(shard);
             if shard == here {
                 let before = self.clients.store.journal().operations();
+                let picked = match picks {
+                    [(to, only)] if *to == here => Cow::Borrowed(core::slice::from_ref(only)),
+                    _ => picked.collect(),
+                };
                 self.deliver_here(envelope, matches, (plain, stored), &picked, now, out);
                 waits.join(&self.clients.waits_since(before));
                 continue;
             }
-            let message = Arc::clone(envelope.owned());
-            self.clients.counters.messages_forward += 1;
-            let entry = RingMessage::Publish(Publish {
-                message,
-                picks: Picks::boxed(picked, envelope.leavers.copied()),
-                taking: envelope
-                    .taking
-                    .clone()
-                    .filter(|it| stored || !it.witnesses.is_empty()),
-                plain,
-                stored,
-                urgent: envelope.is_urgent,
-            });
-            let number = self.rings.push_now(shard, entry, out);
+            let number = self.forward(shard, envelope, (plain, stored), picked.collect(), out);
             if stored {
                 waits.add(shard, number);
             }
         }
         Routed::Sent(any, waits)
+    }
+
+    /// Sends a message to another shard or node, for which there is room, and returns the number of its entry.
+    #[inline]
+    fn forward(
+        &mut self,
+        to: ShardId,
+        envelope: &mut Envelope<'_>,
+        (plain, stored): (bool, bool),
+        picked: Vec<GroupPick>,
+        out: &mut Outputs,
+    ) -> u64 {
+        self.clients.counters.messages_forward += 1;
+        let taking = envelope.taking.clone();
+        let publish = Publish {
+            message: Arc::clone(envelope.owned()),
+            picks: Picks::boxed(picked, envelope.leavers.copied()),
+            taking: taking.filter(|it| stored || !it.witnesses.is_empty()),
+            plain,
+            stored,
+            urgent: envelope.is_urgent,
+        };
+        if self.is_node(to) {
+            self.rings.push_now(to, RingMessage::Publish(publish), out)
+        } else {
+            self.rings.push_publish(to, publish, out)
+        }
     }
 
     /// Delivers to sessions of this shard, some of which may be stored; leaves a receipt if the
@@ -193,14 +226,12 @@ impl Engine {
         envelope.taking = taking;
     }
 
-    /// Picks a shard for each shared subscription that has not got the message before.
-    fn pick_shards(
-        &mut self,
-        envelope: &Envelope<'_>,
-        groups: &[GroupRoute],
-        scope: Scope,
-    ) -> Vec<(ShardId, GroupPick)> {
-        let mut picks = Vec::new();
+    /// Picks a shard for each shared subscription that has not got the message before, into `self.picks`.
+    fn pick_shards(&mut self, envelope: &Envelope<'_>, groups: &[GroupRoute], scope: Scope) {
+        self.picks.clear();
+        if groups.is_empty() {
+            return;
+        }
         let served = served(envelope.witnesses(), groups);
         for group in groups.iter().filter(|group| !served.contains(&group.hash)) {
             if let Scope::Group(only) = scope
@@ -208,50 +239,45 @@ impl Engine {
             {
                 continue;
             }
-            let pick = self.pick(envelope.message(), &group.group);
+            let strategy = self.clients.settings.shared.strategy_of(&group.group);
+            let pick = self.pick(envelope.message(), strategy);
             if let Some((shard, online)) = self.pick_shard(group, &pick) {
                 let hash = group.hash;
-                picks.push((shard, GroupPick { hash, online }));
+                self.picks.push((shard, GroupPick { hash, online }));
             }
         }
-        picks
     }
 
-    /// What a pick for this message and group depends on.
-    pub(super) fn pick(&mut self, message: &MessageRef<'_>, group: &str) -> Pick {
+    /// What a pick for this message depends on.
+    pub(super) fn pick(&mut self, message: &MessageRef<'_>, strategy: Strategy) -> Pick {
         Pick {
-            strategy: self.clients.settings.shared.strategy_of(group),
+            strategy,
             local: self.info.shard,
             client: message.publisher.0,
-            topic: self.info.seed.hash(message.topic.as_str().as_bytes()),
+            topic: if strategy == Strategy::HashTopic {
+                self.info.seed.hash(message.topic.as_str().as_bytes())
+            } else {
+                0
+            },
             random: self.rng.next(),
         }
     }
 
     /// A message that another shard sent to sessions of this one.
-    pub(crate) fn forwarded(
-        &mut self,
-        from: ShardId,
-        publish: Publish,
-        now: Instant,
-        out: &mut Outputs,
-    ) {
+    pub(crate) fn forwarded(&mut self, publish: Publish, now: Instant, out: &mut Outputs) {
         let Publish {
             message,
             picks,
             taking,
             plain,
             stored,
-            urgent,
+            urgent: _,
         } = publish;
         let mut envelope = Envelope::shared(&message, now);
         envelope.taking = taking;
         envelope.leavers = picks.as_ref().and_then(|picks| picks.leavers.as_ref());
         let picks = picks.as_ref().map_or(&[][..], |picks| &picks.groups);
         self.deliver_forwarded(&mut envelope, (plain, stored), picks, now, out);
-        if stored {
-            self.clients.store.note_written(from, urgent);
-        }
     }
 
     /// Delivers a message that came from another shard to those of this shard's sessions for whom it

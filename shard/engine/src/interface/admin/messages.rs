@@ -41,8 +41,10 @@ pub struct MessagesOf {
 /// A message on its way to a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageView {
-    /// The message itself.
-    pub message: Arc<Message>,
+    /// Empty if the message is not kept and the topic has left the route cache.
+    pub topic: String,
+    /// The size of its payload.
+    pub payload_bytes: usize,
     /// The quality of service with which the client gets it.
     pub qos: Qos,
     /// When it was published.

@@ -175,7 +175,7 @@ fn a_shared_subscription_has_members_on_several_nodes() {
     tell_all(&from, &mut to);
     let route = to.route("s/1");
     assert_eq!(route.groups.len(), 2, "each group once: {route:?}");
-    for group in route.groups {
+    for group in route.groups.iter() {
         let shards = group.shards.iter().map(|shard| shard.shard);
         assert!(shards.eq([ShardId(1), node_shard(PEER, 2)]));
     }

@@ -71,6 +71,7 @@ impl RingMessage {
             | Self::InterestRemove(_)
             | Self::NodeBack(_)
             | Self::Presence(_)
+            | Self::Publishes(_)
             | Self::RetainedQuery(..)
             | Self::RetainedStore(..)
             | Self::RouteQuery(..)
@@ -295,6 +296,7 @@ impl DecodedPayload {
             // Nobody asks: they go to no other node.
             qos_max: Qos::AtMostOnce,
             is_awaited: false,
+            has_guess: false,
             buffer: BatchBuffer::copied(packets.bytes),
         };
         Self::Packets { packets, done }

@@ -135,7 +135,9 @@ impl Engine {
             // It goes on by itself, or with all that there was for the node.
             return false;
         }
-        let mut groups = route.into_iter().flat_map(|route| &route.route().groups);
+        let mut groups = route
+            .into_iter()
+            .flat_map(|route| route.route().groups.iter());
         let group = groups.find(|group| group.hash == undelivered.group);
         if !group.is_some_and(|group| self.has_live_member(group)) {
             return false;

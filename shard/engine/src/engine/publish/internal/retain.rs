@@ -40,7 +40,7 @@ impl Engine {
         }
         if owner != self.info.shard {
             let id = self.rings.register(Request::StoreItem(key));
-            let entry = RingMessage::RetainedStore(id, message, retaining);
+            let entry = RingMessage::RetainedStore(id, message, retaining, true);
             self.rings.push(owner, entry, out);
             return false;
         }

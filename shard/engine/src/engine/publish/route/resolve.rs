@@ -1,11 +1,12 @@
 //! Asking the owners of a topic's keys for its route.
 
-use shard_topics::{Lookup, Pending, Route, TopicKey};
+use shard_topics::{Lookup, Pending, Route, RouteQuery, TopicKey};
 use wire_message::{ShardId, TopicName};
 
 use crate::clients::Wait;
 use crate::engine::Engine;
-use crate::interface::{Outputs, RequestId, RingMessage, RingReply};
+use crate::interface::{Outputs, RingMessage};
+use crate::key::ConnectionKey;
 use crate::routing::{PinnedRoute, Request, Resolving, RouteWaiter};
 
 impl Engine {
@@ -54,22 +55,11 @@ impl Engine {
         let key = requests.insert_resolving(topic.as_str(), resolving, listed);
         for owner in owners.iter() {
             let id = self.rings.register(Request::Route(key));
-            let query = RingMessage::RouteQuery(id, Box::new(topic.clone()));
-            self.rings.push(owner, query, out);
+            let mut query = Box::<RouteQuery>::default();
+            query.push(0, TopicKey::new(topic.as_ref(), self.info.seed));
+            self.rings
+                .push(owner, RingMessage::RouteQuery(id, query), out);
         }
-    }
-
-    /// Another shard asks for this owner's part of a route.
-    pub(crate) fn answer_route(
-        &mut self,
-        from: ShardId,
-        id: RequestId,
-        topic: &TopicName,
-        out: &mut Outputs,
-    ) {
-        let key = TopicKey::new(topic.as_ref(), self.info.seed);
-        let route = Box::new(self.router.interest().answer(key));
-        Self::answer(from, RingReply::Route(id, route), out);
     }
 
     /// An owner's part of a route has come.
@@ -115,13 +105,21 @@ impl Engine {
         }
     }
 
+    /// Resumes a connection once it has the routes of its front packet and of those behind it.
+    pub(crate) fn resume_if_routed(&mut self, key: ConnectionKey, out: &mut Outputs) {
+        let pending = self.clients.pending(key).filter(|it| it.route.is_some());
+        if pending.is_some_and(|it| it.prefetch.as_ref().is_none_or(|it| it.awaited == 0)) {
+            self.resume(key, Wait::Route, out);
+        }
+    }
+
     fn send_route(&mut self, waiter: RouteWaiter, held: &PinnedRoute, out: &mut Outputs) {
         match waiter {
             RouteWaiter::Connection(key) => {
                 if let Some(connection) = self.clients.connections.get_mut(key) {
                     connection.pending_mut().route = Some(Box::new(held.clone()));
                 }
-                self.resume(key, Wait::Route, out);
+                self.resume_if_routed(key, out);
             }
             RouteWaiter::InboundLink(key) => {
                 self.inbound_routed(key, Box::new(held.pending.clone()));

@@ -1,0 +1,213 @@
+//! Who subscribes to what, and what is published.
+
+#![allow(dead_code, reason = "not every program has every kind of traffic")]
+
+use std::io::Write as _;
+use std::num::NonZeroU16;
+
+use wire_message::{Qos, TopicRef};
+use wire_mqtt::{Packet, PacketId, Publish, UserProperties};
+
+use super::{Lane, LaneSettings, SEED, rules};
+
+const PAYLOAD: [u8; 256] = [b'x'; 256];
+
+/// Where a packet's topic begins: behind its first byte, two of its length, and two of the topic's.
+const TOPIC_AT: usize = 5;
+
+/// Where a topic of a pair has the pair's number.
+const PAIR_AT: usize = TOPIC_AT + "site/plant7/line".len();
+
+/// The topics of messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Topics {
+    /// One for each publisher, and all subscribers get all.
+    Same,
+    /// One for each publisher, with a subscriber of its own.
+    Pairs,
+    /// A new one for each message, to the publisher's subscriber.
+    New,
+    /// A new one for each message, to one subscriber after the other.
+    Scattered,
+}
+
+impl Topics {
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        match name {
+            "pairs" => Some(Self::Pairs),
+            "new" => Some(Self::New),
+            "scattered" => Some(Self::Scattered),
+            _ => None,
+        }
+    }
+
+    const fn are_new(self) -> bool {
+        matches!(self, Self::New | Self::Scattered)
+    }
+}
+
+/// What messages have beside topic and payload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Plain,
+    Alias,
+    Expiry,
+    Property,
+    Retained,
+    /// Nothing, but subscribers share them.
+    Shared,
+}
+
+impl Kind {
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        match name {
+            "alias" => Some(Self::Alias),
+            "expiry" => Some(Self::Expiry),
+            "property" => Some(Self::Property),
+            "retained" => Some(Self::Retained),
+            "shared" => Some(Self::Shared),
+            _ => None,
+        }
+    }
+}
+
+impl LaneSettings {
+    /// Messages after which caches are in their steady state.
+    pub(crate) fn warm_up(&self) -> usize {
+        let filled = if self.topics.are_new() {
+            self.shards * 2 * ROUTES_CACHED
+        } else {
+            0
+        };
+        filled.max(self.publishers * self.batch).max(1_000)
+    }
+}
+
+/// The size of the route cache with new topics: small, so that it is full after few messages.
+const ROUTES_CACHED: usize = 1_024;
+
+impl Lane {
+    /// The size of each route cache, if not the default.
+    pub(super) const fn routes_cached(settings: &LaneSettings) -> Option<usize> {
+        if settings.topics.are_new() {
+            Some(ROUTES_CACHED)
+        } else {
+            None
+        }
+    }
+
+    pub(super) fn add_clients(&mut self) {
+        let settings = self.settings;
+        let subscribers = match settings.topics {
+            Topics::Same => settings.subscribers,
+            Topics::Pairs | Topics::New | Topics::Scattered => settings.publishers,
+        };
+        for number in 0..subscribers {
+            let name = format!("s{number}-");
+            let client = self.connect(self.shard_of(&name, settings.shards - 1), &name);
+            let share = if settings.kind == Kind::Shared {
+                "$share/g/"
+            } else {
+                ""
+            };
+            let filter = match settings.topics {
+                Topics::Same if settings.publishers > 1 => "site/plant7/+/t1".into(),
+                Topics::Same | Topics::Pairs => self.topic_of(number),
+                Topics::New | Topics::Scattered => format!("site/plant7/line{number:04}/+"),
+            };
+            self.subscribe(client, &format!("{share}{filter}"));
+        }
+        for number in 0..settings.publishers {
+            let name = format!("p{number}-");
+            let client = self.connect(self.shard_of(&name, 0), &name);
+            self.add_publisher(client, &self.topic_of(number));
+        }
+    }
+
+    /// A client's shard: by chance if clients are spread.
+    fn shard_of(&self, name: &str, otherwise: usize) -> usize {
+        let chance = usize::from(SEED.hash(name.as_bytes()).to_le_bytes()[7]);
+        if self.settings.is_spread {
+            chance % self.settings.shards
+        } else {
+            otherwise
+        }
+    }
+
+    fn topic_of(&self, publisher: usize) -> String {
+        match self.settings.topics {
+            Topics::Same if self.settings.publishers > 1 => {
+                format!("site/plant7/line{publisher}/t1")
+            }
+            Topics::Same => "site/plant7/line3/t1".into(),
+            Topics::Pairs => format!("site/plant7/line{publisher:04}/t1"),
+            Topics::New | Topics::Scattered => format!("site/plant7/line{publisher:04}/00000000"),
+        }
+    }
+
+    fn add_publisher(&mut self, client: usize, topic: &str) {
+        let settings = self.settings;
+        let payload = if settings.rules > 0 {
+            rules::PAYLOAD
+        } else {
+            &PAYLOAD
+        };
+        let mut publish = Publish::new(TopicRef::new(topic).expect("valid"), payload);
+        match settings.kind {
+            Kind::Alias => {
+                publish.properties.topic_alias = NonZeroU16::new(1);
+                self.feed(client, &Packet::Publish(publish));
+                publish.topic = None;
+            }
+            Kind::Expiry => publish.properties.expiry_interval_s = Some(60),
+            Kind::Property => {
+                publish.properties.user_properties = UserProperties::new(&[("site", "plant7")]);
+            }
+            Kind::Retained => publish.retain = true,
+            Kind::Plain | Kind::Shared => {}
+        }
+        publish.qos = settings.qos;
+        if publish.qos != Qos::AtMostOnce {
+            publish.packet_id = PacketId::new(1);
+        }
+        let mut packet = Vec::new();
+        Packet::Publish(publish)
+            .encode(settings.version, &mut packet)
+            .expect("valid");
+        self.packet_id_at = TOPIC_AT + publish.topic.map_or(0, |_| topic.len());
+        self.publishers.push((client, packet));
+    }
+
+    /// Has a publisher send a batch.
+    pub(super) fn publish(&mut self, publisher: usize) {
+        let settings = self.settings;
+        let (client, packet) = &self.publishers[publisher];
+        let (client, at) = (*client, self.packet_id_at);
+        let unsent = &mut self.clients[client].unsent;
+        for _ in 0..settings.batch {
+            let start = unsent.len();
+            unsent.extend_from_slice(packet);
+            if settings.topics.are_new() {
+                self.sequence += 1;
+                let is_scattered = settings.topics == Topics::Scattered;
+                let pair = if is_scattered {
+                    self.sequence % settings.publishers
+                } else {
+                    publisher
+                };
+                write!(
+                    &mut unsent[start + PAIR_AT..],
+                    "{pair:04}/{:08}",
+                    self.sequence
+                )
+                .expect("it fits");
+            }
+            if settings.qos != Qos::AtMostOnce {
+                let place = start + at;
+                unsent[place..place + 2].copy_from_slice(&self.next_id.to_be_bytes());
+                self.next_id = self.next_id % 60_000 + 1;
+            }
+        }
+        self.send(client);
+    }
+}

@@ -1,0 +1,72 @@
+//! Asking one owner for its parts of several routes.
+
+use wire_message::TopicRef;
+
+use crate::{Interest, Route, TopicKey};
+
+/// Topics for their owner, which fills in its parts of their routes and sends the query back.
+#[derive(Debug, Default)]
+pub struct RouteQuery {
+    topics: TopicList,
+    /// The requester's number for each topic, and the answer.
+    routes: Vec<(usize, Route)>,
+}
+
+impl RouteQuery {
+    /// Adds a topic that the requester knows by `place`.
+    #[inline]
+    pub fn push(&mut self, place: usize, key: TopicKey<'_>) {
+        self.topics.push(key);
+        self.routes.push((place, Route::default()));
+    }
+
+    /// Whether it is about more than one topic.
+    #[must_use]
+    pub const fn is_batch(&self) -> bool {
+        self.routes.len() > 1
+    }
+
+    /// Fills in what the owner knows.
+    pub fn answer(&mut self, interest: &Interest) {
+        for (number, (_, route)) in self.routes.iter_mut().enumerate() {
+            interest.add_owned(self.topics.key(number), route);
+        }
+    }
+
+    /// The answers, with the requester's numbers.
+    pub fn into_routes(self) -> impl Iterator<Item = (usize, Route)> {
+        self.routes.into_iter()
+    }
+}
+
+/// Topics with their hashes, in two allocations.
+#[derive(Debug, Default)]
+pub(crate) struct TopicList {
+    text: String,
+    /// Each topic's hash, and its end in `text`.
+    ends: Vec<(u64, usize)>,
+}
+
+impl TopicList {
+    #[inline]
+    pub(crate) fn push(&mut self, key: TopicKey<'_>) {
+        self.text.push_str(key.topic().as_str());
+        self.ends.push((key.hash(), self.text.len()));
+    }
+
+    pub(crate) fn key(&self, place: usize) -> TopicKey<'_> {
+        let topic = TopicRef::new(self.text(place)).expect("only topics are added");
+        TopicKey::with_hash(topic, self.ends[place].0)
+    }
+
+    #[inline]
+    pub(crate) fn is_at(&self, place: usize, key: TopicKey<'_>) -> bool {
+        self.ends[place].0 == key.hash() && self.text(place) == key.topic().as_str()
+    }
+
+    #[inline]
+    fn text(&self, place: usize) -> &str {
+        let start = place.checked_sub(1).map_or(0, |before| self.ends[before].1);
+        &self.text[start..self.ends[place].1]
+    }
+}

@@ -1,0 +1,198 @@
+//! Topics without a valid entry.
+
+use wire_message::{Qos, ShardId};
+
+use super::cached::{Cached, route_from};
+use super::clock::Admission;
+use super::{Current, RouteCache, Tables};
+use crate::buckets::for_each_bucket;
+use crate::pending::Stamp;
+use crate::summary::Summary;
+use crate::{Epochs, FilterId, Index, Interest, Pending, Route, TopicKey};
+
+impl RouteCache {
+    /// [`Self::current`] for a topic without a valid entry.
+    #[inline(never)]
+    pub(super) fn refresh_current<'a>(
+        &'a mut self,
+        key: TopicKey<'a>,
+        (found, qos): (Option<usize>, Qos),
+        tables @ (epochs, interest, index): Tables<'_>,
+    ) -> Option<Current<'a>> {
+        if self.is_tapped(key.topic()) {
+            return None;
+        }
+        let here = interest.shard();
+        let admission = admission(qos);
+        let may_guess = qos == Qos::AtMostOnce && found.is_none() && !epochs.is_alone();
+        let only = may_guess
+            .then(|| self.only_shard(key, epochs, interest))
+            .flatten();
+        let only = only.filter(|_| !self.entries.admits(key.hash(), admission));
+        let mut place = None;
+        match only {
+            Some(shard) if shard == here => self.route_uncached(key, index, here),
+            Some(shard) => {
+                self.uncached.0 = Route::to(shard);
+                self.uncached.1.clear();
+            }
+            None => {
+                place = self.refresh(key, (found, admission), tables).ok()?;
+                if place.is_none() && !epochs.is_alone() {
+                    self.uncached.1.clear();
+                    if self.uncached.0.shards.contains(here) {
+                        self.match_uncached(key, index);
+                    }
+                }
+            }
+        }
+        let (route, local) = self.known(place);
+        Some(Current {
+            topic: key.topic(),
+            hash: key.hash(),
+            route,
+            local,
+            is_guess: only.is_some_and(|shard| shard != here),
+        })
+    }
+
+    /// The only shard that can have a subscriber to the topic, if the summaries say so and nothing better is known.
+    #[inline]
+    fn only_shard(
+        &self,
+        key: TopicKey<'_>,
+        epochs: &Epochs,
+        interest: &Interest,
+    ) -> Option<ShardId> {
+        if self.prefetch.contains(key) {
+            return None;
+        }
+        let mut summary = Summary::Empty;
+        let join = |bucket| summary = summary.join(epochs.summary(bucket));
+        for_each_bucket(key, interest.all_depths().1, self.seed, join);
+        let Summary::Only(shard) = summary else {
+            return None;
+        };
+        let mut everywhere = Route::default();
+        interest.everywhere(key, &mut everywhere);
+        everywhere.is_empty().then_some(shard)
+    }
+
+    /// The route and the local matches of the entry at `place`, or else of the uncached topic.
+    #[inline]
+    pub(super) fn known(&self, place: Option<usize>) -> (&Route, &[FilterId]) {
+        match place {
+            Some(place) => self.entries.get(place).known(),
+            None => (&self.uncached.0, &self.uncached.1),
+        }
+    }
+
+    pub(super) fn match_uncached(&mut self, key: TopicKey<'_>, index: &Index) {
+        self.uncached.1.clear();
+        index.lookup(key, &mut self.uncached.1);
+    }
+
+    /// Makes a topic the uncached one that only this shard can have subscribers to.
+    #[inline]
+    fn route_uncached(&mut self, key: TopicKey<'_>, index: &Index, here: ShardId) {
+        self.match_uncached(key, index);
+        self.uncached.0 = route_from(&self.uncached.1, index, here);
+    }
+
+    /// Brings the topic's entry, which was `found` there, up to date, and returns its place. A topic that is not admitted has
+    /// none, and becomes the uncached one, with its matches only if this shard is alone. Fails if other shards must be asked.
+    #[inline(never)]
+    pub(super) fn refresh(
+        &mut self,
+        key: TopicKey<'_>,
+        (found, admission): (Option<usize>, Admission),
+        (epochs, interest, index): Tables<'_>,
+    ) -> Result<Option<usize>, Stamp> {
+        let here = interest.shard();
+        if epochs.is_alone() {
+            if found.is_some() || self.entries.admits(key.hash(), admission) {
+                let set_route = |it: &mut Cached| it.set_route_from(index, here);
+                return Ok(Some(self.update(key, found, index, set_route)));
+            }
+            self.route_uncached(key, index, here);
+            return Ok(None);
+        }
+        let version = interest.everywhere_version();
+        if found.is_some_and(|place| self.entries.get(place).is_route_valid(epochs, version)) {
+            return Ok(Some(self.update(key, found, index, |_| {})));
+        }
+        let own;
+        let prefetched = self.prefetch.route(key);
+        let pending = if let Some(it) = prefetched.filter(|it| it.is_current(epochs, interest)) {
+            it
+        } else {
+            let stamp = Stamp::new(key, self.seed, epochs, interest);
+            if stamp.owners(epochs).any(|owner| owner != here) {
+                return Err(stamp);
+            }
+            // If a bucket comes into use meanwhile, the route is as of the stamp, and stale for the next message.
+            own = Pending::begin(key, stamp, epochs, interest);
+            &own
+        };
+        if found.is_some() || self.entries.admits(key.hash(), admission) {
+            let pending = pending.clone();
+            return Ok(Some(
+                self.update(key, found, index, |it| it.set_route(pending)),
+            ));
+        }
+        self.uncached.0.clone_from(pending.route());
+        Ok(None)
+    }
+
+    /// The same for the local matches alone, which it returns.
+    #[inline(never)]
+    pub(super) fn refresh_local(
+        &mut self,
+        key: TopicKey<'_>,
+        (found, admission): (Option<usize>, Admission),
+        index: &Index,
+    ) -> &[FilterId] {
+        if found.is_some() || self.entries.admits(key.hash(), admission) {
+            let place = self.update(key, found, index, |_| {});
+            return self.entries.get(place).local();
+        }
+        self.match_uncached(key, index);
+        &self.uncached.1
+    }
+
+    /// Makes the topic's entry unless one was `found`, renews its local matches if need be, and applies `change`.
+    /// Returns the entry's place.
+    #[inline(never)]
+    pub(super) fn update(
+        &mut self,
+        key: TopicKey<'_>,
+        found: Option<usize>,
+        index: &Index,
+        change: impl FnOnce(&mut Cached),
+    ) -> usize {
+        let seed = self.seed;
+        if let Some(place) = found {
+            self.entries.change(place, |cached| {
+                if !cached.is_local_valid(index) {
+                    cached.set_local(key, index, seed);
+                }
+                change(cached);
+            });
+            return place;
+        }
+        let mut cached = Box::new(Cached::new(key));
+        cached.set_local(key, index, seed);
+        change(&mut cached);
+        let is_tapped = self.is_tapped(key.topic());
+        self.entries.insert(key.hash(), cached, is_tapped)
+    }
+}
+
+/// Nothing keeps a message of QoS 0, so its topic is worth an entry only if it comes again.
+pub(super) fn admission(qos: Qos) -> Admission {
+    if qos == Qos::AtMostOnce {
+        Admission::Repeated
+    } else {
+        Admission::Eager
+    }
+}
