@@ -58,13 +58,15 @@ pub(crate) fn assign(node: &NodeConfig, available: &[usize]) -> anyhow::Result<A
         None if shards <= unreserved.len() => unreserved.to_vec(),
         None => available.to_vec(),
     };
+    // Without a free CPU, other threads and interrupts must share one with a shard, and the kernel balances that better.
+    let is_pinned = is_named || shards < available.len().max(2);
     let shards: Vec<usize> = chosen.into_iter().cycle().take(shards).collect();
     let free = available.iter().copied();
     let free = free.filter(|cpu| !is_named && !shards.contains(cpu));
     Ok(Assignment {
         free: free.collect(),
         shards,
-        is_pinned: true,
+        is_pinned,
     })
 }
 
@@ -147,6 +149,9 @@ mod tests {
         let available: Vec<_> = (0..64).collect();
         for (shards, cpus, quota, expected) in [
             ("auto", "auto", None, (60, 4, true)),
+            ("63", "auto", None, (63, 1, true)),
+            ("64", "auto", None, (64, 0, false)),
+            ("auto", "0-63", None, (64, 0, true)),
             ("auto", "auto", Some(1), (1, 0, false)),
             ("auto", "auto", Some(4), (3, 0, false)),
             ("8", "auto", Some(4), (8, 0, false)),

@@ -317,7 +317,7 @@ async fn control(
     startup_log::listeners(&node.listeners, config);
     if let Some(address) = control.api {
         api_keys.write(&format!("{scheme}://{address}"))?;
-        info!(code = "control_open", %address, port = address.port(), "Control endpoint is open");
+        info!(code = "control_open", %address, port = address.port(), "API listener is open");
         api_keys.print_setup_link(config, scheme, address);
     } else {
         api_keys.withdraw();

@@ -15,7 +15,7 @@ pub(crate) struct Io {
     pub(crate) socket: SocketKey,
     /// Bytes not consumed, while there are any.
     pub(crate) unread: Option<Box<Unread>>,
-    /// Length of the packet at the front of `unread`, as far as is known.
+    /// Length of the packet at the front of `unread`, as far as is known; without `unread`, a guess at the next one.
     pub(crate) wanted: u32,
     generation: u32,
     /// The engine does not want bytes.

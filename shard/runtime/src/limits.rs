@@ -5,6 +5,20 @@ use core::time::Duration;
 /// Bytes received from one connection in one turn. Full: the rest is received in the next turn.
 pub(crate) const READ_BYTES: usize = 64 * 1024;
 
+/// The same for a plain TCP connection that sends large packets, which then need no buffer of their own. Full: the packet that is
+/// cut off gets one.
+pub(crate) const LARGE_READ_BYTES: usize = 512 * 1024;
+
+/// Bytes from which a packet counts as large. Full: it does.
+pub(crate) const LARGE_PACKET_BYTES: u32 = 16 * 1024;
+
+/// Bytes that collect for one plain TCP connection in a turn. Full: they are sent at once, so that a fast subscriber to many
+/// publishers does not count as slow.
+pub(crate) const EARLY_SEND_BYTES: usize = 256 * 1024;
+
+/// The same for bytes that end in a shared payload. Full: they are sent after the read or ring entry that brought it.
+pub(crate) const LARGE_SEND_BYTES: usize = 64 * 1024;
+
 /// Time for new connections in one turn. Full: the rest waits in line.
 pub(crate) const NEWCOMERS_TIME_MAX: Duration = Duration::from_millis(10);
 
@@ -40,6 +54,9 @@ pub(crate) const CROSSINGS: usize = 1024;
 
 /// Such messages taken from one shard in one turn. Full: the rest follows in the next turn.
 pub(crate) const CROSSINGS_PER_TURN_MAX: usize = 256;
+
+/// Shards up to which rings have their full size. Full: they are smaller.
+pub(crate) const FEW_SHARDS: usize = 16;
 
 /// Entries taken from one ring in one turn. Full: the rest follows in the next turn.
 pub(crate) const ENTRIES_PER_TURN_MAX: usize = 64;

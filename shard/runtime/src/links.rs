@@ -4,11 +4,12 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use rtrb::{Consumer, Producer, RingBuffer};
-use shard_engine::limits::RING_ENTRIES;
+use shard_engine::limits::{RING_ENTRIES, RING_ENTRIES_MIN};
 use shard_engine::{Handover, RingMessage, RingReply};
 use shard_uring::PeerId;
 use wire_message::ShardId;
 
+use crate::limits::FEW_SHARDS;
 use crate::quic::{Crossing, Crossings};
 use crate::sleep_flag::SleepFlag;
 use crate::teller::{self, Teller, Told};
@@ -33,9 +34,14 @@ pub(crate) struct Transfer {
     pub(crate) unread: Vec<u8>,
 }
 
-/// Entries from which a ring counts as half full: the shard that fills it asks for room by itself, the
-/// shard that empties it wakes the other.
-const HALF: usize = RING_ENTRIES / 2;
+/// The capacity of each ring of entries. The number of rings grows with the square of the shards, and each carries less.
+const fn ring_entries(shards: usize) -> usize {
+    if shards <= FEW_SHARDS {
+        RING_ENTRIES
+    } else {
+        RING_ENTRIES_MIN
+    }
+}
 
 /// One shard's ends of the four rings between it and another.
 pub(crate) struct Link {
@@ -47,6 +53,8 @@ pub(crate) struct Link {
     pub(crate) entries_in: Consumer<Carried>,
     pub(crate) told_in: Consumer<Told>,
     pub(crate) crossings: Crossings,
+    /// Half of a ring. From there on, the shard that fills it asks for room by itself, and the shard that empties it wakes the other.
+    half: usize,
     /// Free slots of `entries_out` that the engine knows of.
     room_known: usize,
     /// Something was put in, or much was taken out, since the last look at the peer's flag.
@@ -97,7 +105,7 @@ impl Link {
         let waiting = self.entries_in.slots();
         // The peer may sleep until there is room. It does so only if it left half of the ring full or more,
         // and only this shard takes out, so a quarter is seen here before it can be missed.
-        self.stirred |= waiting >= HALF / 2;
+        self.stirred |= waiting >= self.half / 2;
         waiting
     }
 
@@ -107,7 +115,7 @@ impl Link {
 
     /// Free slots, if the engine should be told of them: it knows of few, and there are more.
     pub(crate) fn room(&mut self) -> Option<usize> {
-        if self.room_known > HALF {
+        if self.room_known > self.half {
             return None;
         }
         let slots = self.entries_out.slots();
@@ -142,6 +150,7 @@ impl LinkEnd {
             peer: self.peer,
             peer_id,
             peer_sleeping,
+            half: self.entries_out.buffer().capacity() / 2,
             entries_out: self.entries_out,
             teller: self.teller,
             entries_in: self.entries_in,
@@ -159,8 +168,8 @@ pub(crate) fn mesh(shards: &[ShardId]) -> Vec<Vec<LinkEnd>> {
     let mut ends: Vec<Vec<LinkEnd>> = shards.iter().map(|_| Vec::new()).collect();
     for (low, lower) in shards.iter().enumerate() {
         for (high, higher) in shards.iter().enumerate().skip(low + 1) {
-            let (entries_up, entries_from_low) = RingBuffer::new(RING_ENTRIES);
-            let (entries_down, entries_from_high) = RingBuffer::new(RING_ENTRIES);
+            let (entries_up, entries_from_low) = RingBuffer::new(ring_entries(shards.len()));
+            let (entries_down, entries_from_high) = RingBuffer::new(ring_entries(shards.len()));
             let (teller_up, told_from_low) = teller::ring();
             let (teller_down, told_from_high) = teller::ring();
             let (crossings_low, crossings_high) = Crossings::pair();
@@ -191,6 +200,16 @@ pub(crate) fn mesh(shards: &[ShardId]) -> Vec<Vec<LinkEnd>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The design page quotes these.
+    #[test]
+    fn the_rings_of_64_shards_take_at_most_256_mib() {
+        let end = &mesh(&[ShardId(0), ShardId(1)])[0][0];
+        let replies = end.told_in.buffer().capacity() * size_of::<Told>();
+        let bytes = |shards| ring_entries(shards) * size_of::<Carried>() + replies;
+        assert_eq!((bytes(2) >> 10, bytes(64) >> 10), (160, 64));
+        assert!(64 * 63 * bytes(64) <= 256 << 20);
+    }
 
     #[test]
     fn every_shard_has_a_link_to_every_other() {

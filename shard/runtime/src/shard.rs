@@ -11,6 +11,7 @@ mod load;
 mod newcomers;
 mod perform;
 mod quic;
+mod read;
 mod receive;
 mod stage;
 mod stop;
@@ -22,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{AdminQuery, ConnectionKey, ControlInput, Engine, Input, Output, Outputs};
-use shard_uring::{Driver, Event};
+use shard_uring::{Driver, Event, SocketKey};
 use store_model::WallClock;
 use tracing::error;
 use wire_message::{Instant, ShardId};
@@ -33,7 +34,7 @@ use crate::cluster::Cluster;
 use crate::connections::Connections;
 use crate::gateway::Gateways;
 use crate::handshakes::Handshakes;
-use crate::limits::{CONTROL_PER_TURN_MAX, HEARTBEAT, READ_BYTES};
+use crate::limits::{CONTROL_PER_TURN_MAX, HEARTBEAT, LARGE_READ_BYTES};
 use crate::lingering::{InLeave, LingeringSockets};
 use crate::links::Link;
 use crate::mailbox::ShardMailbox;
@@ -100,12 +101,15 @@ pub(crate) struct State {
     out: Outputs,
     /// The actions being performed, kept for its memory.
     performing: Vec<Output>,
+    /// Sockets that those have given large payloads.
+    large_sends: Vec<SocketKey>,
     events: Vec<Event>,
     /// New connections that wait for their turn.
     newcomers: Newcomers,
     /// Connections to serve in the next turn, each once.
     ready: Vec<ConnectionKey>,
     serving: Vec<ConnectionKey>,
+    /// All reads go here; most use only its first [`READ_BYTES`](crate::limits::READ_BYTES).
     buffer: Box<[u8]>,
     now: Instant,
     /// What the engine was told of wall time, and when to look next.
@@ -115,6 +119,8 @@ pub(crate) struct State {
     /// A ring or the store had more than a turn's share, or there was no room in a ring for what is to
     /// be told.
     unfinished: bool,
+    /// A socket was flushed before the end of the turn, and the engine has not heard what it took.
+    has_sent_early: bool,
     /// When listeners that were out of descriptors try again.
     accept_again: Option<Instant>,
     accept_fails: bool,
@@ -138,15 +144,17 @@ impl State {
             lingering: LingeringSockets::new(),
             out: Outputs::default(),
             performing: Vec::new(),
+            large_sends: Vec::new(),
             events: Vec::new(),
             newcomers: Newcomers::default(),
             ready: Vec::new(),
             serving: Vec::new(),
-            buffer: vec![0; READ_BYTES].into_boxed_slice(),
+            buffer: vec![0; LARGE_READ_BYTES].into_boxed_slice(),
             now,
             wall: (None, now),
             rested_from: None,
             unfinished: false,
+            has_sent_early: false,
             accept_again: None,
             accept_fails: false,
             leaving: None,

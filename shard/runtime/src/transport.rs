@@ -340,7 +340,7 @@ impl Transport {
         match received {
             Ok(received) => {
                 let left = &bytes[bytes.len() - received.left..];
-                self.packed = (!left.is_empty()).then(|| Box::new(Unread::new(left)));
+                self.packed = (!left.is_empty()).then(|| Box::new(Unread::new(left, 0)));
                 if let Some(upgrade) = received.upgrade {
                     self.introduce_upgraded(upgrade);
                     if !self.admitted {

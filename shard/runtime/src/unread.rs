@@ -1,5 +1,7 @@
 //! Bytes that the engine has not consumed yet.
 
+use wire_message::append;
+
 /// The front of what a connection sent, up to what has been received: part of a packet, or packets
 /// that the engine wants later. Exists only while there are any.
 #[derive(Debug, Default)]
@@ -9,11 +11,11 @@ pub(crate) struct Unread {
 }
 
 impl Unread {
-    pub(crate) fn new(bytes: &[u8]) -> Self {
-        Self {
-            bytes: bytes.to_vec(),
-            start: 0,
-        }
+    /// Keeps `bytes`, with room as [`Self::append`] makes it.
+    pub(crate) fn new(bytes: &[u8], wanted: usize) -> Self {
+        let mut unread = Self::default();
+        unread.append(bytes, wanted);
+        unread
     }
 
     pub(crate) fn from_vec(bytes: Vec<u8>) -> Self {
@@ -40,7 +42,7 @@ impl Unread {
             let room = wanted.clamp(length, length * 2);
             self.bytes.reserve_exact(room - self.bytes.len());
         }
-        self.bytes.extend_from_slice(bytes);
+        append(&mut self.bytes, bytes);
     }
 
     /// Forgets the first `consumed` bytes.
@@ -64,7 +66,7 @@ mod tests {
 
     #[test]
     fn what_is_consumed_does_not_come_back() {
-        let mut unread = Unread::new(b"abcdef");
+        let mut unread = Unread::new(b"abcdef", 0);
         unread.consume(2);
         assert_eq!(unread.as_slice(), b"cdef");
         unread.append(b"gh", 100);
@@ -76,7 +78,7 @@ mod tests {
 
     #[test]
     fn a_large_claim_gets_memory_only_as_bytes_arrive() {
-        let mut unread = Unread::new(&[0; 10]);
+        let mut unread = Unread::new(&[0; 10], 256 << 20);
         unread.append(&[0; 10], 256 << 20);
         assert!(unread.bytes.capacity() <= 40, "{}", unread.bytes.capacity());
         unread.append(&[0; 1000], 1024);

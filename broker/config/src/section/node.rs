@@ -21,7 +21,8 @@ section! {
         /// except that one CPU in sixteen, and at least one, is left for the kernel, the store and the control plane.
         shards: Auto<u16> = "auto"; in "1..256",
         /// CPUs that shards are pinned to, in order. `auto`: the last CPUs of the process's affinity mask, which leaves the first for
-        /// interrupts unless every CPU has a shard. With `auto`, a lightly loaded shard may run on the CPU that receives its packets.
+        /// interrupts. With `auto`, a lightly loaded shard may run on the CPU that receives its packets, and shards are not pinned if
+        /// every CPU has one.
         cpus: Auto<CpuList> = "auto",
         /// [I/O backend](containers.md#io-backends) of the shards. `auto`: `io_uring`, or `epoll` with a warning if `io_uring` is
         /// forbidden or locked memory is short.

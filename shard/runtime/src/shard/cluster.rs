@@ -8,7 +8,7 @@ use wire_message::ShardId;
 use super::Shard;
 use super::receive::node_tag;
 use crate::cluster::{ClusterOrder, Inlet, NodeConnection, Wire, Wiring};
-use crate::limits::NODE_READS_PER_TURN_MAX;
+use crate::limits::{NODE_READS_PER_TURN_MAX, READ_BYTES};
 
 use cluster_link::Peer;
 
@@ -256,7 +256,7 @@ impl Shard {
         };
         let (link, mut is_sound) = (&mut outlet.link, true);
         let take = |bytes: &[u8]| is_sound = is_sound && link.handle_bytes(bytes).is_ok();
-        let received = wire.receive(&mut self.driver, &mut self.state.buffer, take);
+        let received = wire.receive(&mut self.driver, &mut self.state.buffer[..READ_BYTES], take);
         self.state.unfinished |= wire.is_readable();
         if received.is_err() || !is_sound {
             let peer = Peer(u8::try_from(place).unwrap_or(u8::MAX));
@@ -286,11 +286,15 @@ impl Shard {
         };
         let (figures, now) = (&cluster.mailbox.figures, self.state.now);
         let (engine, out, mut taken) = (&mut self.engine, &mut self.state.out, Ok(()));
-        let received = wire.receive(&mut self.driver, &mut self.state.buffer, |bytes| {
-            if taken.is_ok() {
-                taken = inlet.take(bytes, engine, figures, now, out);
-            }
-        });
+        let received = wire.receive(
+            &mut self.driver,
+            &mut self.state.buffer[..READ_BYTES],
+            |bytes| {
+                if taken.is_ok() {
+                    taken = inlet.take(bytes, engine, figures, now, out);
+                }
+            },
+        );
         let is_readable = wire.is_readable();
         inlet.wire = Some(wire);
         if let Err(error) = &taken {

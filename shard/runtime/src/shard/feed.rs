@@ -36,6 +36,7 @@ impl Shard {
         core::mem::swap(&mut serving, &mut self.state.ready);
         for connection in serving.drain(..) {
             self.serve(connection);
+            self.take_sent_early();
         }
         self.state.serving = serving;
         self.let_newcomers_in();
@@ -82,14 +83,19 @@ impl Shard {
         if io.socket == SocketKey::VOID {
             return self.serve_stream(connection);
         }
-        match self.driver.receive(io.socket, &mut self.state.buffer) {
+        let limit = io.read_limit();
+        match self
+            .driver
+            .receive(io.socket, &mut self.state.buffer[..limit])
+        {
             Ok(bytes) => {
                 if let Some(whereabouts) = &mut self.whereabouts
                     && whereabouts.wants_arrival()
                 {
                     whereabouts.note_arrival(self.driver.incoming_processor(io.socket));
                 }
-                let drained = bytes < self.state.buffer.len();
+                let drained = bytes < limit;
+                let is_large = io.is_at_large(&self.state.buffer[..bytes]);
                 io.finished = io.ended && drained && !io.broken;
                 io.readable = io.ended || !drained;
                 if io.layered {
@@ -98,6 +104,9 @@ impl Shard {
                     self.feed_unread(connection, Source::Socket(bytes));
                 } else {
                     self.feed_received(connection, Source::Socket(bytes));
+                }
+                if is_large && let Some(io) = self.state.connections.get_mut(connection) {
+                    io.expect_large();
                 }
             }
             Err(ReceiveError::Empty) if !io.broken => io.readable = false,
@@ -117,8 +126,8 @@ impl Shard {
                 .received(connection, received, state.now, &mut state.out);
         if let Some(io) = state.connections.get_mut(connection) {
             let rest = &received[consumed..];
-            io.unread = (!rest.is_empty()).then(|| Box::new(Unread::new(rest)));
             note(io, next);
+            io.unread = (!rest.is_empty()).then(|| Box::new(Unread::new(rest, io.wanted as usize)));
         }
         self.perform();
         self.come_back(connection);
@@ -195,6 +204,7 @@ impl Shard {
 fn note(io: &mut Io, next: Next) {
     io.paused = false;
     io.refeed = false;
+    io.wanted = 0;
     match next {
         Next::Again => io.refeed = true,
         // The outputs take the connection away.

@@ -6,6 +6,7 @@ use tracing::debug;
 
 use super::Shard;
 use super::feed::Source;
+use crate::limits::READ_BYTES;
 use crate::quic::{Ending, Lanes, Taken, code};
 
 impl Shard {
@@ -117,7 +118,13 @@ impl Shard {
         let engine = &self.engine;
         let awaits = |id| engine.awaits(connection, id);
         let plain = &mut state.scratch.plain;
-        match lanes.read(endpoint, quic, &mut state.buffer, awaits, plain) {
+        match lanes.read(
+            endpoint,
+            quic,
+            &mut state.buffer[..READ_BYTES],
+            awaits,
+            plain,
+        ) {
             None => return false,
             Some(Taken::Some) => {
                 if lanes.has_lines() {

@@ -4,6 +4,7 @@ use shard_uring::{ReceiveError, SocketKey};
 
 use super::Shard;
 use super::receive::lingering_tag;
+use crate::limits::READ_BYTES;
 use crate::lingering::{Lingering, LingeringKey};
 
 /// Reads that throw away what a peer still sends before it is cut off.
@@ -36,7 +37,10 @@ impl Shard {
             if lingering.finished {
                 break;
             }
-            match self.driver.receive(socket, &mut self.state.buffer) {
+            match self
+                .driver
+                .receive(socket, &mut self.state.buffer[..READ_BYTES])
+            {
                 Ok(_) if attempt == DISCARDS_MAX => over = true,
                 Ok(_) => continue,
                 Err(ReceiveError::Empty) => {}

@@ -8,6 +8,7 @@ use tracing::{debug, error};
 use wire_message::{Message, ShardId, append};
 
 use super::Shard;
+use crate::limits::{EARLY_SEND_BYTES, LARGE_SEND_BYTES};
 use crate::links::{Carried, Link, Transfer};
 use crate::unread::Unread;
 
@@ -25,6 +26,18 @@ impl Shard {
         }
         self.state.performing = actions;
         self.state.out.clear();
+        if !self.state.large_sends.is_empty() {
+            self.flush_large_sends();
+        }
+    }
+
+    /// Sends large payloads while they are in the CPU's cache. The next ones then reuse their memory.
+    #[cold]
+    fn flush_large_sends(&mut self) {
+        for socket in self.state.large_sends.drain(..) {
+            self.driver.flush_socket(socket);
+        }
+        self.state.has_sent_early = true;
     }
 
     fn perform_one(&mut self, action: Output) {
@@ -95,6 +108,10 @@ impl Shard {
         if let Some((at, id)) = packet_id {
             outbox.patch(place + at, id);
         }
+        if outbox.bytes() >= EARLY_SEND_BYTES {
+            self.driver.flush_socket(io.socket);
+            self.state.has_sent_early = true;
+        }
     }
 
     fn send_payload(&mut self, connection: ConnectionKey, message: Arc<Message>) {
@@ -108,6 +125,9 @@ impl Shard {
             return;
         };
         outbox.push_shared(SharedBytes::new(message, Message::payload));
+        if outbox.bytes() >= LARGE_SEND_BYTES {
+            self.state.large_sends.push(io.socket);
+        }
     }
 
     pub(super) fn resume(&mut self, connection: ConnectionKey) {

@@ -69,6 +69,13 @@ impl Shard {
         self.state.events = events;
     }
 
+    /// The same in the middle of a turn, if something was sent early.
+    pub(super) fn take_sent_early(&mut self) {
+        if core::mem::take(&mut self.state.has_sent_early) {
+            self.take_sent();
+        }
+    }
+
     fn take_event(&mut self, event: Event) {
         match event {
             Event::Accepted { listener, socket } => self.accept(listener, socket),
@@ -180,6 +187,7 @@ impl Shard {
                 match self.links[index].entries_in.pop() {
                     Ok(Carried::Entry(entry)) => {
                         self.tell(Input::Entry { from, entry });
+                        self.take_sent_early();
                         entries += 1;
                     }
                     // Messages don't wait behind a crowd of clients, which stands in line here.

@@ -11,6 +11,7 @@ use super::feed::Source;
 use super::quic::client_tag;
 use super::receive::lingering_tag;
 use crate::connections::Io;
+use crate::limits::READ_BYTES;
 use crate::lingering::LingeringKey;
 use crate::quic::{Crossing, Ending, NotListening, QuicClient, QuicTransfer, code};
 
@@ -42,7 +43,7 @@ impl Shard {
         let Some(io) = state.connections.get_mut(connection) else {
             return;
         };
-        io.readable = ended || bytes == state.buffer.len();
+        io.readable = ended || bytes == READ_BYTES;
         if bytes == 0 {
             self.come_back(connection);
         } else if io.unread.is_some() {
@@ -59,7 +60,7 @@ impl Shard {
             return 0;
         };
         let endpoint = &mut self.quic[client.listener].endpoint;
-        match client.read(endpoint, &mut state.buffer) {
+        match client.read(endpoint, &mut state.buffer[..READ_BYTES]) {
             Ok(taken) => {
                 if taken.finished {
                     client.ending = Some(Ending::Finished);
