@@ -22,6 +22,7 @@ pub(crate) use self::retained::check as check_retained;
 pub(crate) use self::tapped::check as check_tapped;
 use crate::history::History;
 use crate::outside::Outside;
+use crate::storage::Storage;
 use crate::violation::Violation;
 
 /// Deliveries dropped because too much waited: for their session, or for all together.
@@ -40,10 +41,15 @@ pub(crate) fn check(
     delivered::check(history, counters)?;
     let owed = acknowledged::check(history)?;
     doubled::check(history)?;
-    ordered::check(history)?;
+    let full = outside.storage.as_ref().map_or(0, Storage::full);
+    ordered::check(
+        history,
+        outside.stats.disk_full + full > 0,
+        dropped_full(counters) > 0,
+    )?;
     unasked::check(history)?;
     wills::check(history, outside, counters)?;
-    shared::check(history, counters)?;
+    shared::check(history, counters, outside.plan.has_failing_reads())?;
     entries::check(history, outside)?;
     returned::check(history)?;
     Ok(owed)

@@ -52,6 +52,14 @@ stats! {
     ring_full,
     /// Entries with messages between shards.
     entries,
+    /// Entries that several messages of the general path shared.
+    entries_shared,
+    /// Entries with a message whose route was a guess.
+    guessed,
+    /// Queries for several routes.
+    prefetched,
+    /// Entries with retained messages that the fast path took, because they were stored ahead.
+    retained_ahead,
     /// Deliveries dropped because a queue was full.
     queue_full,
     /// Deliveries dropped because too much waited for clients that were away.

@@ -16,20 +16,53 @@ pub(super) const USER_PROPERTY: (&str, &str) = ("colour", "blue");
 impl Client {
     /// Publishes something somewhere, if there is room in the window.
     pub(super) fn publish(&mut self, outside: &mut Outside) -> Checked {
-        let topic = self.topic(outside);
-        self.publish_to(topic, outside)
+        let mut topic = self.topic(outside);
+        let bursts = if outside.plan.is_selective() {
+            300
+        } else {
+            100
+        };
+        if !outside.rng.chance(bursts) {
+            return self.publish_to(topic, outside);
+        }
+        // A burst, which the broker is likely to read at once: on one topic, or on ones that were never used.
+        let qos = outside.rng.pick(&[Qos::AtMostOnce, Qos::AtLeastOnce]);
+        let (retain, is_new) = (outside.rng.chance(400), outside.rng.chance(500));
+        if self.kind != Kind::Passing && outside.rng.chance(400) {
+            let clients = u32::try_from(outside.plan.clients).expect("a run has few clients");
+            topic = format!("inbox/{}/0", outside.rng.between(1, clients));
+        }
+        for _ in 0..outside.rng.between(2, 6) {
+            if is_new {
+                topic.truncate(topic.rfind('/').map_or(0, |slash| slash + 1));
+                topic += &(outside.history.published.len() + 1_000).to_string();
+            }
+            self.publish_as(topic.clone(), (qos, retain), outside)?;
+        }
+        Ok(())
     }
 
     /// Publishes something to `topic`, if there is room in the window.
     pub(crate) fn publish_to(&mut self, topic: String, outside: &mut Outside) -> Checked {
+        let rng = &mut outside.rng;
+        let qos = rng.pick(&[Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce]);
+        let retain = rng.chance(250);
+        self.publish_as(topic, (qos, retain), outside)
+    }
+
+    fn publish_as(
+        &mut self,
+        topic: String,
+        (qos, retain): (Qos, bool),
+        outside: &mut Outside,
+    ) -> Checked {
         if !self.is_connected() {
             return Ok(());
         }
         let rng = &mut outside.rng;
-        let qos = rng.pick(&[Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce]);
         let needs_disk = self.kind != Kind::Passing;
         let delay_s = (needs_disk && rng.chance(30)).then(|| rng.between(1, 3));
-        let retain = needs_disk && delay_s.is_none() && rng.chance(250);
+        let retain = needs_disk && delay_s.is_none() && retain;
         let payload_bytes = match rng.below(20) {
             0 if retain => 0,
             1 => outside.plan.payload_bytes_max,

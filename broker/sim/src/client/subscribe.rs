@@ -226,20 +226,23 @@ fn replace(known: &mut [Subscription], text: &str, requested: Seq) {
 /// A filter that suits the client.
 fn filter(kind: Kind, number: usize, outside: &mut Outside) -> String {
     let topic = outside.rng.below(outside.plan.topics);
+    let is_selective = outside.plan.is_selective();
     match kind {
+        Kind::Observer if is_selective && number == 0 => "will/+".into(),
         Kind::Observer => "#".into(),
         Kind::Passing => "$passing/#".into(),
         Kind::Member if number.is_multiple_of(2) => "$share/even/work/#".into(),
         Kind::Member => "$share/odd/work/+".into(),
-        Kind::Ordinary => match outside.rng.below(12) {
+        Kind::Ordinary => match outside.rng.below(14) {
             0..5 => format!("room/{}/{topic}", topic % 3),
             5 => format!("room/+/{topic}"),
             6 => format!("room/{}/#", topic % 3),
             7 => "room/#".into(),
-            8 => "#".into(),
+            8 if !is_selective => "#".into(),
             9 => format!("+/+/{topic}"),
             10 => format!("work/{topic}"),
-            _ => "will/+".into(),
+            11 => "will/+".into(),
+            _ => format!("inbox/{number}/+"),
         },
     }
 }

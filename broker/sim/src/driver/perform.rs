@@ -3,7 +3,7 @@
 use core::ops::Range;
 
 use shard_engine::limits::REQUESTS_PER_PEER_MAX;
-use shard_engine::{ConnectionKey, Output, RingMessage, RingReply};
+use shard_engine::{ConnectionKey, Output, Publish, RingMessage, RingReply};
 use wire_message::ShardId;
 use wire_mqtt::PacketId;
 
@@ -135,19 +135,22 @@ impl Driver {
     ) -> Checked {
         match &entry {
             RingMessage::Packets(packets) => {
+                outside.stats.guessed += u64::from(packets.has_guess);
+                outside.stats.retained_ahead += u64::from(packets.messages().any(|it| it.retain));
                 for message in packets.messages() {
                     outside.stats.entries += 1;
                     outside.watches.entry(self.shard, to, message.payload);
                 }
             }
-            RingMessage::Publish(publish) => {
-                outside.stats.entries += 1;
-                // Messages to groups go again when a member leaves.
-                if publish.picks.is_none() {
-                    outside
-                        .watches
-                        .entry(self.shard, to, publish.message.payload());
+            RingMessage::Publish(publish) => self.note_publish(to, publish, outside),
+            RingMessage::Publishes(all) => {
+                outside.stats.entries_shared += 1;
+                for publish in all {
+                    self.note_publish(to, publish, outside);
                 }
+            }
+            RingMessage::RouteQuery(_, query) => {
+                outside.stats.prefetched += u64::from(query.is_batch());
             }
             RingMessage::Adopt(_)
             | RingMessage::ExclusiveClaim(..)
@@ -163,7 +166,6 @@ impl Driver {
             | RingMessage::Presence(_)
             | RingMessage::RetainedQuery(..)
             | RingMessage::RetainedStore(..)
-            | RingMessage::RouteQuery(..)
             | RingMessage::Backpressure(_)
             | RingMessage::StoreBehind(_) => {}
         }
@@ -175,6 +177,15 @@ impl Driver {
         ensure(held <= capacity, "bounds", || {
             format!("{held} entries in a ring of {capacity}")
         })
+    }
+
+    fn note_publish(&self, to: ShardId, publish: &Publish, outside: &mut Outside) {
+        outside.stats.entries += 1;
+        // Messages to groups go again when a member leaves.
+        if publish.picks.is_none() {
+            let payload = publish.message.payload();
+            outside.watches.entry(self.shard, to, payload);
+        }
     }
 
     fn send(

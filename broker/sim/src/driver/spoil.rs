@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use shard_engine::{Input, Publish, PublishBatch, RequestId, RingMessage, RingReply};
-use wire_message::ShardId;
+use shard_engine::{Input, Publish, RequestId, RingMessage, RingReply};
+use wire_message::{Message, ShardId};
 
 use super::Driver;
 use crate::defect::Defect;
@@ -19,8 +19,18 @@ impl Driver {
         outside: &mut Outside,
     ) -> Checked {
         match entry {
-            RingMessage::Packets(packets) => self.push_or_spoil_packets(to, packets, outside),
-            RingMessage::Publish(publish) => self.push_or_spoil_publish(to, publish, outside),
+            RingMessage::Packets(packets) => {
+                let first = packets.messages().next().map(|it| it.to_message().into());
+                self.push_or_spoil_messages(to, (packets, RingMessage::Packets), first, outside)
+            }
+            RingMessage::Publish(publish) => {
+                let first = Some(Arc::clone(&publish.message));
+                self.push_or_spoil_messages(to, (publish, RingMessage::Publish), first, outside)
+            }
+            RingMessage::Publishes(all) => {
+                let first = all.first().map(|it| Arc::clone(&it.message));
+                self.push_or_spoil_messages(to, (all, RingMessage::Publishes), first, outside)
+            }
             RingMessage::InterestAdd(request, interested) => {
                 let is_early = outside.strikes(Defect::SubackEarly, 1_000);
                 self.push(
@@ -36,7 +46,7 @@ impl Driver {
                 }
                 Ok(())
             }
-            RingMessage::RetainedStore(request, message, retaining) => {
+            RingMessage::RetainedStore(request, message, retaining, is_urgent) => {
                 if outside.strikes(Defect::RetainedForgotten, 200) {
                     outside.stats.harmed += 1;
                     self.early.push(Input::Answer {
@@ -47,7 +57,7 @@ impl Driver {
                 }
                 self.push(
                     to,
-                    RingMessage::RetainedStore(request, message, retaining),
+                    RingMessage::RetainedStore(request, message, retaining, is_urgent),
                     None,
                     outside,
                 )
@@ -70,66 +80,30 @@ impl Driver {
         }
     }
 
-    fn push_or_spoil_publish(
+    /// What befalls an entry befalls all of its messages, of which `first` is one.
+    fn push_or_spoil_messages<T: Clone>(
         &mut self,
         to: ShardId,
-        publish: Publish,
+        (content, entry): (T, fn(T) -> RingMessage),
+        first: Option<Arc<Message>>,
         outside: &mut Outside,
     ) -> Checked {
         if outside.strikes(Defect::EntryDropped, 50) {
             outside.stats.harmed += 1;
             return Ok(());
         }
-        let copy = Publish {
-            message: publish.message.clone(),
-            picks: publish.picks.clone(),
-            taking: publish.taking.clone(),
-            plain: publish.plain,
-            stored: publish.stored,
-            urgent: publish.urgent,
-        };
-        self.push(to, RingMessage::Publish(publish), None, outside)?;
+        self.push(to, entry(content.clone()), None, outside)?;
         if outside.strikes(Defect::EntryDoubled, 50) {
             outside.stats.harmed += 1;
-            return self.push(to, RingMessage::Publish(copy), None, outside);
+            return self.push(to, entry(content), None, outside);
         }
-        if outside.strikes(Defect::EntryPerSubscriber, 50) {
+        if outside.strikes(Defect::EntryPerSubscriber, 50)
+            && let Some(message) = first
+        {
             outside.stats.harmed += 1;
             // For nobody, so that only the number of entries is wrong.
             let copy = Publish {
-                picks: None,
-                plain: false,
-                ..copy
-            };
-            return self.push(to, RingMessage::Publish(copy), None, outside);
-        }
-        self.swap_or_leave(to, outside);
-        Ok(())
-    }
-
-    /// The same for usual publishes that go together: what befalls an entry befalls all of them.
-    fn push_or_spoil_packets(
-        &mut self,
-        to: ShardId,
-        packets: Box<PublishBatch>,
-        outside: &mut Outside,
-    ) -> Checked {
-        if outside.strikes(Defect::EntryDropped, 50) {
-            outside.stats.harmed += 1;
-            return Ok(());
-        }
-        let copy = packets.clone();
-        self.push(to, RingMessage::Packets(packets), None, outside)?;
-        if outside.strikes(Defect::EntryDoubled, 50) {
-            outside.stats.harmed += 1;
-            return self.push(to, RingMessage::Packets(copy), None, outside);
-        }
-        if outside.strikes(Defect::EntryPerSubscriber, 50)
-            && let Some(message) = copy.messages().next()
-        {
-            outside.stats.harmed += 1;
-            let copy = Publish {
-                message: Arc::new(message.to_message()),
+                message,
                 picks: None,
                 taking: None,
                 plain: false,
@@ -146,7 +120,10 @@ impl Driver {
     fn swap_or_leave(&mut self, to: ShardId, outside: &mut Outside) {
         if outside.strikes(Defect::EntriesSwapped, 300) {
             let is_message = |entry: &RingMessage| {
-                matches!(entry, RingMessage::Packets(_) | RingMessage::Publish(_))
+                matches!(
+                    entry,
+                    RingMessage::Packets(_) | RingMessage::Publish(_) | RingMessage::Publishes(_)
+                )
             };
             let is_swapped = outside.rings.swap_last(self.shard, to, is_message);
             outside.stats.harmed += u64::from(is_swapped);

@@ -14,8 +14,9 @@ use crate::violation::{Checked, ensure};
 
 type Stream<'a> = (ClientNumber, &'a str, Qos, Qos);
 
-/// Checks the property for every session.
-pub(super) fn check(history: &History) -> Checked {
+/// Checks the property for every session. If the disk `was_full`, a refusal may have been lost with its connection, and the
+/// message was then new when it came again. If a queue `has_dropped` messages, a crash may have undone that.
+pub(super) fn check(history: &History, was_full: bool, has_dropped: bool) -> Checked {
     for session in &history.sessions {
         let is_shared = session.subscriptions.iter().any(|one| one.group.is_some());
         let mut last = BTreeMap::<Stream<'_>, PublishId>::new();
@@ -38,9 +39,10 @@ pub(super) fn check(history: &History) -> Checked {
             );
             let before = last.insert(stream, id);
             // What was sent again may have matched nothing the first time.
-            let is_repeated = message.copies() > 1;
+            let is_repeated = message.copies() > 1 || was_full && message.transmissions.len() > 1;
+            let is_restored = has_dropped && history.starts_since(message.first_sent()) > 0;
             ensure(
-                is_repeated || before.is_none_or(|before| before < id),
+                is_repeated || is_restored || before.is_none_or(|before| before < id),
                 "ordered",
                 || {
                     format!(

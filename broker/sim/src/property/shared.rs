@@ -10,8 +10,9 @@ use super::acknowledged::owed_qos;
 use crate::history::{Delivery, History, PublishId, Published, Session, Subscription};
 use crate::violation::{Checked, ensure};
 
-/// Checks the property for both groups that the clients use.
-pub(super) fn check(history: &History, counters: &Counters) -> Checked {
+/// Checks the property for both groups that the clients use. If `reads_fail`, a member's session may end before its stored
+/// messages have moved to another member.
+pub(super) fn check(history: &History, counters: &Counters, reads_fail: bool) -> Checked {
     for group in ["even", "odd"] {
         let members: Vec<&Session> = history
             .sessions
@@ -20,7 +21,14 @@ pub(super) fn check(history: &History, counters: &Counters) -> Checked {
             .collect();
         for (number, message) in history.published.iter().enumerate() {
             if message.topic.starts_with("work/") {
-                check_one(history, PublishId(number), group, &members, counters)?;
+                check_one(
+                    history,
+                    PublishId(number),
+                    group,
+                    &members,
+                    counters,
+                    reads_fail,
+                )?;
             }
         }
     }
@@ -33,6 +41,7 @@ fn check_one(
     group: &str,
     members: &[&Session],
     counters: &Counters,
+    reads_fail: bool,
 ) -> Checked {
     let message = history.message(id);
     let deliveries: Vec<&Delivery> = members
@@ -53,7 +62,7 @@ fn check_one(
         || format!("group {group} got {id:?} {fresh} times"),
     )?;
     // What a session that is not stored has when the process ends, is lost.
-    let may_move = message.qos == Qos::AtLeastOnce && history.restarts.is_empty();
+    let may_move = message.qos == Qos::AtLeastOnce && history.restarts.is_empty() && !reads_fail;
     let is_safe = members.iter().all(|session| {
         let mut own = session.subscriptions.iter().filter(|one| is_in(one, group));
         own.all(|one| one.qos > Qos::AtMostOnce && one.withdrawn.is_none())
