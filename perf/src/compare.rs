@@ -56,13 +56,13 @@ pub(crate) struct CompareOptions {
     /// Names of brokers, see `perf brokers`
     #[arg(long, value_delimiter = ',', required = true)]
     brokers: Vec<String>,
-    /// smoke, standard, full, or names of scenarios
+    /// smoke, standard, shards, full, or names of scenarios
     #[arg(long, default_value = "standard")]
     scenarios: String,
-    /// How often everything is measured [default: 1 for smoke, 3 for standard, 5 for full]
+    /// How often everything is measured [default: 1 for smoke, 3 for standard and shards, 5 for full]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: Option<u32>,
-    /// Seconds of each measurement [default: 2 for smoke, 3 for standard, 10 for full]
+    /// Seconds of each measurement [default: 2 for smoke, 3 for standard and shards, 10 for full]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=3600))]
     seconds: Option<u32>,
     /// Folder for reports, made if need be [default: perf beside the release build]

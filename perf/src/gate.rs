@@ -37,6 +37,8 @@ use serde::Serialize;
 use crate::build::{self, Programs};
 use crate::interrupt::Interrupt;
 
+pub(crate) use callgrind::{COUNTED, Operations, measure as count_instructions};
+pub(crate) use catalogue::ENGINE;
 pub(crate) use crowd::Crowd;
 pub(crate) use memory::{Connection, connection};
 

@@ -4,7 +4,7 @@
 //! saw; `perf relay` is the bare relay of bytes that stands for what the machine can do at all;
 //! `perf disk` says the same of what is stored, and `perf handshakes` of signatures; `perf beside` asks what it costs clients that others come
 //! and operators look; `perf start` runs one broker as `compare` would, for people; `perf cluster` asks what several nodes cost, and
-//! `perf scale` what a very large fleet takes; `perf brokers` tells which are here.
+//! `perf scale` what a very large fleet takes; `perf shards` what many shards cost; `perf brokers` tells which are here.
 //!
 //! It measures nothing by itself: figures come from the load generator's report and from `/proc`.
 //! Whatever it starts it ends, and it ends nothing else.
@@ -38,6 +38,7 @@ mod relay;
 mod rest;
 mod rules;
 mod scale;
+mod shards;
 mod start;
 mod statistics;
 mod watched;
@@ -73,6 +74,8 @@ enum Command {
     Relay(relay::RelayOptions),
     Rules(rules::RulesOptions),
     Scale(scale::ScaleOptions),
+    /// Counts instructions, ring entries and wakes per message with 1 to 64 shards
+    Shards,
     Start(start::StartOptions),
 }
 
@@ -105,6 +108,7 @@ fn run(command: &Command) -> Result<ExitCode> {
         Command::Relay(options) => relay::run(options),
         Command::Rules(options) => rules::run(options),
         Command::Scale(options) => scale::run(options),
+        Command::Shards => shards::run(),
         Command::Start(options) => start::run(options),
     }
 }

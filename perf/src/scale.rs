@@ -58,7 +58,7 @@ pub(crate) fn run(options: &ScaleOptions) -> Result<ExitCode> {
         memory_bytes: f64::from(options.memory) * f64::from(1 << 30),
     };
     let machine = Machine::describe();
-    let measured = Measured::take(options.devices, &Interrupt::watch()?)?;
+    let measured = Measured::take(options.devices, options.cores, &Interrupt::watch()?)?;
     let page = page::write(fleet, &measured, &machine);
     match &options.out {
         Some(path) => {

@@ -15,13 +15,13 @@ use crate::interrupt::Interrupt;
 /// Seconds that a scenario measures, if it does not end by itself.
 const SECONDS: u32 = 3;
 
-/// A scenario's first figure, measured once with this program.
+/// A scenario's first figure, measured once with this program as the `broker` of that name.
 ///
 /// # Errors
 ///
 /// If there is no such scenario, or something fails.
 pub(crate) fn measure_alone(
-    program: &Path,
+    (broker, program): (&str, &Path),
     generator: &Generator,
     name: &str,
     interrupt: &Interrupt,
@@ -29,7 +29,7 @@ pub(crate) fn measure_alone(
     let (scenarios, _) = scenario::choose(name)?;
     let scenario = scenarios.first().context("a scenario has a name")?;
     let found = Found::at(program);
-    let adapter = Folder::default().load("skein")?;
+    let adapter = Folder::default().load(broker)?;
     let target = Target::Broker(Box::new(adapter), Some(found));
     let raw = tempfile::TempDir::with_prefix("skein-perf-").context("make a folder")?;
     let bench = Bench {

@@ -9,6 +9,9 @@ use super::figure::Figure;
 #[serde(deny_unknown_fields)]
 pub(crate) struct Goal {
     pub(crate) figure: Figure,
+    /// The broker whose goal it is, if not `skein`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) of: Option<String>,
     /// The broker whose figure is the unit; none: the figure itself is bound.
     pub(crate) to: Option<String>,
     /// The scenario in which Skein's own figure is the unit, instead of another broker's.
@@ -19,6 +22,11 @@ pub(crate) struct Goal {
 }
 
 impl Goal {
+    /// The broker whose goal it is.
+    pub(crate) fn subject(&self) -> &str {
+        self.of.as_deref().unwrap_or("skein")
+    }
+
     /// Whether a figure, or its ratio to the other broker's, is within the bound.
     pub(crate) fn is_reached_by(&self, value: f64) -> bool {
         self.at_least.is_none_or(|bound| value >= bound)
@@ -36,7 +44,11 @@ impl Goal {
             .map(|bound| format!("at least {}", unit(bound)));
         let most = self.at_most.map(|bound| format!("at most {}", unit(bound)));
         let both = [least, most].into_iter().flatten();
-        both.collect::<Vec<_>>().join(", ")
+        let bounds = both.collect::<Vec<_>>().join(", ");
+        match &self.of {
+            Some(broker) => format!("{broker}: {bounds}"),
+            None => bounds,
+        }
     }
 }
 
@@ -48,6 +60,7 @@ mod tests {
     fn bounds_hold_on_their_edge_and_say_what_they_are() {
         let goal = Goal {
             figure: Figure::CpuPerDelivery,
+            of: None,
             to: Some("mosquitto".to_owned()),
             beside: None,
             at_least: None,
@@ -57,6 +70,7 @@ mod tests {
         assert_eq!(goal.text(), "at most 0.6 times mosquitto");
         let goal = Goal {
             figure: Figure::BytesPerConnection,
+            of: None,
             to: None,
             beside: None,
             at_least: None,

@@ -51,6 +51,7 @@ fn because(reason: &str) -> String {
 pub(super) fn comparison() -> Comparison {
     let goal = Goal {
         figure: Figure::DeliveriesPerCpuSecond,
+        of: None,
         to: Some("mosquitto".to_owned()),
         beside: None,
         at_least: Some(15.0),

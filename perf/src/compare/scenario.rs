@@ -61,6 +61,8 @@ pub(crate) struct RelaySettings {
 pub(crate) enum Suite {
     /// Everything there is, often.
     Full,
+    /// Everyday traffic, to compare numbers of shards.
+    Shards,
     /// Whether things work at all.
     Smoke,
     /// What comparisons are about, in a quarter of an hour.
@@ -72,6 +74,7 @@ impl Suite {
     fn named(name: &str) -> Option<Self> {
         match name {
             "full" => Some(Self::Full),
+            "shards" => Some(Self::Shards),
             "smoke" => Some(Self::Smoke),
             "standard" => Some(Self::Standard),
             _ => None,
@@ -83,7 +86,7 @@ impl Suite {
         match self {
             Self::Full => (5, 10),
             Self::Smoke => (1, 2),
-            Self::Standard => (3, 3),
+            Self::Shards | Self::Standard => (3, 3),
         }
     }
 }
@@ -104,7 +107,7 @@ pub(crate) fn choose(wanted: &str) -> Result<(Vec<Scenario>, Suite)> {
         if !all.iter().any(|scenario| scenario.name == *name) {
             let known = all.iter().map(|scenario| scenario.name.as_str());
             let known = known.collect::<Vec<_>>().join(", ");
-            bail!("{name} is no scenario; there are smoke, standard, full, {known}");
+            bail!("{name} is no scenario; there are smoke, standard, shards, full, {known}");
         }
     }
     all.retain(|scenario| names.contains(&scenario.name.as_str()));
@@ -249,7 +252,7 @@ mod tests {
         // A goal next to a broker that does not exist would never be judged.
         let brokers = Folder::default().names().expect("there are adapters");
         let goals = all.iter().flat_map(|scenario| &scenario.goals);
-        for broker in goals.filter_map(|goal| goal.to.as_ref()) {
+        for broker in goals.flat_map(|goal| goal.to.iter().chain(&goal.of)) {
             assert!(brokers.contains(broker), "{broker}");
         }
     }

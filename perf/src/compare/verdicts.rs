@@ -5,9 +5,6 @@ use super::comparison::{Comparison, ScenarioDescription};
 use super::goal::Goal;
 use crate::statistics::ratio;
 
-/// Whose goals they are.
-const SUBJECT: &str = "skein";
-
 /// One goal and what came of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Verdict {
@@ -32,7 +29,7 @@ impl Verdict {
     }
 }
 
-/// All goals of the comparison's scenarios; none if Skein was not measured.
+/// All goals of the comparison's scenarios whose brokers were measured.
 pub(crate) fn verdicts(comparison: &Comparison) -> Vec<Verdict> {
     let is_here = |name: &str| {
         let mut targets = comparison.targets.iter();
@@ -43,13 +40,10 @@ pub(crate) fn verdicts(comparison: &Comparison) -> Vec<Verdict> {
         scenarios.any(|scenario| scenario.name == name)
     };
     let mut verdicts = Vec::new();
-    if !is_here(SUBJECT) {
-        return verdicts;
-    }
     for scenario in &comparison.scenarios {
         for goal in &scenario.goals {
-            // Without what it is compared with there is nothing to say.
-            if goal.to.as_deref().is_some_and(|to| !is_here(to))
+            if !is_here(goal.subject())
+                || goal.to.as_deref().is_some_and(|to| !is_here(to))
                 || goal.beside.as_deref().is_some_and(|name| !was_run(name))
             {
                 continue;
@@ -73,16 +67,16 @@ fn find(
     scenario: &ScenarioDescription,
     goal: &Goal,
 ) -> (Option<f64>, String) {
-    let number = match cell(comparison, scenario, goal.figure, SUBJECT) {
+    let number = match cell(comparison, scenario, goal.figure, goal.subject()) {
         Cell::Reason(reason) => return (None, reason),
         Cell::Number(number) => number,
     };
     let (unit, outcome) = match (&goal.to, &goal.beside) {
         (None, None) => return (Some(number.median), number.text(goal.figure)),
         (Some(to), _) => (to, comparison.outcome(&scenario.name, to)),
-        (None, Some(name)) => (name, comparison.outcome(name, SUBJECT)),
+        (None, Some(name)) => (name, comparison.outcome(name, goal.subject())),
     };
-    let own = comparison.outcome(&scenario.name, SUBJECT);
+    let own = comparison.outcome(&scenario.name, goal.subject());
     let ratio = ratio(own.values(goal.figure), outcome.values(goal.figure));
     let absent = || format!("{unit} has no figure");
     (ratio, ratio.map_or_else(absent, |ratio| times(Some(ratio))))
@@ -113,6 +107,18 @@ mod tests {
             .targets
             .retain(|target| target.name != "mosquitto");
         assert_eq!(found(&comparison), []);
+    }
+
+    #[test]
+    fn a_goal_may_be_about_another_broker() {
+        let mut comparison = comparison();
+        comparison.scenarios[1].goals.clear();
+        comparison.scenarios[0].goals[0].of = Some("mosquitto".to_owned());
+        let found = &verdicts(&comparison)[0];
+        assert_eq!(found.goal, "mosquitto: at least 15 times mosquitto");
+        assert_eq!((found.word(), found.found.as_str()), ("missed", "1.00x"));
+        comparison.scenarios[0].goals[0].of = Some("emqx".to_owned());
+        assert_eq!(verdicts(&comparison), []);
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! All that the gate measures.
 
+mod engine;
+
 use wire_message::Qos;
 
 use super::callgrind::{COUNTED, Operations};
@@ -9,7 +11,7 @@ use super::source::{Method, Source};
 use crate::build::{BROKER, Program, Target};
 
 /// The engine without sockets; see the head of the file for what it can do.
-const ENGINE: Program = Program {
+pub(crate) const ENGINE: Program = Program {
     package: "shard-engine",
     target: Target::Example("engine_cost"),
 };
@@ -60,18 +62,13 @@ const GENERATOR: Program = Program {
     target: Target::Example("generator_cost"),
 };
 
-/// A fan-out's subscribers, as the benchmark is told.
-const FAN_OUT: u64 = 100;
-
 /// Everything, in the order in which it is shown: what costs least to measure comes first.
 pub(crate) fn sources() -> Vec<Source> {
     let mut sources = codec();
     sources.extend(topics());
     sources.extend(cluster());
     sources.extend(rules());
-    sources.extend(engine());
-    sources.extend(rule_engine());
-    sources.extend(forwarding());
+    sources.extend(engine::sources());
     sources.extend(quic());
     sources.extend(dormant());
     sources.extend(generator());
@@ -137,110 +134,6 @@ fn rules() -> Vec<Source> {
                 ENGINE,
                 &["--remembered", "1", "--messages"],
             ),
-        ),
-    ]
-}
-
-/// To be compared with `publish-qos0`.
-fn rule_engine() -> Vec<Source> {
-    let source = |name, arguments| marked(counted(name, "message", ENGINE, arguments));
-    vec![
-        source(
-            "publish-beside-10000-rules",
-            &["--other-rules", "10000", "--messages"],
-        ),
-        source("publish-through-1-rule", &["--rules", "1", "--messages"]),
-        source("publish-through-10-rules", &["--rules", "10", "--messages"]),
-        source("publish-beside-plugin", &["--plugin", "2", "--messages"]),
-        source("publish-through-plugin", &["--plugin", "1", "--messages"]),
-    ]
-}
-
-fn engine() -> Vec<Source> {
-    let source = |name, arguments| marked(counted(name, "message", ENGINE, arguments));
-    let mut fan_out = source("fan-out-qos0", &["--subscribers", "100", "--messages"]);
-    fan_out.thing = "delivery";
-    if let Method::Counted { operations, .. } = &mut fan_out.method {
-        *operations = Operations {
-            few: 100,
-            many: 1_100,
-            outcomes: FAN_OUT,
-        };
-    }
-    let mut connect = source("connect", &["--connects"]);
-    connect.thing = "client that comes and goes";
-    vec![
-        source("publish-qos0-v4", &["--version", "4", "--messages"]),
-        source("publish-qos0", &["--messages"]),
-        source(
-            "publish-qos0-by-remembered-right",
-            &["--remembered", "1", "--messages"],
-        ),
-        source("publish-qos1", &["--qos", "1", "--messages"]),
-        source("publish-qos2", &["--qos", "2", "--messages"]),
-        source(
-            "publish-qos0-v4-to-other-shard",
-            &["--version", "4", "--shards", "2", "--messages"],
-        ),
-        source(
-            "publish-qos0-to-other-shard",
-            &["--shards", "2", "--messages"],
-        ),
-        source(
-            "publish-qos1-to-other-shard",
-            &["--shards", "2", "--qos", "1", "--messages"],
-        ),
-        source(
-            "publish-qos2-to-other-shard",
-            &["--shards", "2", "--qos", "2", "--messages"],
-        ),
-        fan_out,
-        source("batch-of-20-qos0", &["--batch", "20", "--messages"]),
-        source(
-            "batch-of-20-qos0-to-other-shard",
-            &["--batch", "20", "--shards", "2", "--messages"],
-        ),
-        source(
-            "batch-of-20-qos1",
-            &["--batch", "20", "--qos", "1", "--messages"],
-        ),
-        source(
-            "batch-of-20-qos2",
-            &["--batch", "20", "--qos", "2", "--messages"],
-        ),
-        source("fan-in-qos0", &["--publishers", "50", "--messages"]),
-        source(
-            "stored-qos1",
-            &["--stored", "1", "--qos", "1", "--messages"],
-        ),
-        source(
-            "stored-qos2",
-            &["--stored", "1", "--qos", "2", "--messages"],
-        ),
-        source(
-            "stored-qos1-to-other-shard",
-            &["--stored", "1", "--shards", "2", "--qos", "1", "--messages"],
-        ),
-        connect,
-    ]
-}
-
-/// From one node to another, both of them together, without the seals of their link.
-fn forwarding() -> Vec<Source> {
-    let source = |name, arguments| marked(counted(name, "message", ENGINE, arguments));
-    vec![
-        source("publish-qos0-to-other-node", &["--far", "1", "--messages"]),
-        source(
-            "publish-qos1-to-other-node",
-            &["--far", "1", "--qos", "1", "--messages"],
-        ),
-        source(
-            "batch-of-20-qos0-to-other-node",
-            &["--batch", "20", "--far", "1", "--messages"],
-        ),
-        source(
-            "batch-of-20-qos0-to-other-node-compressed",
-            &["--batch", "20", "--compressed", "1", "--messages"],
         ),
     ]
 }

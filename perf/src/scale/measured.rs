@@ -1,6 +1,5 @@
 //! What one of everything takes on this machine.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -11,16 +10,19 @@ use tempfile::TempDir;
 use crate::build::{BROKER, GENERATOR, Program, Programs, Target};
 use crate::cluster::{Bench, Forwarding, Kind, SPARSE};
 use crate::compare::measure_alone;
-use crate::gate::{Connection, connection};
+use crate::gate::{Connection, ENGINE, connection};
 use crate::generator::Generator;
 use crate::interrupt::Interrupt;
-use crate::watched;
+use crate::{shards, watched};
 
 /// What nodes know of each other.
 const CLUSTER: Program = Program {
     package: "cluster-link",
     target: Target::Bench("scale"),
 };
+
+/// Shards up to which instructions are counted: nearly every message crosses shards by then.
+const SHARDS_COUNTED_MAX: u32 = 64;
 
 /// Seconds of traffic.
 const SECONDS: u32 = 5;
@@ -42,6 +44,10 @@ pub(super) struct Measured {
     pub(super) quic_connects_per_cpu_s: f64,
     /// A message that comes alone.
     pub(super) forwarding: Forwarding,
+    /// How many times as much processor time it takes with two shards as with one.
+    pub(super) two_shards: f64,
+    /// How many times as many instructions it takes with a shard on each core as with two.
+    pub(super) all_shards: f64,
     pub(super) cluster: Cluster,
 }
 
@@ -71,11 +77,13 @@ impl Measured {
     /// # Errors
     ///
     /// If something cannot be built or measured.
-    pub(super) fn take(filters: u32, interrupt: &Interrupt) -> Result<Self> {
-        let programs = Programs::of([BROKER, GENERATOR, CLUSTER], interrupt)?;
+    pub(super) fn take(filters: u32, cores: u32, interrupt: &Interrupt) -> Result<Self> {
+        let programs = Programs::of([BROKER, GENERATOR, CLUSTER, ENGINE], interrupt)?;
         let broker = programs.path(BROKER)?;
         let generator = Generator::at(programs.path(GENERATOR)?.to_owned())?;
-        let alone = |name: &str| measure_alone(broker, &generator, name, interrupt);
+        let with =
+            |adapter, name: &str| measure_alone((adapter, broker), &generator, name, interrupt);
+        let alone = |name: &str| with("skein", name);
         let connection = connection(broker, interrupt)?;
         let idle = alone("idle")?;
         let raw = TempDir::with_prefix("skein-perf-").context("make a folder")?;
@@ -98,6 +106,13 @@ impl Measured {
             tls_connects_per_cpu_s: alone("connect-ssl")?,
             quic_connects_per_cpu_s: alone("connect-quic")?,
             forwarding: bench.forward(SPARSE)?,
+            two_shards: with("skein-two-shards", "rate-10k")?
+                / with("skein-one-shard", "rate-10k")?,
+            all_shards: shards::growth(
+                programs.path(ENGINE)?,
+                cores.min(SHARDS_COUNTED_MAX),
+                interrupt,
+            )?,
             cluster: Cluster::take(programs.path(CLUSTER)?, filters, interrupt)?,
         })
     }
@@ -115,13 +130,7 @@ impl Cluster {
 
     /// Reads lines of a name and a number.
     fn read(said: &str) -> Result<Self> {
-        let lines = said.lines().filter_map(|line| line.split_once(' '));
-        let values = lines.filter_map(|(name, value)| Some((name, value.parse().ok()?)));
-        let values = values.collect::<BTreeMap<&str, f64>>();
-        let of = |name: &str| {
-            let value = values.get(name).copied();
-            value.with_context(|| format!("the benchmark does not say {name}"))
-        };
+        let of = |name| shards::value(said, name);
         Ok(Self {
             filters: of("filters")?,
             filters_nodes: of("filters_nodes")?,

@@ -42,6 +42,15 @@ pub(super) struct Plan {
     pub(super) reconnect_s: f64,
 }
 
+impl Measured {
+    /// How many times as much a message costs on a node with many shards as on the measured nodes, which have one. Half of the
+    /// messages cross between two shards, and nearly all between many. That is taken to double the extra time, or to raise all of
+    /// it as it does the instructions, whichever is more.
+    pub(super) fn shards_factor(&self) -> f64 {
+        (2.0 * self.two_shards - 1.0).max(self.two_shards * self.all_shards)
+    }
+}
+
 impl Fleet {
     /// The least number of nodes that carry it.
     pub(super) fn plan(self, measured: &Measured, transport: Transport) -> Plan {
@@ -75,7 +84,7 @@ impl Fleet {
         let others = self.devices * far * measured.cluster.filter_bytes;
         let message = measured.forwarding;
         let message_us = message.near.cpu_us * (1.0 - far) + message.far.cpu_us * far;
-        let cores = messages * message_us / 1e6;
+        let cores = messages * message_us * measured.shards_factor() / 1e6;
         let connects_per_cpu_s = match transport {
             Transport::Tcp => measured.connects_per_cpu_s,
             Transport::Tls => measured.tls_connects_per_cpu_s,
@@ -119,6 +128,8 @@ mod tests {
                 near: cost(20.0, 800.0),
                 far: cost(40.0, 1_200.0),
             },
+            two_shards: 1.0,
+            all_shards: 1.0,
             cluster: Cluster {
                 filter_bytes: 2.0,
                 claim_bytes: 17.0,
@@ -156,6 +167,20 @@ mod tests {
         let plan = fleet.plan(&measured(), Transport::Tcp);
         assert_eq!(plan.nodes, 21);
         assert!(plan.cores <= 64.0 * CORES_SHARE_MAX, "{plan:?}");
+    }
+
+    #[test]
+    fn messages_between_shards_take_more_processors() {
+        let cores = |two_shards, all_shards| {
+            let measured = Measured {
+                two_shards,
+                all_shards,
+                ..measured()
+            };
+            FLEET.plan(&measured, Transport::Tcp).cores
+        };
+        assert!((cores(1.5, 1.1) - 7.2 * 2.0).abs() < 0.01);
+        assert!((cores(1.1, 1.5) - 7.2 * 1.65).abs() < 0.01);
     }
 
     #[test]

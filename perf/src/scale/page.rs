@@ -35,6 +35,7 @@ pub(super) fn write(fleet: Fleet, measured: &Measured, machine: &Machine) -> Str
          moment takes beyond the average.\n"
     );
     figures(&mut text, measured);
+    shard_figures(&mut text, measured);
     cluster_figures(&mut text, &measured.cluster);
     let lines = machine.lines();
     let lines = lines
@@ -131,6 +132,26 @@ fn figures(text: &mut String, measured: &Measured) {
         bytes,
         message.link_bytes(),
     );
+}
+
+fn shard_figures(text: &mut String, measured: &Measured) {
+    let rows = [
+        (
+            "a message that comes alone: processor time with two shards, against one",
+            measured.two_shards,
+        ),
+        (
+            "the same: instructions with a shard on each core, against two",
+            measured.all_shards,
+        ),
+        (
+            "the same: the factor that the projection applies for shards",
+            measured.shards_factor(),
+        ),
+    ];
+    for (name, ratio) in rows {
+        _ = writeln!(text, "| {name} | {ratio:.2}x |");
+    }
 }
 
 fn cluster_figures(text: &mut String, cluster: &Cluster) {

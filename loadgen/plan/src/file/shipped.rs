@@ -1,7 +1,7 @@
 //! The scenario files that come with the load generator.
 
 /// Name and text of each, in order of the names; the name is that of the file without its ending.
-pub const SHIPPED: [(&str, &str); 7] = [
+pub const SHIPPED: [(&str, &str); 9] = [
     (
         "fan-in-50k-to-500",
         include_str!("../../../scenarios/fan-in-50k-to-500.toml"),
@@ -16,8 +16,16 @@ pub const SHIPPED: [(&str, &str); 7] = [
         include_str!("../../../scenarios/iot-fleet.toml"),
     ),
     (
+        "new-topics",
+        include_str!("../../../scenarios/new-topics.toml"),
+    ),
+    (
         "p2p-50k-to-50k",
         include_str!("../../../scenarios/p2p-50k-to-50k.toml"),
+    ),
+    (
+        "p2p-and-wildcard",
+        include_str!("../../../scenarios/p2p-and-wildcard.toml"),
     ),
     (
         "persistent-sessions",
