@@ -12,7 +12,7 @@ section! {
         shared_subscription_strategy: SharedStrategy = "round_robin",
         /// Groups with a strategy of their own.
         shared_subscription_group: BTreeMap<String, SharedGroupConfig>,
-        /// Number of topics in each shard's route cache.
+        /// Maximum number of topics in each shard's route cache.
         route_cache_size: u32 = "65536"; in "1024..16777216",
     }
 }

@@ -10,7 +10,8 @@ section! {
         timeout: Interval = "2s" => AtReload; in "10ms..1m",
         /// Connection pool size: the maximum number of concurrent requests to the backend, each on its own thread. Further requests wait.
         pool_size: u16 = "8" => AtReload; in "1..256",
-        /// What to do when the backend fails or times out: `deny` the request, or try the next authenticator or ACL source (`ignore`).
+        /// What to do when the backend is unreachable or times out: `deny` the request, or try the next authenticator or ACL source
+        /// (`ignore`). A query that the backend rejects always denies.
         no_answer: Silence = "deny" => AtReload,
         /// Time to live of cached backend responses. The cache key includes the password, except for user records from a database. Refused
         /// logins are never cached. `0s` disables the cache.

@@ -8,7 +8,7 @@ section! {
     pub struct WebSocketConfig {
         /// URL path of the WebSocket endpoint. Other paths get status 404.
         mqtt_path: String = "/mqtt",
-        /// Accepted WebSocket subprotocols. The first one in the client's list that is also here is selected.
+        /// Accepted WebSocket subprotocols, by preference: the first one that the client offers is selected.
         supported_subprotocols: List<String> = "mqtt, mqttv3.1, mqtt-v3, mqtt-v3.1.1, mqtt-v5",
         /// Refuse clients that offer no accepted subprotocol, with status 400.
         fail_if_no_subprotocol: bool = "true",
