@@ -29,7 +29,12 @@ pub(crate) fn measure_alone(
     let (scenarios, _) = scenario::choose(name)?;
     let scenario = scenarios.first().context("a scenario has a name")?;
     let found = Found::at(program);
-    let adapter = Folder::default().load(broker)?;
+    let mut adapter = Folder::default().load(broker)?;
+    if scenario.counts.is_some() {
+        // Connections would reuse the freed pages that the allocator keeps, and seem to take no memory.
+        let purge = ("MIMALLOC_PURGE_DELAY".to_owned(), "0".to_owned());
+        adapter.start.environment.extend([purge]);
+    }
     let target = Target::Broker(Box::new(adapter), Some(found));
     let raw = tempfile::TempDir::with_prefix("skein-perf-").context("make a folder")?;
     let bench = Bench {
