@@ -18,7 +18,7 @@ use store_model::Visit;
 use thiserror::Error;
 
 pub(crate) use self::backup::Loader;
-use crate::{open_files, wal};
+use crate::{families, open_files, wal};
 
 /// Bytes of one memory table. Full: it is written out, while the next is filled.
 const TABLE_BYTES: usize = 4 << 20;
@@ -161,7 +161,7 @@ fn options(cache_bytes: usize) -> Options {
     tables.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     tables.set_partition_filters(true);
     tables.set_pin_top_level_index_and_filter(true);
-    let mut options = Options::default();
+    let mut options = families::base_options();
     options.create_if_missing(true);
     options.set_block_based_table_factory(&tables);
     options.set_write_buffer_size(TABLE_BYTES);

@@ -1,8 +1,8 @@
 //! What `RocksDB` is told about the store and each of its families.
 
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBRecoveryMode, MergeOperands,
-    Options as DbOptions, WriteBufferManager,
+    BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType, DBRecoveryMode,
+    MergeOperands, Options as DbOptions, WriteBufferManager,
 };
 use store_model::{Family, Holders};
 
@@ -13,6 +13,15 @@ use crate::{Options, open_files};
 
 /// The name of the merge operator, which the database stores: it is part of the format.
 const ADD_HOLDERS: &str = "skein.add-holders";
+
+/// The start of all options that tables are written with.
+///
+/// Tables are never compressed: the default depends on how `RocksDB` was built, and the build in the packages has no codec.
+pub(crate) fn base_options() -> DbOptions {
+    let mut options = DbOptions::default();
+    options.set_compression_type(DBCompressionType::None);
+    options
+}
 
 /// What a database is opened with: its options, and every family with its own.
 pub(crate) fn layout(options: &Options) -> (DbOptions, Vec<ColumnFamilyDescriptor>) {
@@ -28,7 +37,7 @@ pub(crate) fn layout(options: &Options) -> (DbOptions, Vec<ColumnFamilyDescripto
 
 /// Options of the whole database.
 fn database_options() -> DbOptions {
-    let mut options = DbOptions::default();
+    let mut options = base_options();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     // The log ends at the first group that is cut or changed, as a loss of power leaves it. Damage further in is
@@ -58,7 +67,7 @@ fn descriptors(cache: &Cache) -> Vec<ColumnFamilyDescriptor> {
         |family: Family| ColumnFamilyDescriptor::new(family.name(), family_options(family, cache));
     let mut all: Vec<_> = Family::ALL.into_iter().map(family).collect();
     // RocksDB insists on one with this name; it stays empty.
-    all.push(ColumnFamilyDescriptor::new("default", DbOptions::default()));
+    all.push(ColumnFamilyDescriptor::new("default", base_options()));
     all
 }
 
@@ -71,7 +80,7 @@ fn family_options(family: Family, cache: &Cache) -> DbOptions {
     if is_read_by_key(family) {
         tables.set_bloom_filter(10.0, false);
     }
-    let mut options = DbOptions::default();
+    let mut options = base_options();
     options.set_block_based_table_factory(&tables);
     options.set_write_buffer_size(table_bytes(family));
     // All families get new ones at once, also while the last are still being written out.

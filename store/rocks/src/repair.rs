@@ -10,13 +10,14 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use rocksdb::{DB, Options as DbOptions, WriteBatch};
+use rocksdb::{DB, WriteBatch};
 use store_archive::{ExportError, Exported};
 use store_model::{Family, FormatError, MetaKey, Sink, Source, Stored, check_format};
 use thiserror::Error;
 
 use crate::checkpoint::sync_folder;
 use crate::data_dir::{IDENTITY, Item, STORE, at, copy_file, create_private, items, with_parent};
+use crate::families::base_options;
 use crate::open::{RECORDS, lock_to_read};
 use crate::swap::clear;
 use crate::view::View;
@@ -165,7 +166,7 @@ fn copy_tables(
         // The manifest is unusable or names an unusable table: `RocksDB` builds one from the tables that it can read.
         clear(work)?;
         link_tables(records, &links, false)?;
-        DB::repair(&DbOptions::default(), &links).map_err(io::Error::other)?;
+        DB::repair(&base_options(), &links).map_err(io::Error::other)?;
         for entry in fs::read_dir(links.join("lost")).into_iter().flatten() {
             if let Ok(table) = fs::read_link(entry?.path()) {
                 damage.push(format!(

@@ -192,3 +192,32 @@ fn a_damaged_log_of_a_book_is_found_repaired_and_reported() {
         [(folder.path().join("bans.damaged"), damage.concat())]
     );
 }
+
+/// Whether there are tables in `folder`, and each names no codec in its properties.
+fn has_only_uncompressed_tables(folder: &Path) -> bool {
+    let entries = fs::read_dir(folder).expect("it can be listed");
+    let tables: Vec<_> = entries
+        .map(|entry| entry.expect("it can be listed").path())
+        .filter(|path| path.extension().is_some_and(|ending| ending == "sst"))
+        .map(|path| fs::read(path).expect("it can be read"))
+        .collect();
+    let marker = b"NoCompression";
+    let is_uncompressed = |table: &Vec<u8>| table.windows(marker.len()).any(|it| it == marker);
+    !tables.is_empty() && tables.iter().all(is_uncompressed)
+}
+
+#[test]
+fn no_table_is_compressed_so_every_build_of_rocksdb_reads_it() {
+    let folder = data_dir();
+    assert!(has_only_uncompressed_tables(
+        &folder.path().join("store/records")
+    ));
+    // Opening a database turns its log into a table.
+    let path = folder.path().join("users");
+    for _ in 0..2 {
+        let book = Book::open(&path, 1 << 20).expect("it opens");
+        let entry = (&b"key"[..], Some(&[0_u8; 4_096][..]));
+        book.change([entry]).expect("there is room");
+    }
+    assert!(has_only_uncompressed_tables(&path));
+}
