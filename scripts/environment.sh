@@ -16,25 +16,24 @@ TOOLS=${XDG_CACHE_HOME:-$HOME/.cache}/skein/tools
 # Where `setup` puts cargo-nextest if the machine has none.
 PATH="$PATH:$TOOLS/nextest/bin"
 
-# Line tables cost compile time, and only a profiler needs them: CARGO_PROFILE_RELEASE_DEBUG=line-tables-only keeps them.
-export CARGO_PROFILE_RELEASE_DEBUG=${CARGO_PROFILE_RELEASE_DEBUG:-0}
-
 export ROOT PATH CARGO_TARGET_DIR TOOLS
 
-# Where RocksDB is, compiled by `setup` once for all profiles, targets and checkouts.
-rocksdb_folder() {
-    local version
-    version=$(sed -n '/^name = "librocksdb-sys"$/{n;s/^version = "\(.*\)"$/\1/p}' "$ROOT/Cargo.lock")
-    printf '%s\n' "$TOOLS/rocksdb/$version"
+# The version of a package in Cargo.lock.
+locked_version() {
+    sed -n "/^name = \"$1\"$/{n;s/^version = \"\(.*\)\"$/\1/p}" "$ROOT/Cargo.lock"
 }
 
-# Has builds link that, unless it is not there or the caller has another one.
-link_rocksdb() {
-    local folder
-    folder=$(rocksdb_folder)
-    if [ -z "${ROCKSDB_LIB_DIR:-}" ] && [ -f "$folder/librocksdb.a" ]; then
-        export ROCKSDB_LIB_DIR=$folder ROCKSDB_STATIC=1
-    fi
+# Where `setup` puts the RocksDB that it compiles from source.
+source_rocksdb() {
+    printf '%s\n' "$TOOLS/rocksdb/$(locked_version librocksdb-sys)"
+}
+
+# Builds the broker of the packages, $CARGO_TARGET_DIR/dist/skein. Needs `setup package`.
+build_dist() {
+    (
+        cd "$ROOT" &&
+            ROCKSDB_LIB_DIR=${ROCKSDB_LIB_DIR:-$(source_rocksdb)} cargo build --locked --profile dist --package broker-server
+    )
 }
 
 say() {
@@ -49,5 +48,3 @@ fail() {
 has() {
     command -v "$1" >/dev/null 2>&1
 }
-
-link_rocksdb

@@ -1,4 +1,4 @@
-//! The programs that are measured, built by cargo with the release profile.
+//! The programs that are measured, built by cargo.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
@@ -49,8 +49,39 @@ pub(crate) const GENERATOR: Program = Program {
     target: Target::Bin("loadgen"),
 };
 
+/// A Cargo profile.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Profile {
+    /// The build of the tests.
+    Dev,
+    /// Optimised, without link-time optimisation.
+    Release,
+    /// The build of the packages.
+    Dist,
+}
+
+impl Profile {
+    /// The profile for timings: `dist` if this program was built with it, else `release`.
+    pub(crate) fn for_timings() -> Self {
+        let own = env::current_exe().unwrap_or_default();
+        if own.parent().is_some_and(|folder| folder.ends_with("dist")) {
+            Self::Dist
+        } else {
+            Self::Release
+        }
+    }
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Dev => "dev",
+            Self::Release => "release",
+            Self::Dist => "dist",
+        }
+    }
+}
+
 /// Where the programs built so far are.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Programs(BTreeMap<Program, PathBuf>);
 
 /// A line of what cargo says of its work.
@@ -69,7 +100,21 @@ struct LineTarget {
 }
 
 impl Programs {
-    /// Builds programs with the release profile.
+    /// Builds programs with [`Profile::for_timings`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::add`].
+    pub(crate) fn of(
+        programs: impl IntoIterator<Item = Program>,
+        interrupt: &Interrupt,
+    ) -> Result<Self> {
+        let mut built = Self::default();
+        built.add(programs, Profile::for_timings(), interrupt)?;
+        Ok(built)
+    }
+
+    /// Builds further programs.
     ///
     /// Features of libraries, and with them the results, must not depend on what else is measured. So all have the features
     /// of the workspace, and share what is compiled with `scripts/test`.
@@ -77,13 +122,19 @@ impl Programs {
     /// # Errors
     ///
     /// If one does not compile (the compiler has said why), or the user interrupts.
-    pub(crate) fn of(
+    pub(crate) fn add(
+        &mut self,
         programs: impl IntoIterator<Item = Program>,
+        profile: Profile,
         interrupt: &Interrupt,
-    ) -> Result<Self> {
+    ) -> Result<()> {
         let programs: BTreeSet<Program> = programs.into_iter().collect();
+        if programs.is_empty() {
+            return Ok(());
+        }
         let mut command = Command::new(tool("CARGO", "cargo"));
-        command.args(["build", "--release", "--workspace", "--locked", "--quiet"]);
+        command.args(["build", "--workspace", "--locked", "--quiet"]);
+        command.args(["--profile", profile.name()]);
         for program in &programs {
             let (kind, name) = program.target.selection();
             eprintln!("perf: building {name} of {}", program.package);
@@ -95,7 +146,7 @@ impl Programs {
             .env_clear()
             .envs(env::vars_os().filter(|(name, _)| !is_about_this_package(name)))
             // An incremental build is split finely, and slower for it.
-            .env("CARGO_INCREMENTAL", "0")
+            .envs((profile != Profile::Dev).then_some(("CARGO_INCREMENTAL", "0")))
             .stdin(Stdio::null())
             .stderr(Stdio::inherit())
             .output()
@@ -103,14 +154,13 @@ impl Programs {
         interrupt.check()?;
         ensure!(output.status.success(), "the build failed, see above");
         let said = String::from_utf8_lossy(&output.stdout);
-        let locate = |program: Program| {
+        for program in programs {
             let (package, (_, name)) = (program.package, program.target.selection());
             let path = executable(&said, package, name)
                 .with_context(|| format!("cargo does not say where {name} of {package} is"))?;
-            Ok((program, path))
-        };
-        let paths = programs.into_iter().map(locate);
-        paths.collect::<Result<_>>().map(Self)
+            self.0.insert(program, path);
+        }
+        Ok(())
     }
 
     /// Where a program is.

@@ -34,7 +34,7 @@ use clap::Args;
 use regex::Regex;
 use serde::Serialize;
 
-use crate::build::{self, Programs};
+use crate::build::{self, Profile, Program, Programs};
 use crate::interrupt::Interrupt;
 
 pub(crate) use callgrind::{COUNTED, Operations, measure as count_instructions};
@@ -56,7 +56,7 @@ const ATTEMPTS: usize = 3;
 /// Measures figures that noise cannot blur and compares them with the baseline
 ///
 /// Builds what it measures: programs that do one thing as often as they are told, counted under
-/// valgrind, and the release broker. Exit code 0: all figures are within what the baseline allows;
+/// valgrind, and the broker of the tests. Exit code 0: all figures are within what the baseline allows;
 /// 1: something could not be measured; 2: the command line is wrong; 3: a figure is worse than the
 /// baseline allows, over its limit, or new.
 #[derive(Clone, Debug, Args)]
@@ -79,6 +79,9 @@ pub(crate) struct GateOptions {
     /// Only list the figures
     #[arg(long)]
     list: bool,
+    /// Only build the counted programs
+    #[arg(long, conflicts_with = "update")]
+    build: bool,
     /// Have counted programs do more than they should, to see the gate fail
     #[arg(long, hide = true, conflicts_with = "update")]
     plant: Option<Plant>,
@@ -108,6 +111,10 @@ pub(crate) fn run(options: &GateOptions) -> Result<ExitCode> {
         for figure in all.iter().filter(|figure| chosen(&figure.name)) {
             println!("{:44} {}", figure.name, figure.unit);
         }
+        return Ok(ExitCode::SUCCESS);
+    }
+    if options.build {
+        build_counted(sources.iter().map(Source::program), &Interrupt::watch()?)?;
         return Ok(ExitCode::SUCCESS);
     }
     let reason = options.reason.as_deref().unwrap_or_default().trim();
@@ -190,7 +197,11 @@ fn measure(
     let interrupt = Interrupt::watch()?;
     let needed = |source: &&Source| source.figures().iter().any(|figure| chosen(&figure.name));
     let sources: Vec<&Source> = sources.iter().filter(needed).collect();
-    let programs = Programs::of(sources.iter().map(|source| source.program()), &interrupt)?;
+    let wanted = || sources.iter().map(|source| source.program());
+    let mut programs = build_counted(wanted(), &interrupt)?;
+    // Its memory and system calls do not depend on optimisation.
+    let broker = wanted().filter(|program| *program == build::BROKER);
+    programs.add(broker, Profile::Dev, &interrupt)?;
     let started = Instant::now();
     let results = measure_sources(&sources, |source| {
         interrupt.check()?;
@@ -220,6 +231,17 @@ fn measure(
     }
     eprintln!("perf: measured in {} s", started.elapsed().as_secs());
     Ok(measured)
+}
+
+/// Builds those of `programs` that are not the broker.
+fn build_counted(
+    programs: impl Iterator<Item = Program>,
+    interrupt: &Interrupt,
+) -> Result<Programs> {
+    let mut built = Programs::default();
+    let counted = programs.filter(|program| *program != build::BROKER);
+    built.add(counted, Profile::Release, interrupt)?;
+    Ok(built)
 }
 
 /// The result of each source, in their order. Counts do not depend on load, so those are measured on all cores; the

@@ -45,6 +45,7 @@ use clap::Parser as _;
 
 fn main() -> ExitCode {
     allocator::use_small_pages();
+    abort_on_panic();
     // The broker starts this command itself, so help and completions do not list it.
     let result = if std::env::args_os().skip(1).eq(["jq-worker"]) {
         let served = broker_formats::run_jq_worker().map(|()| Outcome::Done);
@@ -60,6 +61,15 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Makes a panic on any thread end the process in the test build too, as `panic = "abort"` does in the others.
+fn abort_on_panic() {
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        report(panic);
+        std::process::abort();
+    }));
 }
 
 fn command(command: Command) -> anyhow::Result<Outcome> {

@@ -1,4 +1,4 @@
-//! Clusters from seeds: `SIM_SEED=7 cargo nextest run --cargo-profile sim -p broker-sim cluster::` replays one of
+//! Clusters from seeds: `SIM_SEED=7 cargo nextest run -p broker-sim cluster::` replays one of
 //! them, `SIM_SEEDS=500..600` runs others.
 
 #![allow(

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail};
 use regex::Regex;
 
 use super::{Adapter, placeholders};
+use crate::build::Profile;
 
 /// Where adapters are.
 #[derive(Clone, Debug)]
@@ -124,5 +125,5 @@ pub(crate) fn brokers_cache() -> Result<PathBuf> {
 pub(crate) fn release_folder() -> Result<PathBuf> {
     let own = env::current_exe().context("find this program")?;
     let target = own.ancestors().nth(2).unwrap_or(&own);
-    Ok(target.join("release"))
+    Ok(target.join(Profile::for_timings().name()))
 }

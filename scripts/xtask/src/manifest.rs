@@ -18,6 +18,8 @@ pub(crate) struct Manifest {
     pub(crate) layer: Option<String>,
     /// Names of all dependencies, those of tests and build scripts included.
     pub(crate) dependencies: Vec<String>,
+    /// `[package.metadata] unused-dependencies`: those that are declared on purpose, though no code names them.
+    pub(crate) unused_dependencies: Vec<String>,
     /// Whether the workspace's lints are in force.
     pub(crate) has_workspace_lints: bool,
     /// Source files named by `[lib]`, `[[bin]]`, `[[test]]`, `[[bench]]` and `[[example]]`, from the root.
@@ -53,8 +55,11 @@ struct RawPackage {
 }
 
 #[derive(Default, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 struct RawMetadata {
     layer: Option<String>,
+    #[serde(default)]
+    unused_dependencies: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -118,6 +123,7 @@ impl Manifest {
             name: package.name,
             layer: package.metadata.layer,
             dependencies: dependencies.flat_map(BTreeMap::keys).cloned().collect(),
+            unused_dependencies: package.metadata.unused_dependencies,
             has_workspace_lints: raw.lints.workspace,
             targets: targets.map(|target| format!("{folder}/{target}")).collect(),
             folder,

@@ -2,6 +2,7 @@
 
 mod comments;
 mod dead_files;
+mod dependencies;
 mod documents;
 mod fences;
 mod imports;
@@ -22,9 +23,10 @@ use crate::tree::Tree;
 pub(crate) type Rule = fn(&Tree, &mut Vec<Finding>);
 
 /// All rules.
-pub(crate) const RULES: [Rule; 14] = [
+pub(crate) const RULES: [Rule; 15] = [
     top_level::check,
     layers::check,
+    dependencies::check,
     imports::check,
     fences::check,
     names::check,
