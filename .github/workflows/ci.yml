@@ -18,4 +18,10 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/cache
+      # Ends before the job does, to leave time for saving the cache.
       - run: bash .ci/run
+        timeout-minutes: 80
+      - uses: ./.github/actions/cache
+        if: always()
+        with:
+          save: "true"

@@ -27,6 +27,11 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/cache
       - run: bash .ci/run --all
+        timeout-minutes: 285
+      - uses: ./.github/actions/cache
+        if: always()
+        with:
+          save: "true"
       # v4.6.2
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02
         if: failure()

@@ -1,27 +1,45 @@
 name: cache
-description: Restores and saves what is slow to make.
+description: Restores or saves what is slow to make. Saving is a step of its own, so that it can follow a failed run.
+
+inputs:
+  save:
+    description: Save instead of restoring
+    default: "false"
 
 runs:
   using: composite
   steps:
-    - id: rust
+    # The tools are RocksDB, librdkafka, cargo-nextest, cargo-deb, and the Python and JavaScript packages; scripts/setup replaces
+    # what is out of date. The workspace's own crates are rebuilt, because a new checkout has new file times.
+    - id: cache
       shell: bash
-      run: echo "version=$(rustc --version | cut -d' ' -f2)" >>"$GITHUB_OUTPUT"
-    # RocksDB, cargo-nextest, cargo-deb, and the Python and JavaScript packages. scripts/setup replaces what is out of date.
+      env:
+        FILES: ${{ hashFiles('Cargo.lock', 'Cargo.toml', 'scripts/setup', '**/requirements.txt', '**/package-lock.json') }}
+      run: |
+        prefix=build-$RUNNER_OS-$(rustc --version | cut -d' ' -f2)
+        cat >>"$GITHUB_OUTPUT" <<END
+        prefix=$prefix
+        key=$prefix-$FILES-$GITHUB_JOB
+        paths<<PATHS
+        ~/.cargo/registry
+        ~/.cache/skein/ci
+        ~/.cache/skein/tools
+        !~/.cache/skein/tools/rocksdb/target
+        PATHS
+        END
     # v4.2.3
-    - uses: actions/cache@5a3ec84eff668545956fd18022155c47e93e2684
+    - uses: actions/cache/restore@5a3ec84eff668545956fd18022155c47e93e2684
+      if: inputs.save != 'true'
       with:
-        path: |
-          ~/.cache/skein/tools
-          !~/.cache/skein/tools/rocksdb/target
-        key: tools-${{ runner.os }}-${{ hashFiles('Cargo.lock', 'scripts/setup', '**/requirements.txt', '**/package-lock.json') }}
-        restore-keys: tools-${{ runner.os }}-
-    # Compiled dependencies. The workspace's own crates are rebuilt, because a new checkout has new file times.
+        path: ${{ steps.cache.outputs.paths }}
+        key: ${{ steps.cache.outputs.key }}-success
+        restore-keys: |
+          ${{ steps.cache.outputs.key }}-
+          ${{ steps.cache.outputs.prefix }}-
+    # An entry is immutable, so what a failed run saves must not take the key of a complete build.
     # v4.2.3
-    - uses: actions/cache@5a3ec84eff668545956fd18022155c47e93e2684
+    - uses: actions/cache/save@5a3ec84eff668545956fd18022155c47e93e2684
+      if: always() && inputs.save == 'true'
       with:
-        path: |
-          ~/.cargo/registry
-          ~/.cache/skein/ci
-        key: build-${{ runner.os }}-${{ steps.rust.outputs.version }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
-        restore-keys: build-${{ runner.os }}-${{ steps.rust.outputs.version }}-
+        path: ${{ steps.cache.outputs.paths }}
+        key: ${{ steps.cache.outputs.key }}-${{ job.status == 'success' && 'success' || github.run_id }}
