@@ -118,6 +118,36 @@ impl Changes {
         self.0.len() < before
     }
 
+    /// These changes merged by key with those of an archive. The archive's value replaces one of the same key, unless that could
+    /// remove something: a list or a section stays as it is, and so does what the archive deletes.
+    #[must_use]
+    pub fn merged_with(&self, archived: &Self) -> Self {
+        let mut merged = archived.clone();
+        for (key, present) in &self.0 {
+            let is_replaced = |archived: &&Change| {
+                archived.value != present.value
+                    && archived.value != "null"
+                    && !is_collection(key, &present.value)
+            };
+            let winner = archived.0.get(key).filter(is_replaced).unwrap_or(present);
+            merged.set(key.clone(), winner.clone());
+        }
+        merged
+    }
+
+    /// The keys to which `other` gives another value, or none.
+    #[must_use]
+    pub fn keys_not_in(&self, other: &Self) -> Vec<&str> {
+        let differs = |(key, change): &(&String, &Change)| {
+            other.0.get(*key).is_none_or(|it| it.value != change.value)
+        };
+        self.0
+            .iter()
+            .filter(differs)
+            .map(|(key, _)| key.as_str())
+            .collect()
+    }
+
     /// Forgets the deletions of documents that the file does not define.
     pub fn prune(&mut self, written: &Written) {
         self.0.retain(|key, change| {
@@ -179,6 +209,15 @@ impl fmt::Display for Changes {
         let all: serde_json::Map<_, _> = self.0.iter().map(change).collect();
         writeln!(f, "{:#}", Value::from(all))
     }
+}
+
+/// Whether a value is a list, or an object other than a document.
+fn is_collection(key: &str, value: &str) -> bool {
+    parse_value(value, &Origin::Default).is_ok_and(|value| match value.content {
+        Content::List(_) => true,
+        Content::Object(_) => !segments(key).is_some_and(|path| is_document(&path, &DECLARED)),
+        Content::Scalar(_) => false,
+    })
 }
 
 /// Whether a value says what is to be below it at this path.
@@ -248,6 +287,38 @@ mod tests {
         set("a.bc", "3");
         assert_eq!(set("a.b", "{\"c\": 4}"), ["a.b", "a.b.d", "a.bc"]);
         assert_eq!(set("a.b", "[4]"), ["a.b", "a.bc"]);
+    }
+
+    #[test]
+    fn a_merge_with_an_archive_removes_nothing() {
+        // The key, its present value, the archived one, and the result.
+        let rows = [
+            ("authorization", "{sources = [2]}", "", "{sources = [2]}"),
+            ("authorization.sources", "", "[1]", ""),
+            ("authentication", "[1, 2]", "[1]", "[1, 2]"),
+            ("log.level", "error", "debug", "debug"),
+            ("mqtt.max_inflight", "", "7", "7"),
+            ("rule_engine.rules.changed", "{a = 2}", "{a = 1}", "{a = 1}"),
+            ("rule_engine.rules.new", "{a = 2}", "", "{a = 2}"),
+            ("rule_engine.rules.redefined", "{a = 2}", "null", "{a = 2}"),
+        ];
+        let [present, archived, expected] = [0, 1, 2].map(|column| {
+            let changes = rows.iter().map(|(key, present, archived, expected)| {
+                let change = Change {
+                    value: (*[present, archived, expected][column]).to_owned(),
+                    by: String::new(),
+                    at: String::new(),
+                    scope: Scope::Node,
+                };
+                ((*key).to_owned(), change)
+            });
+            Changes(changes.filter(|(_, it)| !it.value.is_empty()).collect())
+        });
+        assert_eq!(present.merged_with(&archived), expected);
+        assert_eq!(
+            present.keys_not_in(&expected),
+            ["log.level", "rule_engine.rules.changed"]
+        );
     }
 
     #[test]

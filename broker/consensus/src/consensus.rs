@@ -1,5 +1,6 @@
 //! A node's handle on the replicated configuration.
 
+mod maintenance;
 mod recovery;
 mod running;
 
@@ -148,7 +149,8 @@ impl Consensus {
         }
         if consensus.running().is_none() && settings.is_core {
             let founded_ms = host.now_ms();
-            initial.since_ms = (!initial.values.is_empty()).then_some(founded_ms);
+            let is_configured = !initial.values.is_empty() || initial.origin.is_some();
+            initial.since_ms = is_configured.then_some(founded_ms);
             let group = Group {
                 lineage: host.random(),
                 founded_ms,
@@ -300,7 +302,7 @@ impl Consensus {
     }
 
     pub(crate) fn status(&self) -> Status {
-        let is_core = self.0.settings.is_core;
+        let is_core = self.0.settings.is_core && !self.0.host.is_draining();
         let status = self.running().map(|running| running.status());
         Status {
             is_core,

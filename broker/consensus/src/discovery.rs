@@ -18,7 +18,7 @@ use crate::{Consensus, Peer, State, voters};
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// How long a node may take to say its status.
-const POLL_TIME: Duration = Duration::from_secs(1);
+pub(crate) const POLL_TIME: Duration = Duration::from_secs(1);
 
 /// How long a node may take to send its state, and a change of membership to commit.
 const TRANSFER_TIME: Duration = Duration::from_secs(5);
@@ -102,7 +102,7 @@ impl Discovery {
         } else {
             Vec::new()
         });
-        if running.leader().is_some_and(|(id, _)| id == own.id) {
+        if running.is_leader() {
             statuses.insert(shared.settings.node.clone(), own);
             let reconciled = timeout(
                 TRANSFER_TIME,
@@ -126,8 +126,10 @@ impl Discovery {
             .collect()
     }
 
-    /// Polls all nodes that are not known as members, and the member that was polled longest ago.
+    /// Polls all nodes that are not known as members, and the member that was polled longest ago. The leader also polls all
+    /// voters, so that it notices at once when one resigns.
     async fn poll(&mut self, peers: &[Peer], roster: &Roster) {
+        let is_leader = self.consensus.running().is_some_and(|it| it.is_leader());
         let up = || peers.iter().filter(|peer| peer.is_up);
         self.polls
             .retain(|node, _| up().any(|peer| peer.node == *node));
@@ -140,6 +142,7 @@ impl Discovery {
                 status: Some(status),
             }) => {
                 !roster.members.contains_key(&status.id)
+                    || is_leader && roster.voters.contains(&status.id)
                     || Some(*at) == oldest && at.elapsed() >= RETRY
             }
         };

@@ -24,6 +24,14 @@ pub(crate) struct Member {
     pub(crate) node: String,
 }
 
+/// The backup that a group has been restored from, and has not changed since.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
+pub(crate) struct Backup {
+    pub(crate) lineage: u64,
+    pub(crate) version: u64,
+    pub(crate) changed_ms: u64,
+}
+
 /// What a node says of itself.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 pub(crate) struct Status {
@@ -31,20 +39,30 @@ pub(crate) struct Status {
     pub(crate) group: Option<Group>,
     /// Its Raft ID.
     pub(crate) id: u64,
+    /// Whether it may vote now.
     pub(crate) is_core: bool,
     pub(crate) since_ms: Option<u64>,
+    #[serde(default)]
+    pub(crate) backup: Option<Backup>,
 }
 
 impl Status {
     /// Whether a node with the status `other` should join this node's group.
     ///
-    /// A recovered group prevails over its predecessors. Otherwise the older configuration does, and then the older group.
+    /// A recovered group prevails over its predecessors, and a newer backup over an older one of the same configuration.
+    /// Otherwise the older configuration does, and then the older group.
     pub(crate) fn outranks(&self, other: &Self) -> bool {
         let (Some(own), Some(theirs)) = (self.group, other.group) else {
             return self.group.is_some();
         };
         if own.lineage == theirs.lineage {
             return (own.generation, own.founder) > (theirs.generation, theirs.founder);
+        }
+        if let (Some(own), Some(theirs)) = (self.backup, other.backup)
+            && own.lineage == theirs.lineage
+            && own != theirs
+        {
+            return (own.version, own.changed_ms) > (theirs.version, theirs.changed_ms);
         }
         let rank = |since_ms: Option<u64>, group: Group| {
             (

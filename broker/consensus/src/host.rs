@@ -19,6 +19,9 @@ pub trait Host: Send + Sync + 'static {
     /// The other nodes; `None` if this node has left the cluster. A member that is not listed is removed from the group.
     fn peers(&self) -> Option<Vec<Peer>>;
 
+    /// Whether this node is being evacuated. It gives up its vote meanwhile.
+    fn is_draining(&self) -> bool;
+
     /// Passes `request` to [`crate::Consensus::handle`] on `node`, and returns the result.
     ///
     /// # Errors

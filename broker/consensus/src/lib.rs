@@ -25,3 +25,4 @@ use raft::{Raft, Types};
 pub use consensus::{Applied, Consensus, Overview, ProposeError, Settings, Unavailable};
 pub use host::{Host, Peer};
 pub use state::{Entry, Proposal, Revision, State, Values};
+pub use store::read_backup;

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, VoteOf};
 use openraft::{RaftNetworkFactory, RaftNetworkV2, ReadPolicy, Snapshot};
@@ -35,6 +36,7 @@ pub(crate) enum MemberRequest {
     PreVote(VoteRequest<Types>),
     Vote(VoteRequest<Types>),
     Snapshot(VoteOf<Types>, SnapshotMetaOf<Types>, Arc<State>),
+    Transfer(TransferLeaderRequest<Types>),
     /// To the leader: the latest version, confirmed by a majority.
     Version,
     /// To the leader.
@@ -73,6 +75,7 @@ impl MemberRequest {
                 raft.install_full_snapshot(vote, Snapshot { meta, snapshot })
                     .await,
             ),
+            Self::Transfer(request) => json(raft.handle_transfer_leader(request).await),
             Self::Version => {
                 let confirmed = raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
                 json(confirmed.map(|_| running.state().version))
@@ -140,6 +143,14 @@ impl RaftNetworkV2<Types> for Connection {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         Ok(self.call(MemberRequest::PreVote(request), &option).await?)
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<Types>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
+        Ok(self.call(MemberRequest::Transfer(request), &option).await?)
     }
 
     async fn full_snapshot(

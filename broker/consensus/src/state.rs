@@ -72,11 +72,31 @@ pub struct State {
     pub values: Values,
     /// The Unix time in milliseconds since which the group has had a configuration.
     pub(crate) since_ms: Option<u64>,
+    /// The lineage of the backup that this configuration was restored from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<u64>,
+    /// The Unix time in milliseconds of that backup's newest value, until the first change after the restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) restored_ms: Option<u64>,
     /// The last revisions, each with the values that it replaced.
     history: VecDeque<(Revision, Diff)>,
 }
 
 impl State {
+    /// Marks this state as restored from a backup of the lineage `origin`. Of two backups with one version, the one with the
+    /// later `changed_ms` prevails.
+    pub const fn set_restored(&mut self, origin: u64, changed_ms: u64) {
+        self.origin = Some(origin);
+        self.restored_ms = Some(changed_ms);
+    }
+
+    /// The lineage under which nodes store these values, in a group of `lineage`. Until the first change after a restore it is
+    /// that of the backup, so that all restored nodes treat their values as versions of one configuration.
+    #[must_use]
+    pub fn scope(&self, lineage: u64) -> u64 {
+        self.restored_ms.and(self.origin).unwrap_or(lineage)
+    }
+
     /// The proposal that makes `values` the next version.
     #[must_use]
     pub fn propose(&self, revision: Revision, values: &Values) -> Proposal {
@@ -101,6 +121,7 @@ impl State {
             return is_repeated.then_some(version);
         }
         self.version = version;
+        self.restored_ms = None;
         self.since_ms.get_or_insert(revision.at_ms);
         self.history
             .push_back((revision, exchange(&mut self.values, diff)));

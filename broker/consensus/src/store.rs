@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::log::LogStore;
 pub(crate) use self::machine::{Record, StateMachine};
+use crate::State;
 
 /// The format of the files. Another one is refused.
 const FORMAT: u32 = 1;
@@ -131,6 +132,22 @@ impl Folder {
         let done = tokio::task::spawn_blocking(move || work(&folder)).await;
         done.map_err(io::Error::other)?
     }
+}
+
+/// The state in a copy of a member's `state.json`, marked as restored; `None` without a file, or without a configuration in it.
+///
+/// # Errors
+///
+/// If the file is unreadable, damaged, or of a later format.
+pub fn read_backup(path: &Path) -> io::Result<Option<State>> {
+    let Some(Stored { content, .. }) = read::<Record>(path)? else {
+        return Ok(None);
+    };
+    let mut state = Arc::unwrap_or_clone(content.state);
+    let newest = state.history().next().map(|(revision, _)| revision.at_ms);
+    let changed_ms = state.restored_ms.or(newest).unwrap_or_default();
+    state.set_restored(state.scope(content.group.lineage), changed_ms);
+    Ok(state.since_ms.is_some().then_some(state))
 }
 
 fn encode(id: u64, content: &impl Serialize) -> io::Result<Vec<u8>> {

@@ -17,8 +17,27 @@ pub(crate) struct Roster {
 }
 
 impl Roster {
+    /// The voters that are among `statuses`.
+    pub(crate) fn live_voters(
+        &self,
+        statuses: &BTreeMap<String, Status>,
+    ) -> impl Iterator<Item = u64> {
+        let ids = statuses.values().map(|status| status.id);
+        ids.filter(|id| self.voters.contains(id))
+    }
+
+    /// Whether they are a majority.
+    pub(crate) fn has_majority(&self, statuses: &BTreeMap<String, Status>) -> bool {
+        2 * self.live_voters(statuses).count() > self.voters.len()
+    }
+
     /// The roster that should follow this one. `statuses` has the nodes that have answered lately, and the leader.
-    fn wanted(&self, leader: &Status, peers: &[Peer], statuses: &BTreeMap<String, Status>) -> Self {
+    pub(crate) fn wanted(
+        &self,
+        leader: &Status,
+        peers: &[Peer],
+        statuses: &BTreeMap<String, Status>,
+    ) -> Self {
         let mut next = self.clone();
         next.members
             .retain(|id, member| match statuses.get(&member.node) {
@@ -53,6 +72,12 @@ impl Roster {
             }
             next.voters.insert(spare);
         }
+        // A voter keeps its vote while the others would have no majority.
+        for id in self.live_voters(statuses) {
+            if !next.has_majority(statuses) && next.members.contains_key(&id) {
+                next.voters.insert(id);
+            }
+        }
         if next.voters.is_empty() {
             next.voters.insert(leader.id);
         }
@@ -69,11 +94,17 @@ pub(crate) async fn reconcile(
 ) -> Result<(), String> {
     let _changing = running.changing.lock().await;
     let wanted = current.wanted(leader, peers, statuses);
-    // A leader that died between the two steps of a change has left a joint configuration.
-    if running.roster() != *current || wanted == *current && !running.is_joint() {
+    if running.roster() != *current {
         return Ok(());
     }
-    change(running, current, wanted).await
+    // A leader that died between the two steps of a change has left a joint configuration.
+    if wanted != *current || running.is_joint() {
+        change(running, current, wanted).await?;
+    }
+    if !running.roster().voters.contains(&leader.id) {
+        running.transfer_leadership(statuses).await;
+    }
+    Ok(())
 }
 
 /// Removes a member that is about to leave, while it can still vote for that.
@@ -149,6 +180,12 @@ mod tests {
     fn a_voter_that_is_down_stays_unless_a_spare_needs_its_place() {
         assert_eq!(wanted("ccd", 3).1, [0, 1, 2]);
         assert_eq!(wanted("ccdccc", 5), ((0..6).collect(), vec![0, 1, 3, 4, 5]));
+    }
+
+    #[test]
+    fn a_voter_resigns_only_if_the_others_have_a_majority() {
+        assert_eq!(wanted("ccr", 3).1, [0, 1]);
+        assert_eq!(wanted("cdr", 3).1, [0, 1, 2]);
     }
 
     #[test]

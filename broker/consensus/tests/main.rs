@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use async_trait::async_trait;
 use broker_consensus::{
-    Consensus, Entry, Host, Peer, ProposeError, Revision, Settings, State, Unavailable,
+    Consensus, Entry, Host, Peer, ProposeError, Revision, Settings, State, Unavailable, read_backup,
 };
 use tempfile::TempDir;
 use tokio::time::sleep;
@@ -26,6 +26,7 @@ struct Net {
     nodes: BTreeMap<String, Option<Consensus>>,
     /// These reach only each other.
     isolated: BTreeSet<String>,
+    draining: BTreeSet<String>,
 }
 
 impl Net {
@@ -49,6 +50,11 @@ impl Host for Link {
         net.nodes
             .contains_key(&self.1)
             .then(|| others.map(peer).collect())
+    }
+
+    fn is_draining(&self) -> bool {
+        let net = self.0.lock().expect("no test has panicked");
+        net.draining.contains(&self.1)
     }
 
     async fn call(&self, node: &str, request: Vec<u8>) -> io::Result<Vec<u8>> {
@@ -100,13 +106,17 @@ impl Cluster {
     }
 
     async fn start(&self, name: &str) {
+        self.start_with(name, State::default()).await;
+    }
+
+    async fn start_with(&self, name: &str, initial: State) {
         let settings = Settings {
             folder: self.1.path().join(name),
             node: name.to_owned(),
             is_core: !name.starts_with('r'),
         };
         let host = Arc::new(Link(Arc::clone(&self.0), name.to_owned()));
-        let consensus = Consensus::start(settings, host, State::default()).await;
+        let consensus = Consensus::start(settings, host, initial).await;
         self.net()
             .nodes
             .insert(name.to_owned(), Some(consensus.expect("it starts")));
@@ -116,6 +126,11 @@ impl Cluster {
         let node = self.node(name);
         self.net().nodes.insert(name.to_owned(), None);
         node.stop().await;
+    }
+
+    fn backup(&self, name: &str) -> State {
+        let state = read_backup(&self.1.path().join(name).join("state.json"));
+        state.expect("it is intact").expect("it is configured")
     }
 
     fn isolate(&self, names: &[&str]) {
@@ -328,5 +343,58 @@ async fn a_member_with_damaged_files_joins_as_a_new_one() {
         fs::write(cluster.1.path().join(file), "{").unwrap();
         cluster.start("a").await;
         assert_eq!(cluster.settle().await, ["x"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn any_node_of_a_young_group_hands_over_before_it_stops() {
+    for (stops, stays) in [("a", "b"), ("b", "c"), ("c", "a")] {
+        let cluster = Cluster::of(&["a"]).await;
+        cluster.start("b").await;
+        cluster.start("c").await;
+        cluster.node(stops).hand_over().await;
+        let overview = cluster.node(stops).overview();
+        assert_eq!(overview.voters.len(), 3);
+        assert!(overview.leader.is_some_and(|leader| leader != stops));
+        cluster.stop(stops).await;
+        assert_eq!(add(&cluster.node(stays), "x").await, Ok(1));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn draining_nodes_give_up_their_votes_down_to_the_last() {
+    for [first, second, last] in [["a", "b", "c"], ["c", "b", "a"]] {
+        let cluster = Cluster::of(&["a", "b", "c"]).await;
+        for name in [first, second] {
+            cluster.net().draining.insert(name.to_owned());
+            cluster.node(name).until_complete().await;
+            cluster.stop(name).await;
+        }
+        assert_eq!(add(&cluster.node(last), "x").await, Ok(1));
+        cluster.net().draining.clear();
+        cluster.start(first).await;
+        cluster.start(second).await;
+        assert_eq!(cluster.settle().await, ["x"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_newest_backup_prevails_among_backups_but_not_over_a_changed_group() {
+    let source = Cluster::of(&["a"]).await;
+    let mut backups = Vec::new();
+    for key in ["1", "2", "3"] {
+        add(&source.node("a"), key).await.unwrap();
+        backups.push(source.backup("a"));
+    }
+    for order in [[0, 1], [1, 0]] {
+        let cluster = Cluster(Arc::default(), tempfile::tempdir().unwrap());
+        for (name, backup) in ["a", "b"].into_iter().zip(order) {
+            cluster.start_with(name, backups[backup].clone()).await;
+            cluster.settle().await;
+        }
+        assert_eq!(cluster.settle().await, ["1", "2"]);
+        add(&cluster.node("a"), "later").await.unwrap();
+        cluster.start_with("c", backups[2].clone()).await;
+        assert_eq!(cluster.settle().await, ["1", "2", "later"]);
     }
 }

@@ -16,8 +16,8 @@ pub use self::chain::AccessChain;
 pub use self::denials::DenialEvent;
 pub(crate) use self::denials::{Denials, deciding_rule};
 pub use self::dynamic::{
-    Ban, BanError, BanStore, DynamicAccess, OnExisting, RuleStore, RulesChange, RulesDifference,
-    RulesError, Secret, UserChange, UserStore,
+    Ban, BanError, BanStore, DynamicAccess, JoinGate, OnExisting, RuleStore, RulesChange,
+    RulesDifference, RulesError, Secret, UserChange, UserStore,
 };
 pub(crate) use self::dynamic::{ChangeLogId, LwwMap, RemoteChanges};
 pub(crate) use self::hooks::is_unmatched;

@@ -3,6 +3,6 @@
 mod archives;
 mod checkpoints;
 
-pub(crate) use self::archives::Archives;
 pub use self::archives::{Archive, ArchiveError, read_chosen_archive};
+pub(crate) use self::archives::{Archives, HISTORY_FILE};
 pub use self::checkpoints::{Checkpoint, CheckpointError, Checkpoints};

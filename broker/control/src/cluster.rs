@@ -31,7 +31,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
-use broker_consensus::{Consensus, Values};
+use broker_consensus::{Consensus, State};
 use cluster_link::NodeId;
 use cluster_link::membership::{Keyring, Profile, ProfileTooLong, Settings};
 use hyper::{Request, Response};
@@ -135,7 +135,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// Starts everything on the current tokio runtime. Nothing waits for other nodes. A new configuration log begins
-    /// with `values`, and `routes` answers the requests of other nodes.
+    /// with `initial`, and `routes` answers the requests of other nodes.
     ///
     /// # Errors
     ///
@@ -144,7 +144,7 @@ impl Cluster {
         start: ClusterStart,
         ports: ClusterPorts,
         access: Arc<LiveAccess>,
-        values: impl Future<Output = Values>,
+        initial: State,
         routes: Router,
     ) -> Result<Self, ClusterError> {
         let (listener, socket, address) = bind(&start).await?;
@@ -173,7 +173,7 @@ impl Cluster {
         nodes.recall(former.unwrap_or_default());
         tokio::spawn(known_peers::keep(start.known_peers, Arc::clone(&nodes)));
         let rpc = Rpc::new(Arc::clone(&nodes));
-        let consensus = replica::start(&rpc, (start.consensus, start.is_core), values.await).await;
+        let consensus = replica::start(&rpc, (start.consensus, start.is_core), initial).await;
         let consensus = consensus.map_err(ClusterError::Consensus)?;
         let (commands, to_say) = mpsc::channel(COMMANDS_MAX);
         let evacuations = Arc::new(Evacuations::new(
@@ -247,7 +247,8 @@ impl Cluster {
     ///
     /// [`EvacuationError`]; everybody stays.
     pub fn evacuate(&self, order: EvacuationOrder) -> Result<(), EvacuationError> {
-        self.evacuations.begin(order)
+        let voter = order.is_whole.then(|| self.consensus.clone());
+        self.evacuations.begin(order, voter)
     }
 
     /// Ends that; false if this node does not do it. Who has been told to go may come back.

@@ -242,9 +242,10 @@ impl Control {
         ports: ClusterPorts,
     ) -> Result<SocketAddr, ClusterError> {
         let access = Arc::clone(&self.shared.access);
-        let values = self.shared.configuration.cluster_values();
+        let initial =
+            configuration::initial_state(self.shared.configuration.data_dir.clone()).await;
         let routes = configuration::routes(Arc::clone(&self.shared), self.router.clone());
-        let cluster = Cluster::start(start, ports, access, values, routes).await?;
+        let cluster = Cluster::start(start, ports, access, initial, routes).await?;
         tokio::spawn(configuration::follow(
             Arc::clone(&self.shared),
             cluster.consensus.clone(),
@@ -252,6 +253,19 @@ impl Control {
         let address = cluster.address();
         _ = self.shared.cluster.set(cluster);
         Ok(address)
+    }
+
+    /// Returns when the shards admit clients. With a closed [`crate::JoinGate`], that is when the cluster's configuration, users,
+    /// bans and rules are in force and this node is a member of the group, or after `wait` if the cluster is not found.
+    pub async fn until_joined(&self, wait: Duration) {
+        configuration::until_joined(&self.shared, wait).await;
+    }
+
+    /// Makes sure that the other nodes can change the configuration without this one. Takes up to 6 seconds.
+    pub async fn hand_over(&self) {
+        if let Some(cluster) = self.shared.cluster.get() {
+            cluster.consensus.hand_over().await;
+        }
     }
 
     /// What this node says and does about others follows the configuration from now on. `weight` is its share of clients.

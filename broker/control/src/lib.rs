@@ -33,8 +33,9 @@ mod tasks;
 
 pub use access::{
     AccessChain, AccessHooks, AuthSettings, AuthStats, Ban, BanError, BanStore, Decision,
-    DenialEvent, DynamicAccess, HookOutcome, OnExisting, Provider, ProviderStats, Providers, Rates,
-    RuleStore, RulesChange, RulesDifference, RulesError, Secret, Tenants, UserChange, UserStore,
+    DenialEvent, DynamicAccess, HookOutcome, JoinGate, OnExisting, Provider, ProviderStats,
+    Providers, Rates, RuleStore, RulesChange, RulesDifference, RulesError, Secret, Tenants,
+    UserChange, UserStore,
 };
 pub use admin::{
     Authenticated, BrokerHandle, ChangeError, Changed, ConfigAction, ConfigChange, Guard,
@@ -62,5 +63,5 @@ pub use shards::{
     LoopMetrics, Mailboxes, Node, ShardMetrics, Snapshot, TraceEvents, TraceSender,
     default_memory_budget,
 };
-pub use store_rocks::prepare_to_join;
+pub use store_rocks::{CLUSTER_STATE, prepare_to_join};
 pub use sync::{locked, read_locked, write_locked};

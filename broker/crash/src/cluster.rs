@@ -167,7 +167,7 @@ impl Cluster {
             node.start()?;
         }
         let end = Instant::now() + FORM_WITHIN;
-        while !cluster.is_whole() {
+        while !cluster.is_whole() || !cluster.nodes.iter().all(Node::is_ready) {
             if Instant::now() > end || cluster.nodes.iter_mut().any(Node::has_ended) {
                 return Err("the nodes do not form a cluster".to_owned());
             }

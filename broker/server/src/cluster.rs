@@ -11,10 +11,18 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::Context as _;
 use broker_config::Config;
 use broker_config::value::NodeRole;
-use broker_control::{ClusterStart, ClusterTls, Control, Discovery, Secret, random_bytes};
+use broker_control::{
+    CLUSTER_STATE, ClusterStart, ClusterTls, Control, Discovery, JoinGate, Secret, random_bytes,
+};
 use cluster_link::{KeyFile, NodeId};
 use shard_runtime::{ClusterPorts, ClusterSettings, SharedTls};
 use tracing::info;
+
+/// The folder of the configuration log, in the data directory.
+pub(crate) const CONSENSUS: &str = "consensus";
+
+/// Exists in the data directory from a node's first start until it admits clients, so that a restart does not end the wait.
+const JOINING: &str = ".joining";
 
 /// What makes the process a node, before it runs.
 pub(crate) struct Membership {
@@ -23,6 +31,8 @@ pub(crate) struct Membership {
     /// Where it listens, and what it advertises instead.
     addresses: (SocketAddr, Option<SocketAddr>),
     certificates: Option<SharedTls>,
+    /// Whether it waits for the cluster's settings.
+    is_joining: bool,
 }
 
 /// Which node, and which start of it.
@@ -42,6 +52,7 @@ pub(crate) fn prepare(
     certificates: Option<SharedTls>,
 ) -> anyhow::Result<Option<Membership>> {
     let Some(keys) = keys(config)? else {
+        discard(config, CLUSTER_STATE);
         return Ok(None);
     };
     let bind = address::bind(&config.cluster)?;
@@ -54,7 +65,31 @@ pub(crate) fn prepare(
         identity,
         addresses,
         certificates,
+        is_joining: is_joining(config).context("`node.data_dir`")?,
     }))
+}
+
+/// Whether this node has seeds, and has yet to get the cluster's settings.
+fn is_joining(config: &Config) -> std::io::Result<bool> {
+    if discovery(config) == Discovery::default() || config.cluster.join_wait.0.is_zero() {
+        return Ok(false);
+    }
+    let data_dir = Path::new(&config.node.data_dir);
+    if !data_dir.join(CONSENSUS).exists() {
+        broker_control::write_private(&data_dir.join(JOINING), b"")?;
+    }
+    Ok(data_dir.join(JOINING).exists())
+}
+
+/// Returns when the shards admit clients: see [`Control::until_joined`].
+pub(crate) async fn until_joined(config: &Config, control: &Control) {
+    control.until_joined(config.cluster.join_wait.0).await;
+    discard(config, JOINING);
+}
+
+/// Deletes a file of the data directory that has served its purpose. If it stays, the next start tries again.
+fn discard(config: &Config, name: &str) {
+    _ = fs::remove_file(Path::new(&config.node.data_dir).join(name));
 }
 
 /// The cluster's secret; `None` if the broker is to be alone.
@@ -98,6 +133,15 @@ impl Membership {
         Secret::of_cluster(self.keys.seed)
     }
 
+    /// Closed if this node must wait for the cluster's settings.
+    pub(crate) fn gate(&self) -> JoinGate {
+        if self.is_joining {
+            JoinGate::closed()
+        } else {
+            JoinGate::default()
+        }
+    }
+
     /// What the shards are told.
     pub(crate) const fn settings(&self, config: &Config) -> ClusterSettings {
         ClusterSettings {
@@ -127,7 +171,7 @@ impl Membership {
             bind: self.addresses.0,
             advertise: self.addresses.1,
             is_core: config.node.role == NodeRole::Core,
-            consensus: Path::new(&config.node.data_dir).join("consensus"),
+            consensus: Path::new(&config.node.data_dir).join(CONSENSUS),
             discovery: discovery(config),
             known_peers: Path::new(&config.node.data_dir).join("nodes"),
             weight: config.node.weight,
@@ -140,6 +184,7 @@ impl Membership {
                 .map(Into::into),
         };
         let address = control.join_cluster(start, ports).await?;
+        discard(config, CLUSTER_STATE);
         let node = self.identity.node;
         info!(code = "cluster_node", cluster = config.cluster.name, %node, %address, "Running as a cluster node");
         Ok(())

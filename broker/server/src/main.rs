@@ -25,6 +25,7 @@ mod ocsp;
 mod pki_http;
 mod reload;
 mod reset_secret;
+mod restore;
 mod revocation_lists;
 mod run;
 mod service;

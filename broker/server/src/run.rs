@@ -60,7 +60,7 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
     let data_dir = Path::new(&config.node.data_dir);
     let (log_levels, _last_lines) = logging::start(&config.log, data_dir, tap)?;
     // An archive brings its configuration changes along.
-    let restored = broker_control::read_chosen_archive(data_dir)
+    let restored = crate::restore::restore(file, config)
         .then(load)
         .transpose()?;
     if let Some(restored) = &restored {
@@ -131,7 +131,7 @@ async fn serve(
     let integration =
         Integration::new(config, cores.shards.len(), environment()).map_err(anyhow::Error::msg)?;
     access.access_chain.hooks = integration.plugins().access_hooks();
-    let decides = dynamic.bans.before(
+    let decides = dynamic.before(
         access
             .access_chain
             .with_hooks(Arc::clone(&access.policy) as _),
@@ -165,17 +165,15 @@ async fn serve(
     let reload = Reload::new(file, loaded, decides, (listeners, integration.clone()));
     integration.start(control.broker()).await;
     control.set_config(loaded.values.clone());
-    control.set_ready(true);
-    info!(code = "broker_ready", "Skein is ready");
-    service::ready("Serving clients");
     tokio::select! {
         never = reload.run(&control, &mut hangups, &mut reloads) => never,
-        never = service::show_life(&control) => never,
+        never = service::become_ready(config, &control) => never,
         signal = signals.next() => {
             let grace = config.shutdown.grace_period.0;
             info!(code = "broker_stopping", signal, grace_s = grace.as_secs_f64(), "Skein is shutting down; a second signal stops it immediately");
             service::stopping();
             control.set_ready(false);
+            control.hand_over().await;
             integration.stop().await;
             let end = End { stop: &stop, grace, ended: &mut ended, signals: &mut signals };
             end.come(&control).await
@@ -221,6 +219,7 @@ fn dynamic(config: &Config, membership: Option<&Membership>) -> anyhow::Result<D
         DynamicAccess::open(config.node.data_dir.as_ref()).context("`node.data_dir`")?;
     if let Some(membership) = membership {
         dynamic.secret = membership.secret();
+        dynamic.gate = membership.gate();
     }
     access::begin(config, &dynamic.users)?;
     Ok(dynamic)

@@ -5,10 +5,11 @@ use std::io;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
+use broker_config::Config;
 use broker_control::Control;
 use sd_notify::NotifyState;
 use tokio::time::interval;
-use tracing::warn;
+use tracing::{info, warn};
 
 /// Clients are served from now on, or again. An operator who asks for the service's state is shown `status`.
 pub(crate) fn ready(status: &str) {
@@ -29,9 +30,18 @@ pub(crate) fn stopping() {
     tell(&[NotifyState::Stopping]);
 }
 
+/// Reports ready as soon as clients are admitted, and alive from then on.
+pub(crate) async fn become_ready(config: &Config, control: &Control) -> ! {
+    crate::cluster::until_joined(config, control).await;
+    control.set_ready(true);
+    info!(code = "broker_ready", "Skein is ready");
+    ready("Serving clients");
+    show_life(control).await
+}
+
 /// Says that the broker is alive, four times as often as it has to, while all its shards answer. A shard that is stuck
 /// for so long that the service manager loses patience serves its clients sooner in a new process.
-pub(crate) async fn show_life(control: &Control) -> ! {
+async fn show_life(control: &Control) -> ! {
     let patience = match sd_notify::watchdog_enabled() {
         Some(patience) => patience,
         None => core::future::pending().await,

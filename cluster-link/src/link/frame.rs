@@ -82,7 +82,7 @@ pub(super) fn write_fixed<T: Fixed>(kind: u8, value: &T, out: &mut Vec<u8>) {
 }
 
 /// Appends a frame with the body that `write` appends.
-fn enclose(kind: u8, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
+pub(super) fn enclose(kind: u8, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     out.extend([0, 0, 0, 0, kind]);
     write(out);

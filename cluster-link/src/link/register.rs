@@ -8,7 +8,7 @@
 //! who reads                         who is read
 //!                                <- Feeds: which there are
 //!   Places: where to go on       ->
-//!                                <- Changes, Removed and Clearance, and more whenever there are some
+//!                                <- Changes, Removed, Clearance and CaughtUp, and more whenever there are some
 //! ```
 
 use rkyv::{Archive, Deserialize, Serialize};
@@ -30,6 +30,8 @@ pub enum RegisterWord {
     Removed(Removed),
     /// What others have said about rights is to be asked again.
     Clearance(Clearance),
+    /// The reader has all that the sender had, and the sender is not waiting for the cluster's settings itself. Sent once.
+    CaughtUp,
 }
 
 /// The sender's feeds, one for each kind, in the order in which the kinds came into use.
@@ -99,6 +101,7 @@ impl RegisterWord {
             Self::Changes(word) => frame::write(2, word, out),
             Self::Removed(word) => frame::write(3, word, out),
             Self::Clearance(word) => frame::write(4, word, out),
+            Self::CaughtUp => frame::enclose(5, out, |_| {}),
         }
     }
 
@@ -118,6 +121,7 @@ impl RegisterWord {
             2 => Some(Self::Changes(owned(body)?)),
             3 => Some(Self::Removed(owned(body)?)),
             4 => Some(Self::Clearance(owned(body)?)),
+            5 => Some(Self::CaughtUp),
             _ => None,
         };
         Ok(Some((word, length)))
@@ -155,6 +159,7 @@ mod tests {
                 at: 6,
             }),
             RegisterWord::Clearance(Clearance { time: 8 }),
+            RegisterWord::CaughtUp,
         ];
         for word in words {
             let mut bytes = Vec::new();

@@ -438,6 +438,7 @@ fn words() -> impl Iterator<Item = (&'static str, RegisterWord)> {
         ("changes", RegisterWord::Changes(changes)),
         ("removed", RegisterWord::Removed(removed)),
         ("clearance", RegisterWord::Clearance(Clearance { time: 1 })),
+        ("caught_up", RegisterWord::CaughtUp),
     ];
     words.into_iter()
 }

@@ -99,7 +99,7 @@ impl Nodes {
             .first()
             .map(|first| first.others[1].to_string());
         let mut config = format!(
-            "{CONFIG}cluster.key_file = \"{}\"\ncluster.seeds = \"{}\"\n",
+            "{CONFIG}cluster.key_file = \"{}\"\ncluster.seeds = \"{}\"\ncluster.join_wait = 0s\n",
             key.display(),
             seed.unwrap_or_default()
         );

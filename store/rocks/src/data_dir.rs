@@ -20,6 +20,10 @@ pub(crate) const STORE: &str = "store";
 /// Names that say which node of a cluster this is. No second node may have the same.
 pub(crate) const IDENTITY: [&str; 4] = ["consensus", "node", "nodes", "quic.reset"];
 
+/// The name under which a backup holds a copy of `consensus/state.json`: the cluster's configuration with its version. The
+/// first start after a restore consumes it.
+pub const CLUSTER_STATE: &str = "cluster-state.json";
+
 /// The store, which is backed up by its records, and other backups.
 const STORES: [&str; 3] = [STORE, "archives", "checkpoints"];
 
@@ -92,6 +96,22 @@ pub(crate) fn items(data_dir: &Path) -> io::Result<Vec<Item>> {
     Ok(items)
 }
 
+/// The same with [`CLUSTER_STATE`], each with the path that it is read from.
+fn backup_items(data_dir: &Path) -> io::Result<Vec<(Item, PathBuf)>> {
+    let with_source = |item: Item| {
+        let source = data_dir.join(&item.path);
+        (item, source)
+    };
+    let mut all: Vec<_> = items(data_dir)?.into_iter().map(with_source).collect();
+    let state = data_dir.join("consensus/state.json");
+    if state.is_file() {
+        all.retain(|(item, _)| item.path != CLUSTER_STATE);
+        let (path, is_book) = (CLUSTER_STATE.to_owned(), false);
+        all.push((Item { path, is_book }, state));
+    }
+    Ok(all)
+}
+
 /// Copies all state but the store from `data_dir` into the existing folder `to`, while the broker in this process runs.
 /// Each file and each book is consistent in itself. The copy is on the disk when this returns.
 ///
@@ -99,8 +119,8 @@ pub(crate) fn items(data_dir: &Path) -> io::Result<Vec<Item>> {
 ///
 /// With the path that can't be read or written.
 pub fn copy_state(data_dir: &Path, to: &Path) -> io::Result<()> {
-    for item in items(data_dir)? {
-        let (source, target) = (data_dir.join(&item.path), to.join(&item.path));
+    for (item, source) in backup_items(data_dir)? {
+        let target = to.join(&item.path);
         let copied = with_parent(to, &target, || {
             if item.is_book {
                 Book::snapshot(&source, &target)

@@ -128,7 +128,7 @@ pub fn import(
 }
 
 /// Like [`import`] into the store of `data_dir`, and then restores the archive's other state there. Books are merged by
-/// key. `existing` also says whether a file or key that is there stays.
+/// key. `existing` also says whether a file or key that is there stays. The files `withheld` are returned instead of written.
 ///
 /// # Errors
 ///
@@ -138,10 +138,11 @@ pub fn restore(
     options: Options,
     archive: &mut dyn Read,
     existing: Existing,
+    withheld: &[&str],
 ) -> Result<(Imported, RestoredState), ImportError> {
     import_all(
         &data_dir.join(STORE),
-        Some(data_dir),
+        Some((data_dir, withheld)),
         options,
         archive,
         existing,
@@ -150,7 +151,7 @@ pub fn restore(
 
 fn import_all(
     folder: &Path,
-    data_dir: Option<&Path>,
+    data_dir: Option<(&Path, &[&str])>,
     options: Options,
     archive: &mut dyn Read,
     existing: Existing,
@@ -181,7 +182,8 @@ fn import_all(
         let taken = taken.and_then(|()| sync_folder(folder));
         let verb = "put the new records in place";
         taken.map_err(|error| ImportError::File { verb, error })?;
-        let state = data_dir.map(|data_dir| staging.apply(data_dir, existing));
+        let state =
+            data_dir.map(|(data_dir, withheld)| staging.apply(data_dir, existing, withheld));
         let state = state.transpose().map_err(ImportError::State)?;
         Ok((imported, state.unwrap_or_default()))
     });

@@ -56,7 +56,7 @@ pub use buffers::AppendListener;
 pub use check::{Checked, check, check_log};
 pub use checkpoint::CheckpointError;
 pub use data_dir::attachments::RestoredState;
-pub use data_dir::{check_state, copy_state, damage_reports};
+pub use data_dir::{CLUSTER_STATE, check_state, copy_state, damage_reports};
 pub use database::{Database, Options};
 pub use disk::{Disk, DiskError, WriteSync};
 pub use group::Group;

@@ -120,7 +120,7 @@ impl Target {
             .filter(|view| !view.has_left)
             .flat_map(|view| &view.members);
         let others = members
-            .filter(|member| member.state != MemberState::Gone)
+            .filter(|member| member.is_expected())
             .map(|member| Self {
                 name: member.name.to_string(),
                 key: member.id.to_string(),

@@ -29,7 +29,7 @@ pub enum BackupCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Restore an archive at the broker's next start; it replaces sessions and retained messages of the same name
+    /// Restore an archive at the broker's next start; it replaces sessions, retained messages and settings of the same name
     Restore {
         /// Name of the archive
         #[arg(required_unless_present = "cancel")]
@@ -37,6 +37,10 @@ pub enum BackupCommand {
         /// Cancel a scheduled restore
         #[arg(long, conflicts_with = "name")]
         cancel: bool,
+        /// Replace all run-time settings with those of the archive instead of merging them. Newer ones are removed, and with an
+        /// action its unsent buffer
+        #[arg(long, conflicts_with = "cancel")]
+        replace: bool,
         /// Which broker.
         #[command(flatten)]
         broker: BrokerArguments,

@@ -41,7 +41,7 @@ pub struct ImportArguments {
     /// With `--from emqx-api`: the address of EMQX's dashboard, with `http://` or `https://`
     #[arg(conflicts_with = "replace")]
     pub url: Option<String>,
-    /// Replace sessions, retained messages, users, rules, bans and files with those of the archive. Without
+    /// Replace sessions, retained messages, users, rules, bans, run-time settings and files with those of the archive. Without
     /// this, a session or retained message that exists is an error, and the others are kept
     #[arg(long)]
     pub replace: bool,

@@ -39,12 +39,17 @@ pub(super) fn backup(
             let made = serde_json::from_str(&said).unwrap_or_default();
             Ok(show(&made, broker.json, out)?)
         }
-        BackupCommand::Restore { name, broker, .. } => {
+        BackupCommand::Restore {
+            name,
+            broker,
+            replace,
+            ..
+        } => {
             let broker = find(broker)?;
             let Some(name) = name else {
                 return broker.ask("DELETE", IMPORT, "").map(drop);
             };
-            let chosen = json!({ "filename": name }).to_string();
+            let chosen = json!({ "filename": name, "replace": replace }).to_string();
             broker.ask("POST", IMPORT, &chosen)?;
             writeln!(
                 out,

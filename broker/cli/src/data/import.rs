@@ -1,9 +1,10 @@
 //! `skein data import --data-dir FOLDER --from FILE`.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{BufReader, Write};
 use std::path::Path;
 
+use broker_config::{CHANGES_FILE, Changes};
 use serde_json::json;
 use store_archive::FAMILIES;
 use store_model::Family;
@@ -28,13 +29,15 @@ pub(super) fn data_import(
     };
     let store = folder.store();
     let options = Options::default();
+    let former = settings(folder);
     let imported = match folder.root() {
-        Some(data_dir) => restore(data_dir, options, &mut archive, existing),
+        Some(data_dir) => restore(data_dir, options, &mut archive, existing, &[]),
         None => {
             import(&store, options, &mut archive, existing).map(|it| (it, RestoredState::default()))
         }
     };
     let (imported, state) = imported.map_err(|error| Undone::because(&error))?;
+    let lost = former.keys_not_in(&settings(folder));
     let records = |family: Family| imported.records[usize::from(family.tag())];
     if folder.json {
         let said = json!({
@@ -44,6 +47,7 @@ pub(super) fn data_import(
             "numbers_raised_by": imported.added,
             "restored": state.restored,
             "kept": state.kept,
+            "settings_replaced": lost,
         });
         writeln!(out, "{said:#}")?;
     } else {
@@ -54,6 +58,9 @@ pub(super) fn data_import(
         if !state.kept.is_empty() {
             writeln!(out, "kept, without --replace: {}", state.kept.join(", "))?;
         }
+        if !lost.is_empty() {
+            writeln!(out, "settings replaced or removed: {}", lost.join(", "))?;
+        }
         writeln!(
             out,
             "{}: {} replaced, {} QoS 2 deduplication records left out",
@@ -63,4 +70,12 @@ pub(super) fn data_import(
         )?;
     }
     Ok(Outcome::Done)
+}
+
+/// The run-time settings of a data directory; none if they can't be read.
+fn settings(folder: &DataFolder) -> Changes {
+    let read = |data_dir: &Path| fs::read_to_string(data_dir.join(CHANGES_FILE)).ok();
+    let text = folder.root().and_then(read);
+    text.and_then(|text| Changes::parse(&text))
+        .unwrap_or_default()
 }

@@ -9,7 +9,7 @@ use openraft::{Config, RaftMetrics, SnapshotPolicy};
 use tokio::sync::{Mutex, watch};
 
 use super::Applied;
-use crate::group::{Group, Member, Status};
+use crate::group::{Backup, Group, Member, Status};
 use crate::limits::ENTRIES_MAX;
 use crate::network::Network;
 use crate::store::{LogStore, Record, StateMachine};
@@ -98,11 +98,17 @@ impl Running {
 
     pub(super) fn status(&self) -> Status {
         let state = self.state();
+        let backup = |(lineage, changed_ms)| Backup {
+            lineage,
+            version: state.version,
+            changed_ms,
+        };
         Status {
             group: Some(self.group),
             id: self.id,
             is_core: false,
             since_ms: state.since_ms,
+            backup: state.origin.zip(state.restored_ms).map(backup),
         }
     }
 
@@ -130,6 +136,26 @@ impl Running {
                 voters: metrics.membership_config.voter_ids().collect(),
             }
         })
+    }
+
+    /// Whether the last change of the membership is committed in full.
+    pub(super) fn is_membership_committed(&self) -> bool {
+        !self.is_joint()
+            && self.read(|metrics| metrics.membership_config == metrics.committed_membership_config)
+    }
+
+    pub(crate) fn is_leader(&self) -> bool {
+        self.leader().is_some_and(|(id, _)| id == self.id)
+    }
+
+    /// Starts a transfer of the leadership to another voter that has answered. False if there is none.
+    pub(crate) async fn transfer_leadership(&self, statuses: &BTreeMap<String, Status>) -> bool {
+        let roster = self.roster();
+        let successor = roster.live_voters(statuses).find(|id| *id != self.id);
+        match successor {
+            Some(id) => self.raft.trigger().transfer_leader(id).await.is_ok(),
+            None => false,
+        }
     }
 
     /// Whether a change of the voters is between its two steps.

@@ -65,3 +65,13 @@ async fn format_1_opens() {
     assert_eq!(state.values["log.level"].value, "\"warning\"");
     assert_eq!(state.values_at(1).unwrap()["log.level"].value, "\"error\"");
 }
+
+#[test]
+fn a_backup_of_format_1_is_read_with_its_lineage_and_history() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats/1");
+    let state = read_backup(&sample.join(STATE)).unwrap().unwrap();
+    assert_eq!(state.scope(0), 5_419_974_490_355_163_581);
+    assert_eq!((state.version, state.history().count()), (2, 2));
+    assert_eq!(read_backup(&sample.join("missing")).unwrap(), None);
+    assert!(read_backup(&sample.join(LOG)).is_err());
+}

@@ -1,6 +1,7 @@
 //! Users, bans and rules that come and go while the broker runs, kept in the data folder.
 
 mod bans;
+mod join_gate;
 mod legacy;
 mod lww_map;
 mod rules;
@@ -14,6 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ring::pbkdf2;
+use shard_engine::Access;
 use wire_message::Seed;
 
 use crate::files::write_private;
@@ -22,6 +24,7 @@ use crate::rng::random_bytes;
 pub(crate) use lww_map::{ChangeLogId, LwwMap, RemoteChanges};
 
 pub use bans::{Ban, BanError, BanStore};
+pub use join_gate::JoinGate;
 pub use rules::{OnExisting, RuleStore, RulesChange, RulesDifference, RulesError};
 pub use users::{UserChange, UserStore};
 
@@ -44,6 +47,8 @@ pub struct DynamicAccess {
     pub rules: Arc<RuleStore>,
     /// See [`Secret`].
     pub secret: Secret,
+    /// Closed until a new node has them from the cluster.
+    pub gate: JoinGate,
 }
 
 impl DynamicAccess {
@@ -58,11 +63,18 @@ impl DynamicAccess {
             bans: Arc::new(legacy::bans(folder)?),
             rules: Arc::new(RuleStore::open(&folder.join("rules"))?),
             secret: Secret::open(&folder.join("secret"))?,
+            gate: JoinGate::default(),
         };
         for map in dynamic.maps()? {
             map.finish_restore()?;
         }
         Ok(dynamic)
+    }
+
+    /// The policy for the shards: `rest`, with the gate and the bans before it.
+    #[must_use]
+    pub fn before(&self, rest: Arc<dyn Access>) -> Arc<dyn Access> {
+        self.gate.before(self.bans.before(rest))
     }
 
     /// What nodes have alike. The place of each says which it is; new ones come at the end.

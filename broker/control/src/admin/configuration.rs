@@ -5,12 +5,13 @@
 
 mod confirmation;
 mod history;
+mod joining;
 
 use core::time::Duration;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use broker_config::{Scope, is_node_key, is_part};
+use broker_config::{is_node_key, is_part};
 use broker_consensus::{Applied, Consensus, ProposeError, State, Values};
 use serde::Serialize;
 use tokio::sync::{Mutex, Notify, oneshot, watch};
@@ -18,6 +19,7 @@ use tokio::time::{Instant, sleep};
 
 pub(crate) use self::confirmation::routes;
 pub use self::history::{NodeHistory, changes_of, values_of};
+pub(crate) use self::joining::{initial_state, until_joined};
 use super::reload::{self, ConfigAction, ConfigChange, SharedConfig};
 use super::state::Shared;
 use crate::cluster::Cluster;
@@ -62,7 +64,7 @@ pub enum ChangeError {
 /// What this node has made of the cluster's configuration.
 #[derive(Debug)]
 pub(crate) struct Configuration {
-    pub(super) data_dir: Option<PathBuf>,
+    pub(crate) data_dir: Option<PathBuf>,
     /// Held during a change, so that this node's changes don't compete.
     changing: Mutex<()>,
     /// Held while a state is put in force.
@@ -88,15 +90,6 @@ impl Configuration {
             attempt: watch::Sender::default(),
             retry: Notify::new(),
         }
-    }
-
-    /// The values that the broker had for a cluster while it was alone.
-    pub(crate) async fn cluster_values(&self) -> Values {
-        let mut changes = history::read_changes(self.data_dir.clone()).await;
-        changes
-            .0
-            .retain(|_, it| matches!(it.scope, Scope::Cluster(_)));
-        values_of(&changes)
     }
 
     fn has_tried(&self, applied: &Applied) -> bool {
@@ -139,7 +132,8 @@ async fn apply(
     change: Option<ConfigChange>,
 ) -> Result<String, String> {
     let action = ConfigAction::Apply(SharedConfig {
-        lineage: applied.lineage,
+        lineage: applied.state.scope(applied.lineage),
+        origin: applied.state.origin,
         values: applied.state.values.clone(),
         change,
     });
@@ -287,7 +281,8 @@ async fn plan(
     )?;
     let (planned, values_planned) = oneshot::channel();
     let config = SharedConfig {
-        lineage: base.lineage,
+        lineage: base.state.scope(base.lineage),
+        origin: base.state.origin,
         values,
         change: Some(change.clone()),
     };

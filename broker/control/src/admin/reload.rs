@@ -66,6 +66,8 @@ impl ConfigChange {
 pub struct SharedConfig {
     /// Identifies the cluster's configuration.
     pub lineage: u64,
+    /// Identifies the configuration that it was restored from, whose values it supersedes.
+    pub origin: Option<u64>,
     /// The values.
     pub values: Values,
     /// The request that changes them, if this node was asked.

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, TryLockError};
 use std::time::UNIX_EPOCH;
 
+use broker_config::CHANGES_FILE;
 use shard_runtime::whole_reason;
 use store_model::UnixMillis;
 use store_rocks::{Database, Existing, ImportError, OpenError, Options};
@@ -25,6 +26,12 @@ const UNFINISHED: &str = ".unfinished";
 
 /// The archive in the data folder that the next start reads in.
 const CHOSEN: &str = "import.skein";
+
+/// The same if its run-time settings are to replace the present ones.
+const CHOSEN_TO_REPLACE: &str = "import-replace.skein";
+
+/// The history of a node's own run-time settings, in the data folder.
+pub(crate) const HISTORY_FILE: &str = "config-history.json";
 
 /// An archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -202,23 +209,28 @@ impl Archives {
     }
 
     /// Has the next start read an archive in, if it is whole; that may be deleted meanwhile.
-    pub(crate) fn choose(&self, name: &str) -> Result<(), ArchiveError> {
+    pub(crate) fn choose(&self, name: &str, replace: bool) -> Result<(), ArchiveError> {
         let (path, data_dir) = (self.path(name)?, self.data_dir()?);
         let file = File::open(&path).map_err(|error| failed(&error))?;
         let checked = store_rocks::verify(&mut BufReader::with_capacity(1 << 20, file));
         checked.map_err(|error| ArchiveError::Damaged(whole_reason(&error)))?;
         self.forget_choice()?;
-        let chosen = fs::hard_link(path, data_dir.join(CHOSEN)).and_then(|()| sync(data_dir));
+        let link = data_dir.join(if replace { CHOSEN_TO_REPLACE } else { CHOSEN });
+        let chosen = fs::hard_link(path, link).and_then(|()| sync(data_dir));
         chosen.map_err(|error| failed(&error))
     }
 
     /// Has the next start read nothing in; false if it would not have.
     pub(crate) fn forget_choice(&self) -> Result<bool, ArchiveError> {
-        match fs::remove_file(self.data_dir()?.join(CHOSEN)) {
-            Ok(()) => Ok(true),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-            Err(error) => Err(failed(&error)),
+        let mut was_chosen = false;
+        for name in [CHOSEN, CHOSEN_TO_REPLACE] {
+            match fs::remove_file(self.data_dir()?.join(name)) {
+                Ok(()) => was_chosen = true,
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(failed(&error)),
+            }
         }
+        Ok(was_chosen)
     }
 }
 
@@ -264,9 +276,12 @@ fn archive(path: &Path) -> io::Result<Archive> {
 
 /// Reads in the archive that an operator has chosen while the broker ran, if there is one: all of it or nothing, and once. To be
 /// called before the store in `data_dir` is opened; takes its time. True if files there may have changed.
+///
+/// If the broker has run-time settings that are not to be replaced, `merge` gets the content of the archive's `changes.json`.
 #[must_use]
-pub fn read_chosen_archive(data_dir: &Path) -> bool {
-    let path = data_dir.join(CHOSEN);
+pub fn read_chosen_archive(data_dir: &Path, merge: impl FnOnce(&[u8]) -> io::Result<()>) -> bool {
+    let replace = data_dir.join(CHOSEN_TO_REPLACE).exists();
+    let path = data_dir.join(if replace { CHOSEN_TO_REPLACE } else { CHOSEN });
     let file = match File::open(&path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return false,
@@ -278,7 +293,20 @@ pub fn read_chosen_archive(data_dir: &Path) -> bool {
     info!(code = "archive_begun", "Restoring an archive");
     let mut archive = BufReader::with_capacity(1 << 20, file);
     let existing = Existing::Replace;
-    match store_rocks::restore(data_dir, Options::default(), &mut archive, existing) {
+    let withheld: &[&str] = if replace || !data_dir.join(CHANGES_FILE).exists() {
+        &[]
+    } else {
+        &[CHANGES_FILE, HISTORY_FILE]
+    };
+    let options = Options::default();
+    let restored = store_rocks::restore(data_dir, options, &mut archive, existing, withheld);
+    let restored = restored.and_then(|(imported, state)| {
+        if let Some(settings) = state.withheld.get(CHANGES_FILE) {
+            merge(settings).map_err(ImportError::State)?;
+        }
+        Ok((imported, state))
+    });
+    match restored {
         Ok((imported, state)) => {
             let (records, replaced) = (imported.records.iter().sum::<u64>(), imported.replaced);
             info!(
@@ -350,11 +378,11 @@ mod tests {
         let read = |position, bytes| archives.read("a.skein", position, bytes);
         assert_eq!(read(0, 8).expect("it is there"), b"SKEINARC");
         assert_eq!(read(made.bytes, 8).expect("it is there"), b"");
-        archives.choose("a.skein").expect("it is whole");
+        archives.choose("a.skein", true).expect("it is whole");
         archives.delete("a.skein").expect("it is there");
         assert!(names(&archives).is_empty());
         assert!(matches!(read(0, 8), Err(ArchiveError::Missing)));
-        assert!(read_chosen_archive(folder.path()));
+        assert!(read_chosen_archive(folder.path(), |_| Ok(())));
         let store = Database::open_to_read(&folder.path().join("store"), OPTIONS);
         assert!(store.is_ok(), "{store:?}");
         assert!(
@@ -378,7 +406,7 @@ mod tests {
         assert_eq!(fs::read_dir(&place).expect("it is there").count(), 0);
         fs::write(place.join("b"), "SKEINARC and no more").expect("written");
         assert!(matches!(
-            archives.choose("b"),
+            archives.choose("b", false),
             Err(ArchiveError::Damaged(_))
         ));
         assert!(!archives.forget_choice().expect("there is a folder"));

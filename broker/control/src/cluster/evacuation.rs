@@ -5,6 +5,7 @@ use core::time::Duration;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use broker_consensus::Consensus;
 use shard_engine::Evacuation;
 use shard_runtime::ClusterOrder;
 use tokio::sync::mpsc;
@@ -127,7 +128,12 @@ impl Evacuations {
         }
     }
 
-    pub(super) fn begin(self: &Arc<Self>, order: EvacuationOrder) -> Result<(), EvacuationError> {
+    /// `voter` is the member that must give up its vote before the evacuation is done.
+    pub(super) fn begin(
+        self: &Arc<Self>,
+        order: EvacuationOrder,
+        voter: Option<Consensus>,
+    ) -> Result<(), EvacuationError> {
         let reference = order.server_reference.as_deref().unwrap_or_default();
         if reference.len() > REFERENCE_BYTES_MAX || reference.contains(char::is_control) {
             return Err(EvacuationError::Reference);
@@ -147,7 +153,7 @@ impl Evacuations {
             code = "evacuation_begun",
             is_whole, rate, "Evacuation or rebalance started: moving sessions to other nodes"
         );
-        tokio::spawn(Arc::clone(self).run(*last, order.wait));
+        tokio::spawn(Arc::clone(self).run(*last, order.wait, voter));
         *current = Some(Current {
             number: *last,
             order,
@@ -182,11 +188,17 @@ impl Evacuations {
         })
     }
 
-    async fn run(self: Arc<Self>, number: u64, wait: Duration) {
+    async fn run(self: Arc<Self>, number: u64, wait: Duration, voter: Option<Consensus>) {
         tokio::time::sleep(wait).await;
         self.leave(number);
         loop {
             tokio::time::sleep(LOOK).await;
+            let is_leaving = self
+                .view()
+                .is_some_and(|it| it.state == EvacuationState::Leaving);
+            if let Some(voter) = voter.as_ref().filter(|_| is_leaving) {
+                voter.until_complete().await;
+            }
             if self.look(number) {
                 return;
             }

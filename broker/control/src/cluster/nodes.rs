@@ -4,6 +4,7 @@ mod absent;
 pub(super) mod known_peers;
 mod numbers;
 mod security;
+mod view;
 
 use core::net::SocketAddr;
 use std::collections::BTreeMap;
@@ -11,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
 use cluster_link::link::Greeting;
-use cluster_link::membership::{Member, Profile};
+use cluster_link::membership::Member;
 use cluster_link::{NodeId, PEERS_MAX, Peer};
 use shard_engine::{MemberInfo, MemberSet, PeerIncarnation};
 use shard_runtime::{ClusterFigures, ClusterOrder};
@@ -22,7 +23,7 @@ use wire_message::ShardId;
 use super::dial::{self, NodeAddress};
 use super::local_node::LocalNode;
 use super::replication::ReplicationPeer;
-use super::view::{ClusterView, MemberState, MemberView};
+use super::view::MemberState;
 use crate::sync::locked;
 
 pub use self::absent::DepartureError;
@@ -290,6 +291,11 @@ impl Nodes {
         self.tell_roster(&table);
     }
 
+    /// Whether this node is giving all its clients away.
+    pub(super) fn is_draining(&self) -> bool {
+        self.table().weight == 0
+    }
+
     /// Whether another node is up that takes clients.
     pub(super) fn has_taker(&self) -> bool {
         let table = self.table();
@@ -345,48 +351,6 @@ impl Nodes {
         let node = table.nodes.get(usize::from(peer.0));
         if let Some(link) = node.and_then(|node| node.links.get(shard.index())) {
             link.lost.notify_one();
-        }
-    }
-
-    pub(super) fn view(&self) -> ClusterView {
-        let table = self.table();
-        let members = table.nodes.iter();
-        let members = members.filter(|node| !self.is_over(node));
-        let members = members.map(|node| MemberView {
-            id: node.id,
-            name: node.name.clone(),
-            address: *node.address.borrow(),
-            state: node.state,
-            since: node.since.elapsed(),
-            links_open: node.links.iter().filter_map(|link| link.open).count(),
-            links_tls: node
-                .links
-                .iter()
-                .filter(|link| link.open == Some(true))
-                .count(),
-            links: node.links.len(),
-            takes_clients: node.weight > 0,
-            weight: node.weight / Profile::WEIGHT,
-        });
-        let sum = |figure: fn(&ClusterFigures) -> u64| {
-            let figures = self.figures.iter();
-            figures.map(|figures| figure(figures)).sum()
-        };
-        ClusterView {
-            cluster: self.own.cluster.clone(),
-            name: self.own.name.clone(),
-            id: self.own.node,
-            address: self.own.address,
-            members: members.collect(),
-            frames_sent: sum(ClusterFigures::frames_sent),
-            frames_received: sum(ClusterFigures::frames_received),
-            frames_dropped: sum(ClusterFigures::dropped),
-            kept_bytes: self.kept_bytes(),
-            disk_bytes: self.disk_bytes(),
-            has_left: self.is_parted(),
-            tls_failures: self.own.tls.failures(),
-            evacuation: None,
-            configuration: super::ConfigGroup::default(),
         }
     }
 

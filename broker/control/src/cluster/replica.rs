@@ -11,7 +11,7 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::post;
 use broker_consensus::limits::MESSAGE_BYTES_MAX;
-use broker_consensus::{Consensus, Host, Peer, Settings, State, Values};
+use broker_consensus::{Consensus, Host, Peer, Settings, State};
 use cluster_link::NodeId;
 use hyper::Request;
 
@@ -26,14 +26,12 @@ const CONSENSUS: &str = "/node/consensus";
 /// Answers when a version of the configuration is in force, or says why it is not.
 pub(crate) const APPLIED: &str = "/node/applied";
 
-/// Starts the member. A new one begins with `values`.
+/// Starts the member. A new one begins with `initial`.
 pub(super) async fn start(
     rpc: &Arc<Rpc>,
     (folder, is_core): (PathBuf, bool),
-    values: Values,
+    initial: State,
 ) -> io::Result<Consensus> {
-    let mut initial = State::default();
-    initial.values = values;
     let node = rpc.nodes.own.node.to_string();
     Consensus::start(
         Settings {
@@ -78,15 +76,16 @@ struct NodeHost(Arc<Rpc>);
 impl Host for NodeHost {
     fn peers(&self) -> Option<Vec<Peer>> {
         let view = self.0.nodes.view();
-        let members = view
-            .members
-            .iter()
-            .filter(|member| member.state != MemberState::Gone);
+        let members = view.members.iter().filter(|member| member.is_expected());
         let peers = members.map(|member| Peer {
             node: member.id.to_string(),
             is_up: member.state == MemberState::Up,
         });
         (!view.has_left).then(|| peers.collect())
+    }
+
+    fn is_draining(&self) -> bool {
+        self.0.nodes.is_draining()
     }
 
     async fn call(&self, node: &str, request: Vec<u8>) -> io::Result<Vec<u8>> {

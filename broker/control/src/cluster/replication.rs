@@ -69,7 +69,7 @@ async fn read(
         let error = match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(stream) => {
                 let secure = node_address.can_be_secure(stream.stream.is_tls());
-                let Err(error) = listen(&nodes, &access, stream, secure).await;
+                let Err(error) = listen(&nodes, &access, (node, stream), secure).await;
                 error
             }
             Err(error) => error,
@@ -99,7 +99,7 @@ async fn connect(
 async fn listen(
     nodes: &Nodes,
     access: &Arc<LiveAccess>,
-    mut stream: ReplicationStream,
+    (node, mut stream): (NodeId, ReplicationStream),
     secure: impl Future<Output = ()>,
 ) -> io::Result<Infallible> {
     let RegisterWord::Feeds(Feeds { feeds: logs }) = stream.hear().await? else {
@@ -141,6 +141,7 @@ async fn listen(
             }
             RegisterWord::Removed(removed) => nodes.give_up(removed),
             RegisterWord::Clearance(Clearance { time }) => access.heed_clearance(time).await,
+            RegisterWord::CaughtUp => access.dynamic.gate.add_source(node),
             RegisterWord::Feeds(_) | RegisterWord::Places(_) => return Err(disorder()),
         }
     }
@@ -168,7 +169,10 @@ async fn show(
     compare(access, logs, places.clone()).await?;
     let own: Arc<[ChangeLogId]> = own.into();
     let (mut clearances, mut heeded) = (access.clearances(), 0);
+    let (gate, mut is_caught_up) = (&access.dynamic.gate, false);
     loop {
+        // Before the changes are read, so that they include all that this node has waited for.
+        let is_complete = !gate.is_closed();
         let time = *clearances.borrow_and_update();
         if time > heeded {
             heeded = time;
@@ -185,24 +189,12 @@ async fn show(
             stream.say(&RegisterWord::Removed(*word)).await?;
         }
         removed = gone;
-        let mut is_over = true;
-        for (kind, place) in (0..).zip(&mut places).take(maps.len()) {
-            let (dynamic, own, after) = (access.dynamic.clone(), Arc::clone(&own), *place);
-            let since = move || dynamic.maps()?[usize::from(kind)].since(after, &own);
-            let (told, changes) = blocking(since).await?;
-            is_over &= told == after;
-            *place = told;
-            if !changes.is_empty() {
-                let changes = Changes {
-                    kind,
-                    place: told,
-                    changes,
-                };
-                stream.say(&RegisterWord::Changes(changes)).await?;
-            }
-        }
-        if !is_over {
+        if send_changes(access, &own, &mut places, &mut stream).await? {
             continue;
+        }
+        if is_complete && !is_caught_up {
+            stream.say(&RegisterWord::CaughtUp).await?;
+            is_caught_up = true;
         }
         // The senders are as old as the process.
         tokio::select! {
@@ -212,10 +204,37 @@ async fn show(
             _ = removals.changed() => {}
             error = &mut end => return Err(error),
             _ = clearances.changed() => {}
+            () = gate.until_open(), if !is_caught_up => {}
             // Nothing is to be heard but the end.
             heard = stream.hear() => return Err(heard.err().unwrap_or_else(disorder)),
         }
     }
+}
+
+/// Sends the next changes behind `places`, except those from the reader's logs `own`. True if there may be more.
+async fn send_changes(
+    access: &LiveAccess,
+    own: &Arc<[ChangeLogId]>,
+    places: &mut [u64],
+    stream: &mut ReplicationStream,
+) -> io::Result<bool> {
+    let (kinds, mut has_advanced) = (access.dynamic.maps()?.len(), false);
+    for (kind, place) in (0..).zip(places).take(kinds) {
+        let (dynamic, own, after) = (access.dynamic.clone(), Arc::clone(own), *place);
+        let since = move || dynamic.maps()?[usize::from(kind)].since(after, &own);
+        let (told, changes) = blocking(since).await?;
+        has_advanced |= told != after;
+        *place = told;
+        if !changes.is_empty() {
+            let changes = Changes {
+                kind,
+                place: told,
+                changes,
+            };
+            stream.say(&RegisterWord::Changes(changes)).await?;
+        }
+    }
+    Ok(has_advanced)
 }
 
 /// Does what may wait for the disk.

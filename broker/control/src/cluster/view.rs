@@ -77,6 +77,16 @@ pub struct MemberView {
     pub takes_clients: bool,
     /// Its share of them, relative to other nodes.
     pub weight: u16,
+    /// Whether it is unreachable and another node runs under its name, as after the loss of its disk.
+    pub is_replaced: bool,
+}
+
+impl MemberView {
+    /// Whether it is up, or expected back. Only such nodes vote and get requests.
+    #[must_use]
+    pub fn is_expected(&self) -> bool {
+        self.state != MemberState::Gone && !self.is_replaced
+    }
 }
 
 /// Whether another node is there.
@@ -130,7 +140,9 @@ impl ClusterView {
                 let tls = format!(", {} with TLS", member.links_tls);
                 links += &tls;
             }
-            if member.state == MemberState::Up && !member.takes_clients {
+            if member.is_replaced {
+                links += ", replaced";
+            } else if member.state == MemberState::Up && !member.takes_clients {
                 links += ", takes no clients";
             } else if member.weight > 1 {
                 let weight = format!(", weight {}", member.weight);

@@ -57,7 +57,7 @@ impl LiveAccess {
 
     /// Has these decide about clients, with the rules of operators among theirs and the bans before them.
     async fn judge(&self, ActiveChain { before, chain }: &ActiveChain) {
-        let DynamicAccess { bans, rules, .. } = &self.dynamic;
+        let rules = &self.dynamic.rules;
         let policy = Arc::new(chain.policy.with_dynamic_acl(rules.dynamic_acl()));
         let chain = AccessChain {
             policy: Arc::clone(&policy),
@@ -70,7 +70,7 @@ impl LiveAccess {
             }),
             None => policy,
         };
-        let access = bans.before(chain.with_hooks(access));
+        let access = self.dynamic.before(chain.with_hooks(access));
         self.dispatcher.change_access(access, chain).await;
     }
 

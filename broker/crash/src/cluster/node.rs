@@ -68,9 +68,11 @@ impl Node {
             .collect();
         let (own, shards) = (address(number), plan.shards[number]);
         let wait = if plan.waits { "cluster" } else { "node" };
-        // By default, 0.1.0 drops what exceeds 1,000 queued messages.
-        let limits = if plan.is_mixed {
+        // By default, 0.1.0 drops what exceeds 1,000 queued messages. The first node has no cluster to wait for.
+        let more = if plan.is_mixed {
             "mqtt.max_mqueue_len = infinity\nmqtt.max_mqueue_bytes = infinity\n"
+        } else if number == 0 {
+            "cluster.join_wait = 0s\n"
         } else {
             ""
         };
@@ -79,7 +81,7 @@ impl Node {
              node.name = node{number}\nnode.data_dir = \"{}\"\nnode.shards = {shards}\n\
              cluster.key_file = \"{}\"\ncluster.bind = \"{own}:{GOSSIP_PORT}\"\n\
              cluster.seeds = [{}]\nmqtt.subscribe_wait = {wait}\n\
-             authentication_settings.allow_anonymous = true\n{limits}",
+             authentication_settings.allow_anonymous = true\n{more}",
             folder.join("data").display(),
             plan.key.display(),
             seeds.join(", ")
@@ -170,6 +172,11 @@ impl Node {
             other["state"] == "up" && other["links"] != 0 && other["links_open"] == other["links"]
         };
         others.iter().filter(is_linked).count()
+    }
+
+    /// Whether it admits clients.
+    pub(super) fn is_ready(&self) -> bool {
+        self.cli().run(&["status"]).is_some()
     }
 
     fn log_file(&self) -> PathBuf {

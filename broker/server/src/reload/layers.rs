@@ -43,8 +43,9 @@ impl Layers {
         let shared = changes_of(config.values.clone(), scope);
         let mut brought = Vec::new();
         for (key, change) in stored.0 {
-            if change.scope != scope && shared.0.get(&key).is_none_or(|it| it.value != change.value)
-            {
+            let is_superseded =
+                change.scope == scope || Some(change.scope) == config.origin.map(Scope::Cluster);
+            if !is_superseded && shared.0.get(&key).is_none_or(|it| it.value != change.value) {
                 let scope = Scope::Inherited;
                 own.0.insert(key.clone(), Change { scope, ..change });
                 brought.push(key);
@@ -210,6 +211,7 @@ mod tests {
             ("brought", "1", STANDALONE),
             ("deleted", "1", CLUSTER),
             ("released", "1", Scope::Inherited),
+            ("restored", "1", Scope::Cluster(6)),
             ("same", "1", STANDALONE),
         ]);
         let values = values_of(&changes(&[
@@ -221,6 +223,7 @@ mod tests {
             file,
             &SharedConfig {
                 lineage: 7,
+                origin: Some(6),
                 values,
                 change: None,
             },

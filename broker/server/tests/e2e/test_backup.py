@@ -6,6 +6,7 @@ import shutil
 import pytest
 
 import wire
+from bridges import ok, rule
 from broker import until
 from test_api import api, run
 from test_changes import LIMIT, value
@@ -71,6 +72,54 @@ def test_an_archive_holds_all_state_and_merges_it(source, start):
     assert_messages(target)
     secrets = {(it.folder / "data/secret").read_bytes() for it in (source, target)}
     assert len(secrets) == 1
+
+
+def restore(broker, name, *flags):
+    run(broker, "data", "backup", "restore", name, *flags)
+    again(broker, False)
+    return [each["id"] for each in ok(broker, "GET", "/rules")["data"]]
+
+
+def logged(broker, code):
+    """The last line of the log with this code."""
+    return [line for line in broker.log().splitlines() if code in line][-1]
+
+
+def test_a_restore_merges_settings_unless_it_is_told_to_replace_them(broker):
+    def deny(topic):
+        acl = [{"type": "file", "rules": f"deny all publish {topic}\nallow all"}]
+        ok(broker, "PUT", "/configs", {"authorization.sources": acl})
+
+    broker.expect_log("settings_replaced|settings_kept")
+    deny("old")
+    rule(broker, 'SELECT * FROM "t"', name="old")
+    run(broker, "config", "set", LIMIT, "77")
+    name = ok(broker, "POST", "/data/export")["filename"]
+    deny("new")
+    ok(broker, "DELETE", "/rules/old")
+    rule(broker, 'SELECT * FROM "t"', name="new")
+    run(broker, "config", "set", LIMIT, "78")
+    assert restore(broker, name) == ["new", "old"]
+    assert value(broker, LIMIT) == (77, "change") and LIMIT in logged(broker, "settings_replaced")
+    assert broker.client("p").publish("new", "x", 1).code == 0x87
+    assert "authorization.sources" in logged(broker, "settings_kept")
+    history = ok(broker, "GET", "/config/history")
+    assert (len(history), history[0]["by"]) == (8, "restore")
+    assert restore(broker, name, "--replace") == ["old"]
+    assert "rule_engine.rules.new" in logged(broker, "settings_replaced")
+    assert broker.client("p").publish("old", "x", 1).code == 0x87
+
+
+def test_settings_of_an_archive_that_would_prevent_a_start_are_left_out(broker):
+    (broker.folder / "acl").write_text("allow all\n")
+    ok(broker, "PUT", "/configs", {"authorization.sources": [{"type": "file", "path": "acl"}]})
+    name = ok(broker, "POST", "/data/export")["filename"]
+    run(broker, "config", "reset", "authorization.sources")
+    (broker.folder / "acl").unlink()
+    rule(broker, 'SELECT * FROM "t"')
+    broker.expect_log("settings_not_restored")
+    assert restore(broker, name) == ["r"]
+    assert "acl" in logged(broker, "settings_not_restored")
 
 
 @pytest.mark.parametrize("is_wiped", [False, True])

@@ -36,6 +36,8 @@ def form(start, tmp_path, idle, more=None):
             "cluster.key_file": str(key),
             "cluster.bind": address,
             "cluster.seeds": addresses,
+            # The first node has no cluster to wait for.
+            "cluster.join_wait": "0s" if number == 0 else "10s",
             **(more or {}),
         }
         running.append(start(settings))
@@ -486,7 +488,7 @@ def test_a_node_without_others_serves(start, tmp_path, idle):
     assert idle.cli("cluster", "keygen", str(key)).returncode == 2, "a key is never overwritten"
     port = free_port()
     settings = {"cluster.key_file": str(key), "cluster.bind": f"127.0.0.1:{port}", "cluster.seeds": f"127.0.0.9:{port}"}
-    broker = start(settings)
+    broker = start(settings | {"cluster.join_wait": "200ms"})
     client = broker.client("c")
     client.subscribe(("a/+", 1))
     client.publish("a/b", "x")

@@ -100,7 +100,7 @@ def test_a_node_joins_another_one_that_it_is_told_of(lonely, tmp_path, idle):
 def test_nodes_are_found_by_a_file_that_changes(lonely, tmp_path):
     seeds = tmp_path / "seeds"
     seeds.write_text("# nobody yet\n")
-    (one, _), (other, second) = lonely(1, cluster__seeds_file=str(seeds)), lonely(2)
+    (one, _), (other, second) = lonely(1, cluster__seeds_file=str(seeds), cluster__join_wait="0s"), lonely(2)
     assert states(one) == {}
     seeds.write_text(f"# all of them\n{second}  # the second\n")
     until(lambda: connected(one) == 1 and connected(other) == 1, "they find each other", 30)

@@ -264,6 +264,7 @@ def test_a_standalone_broker_becomes_a_cluster_with_its_data(broker, start, tmp_
     assert broker.cli("cluster", "keygen", str(key)).returncode == 0
     cluster = {"key_file": str(key), "bind": f"0.0.0.0:{port}", "advertise": "localhost", "seeds": [f"{HOST}:{port}"]}
     broker.settings |= {f"cluster.{name}": each for name, each in cluster.items()} | {"node.name": "n0"}
+    broker.settings["cluster.join_wait"] = "0s"
     broker.expect_log("A node is down")
     other = join(start, broker.start(), "n1", {"cluster.bind": f"localhost:{free_port()}"})
     settle(broker, other)

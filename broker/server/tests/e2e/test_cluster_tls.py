@@ -53,7 +53,7 @@ def pair(start, tmp_path, idle):
         nodes = []
         for number, (address, more) in enumerate(zip(seeds, settings)):
             common = {"node.name": f"n{number}", "cluster.key_file": str(key), "cluster.bind": address, "cluster.seeds": seeds}
-            nodes.append(start(common | more))
+            nodes.append(start(common | {"cluster.join_wait": "0s"} | more))
             nodes[-1].expect_log("A node is down")
             nodes[-1].expect_log(NO_TLS)
         return nodes

@@ -52,6 +52,7 @@ def node(tmp_path):
         broker.environment = variables | {
             "SKEIN__NODE__DATA_DIR": str(folder / "data"),
             "SKEIN__CLUSTER__KEY_FILE": str(key),
+            "SKEIN__CLUSTER__JOIN_WAIT": "1s",
             "SKEIN__LISTENERS__TCP__DEFAULT__BIND": broker.settings["listeners.tcp.default.bind"],
             "SKEIN__API__BIND": broker.settings["api.bind"],
         }

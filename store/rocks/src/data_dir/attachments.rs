@@ -1,5 +1,6 @@
 //! Files and books of a data directory on their way into an archive and back.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -7,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use store_archive::Attachment;
 
-use super::{at, copy_file, create_private, is_included, items, with_parent};
+use super::{at, backup_items, copy_file, create_private, is_included, items, with_parent};
 use crate::book::Loader;
 use crate::limits::IMPORT_GROUP_BYTES;
 use crate::{Book, Existing};
@@ -17,8 +18,8 @@ pub(crate) fn export(
     data_dir: &Path,
     attach: &mut dyn FnMut(Attachment<'_>) -> io::Result<()>,
 ) -> io::Result<()> {
-    for item in items(data_dir)? {
-        let (path, source) = (item.path.as_str(), data_dir.join(&item.path));
+    for (item, source) in backup_items(data_dir)? {
+        let path = item.path.as_str();
         if item.is_book {
             let book = Book::open_to_read(&source).map_err(io::Error::other)?;
             book.entries(&mut |key, value| attach(Attachment::Entry { path, key, value }))?;
@@ -58,6 +59,8 @@ pub struct RestoredState {
     pub restored: Vec<String>,
     /// Files that exist with other content and were left as they are, under [`Existing::Keep`].
     pub kept: Vec<String>,
+    /// The content of the files that the caller has asked for instead of having them written.
+    pub withheld: BTreeMap<String, Vec<u8>>,
 }
 
 impl Staging {
@@ -99,13 +102,22 @@ impl Staging {
     }
 
     /// Puts the files into `data_dir` and merges the books with those that are there. Safe to repeat.
-    pub(crate) fn apply(&self, data_dir: &Path, existing: Existing) -> io::Result<RestoredState> {
+    pub(crate) fn apply(
+        &self,
+        data_dir: &Path,
+        existing: Existing,
+        withheld: &[&str],
+    ) -> io::Result<RestoredState> {
         let mut state = RestoredState::default();
         if !self.folder.exists() {
             return Ok(state);
         }
         for item in items(&self.folder)? {
             let (source, target) = (self.folder.join(&item.path), data_dir.join(&item.path));
+            if withheld.contains(&item.path.as_str()) {
+                state.withheld.insert(item.path, fs::read(&source)?);
+                continue;
+            }
             if !item.is_book && existing == Existing::Keep && target.exists() {
                 if fs::read(&source)? != fs::read(&target)? {
                     state.kept.push(item.path);

@@ -48,7 +48,7 @@ fn archive(data_dir: &Path) -> Vec<u8> {
 }
 
 fn restored(data_dir: &Path, mut archive: &[u8], existing: Existing) -> RestoredState {
-    restore(data_dir, OPTIONS, &mut archive, existing)
+    restore(data_dir, OPTIONS, &mut archive, existing, &[])
         .expect("it is restored")
         .1
 }
@@ -129,6 +129,7 @@ fn an_archive_that_is_cut_or_leads_outside_changes_nothing() {
             OPTIONS,
             &mut &bytes[..bytes.len() - cut],
             Existing::Replace,
+            &[],
         );
         let refused = refused.expect_err("it is refused");
         assert!(

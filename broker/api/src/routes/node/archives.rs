@@ -64,6 +64,8 @@ pub(crate) struct ArchivesQuery {
 #[derive(Deserialize, ToSchema)]
 pub(crate) struct ChosenArchive {
     filename: String,
+    /// Replace all run-time settings with those of the archive instead of merging them by key
+    replace: Option<bool>,
 }
 
 impl Audited for ChosenArchive {
@@ -160,13 +162,14 @@ pub(crate) async fn delete_archive(
 /// Schedule an archive to be restored at the broker's next start
 ///
 /// A running broker can't restore, because its sessions are in use. The archive is verified now; the result of the restore is logged at the
-/// next start. Its sessions and retained messages replace those of the same name.
+/// next start. Its sessions, retained messages and settings replace those of the same name.
 #[utoipa::path(post, path = "/data/import", tag = "Archives", request_body = ChosenArchive, responses((status = 202, body = ImportReport)))]
 pub(crate) async fn choose_archive(
     broker: BrokerHandle,
     Body(chosen): Body<ChosenArchive>,
 ) -> Result<(StatusCode, Json<ImportReport>), Problem> {
-    broker.choose_archive(chosen.filename).await?;
+    let replace = chosen.replace.unwrap_or_default();
+    broker.choose_archive(chosen.filename, replace).await?;
     let message = "the archive will be restored at the broker's next start";
     Ok((StatusCode::ACCEPTED, Json(ImportReport { message })))
 }

@@ -124,6 +124,9 @@ const fn limit(act: &DeniedAction, reason: ReasonCode) -> &'static str {
 
 /// What stands against a client that its shard does not let in, or has sent away.
 fn outside(access: &AccessChain, asker: &OwnedPrincipal, reason: ReasonCode) -> String {
+    if reason == ReasonCode::ServerUnavailable {
+        return "this node is waiting for the cluster's settings (`cluster.join_wait`)".to_owned();
+    }
     if reason != ReasonCode::Banned && asker.peer.ip().is_unspecified() {
         return "it is anonymous, and is a web page of a non-local origin in a browser on this machine (`websocket.check_origins` of its listener)"
             .to_owned();

@@ -64,7 +64,7 @@ pub(super) async fn gather(
     let members: Vec<_> = view
         .members
         .iter()
-        .filter(|member| member.state != MemberState::Gone)
+        .filter(|member| member.is_expected())
         .collect();
     let mut asked = Vec::new();
     for member in &members {

@@ -7,10 +7,8 @@ use broker_config::{CHANGES_FILE, Change, Changes, Scope};
 use broker_consensus::{Entry, State, Values};
 
 use crate::admin::reload::ConfigChange;
+use crate::backup::HISTORY_FILE;
 use crate::files::write_private;
-
-/// The file in `node.data_dir`.
-const FILE: &str = "config-history.json";
 
 /// The versions of a node's own values. The values themselves are in `changes.json`.
 #[derive(Debug)]
@@ -24,7 +22,7 @@ impl NodeHistory {
     /// Reads it; a missing or damaged file is an empty history. `current` are the node's own values.
     #[must_use]
     pub fn read(data_dir: &Path, current: &Changes) -> Self {
-        let file = data_dir.join(FILE);
+        let file = data_dir.join(HISTORY_FILE);
         let bytes = fs::read(&file).unwrap_or_default();
         let mut state: State = serde_json::from_slice(&bytes).unwrap_or_default();
         state.values = values_of(current);

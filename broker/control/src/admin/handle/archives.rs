@@ -61,13 +61,14 @@ impl BrokerHandle {
             .await
     }
 
-    /// Has the next start read one of them in, which is checked now.
+    /// Has the next start read one of them in, which is checked now. `replace`: its run-time settings replace the present ones
+    /// instead of being merged with them.
     ///
     /// # Errors
     ///
     /// [`ArchiveError`].
-    pub async fn choose_archive(&self, name: String) -> Result<(), ArchiveError> {
-        self.with_disk(move |shared| shared.archives.choose(&name))
+    pub async fn choose_archive(&self, name: String, replace: bool) -> Result<(), ArchiveError> {
+        self.with_disk(move |shared| shared.archives.choose(&name, replace))
             .await
     }
 

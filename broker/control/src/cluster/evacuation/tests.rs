@@ -70,9 +70,9 @@ impl Node {
 async fn clients_are_told_after_the_time_for_load_balancers() {
     let mut node = node();
     node.nodes.up(&other(100));
-    assert_eq!(node.evacuations.begin(order()), Ok(()));
+    assert_eq!(node.evacuations.begin(order(), None), Ok(()));
     assert_eq!(
-        node.evacuations.begin(order()),
+        node.evacuations.begin(order(), None),
         Err(EvacuationError::UnderWay)
     );
     tokio::time::sleep(Duration::from_secs(59)).await;
@@ -97,14 +97,14 @@ async fn clients_are_told_after_the_time_for_load_balancers() {
 async fn an_order_that_was_taken_back_in_time_sends_nobody_away() {
     let mut node = node();
     node.nodes.up(&other(100));
-    assert_eq!(node.evacuations.begin(order()), Ok(()));
+    assert_eq!(node.evacuations.begin(order(), None), Ok(()));
     assert!(node.evacuations.end());
     let rebalance = EvacuationOrder {
         is_whole: false,
         wait: Duration::from_secs(100),
         ..order()
     };
-    assert_eq!(node.evacuations.begin(rebalance), Ok(()));
+    assert_eq!(node.evacuations.begin(rebalance, None), Ok(()));
     node.told();
     tokio::time::sleep(Duration::from_secs(90)).await;
     assert_eq!(node.told(), (vec![], vec![]));
@@ -124,7 +124,7 @@ async fn a_new_weight_holds_as_soon_as_the_node_takes_clients() {
     node.evacuations.set_weight(300);
     assert_eq!(node.told().1, [300]);
     node.nodes.up(&other(100));
-    assert_eq!(node.evacuations.begin(order()), Ok(()));
+    assert_eq!(node.evacuations.begin(order(), None), Ok(()));
     tokio::time::sleep(Duration::from_secs(61)).await;
     node.evacuations.set_weight(200);
     assert_eq!(node.told().1, [0]);
@@ -136,12 +136,12 @@ async fn a_new_weight_holds_as_soon_as_the_node_takes_clients() {
 async fn nobody_goes_without_a_place_to_go_to() {
     let node = node();
     assert_eq!(
-        node.evacuations.begin(order()),
+        node.evacuations.begin(order(), None),
         Err(EvacuationError::NoTaker)
     );
     node.nodes.up(&other(0));
     assert_eq!(
-        node.evacuations.begin(order()),
+        node.evacuations.begin(order(), None),
         Err(EvacuationError::NoTaker)
     );
     node.nodes.up(&other(100));
@@ -150,7 +150,7 @@ async fn nobody_goes_without_a_place_to_go_to() {
         ..order()
     };
     assert_eq!(
-        node.evacuations.begin(reference),
+        node.evacuations.begin(reference, None),
         Err(EvacuationError::Reference)
     );
     assert_eq!(node.evacuations.view(), None);

@@ -207,3 +207,25 @@ async fn a_new_node_gets_the_number_of_one_that_is_gone_for_good_when_no_other_i
         "shards hear first who it is: {first:?}"
     );
 }
+
+#[tokio::test]
+async fn a_node_is_replaced_by_a_live_one_of_its_name_unless_that_is_the_default() {
+    let default = broker_config::load(None, []).expect("the defaults are valid");
+    for (name, is_replaced) in [("other", true), (&*default.config.node.name, false)] {
+        let (nodes, _orders) = nodes();
+        let member = |node| Member {
+            node,
+            run: 1,
+            profile: Arc::new(Profile::new(name, nodes.own.address)),
+        };
+        let replaced = || -> Vec<bool> {
+            let members = nodes.view().members;
+            members.iter().map(|member| member.is_replaced).collect()
+        };
+        nodes.up(&member(OTHER));
+        nodes.down(OTHER);
+        assert_eq!(replaced(), [false]);
+        nodes.up(&member(NodeId([3; 16])));
+        assert_eq!(replaced(), [is_replaced, false]);
+    }
+}

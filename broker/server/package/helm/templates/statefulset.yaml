@@ -6,7 +6,7 @@ metadata:
 spec:
   serviceName: {{ include "skein.name" . }}-nodes
   replicas: {{ .Values.replicaCount | int }}
-  # A node is ready before it has found the others. It must have joined before the next one is evacuated.
+  # A restarted node is ready before it has found the others. It must have joined before the next one is evacuated.
   minReadySeconds: 40
   selector:
     matchLabels: {{- include "skein.selector" . | nindent 6 }}

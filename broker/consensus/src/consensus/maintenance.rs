@@ -1,0 +1,108 @@
+//! Whether the group can spare a node, and the handover before a node stops.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
+
+use super::Consensus;
+use crate::Peer;
+use crate::discovery::POLL_TIME;
+use crate::group::Status;
+use crate::network::{Request, call};
+
+/// How long a node that is about to go waits for the voters to be complete.
+const COMPLETE_TIME: Duration = Duration::from_secs(5);
+
+/// How long a leader waits for its successor. After that, the others hold an election.
+const TRANSFER_TIME: Duration = Duration::from_secs(1);
+
+/// The pause between two checks.
+const PAUSE: Duration = Duration::from_millis(50);
+
+impl Consensus {
+    /// Whether this node is in the group of one of `nodes`, and the voters are complete.
+    pub async fn has_joined(&self, nodes: &[String]) -> bool {
+        let statuses = self.poll_all().await;
+        nodes.iter().any(|node| statuses.contains_key(node)) && self.is_complete(&statuses)
+    }
+
+    /// Waits up to 5 seconds until the voters are complete. A draining node has given up its vote by then, if it can be spared.
+    pub async fn until_complete(&self) {
+        self.complete_statuses().await;
+    }
+
+    /// Prepares the group for a stop of this node: waits until the voters are complete, and transfers the leadership.
+    pub async fn hand_over(&self) {
+        let statuses = self.complete_statuses().await;
+        let Some(running) = self.running().filter(|running| running.is_leader()) else {
+            return;
+        };
+        let transfer = async {
+            let _changing = running.changing.lock().await;
+            if running.roster().has_majority(&statuses)
+                && running.transfer_leadership(&statuses).await
+            {
+                while running.leader().is_none_or(|(id, _)| id == running.id) {
+                    sleep(PAUSE / 5).await;
+                }
+            }
+        };
+        _ = timeout(TRANSFER_TIME, transfer).await;
+    }
+
+    /// The last statuses that were polled while waiting for the voters to be complete.
+    async fn complete_statuses(&self) -> BTreeMap<String, Status> {
+        let mut statuses = BTreeMap::new();
+        let complete = async {
+            loop {
+                statuses = self.poll_all().await;
+                if self.is_complete(&statuses) {
+                    return;
+                }
+                self.0.hurry.notify_one();
+                sleep(PAUSE).await;
+            }
+        };
+        _ = timeout(COMPLETE_TIME, complete).await;
+        statuses
+    }
+
+    /// The statuses of this node and of all that answer.
+    async fn poll_all(&self) -> BTreeMap<String, Status> {
+        let host = &*self.0.host;
+        let peers = host.peers().unwrap_or_default();
+        let up = peers.into_iter().filter(|peer| peer.is_up);
+        let polls = up.map(|peer| async move {
+            let status = call::<Status>(host, &peer.node, &Request::Status, POLL_TIME).await;
+            Some((peer.node, status.ok()?))
+        });
+        let polls = join_all(polls).await.into_iter().flatten();
+        let own = (self.0.settings.node.clone(), self.status());
+        polls.chain([own]).collect()
+    }
+
+    /// Whether the nodes of `statuses` are one group, whose leader has nothing left to change, or can't for lack of a majority.
+    fn is_complete(&self, statuses: &BTreeMap<String, Status>) -> bool {
+        let own = self.status();
+        if statuses.values().any(|status| status.group != own.group) {
+            return false;
+        }
+        let (Some(running), Some(mut peers)) = (self.running(), self.0.host.peers()) else {
+            return true;
+        };
+        let roster = running.roster();
+        // The leader may wait for a member that this node has never heard of.
+        for member in roster.members.values() {
+            if peers.iter().all(|peer| peer.node != member.node) {
+                let (node, is_up) = (member.node.clone(), statuses.contains_key(&member.node));
+                peers.push(Peer { node, is_up });
+            }
+        }
+        roster.members.contains_key(&own.id)
+            && (!roster.has_majority(statuses)
+                || running.is_membership_committed()
+                    && roster.wanted(&own, &peers, statuses) == roster)
+    }
+}

@@ -1,0 +1,94 @@
+//! Keeps clients out of a new node until it has the cluster's access settings.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cluster_link::NodeId;
+use shard_engine::{
+    Access, AclAction, AclRules, AuthDecision, CredentialKind, Permission, Principal,
+};
+use store_model::UnixMillis;
+use tokio::sync::watch;
+use wire_mqtt::ReasonCode;
+
+/// Closed while a new node waits for the cluster's access settings. Clones are the same; the default is open.
+#[derive(Clone, Debug, Default)]
+pub struct JoinGate {
+    /// While it is closed: the nodes whose users, bans and rules have arrived in full.
+    sources: watch::Sender<Option<BTreeSet<NodeId>>>,
+}
+
+impl JoinGate {
+    /// A gate that [`crate::Control::until_joined`] opens.
+    #[must_use]
+    pub fn closed() -> Self {
+        let sources = watch::Sender::new(Some(BTreeSet::new()));
+        Self { sources }
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.sources.borrow().is_some()
+    }
+
+    pub(crate) fn open(&self) {
+        self.sources.send_replace(None);
+    }
+
+    pub(crate) async fn until_open(&self) {
+        // The sender is this gate.
+        _ = self.sources.subscribe().wait_for(Option::is_none).await;
+    }
+
+    /// Notes that the users, bans and rules of `node` have arrived.
+    pub(crate) fn add_source(&self, node: NodeId) {
+        self.sources
+            .send_if_modified(|sources| sources.as_mut().is_some_and(|it| it.insert(node)));
+    }
+
+    /// The IDs of those nodes, as text.
+    pub(crate) fn sources(&self) -> Vec<String> {
+        let sources = self.sources.borrow();
+        sources.iter().flatten().map(ToString::to_string).collect()
+    }
+
+    /// The policy for the shards: `rest`, which admits nobody while the gate is closed.
+    pub(super) fn before(&self, rest: Arc<dyn Access>) -> Arc<dyn Access> {
+        if self.is_closed() {
+            Arc::new(Unavailable(rest))
+        } else {
+            rest
+        }
+    }
+}
+
+/// Refuses every connection. Stored sessions are still judged by the inner policy.
+#[derive(Debug)]
+struct Unavailable(Arc<dyn Access>);
+
+impl AclRules for Unavailable {
+    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
+        self.0.permit(who, intent)
+    }
+
+    fn judge(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> (Permission, bool) {
+        self.0.judge(who, intent)
+    }
+}
+
+impl Access for Unavailable {
+    fn welcome(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
+        AuthDecision::Refuse(ReasonCode::ServerUnavailable)
+    }
+
+    fn expels(&self, who: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
+        self.0.expels(who, now)
+    }
+
+    fn permits_all(&self) -> bool {
+        self.0.permits_all()
+    }
+
+    fn proves_names(&self) -> bool {
+        self.0.proves_names()
+    }
+}

@@ -1,0 +1,70 @@
+//! The table of nodes as a [`ClusterView`].
+
+use cluster_link::membership::Profile;
+use shard_runtime::ClusterFigures;
+
+use super::{Node, Nodes, Table};
+use crate::cluster::view::{ClusterView, ConfigGroup, MemberState, MemberView};
+
+/// The default of `node.name`. Many nodes may have it, so it identifies none.
+const UNNAMED: &str = "skein@127.0.0.1";
+
+impl Nodes {
+    pub(in crate::cluster) fn view(&self) -> ClusterView {
+        let table = self.table();
+        let members = table.nodes.iter();
+        let members = members.filter(|node| !self.is_over(node));
+        let members = members.map(|node| MemberView {
+            id: node.id,
+            name: node.name.clone(),
+            address: *node.address.borrow(),
+            state: node.state,
+            since: node.since.elapsed(),
+            links_open: node.links.iter().filter_map(|link| link.open).count(),
+            links_tls: node
+                .links
+                .iter()
+                .filter(|link| link.open == Some(true))
+                .count(),
+            links: node.links.len(),
+            takes_clients: node.weight > 0,
+            weight: node.weight / Profile::WEIGHT,
+            is_replaced: self.is_replaced(node, &table),
+        });
+        let sum = |figure: fn(&ClusterFigures) -> u64| {
+            let figures = self.figures.iter();
+            figures.map(|figures| figure(figures)).sum()
+        };
+        ClusterView {
+            cluster: self.own.cluster.clone(),
+            name: self.own.name.clone(),
+            id: self.own.node,
+            address: self.own.address,
+            members: members.collect(),
+            frames_sent: sum(ClusterFigures::frames_sent),
+            frames_received: sum(ClusterFigures::frames_received),
+            frames_dropped: sum(ClusterFigures::dropped),
+            kept_bytes: self.kept_bytes(),
+            disk_bytes: self.disk_bytes(),
+            has_left: self.is_parted(),
+            tls_failures: self.own.tls.failures(),
+            evacuation: None,
+            configuration: ConfigGroup::default(),
+        }
+    }
+
+    /// See [`MemberView::is_replaced`]. Gossip takes seconds to notice a death, so lost links count too. Its spool stays, in case
+    /// the disk comes back.
+    fn is_replaced(&self, node: &Node, table: &Table) -> bool {
+        let is_up = node.state == MemberState::Up;
+        if *node.name == *UNNAMED || is_up && node.links.iter().any(|link| link.open.is_some()) {
+            return false;
+        }
+        let is_successor = |other: &Node| {
+            other.name == node.name
+                && other.state == MemberState::Up
+                && (!is_up || other.since > node.since)
+        };
+        self.own.name == node.name || table.nodes.iter().any(is_successor)
+    }
+}
