@@ -9,7 +9,7 @@
 //! broker is ended, not how threads of the broker interleave: a violation may need several tries.
 //!
 //! Start at `round.rs`, then `audit.rs`. [`play`] is the way in; [`play_cluster`] does the same with three
-//! brokers that are one cluster, and the network between them.
+//! brokers that are one cluster, and the network between them. [`play_operations`] puts a cluster through what operators do.
 #![allow(clippy::disallowed_methods, reason = "drives I/O")]
 
 mod audit;
@@ -22,6 +22,7 @@ mod device;
 mod history;
 mod log;
 mod look;
+mod operations;
 mod part;
 mod payload;
 mod power;
@@ -33,5 +34,6 @@ mod target;
 mod told;
 
 pub use cluster::{ClusterSettings, play_cluster};
+pub use operations::play_operations;
 pub use round::play;
 pub use settings::{Durability, Ending, Outcome, Settings};

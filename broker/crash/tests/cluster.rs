@@ -6,13 +6,23 @@
 )]
 
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use broker_crash::{ClusterSettings, play_cluster};
+use broker_crash::{ClusterSettings, play_cluster, play_operations};
+
+/// Rounds of operations that run at the same time. They mostly wait.
+const ROUNDS_AT_ONCE: usize = 4;
 
 /// A number from the environment.
 fn number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
     Some(text.parse().expect("the variable is a number"))
+}
+
+fn first_seed() -> u64 {
+    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+    let any = u64::from(now.expect("the clock is right").subsec_nanos());
+    number("CLUSTER_SEED").unwrap_or(any)
 }
 
 #[test]
@@ -23,12 +33,34 @@ fn a_cluster_keeps_its_promises_whatever_goes_wrong() {
         other: binary("SKEIN_OTHER_BIN").unwrap_or_else(|| own.clone()),
         binary: own,
     };
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    let any = u64::from(now.expect("the clock is right").subsec_nanos());
-    let first = number("CLUSTER_SEED").unwrap_or(any);
+    let first = first_seed();
     for seed in first..first + number("CLUSTER_ROUNDS").unwrap_or(1) {
         println!("seed {seed}");
         let played = play_cluster(&settings, seed, &mut |line| println!("{line}"));
         played.unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}"));
     }
+}
+
+#[test]
+fn the_configuration_survives_ordinary_operations() {
+    let binary = std::env::var_os("SKEIN_BIN").expect("SKEIN_BIN names the binary `skein`");
+    let (first, rounds) = (first_seed(), number("CLUSTER_OPERATIONS").unwrap_or(2));
+    let next = AtomicU64::new(first);
+    let play = || {
+        let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+        let has_failed = |seed: &u64| {
+            let played = play_operations(binary.as_ref(), *seed);
+            let (Ok(report) | Err(report)) = &played;
+            let verdict = if played.is_ok() { "passed" } else { "FAILED" };
+            println!("operations of seed {seed} {verdict}: {report}");
+            played.is_err()
+        };
+        let seeds = seeds.take_while(|seed| *seed < first + rounds);
+        seeds.filter(has_failed).collect::<Vec<_>>()
+    };
+    let failed = std::thread::scope(|scope| {
+        let players = [(); ROUNDS_AT_ONCE].map(|()| scope.spawn(play));
+        players.map(|player| player.join().expect("a round does not panic"))
+    });
+    assert_eq!(failed.concat(), [0_u64; 0], "these seeds failed");
 }

@@ -1,0 +1,339 @@
+//! A cluster goes through what operators do every week, in a seeded random order.
+//!
+//! The configuration changes before every operation. Afterwards all nodes must have exactly the confirmed rules and be the voters,
+//! and a cluster of three or more must accept a change while one more node is stopped. No operation may need `recover`.
+
+mod node;
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::process::Command;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use self::node::Node;
+use crate::chance::Chance;
+
+/// Operations in a round.
+const STEPS: usize = 3;
+
+/// The size of the largest cluster, in which all nodes still vote.
+const NODES_MAX: usize = 5;
+
+/// What a condition may need on a loaded machine.
+const WITHIN: Duration = Duration::from_secs(40);
+
+/// The pause between two checks of a condition.
+const PACE: Duration = Duration::from_millis(100);
+
+/// `cluster.join_wait` of a node that must find its cluster: longer than [`WITHIN`], so that a wait in vain fails the round.
+const PATIENT: &str = "5m";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Operation {
+    /// A node returns with an empty disk.
+    Wipe,
+    /// The same at another address.
+    Replace,
+    /// A node returns with an old archive.
+    RestoreOne,
+    /// All nodes return with archives of different ages.
+    RestoreAll,
+    ScaleUp,
+    /// By one node or more.
+    ScaleDown,
+    RollingRestart,
+}
+
+struct Round<'a> {
+    binary: &'a Path,
+    folder: &'a Path,
+    chance: Chance,
+    nodes: Vec<Node>,
+    /// The address that was given out last.
+    address: u32,
+    /// The IDs of the rules that all nodes must have.
+    rules: BTreeSet<String>,
+    changes: u32,
+}
+
+/// Plays a round on loopback, and returns its operations. Rounds with consecutive seeds can run at the same time.
+///
+/// # Errors
+///
+/// The first check that failed, and the folder in which the logs and data are kept.
+pub fn play_operations(binary: &Path, seed: u64) -> Result<String, String> {
+    let folder = tempfile::Builder::new()
+        .prefix("skein-operations-")
+        .tempdir();
+    let folder = folder.map_err(|error| format!("make a folder: {error}"))?;
+    let [.., high, low] = seed.to_be_bytes();
+    let mut round = Round {
+        binary,
+        folder: folder.path(),
+        chance: Chance::new(seed),
+        nodes: Vec::new(),
+        address: Ipv4Addr::new(127, high | 128, low, 0).to_bits(),
+        rules: BTreeSet::new(),
+        changes: 0,
+    };
+    let mut steps = Vec::new();
+    let played = round.play(&mut steps);
+    drop(round);
+    let steps = steps.join(", ");
+    match played {
+        Ok(()) => Ok(steps),
+        Err(error) => Err(format!(
+            "{steps}: {error}\nlogs and data are in {}",
+            folder.keep().display()
+        )),
+    }
+}
+
+impl Round<'_> {
+    fn play(&mut self, steps: &mut Vec<String>) -> Result<(), String> {
+        let mut keygen = Command::new(self.binary);
+        let made = keygen
+            .args(["cluster", "keygen"])
+            .arg(self.folder.join("cluster.key"))
+            .output();
+        made.map_err(|error| format!("make a key: {error}"))?;
+        for _ in 0..3 {
+            self.scale_up()?;
+        }
+        if self.chance.once_in(2) {
+            steps.push("a stop right after forming".to_owned());
+            self.check_tolerance()?;
+        }
+        for _ in 0..STEPS {
+            self.change(0)?;
+            let operation = self.choose();
+            steps.push(format!("{operation:?} with {} nodes", self.nodes.len()));
+            match operation {
+                Operation::Wipe | Operation::Replace | Operation::RestoreOne => {
+                    self.replace(operation)?
+                }
+                Operation::RestoreAll => self.restore_all()?,
+                Operation::ScaleUp => self.scale_up()?,
+                Operation::ScaleDown => self.scale_down()?,
+                Operation::RollingRestart => self.restart_all()?,
+            }
+            self.check_agreement()?;
+            self.check_tolerance()?;
+        }
+        self.change(0)?;
+        self.check_agreement()?;
+        self.nodes.iter().try_for_each(Node::check_log)
+    }
+
+    fn choose(&mut self) -> Operation {
+        let mut possible = vec![Operation::RestoreAll, Operation::RollingRestart];
+        if self.nodes.len() > 1 {
+            possible.extend([
+                Operation::Wipe,
+                Operation::Replace,
+                Operation::RestoreOne,
+                Operation::ScaleDown,
+            ]);
+        }
+        if self.nodes.len() < NODES_MAX {
+            possible.push(Operation::ScaleUp);
+        }
+        *self.chance.pick(&possible)
+    }
+
+    /// The index of a random node.
+    fn any(&mut self) -> usize {
+        *self.chance.pick(&(0..self.nodes.len()).collect::<Vec<_>>())
+    }
+
+    fn next_address(&mut self) -> Ipv4Addr {
+        self.address += 1;
+        Ipv4Addr::from_bits(self.address)
+    }
+
+    /// Adds or deletes a rule through one node, at the first attempt.
+    fn change(&mut self, node: usize) -> Result<(), String> {
+        let node = &self.nodes[node % self.nodes.len()];
+        if self.chance.once_in(3)
+            && let Some(id) = self.rules.pop_first()
+        {
+            return node
+                .request("DELETE", &format!("/api/v5/rules/{id}"), "")
+                .map(drop);
+        }
+        self.changes += 1;
+        let id = format!("r{}", self.changes);
+        let rule = json!({"id": id, "sql": "SELECT * FROM \"unused\""}).to_string();
+        self.rules.insert(id);
+        node.request("POST", "/api/v5/rules", &rule).map(drop)
+    }
+
+    /// Starts a node, and waits until it is ready.
+    fn start(&mut self, node: usize, join_wait: &str) -> Result<(), String> {
+        let seeds: Vec<_> = self.nodes.iter().map(|node| node.address).collect();
+        let node = &mut self.nodes[node];
+        node.start(&seeds, join_wait)?;
+        until(|| node.request("GET", "/health/ready", "").map(drop))
+    }
+
+    /// Starts a node that is new to the cluster. It must have the configuration as soon as it is ready.
+    fn join(&mut self, node: usize) -> Result<(), String> {
+        self.start(node, if self.nodes.len() == 1 { "0s" } else { PATIENT })?;
+        self.check_rules(&self.nodes[node])
+    }
+
+    fn scale_up(&mut self) -> Result<(), String> {
+        let address = self.next_address();
+        let name = format!("n{}", address.octets()[3]);
+        self.nodes
+            .push(Node::new(self.binary, self.folder, name, address));
+        self.join(self.nodes.len() - 1)
+    }
+
+    fn scale_down(&mut self) -> Result<(), String> {
+        for _ in 0..self.chance.within(1, self.nodes.len() as u64 - 1) {
+            let node = self.any();
+            let mut node = self.nodes.remove(node);
+            evacuate(&node)?;
+            node.stop(self.chance.once_in(2))?;
+            node.check_log()?;
+            until(|| self.nodes[0].cluster(&format!("remove {}", node.name)))?;
+        }
+        Ok(())
+    }
+
+    fn replace(&mut self, operation: Operation) -> Result<(), String> {
+        let node = self.any();
+        if operation == Operation::RestoreOne {
+            self.nodes[node].back_up()?;
+            self.change(node + 1)?;
+        }
+        // One of two voters is no majority.
+        if self.nodes.len() == 2 {
+            evacuate(&self.nodes[node])?;
+        }
+        self.nodes[node].stop(self.chance.once_in(2))?;
+        if operation == Operation::RestoreOne {
+            self.nodes[node].restore()?;
+        } else {
+            self.nodes[node].wipe()?;
+        }
+        if operation == Operation::Replace {
+            self.nodes[node].address = self.next_address();
+        }
+        self.join(node)?;
+        // The vote passes on without `remove`, which only frees the spool.
+        self.check_agreement()?;
+        let other = &self.nodes[(node + 1) % self.nodes.len()];
+        until(|| other.cluster(&format!("remove {}", self.nodes[node].name)))
+    }
+
+    fn restore_all(&mut self) -> Result<(), String> {
+        for node in 0..self.nodes.len() {
+            self.change(node)?;
+            self.nodes[node].back_up()?;
+        }
+        for node in &mut self.nodes {
+            node.stop(false)?;
+            node.restore()?;
+        }
+        let (first, count) = (self.any(), self.nodes.len());
+        for turn in 0..count {
+            self.start(
+                (first + turn) % count,
+                if turn == 0 { "0s" } else { PATIENT },
+            )?;
+        }
+        Ok(())
+    }
+
+    fn restart_all(&mut self) -> Result<(), String> {
+        let is_drained = self.nodes.len() > 1 && self.chance.once_in(2);
+        for node in 0..self.nodes.len() {
+            if is_drained {
+                evacuate(&self.nodes[node])?;
+            }
+            self.nodes[node].stop(true)?;
+            if self.nodes.len() > 2 {
+                self.change(node + 1)?;
+            }
+            self.start(node, PATIENT)?;
+            self.until_up()?;
+        }
+        Ok(())
+    }
+
+    /// Waits until all nodes see each other, as the guide asks before the next node is stopped.
+    fn until_up(&self) -> Result<(), String> {
+        let sees_all = |node: &Node| {
+            let status = node.request("GET", "/cluster?format=json", "")?;
+            let others = status["nodes"].as_array().into_iter().flatten();
+            let up = others.filter(|other| other["state"] == "up").count();
+            (up + 1 == self.nodes.len())
+                .then_some(())
+                .ok_or_else(|| format!("{} sees {status}", node.name))
+        };
+        until(|| self.nodes.iter().try_for_each(sees_all))
+    }
+
+    fn check_rules(&self, node: &Node) -> Result<(), String> {
+        let rules = node.request("GET", "/api/v5/rules", "")?;
+        let rules = rules["data"].as_array().into_iter().flatten();
+        let ids: BTreeSet<_> = rules
+            .filter_map(|rule| Some(rule["id"].as_str()?.to_owned()))
+            .collect();
+        let wrong = || format!("{} has the rules {ids:?}, not {:?}", node.name, self.rules);
+        (ids == self.rules).then_some(()).ok_or_else(wrong)
+    }
+
+    /// Waits until all nodes have the confirmed rules at one version, and are the voters.
+    fn check_agreement(&self) -> Result<(), String> {
+        let names: BTreeSet<_> = self.nodes.iter().map(|node| &node.name).collect();
+        let group = |node: &Node| -> Result<Value, String> {
+            Ok(node.request("GET", "/api/v5/cluster", "")?["configuration"].take())
+        };
+        until(|| {
+            let first = group(&self.nodes[0])?;
+            self.nodes.iter().try_for_each(|node| {
+                self.check_rules(node)?;
+                let own = group(node)?;
+                let agrees = own == first && own["voters"] == json!(names);
+                agrees
+                    .then_some(())
+                    .ok_or_else(|| format!("{} has {own}, the first node {first}", node.name))
+            })
+        })
+    }
+
+    /// Stops or kills one of three or more nodes, and changes the configuration without it.
+    fn check_tolerance(&mut self) -> Result<(), String> {
+        if self.nodes.len() < 3 {
+            return Ok(());
+        }
+        let node = self.any();
+        self.nodes[node].stop(self.chance.once_in(2))?;
+        self.change(node + 1)?;
+        self.start(node, PATIENT)?;
+        self.until_up()?;
+        self.check_agreement()
+    }
+}
+
+fn evacuate(node: &Node) -> Result<(), String> {
+    node.cluster("evacuate --wait 0 --until-done --timeout 40")
+}
+
+/// Repeats `attempt` until it succeeds; its last error if it never does.
+fn until(mut attempt: impl FnMut() -> Result<(), String>) -> Result<(), String> {
+    let end = Instant::now() + WITHIN;
+    loop {
+        match attempt() {
+            Err(_) if Instant::now() < end => thread::sleep(PACE),
+            result => return result,
+        }
+    }
+}

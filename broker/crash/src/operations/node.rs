@@ -1,0 +1,152 @@
+//! A node on a loopback address of its own, as an operator sees it.
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
+
+use crate::broker::Broker;
+
+/// Every node has an address of its own, so all use the same ports.
+const API_PORT: u16 = 18083;
+const CLUSTER_PORT: u16 = 7946;
+
+/// How long a request may take.
+const REQUEST_TIME: Duration = Duration::from_secs(30);
+
+/// A node, running or not.
+pub(super) struct Node {
+    pub(super) name: String,
+    pub(super) address: Ipv4Addr,
+    binary: PathBuf,
+    /// For configuration, data and log. The cluster key is beside it.
+    folder: PathBuf,
+    broker: Option<Broker>,
+}
+
+impl Node {
+    pub(super) fn new(binary: &Path, parent: &Path, name: String, address: Ipv4Addr) -> Self {
+        Self {
+            folder: parent.join(&name),
+            name,
+            address,
+            binary: binary.to_owned(),
+            broker: None,
+        }
+    }
+
+    /// Starts it, and waits for nothing.
+    pub(super) fn start(&mut self, seeds: &[Ipv4Addr], join_wait: &str) -> Result<(), String> {
+        let Self { name, address, .. } = &*self;
+        let seeds: Vec<_> = seeds
+            .iter()
+            .map(|seed| format!("{seed}:{CLUSTER_PORT}"))
+            .collect();
+        let config = format!(
+            "node {{ name = {name}, data_dir = data, shards = 1 }}\nstore.memory_bytes = 8MB\n\
+             listeners.tcp.default.bind = \"{address}:1883\"\napi.bind = \"{address}:{API_PORT}\"\n\
+             cluster {{ key_file = \"../cluster.key\", bind = \"{address}:{CLUSTER_PORT}\" }}\n\
+             cluster {{ seeds = {seeds:?}, join_wait = {join_wait} }}\n"
+        );
+        let written = fs::create_dir_all(&self.folder);
+        let written = written.and_then(|()| fs::write(self.folder.join("skein.conf"), config));
+        written.map_err(|error| format!("configure {name}: {error}"))?;
+        let command = self.command("run --config skein.conf");
+        let log = self.folder.join("log");
+        self.broker = Some(Broker::run(command, &log, (self.address, API_PORT).into())?);
+        Ok(())
+    }
+
+    /// Ends it with SIGTERM or SIGKILL, and waits for that.
+    pub(super) fn stop(&mut self, is_graceful: bool) -> Result<(), String> {
+        let mut broker = self.broker.take().ok_or("the node does not run")?;
+        if is_graceful {
+            broker.ask_to_stop().and_then(|()| broker.stopped())
+        } else {
+            broker.kill()
+        }
+    }
+
+    pub(super) fn wipe(&self) -> Result<(), String> {
+        fs::remove_dir_all(self.folder.join("data")).map_err(|error| format!("wipe: {error}"))
+    }
+
+    /// Makes an archive, and puts it where [`Self::restore`] finds it.
+    pub(super) fn back_up(&self) -> Result<(), String> {
+        let made = self.request("POST", "/api/v5/data/export", "")?;
+        let archives = self.folder.join("data/archives");
+        let archive = archives.join(made["filename"].as_str().unwrap_or_default());
+        fs::rename(archive, self.folder.join("backup.skein")).map_err(|error| error.to_string())
+    }
+
+    /// Replaces the data of the stopped node by its last archive.
+    pub(super) fn restore(&self) -> Result<(), String> {
+        self.wipe()?;
+        self.run("data import --data-dir data --from backup.skein")
+    }
+
+    /// Runs `skein cluster` with these words against this node.
+    pub(super) fn cluster(&self, words: &str) -> Result<(), String> {
+        self.run(&format!("cluster {words} --config skein.conf"))
+    }
+
+    fn run(&self, words: &str) -> Result<(), String> {
+        let output = self.command(words).output();
+        let output = output.map_err(|error| error.to_string())?;
+        if output.status.success() {
+            return Ok(());
+        }
+        let error = String::from_utf8_lossy(&output.stderr);
+        Err(format!("`skein {words}` on {}: {error}", self.name))
+    }
+
+    fn command(&self, words: &str) -> Command {
+        let mut command = Command::new(&self.binary);
+        command.current_dir(&self.folder).args(words.split(' '));
+        command
+    }
+
+    /// The JSON of a successful response, or null if it has none.
+    pub(super) fn request(&self, method: &str, path: &str, body: &str) -> Result<Value, String> {
+        let key = fs::read_to_string(self.folder.join("data/api.key")).unwrap_or_default();
+        let request = format!(
+            "{method} {path} HTTP/1.0\r\nHost: {}\r\nAuthorization: Basic {}\r\n\
+             Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+            self.address,
+            STANDARD.encode(key.trim()),
+            body.len()
+        );
+        let mut response = String::new();
+        let exchanged = TcpStream::connect(SocketAddr::from((self.address, API_PORT)));
+        let exchanged = exchanged.and_then(|mut stream| {
+            stream.set_read_timeout(Some(REQUEST_TIME))?;
+            stream.write_all(request.as_bytes())?;
+            stream.read_to_string(&mut response)
+        });
+        let failed = |why: &str| format!("{method} {path} on {}: {why}", self.name);
+        exchanged.map_err(|error| failed(&error.to_string()))?;
+        let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
+        match head.split(' ').nth(1) {
+            Some(status) if status.starts_with('2') => {
+                Ok(serde_json::from_str(body).unwrap_or_default())
+            }
+            status => Err(failed(&format!("{} {body}", status.unwrap_or_default()))),
+        }
+    }
+
+    /// Fails if its log has an error or a panic.
+    pub(super) fn check_log(&self) -> Result<(), String> {
+        let log = fs::read_to_string(self.folder.join("log")).unwrap_or_default();
+        let mut lines = log.lines();
+        let error = lines.find(|line| line.contains("ERROR") || line.contains("panicked"));
+        error.map_or(Ok(()), |line| {
+            Err(format!("in the log of {}: {line}", self.name))
+        })
+    }
+}
