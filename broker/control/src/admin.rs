@@ -14,4 +14,4 @@ pub use self::handle::{Authenticated, BrokerHandle, Guard};
 pub use self::log_level::LogLevels;
 pub use self::reload::{ConfigAction, ConfigChange, ReloadRequest, SharedConfig};
 pub use self::state::MetricsSource;
-pub(crate) use self::state::Shared;
+pub(crate) use self::state::{Components, Shared};

@@ -17,7 +17,7 @@ use tokio::task::AbortHandle;
 
 use crate::access::{AccessChain, AuthSettings, AuthWorkers, Denials, ExternalAuthorizer};
 use crate::admin::{
-    BrokerHandle, Configuration, Guard, LogLevels, ReloadRequest, Shared, configuration,
+    BrokerHandle, Components, Configuration, Guard, LogLevels, ReloadRequest, Shared, configuration,
 };
 use crate::backup::{Archives, Checkpoints};
 use crate::cluster::{Cluster, ClusterError, ClusterStart, ClusterTls, Discovery};
@@ -121,7 +121,7 @@ impl Control {
         let dispatcher = dispatcher::start(mailboxes, auth, authorizer, denials.clone());
         let access = LiveAccess::new(settings.access_chain, dispatcher.clone(), shards);
         let data_dir = settings.monitoring.data_dir;
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(Shared::from(Components {
             node: RwLock::new(settings.node),
             ready: AtomicBool::new(false),
             most: Mutex::default(),
@@ -142,7 +142,7 @@ impl Control {
             config: RwLock::new(Arc::new([])),
             configuration: Configuration::new(data_dir),
             cluster: OnceLock::new(),
-        });
+        }));
         publisher::start(
             &shared,
             settings.sys_heartbeat_interval,

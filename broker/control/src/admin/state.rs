@@ -1,5 +1,6 @@
 //! The state that the tasks and the API share.
 
+use std::ops::Deref;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, RwLock};
@@ -26,8 +27,28 @@ use crate::sync::{locked, read_locked};
 /// Gives the metrics of a component.
 pub type MetricsSource = Box<dyn Fn() -> Vec<Family> + Send + Sync>;
 
-/// What the tasks share.
-pub(crate) struct Shared {
+/// The state that the control plane's tasks share.
+///
+/// The trait object saves compile time. The compiler proves `Send` separately for each future that holds a broker
+/// handle, which is nearly every API handler, and would otherwise visit every type reachable from [`Components`] each time.
+pub(crate) struct Shared(Box<dyn Deref<Target = Components> + Send + Sync>);
+
+impl From<Components> for Shared {
+    fn from(components: Components) -> Self {
+        Self(Box::new(Box::new(components)))
+    }
+}
+
+impl Deref for Shared {
+    type Target = Components;
+
+    fn deref(&self) -> &Components {
+        &self.0
+    }
+}
+
+/// The parts of [`Shared`].
+pub(crate) struct Components {
     pub(crate) node: RwLock<Node>,
     pub(crate) ready: AtomicBool,
     /// The most that was seen of everything.
