@@ -52,6 +52,13 @@ pub fn is_node_key(key: &str) -> bool {
         .any(|part| is_part(&key, part))
 }
 
+/// Whether a key is about dashboard users or API keys, and nothing else.
+#[must_use]
+pub fn is_account_key(key: &str) -> bool {
+    let key = Changes::key(key).unwrap_or_default();
+    is_part(&key, "api.keys") || is_part(&key, "dashboard.users")
+}
+
 /// All of them by key, as [`Changes::key`] writes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes(pub BTreeMap<String, Change>);
@@ -148,13 +155,21 @@ impl Changes {
             .collect()
     }
 
-    /// Forgets the deletions of documents that the file does not define.
+    /// Forgets the deletions of documents that neither the file nor the change of an enclosing section defines.
     pub fn prune(&mut self, written: &Written) {
-        self.0.retain(|key, change| {
+        let is_needless = |key: &String| {
             let path = segments(key).unwrap_or_default();
             let is_in_file = written.0.as_ref().is_some_and(|file| file.contains(&path));
-            change.value != "null" || is_in_file || !is_document(&path, &DECLARED)
-        });
+            let mut sections = key.match_indices('.').map(|(at, _)| &key[..at]);
+            !is_in_file
+                && is_document(&path, &DECLARED)
+                && !sections.any(|section| self.0.contains_key(section))
+        };
+        let deleted = self.0.iter().filter(|(_, change)| change.value == "null");
+        let needless = deleted.map(|(key, _)| key).filter(|key| is_needless(key));
+        for key in needless.cloned().collect::<Vec<_>>() {
+            self.0.remove(&key);
+        }
     }
 
     /// Removes from `tree` the documents that these changes replace.

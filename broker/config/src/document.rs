@@ -102,8 +102,8 @@ pub(crate) fn parse_value(text: &str, origin: &Origin) -> Result<Node, Finding> 
     if text.len() > limits::BYTES_MAX {
         return Err(Finding::new(origin, limits::too_large()));
     }
-    // For HOCON a comment begins in the middle of each URL.
-    if text.contains("://") && !is_quoted {
+    // For HOCON a comment begins in the middle of each URL, and may begin in base64.
+    if (text.contains("://") || text.contains("-----BEGIN")) && !is_quoted {
         return Ok(plain());
     }
     // On a line of its own, so that a comment in the value ends with it.

@@ -17,7 +17,7 @@ impl Finding {
     pub(crate) fn new(origin: &Origin, message: impl Into<String>) -> Self {
         Self {
             origin: origin.clone(),
-            message: message.into(),
+            message: crate::scrubbed(&message.into()),
         }
     }
 }

@@ -19,6 +19,7 @@ mod documents;
 mod effective;
 mod environment;
 mod field;
+mod files;
 mod finding;
 mod json;
 mod key;
@@ -37,7 +38,7 @@ pub mod value;
 mod written;
 
 pub use access_lists::AccessLists;
-pub use changes::{CHANGES_FILE, Change, Changes, Scope, is_node_key, is_part};
+pub use changes::{CHANGES_FILE, Change, Changes, Scope, is_account_key, is_node_key, is_part};
 pub use check::has_port;
 pub use config::{
     API_ADDRESS_FILE, API_KEY_FILE, Config, EXAMPLE, Loaded, keys, load, load_changed,
@@ -45,13 +46,14 @@ pub use config::{
 };
 pub use documents::{Document, DocumentList, Documents, TypedDocuments, check_document_name};
 pub use effective::Effective;
+pub use files::{takes_file, takes_pem};
 pub use finding::{Finding, LoadError};
 pub use json::json_of;
 pub use key::{Applies, Key};
 pub use limits::KEYS_MAX;
 pub use origin::Origin;
-pub use read::{read_text, text_of};
+pub use read::{open_regular, read_regular_text, read_text, text_of};
 pub use reference::reference_page;
-pub use secrets::{REDACTED, redacted, restore_secrets};
+pub use secrets::{REDACTED, for_viewer, redacted, restore_secrets, scrubbed};
 pub use section::*;
 pub use written::Written;

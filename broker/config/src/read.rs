@@ -27,7 +27,28 @@ pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
     text_of(File::open(path)?, TEXT_BYTES_MAX)
 }
 
-/// The same for a stream of up to `bytes_max` bytes.
+/// The same for a file that a setting names, which must be a regular file.
+///
+/// # Errors
+///
+/// As [`read_text`] and [`open_regular`].
+pub fn read_regular_text(path: impl AsRef<Path>) -> io::Result<String> {
+    text_of(open_regular(path.as_ref())?, TEXT_BYTES_MAX)
+}
+
+/// Opens a regular file. Opening a FIFO would block, and a device may have no end.
+///
+/// # Errors
+///
+/// If it is something else, or can't be opened.
+pub fn open_regular(path: &Path) -> io::Result<File> {
+    if !std::fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    File::open(path)
+}
+
+/// As [`read_text`], for a stream of up to `bytes_max` bytes.
 ///
 /// # Errors
 ///

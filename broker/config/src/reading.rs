@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use crate::check::segment;
+use crate::files::{is_misplaced_content, takes_pem};
 use crate::node::{Content, Node};
+use crate::secrets::{is_private_key, is_quotable};
 use crate::suggest::{TYPO_EDITS, namesake, nearest};
-use crate::value::{Value, is_pem, literal};
+use crate::value::{Value, literal};
 use crate::{Effective, Finding, Key, Origin, REDACTED};
 
 /// Where a reading stands in the tree, and what it has gathered.
@@ -57,15 +59,25 @@ impl Reading {
 
     /// Notes the value in force at the current place.
     pub(crate) fn accept(&mut self, value: &impl Value, origin: &Origin) {
-        let mut text = value.to_string();
-        if is_pem(&text) && text.contains("PRIVATE KEY") {
+        let (path, mut text) = (self.path(), value.to_string());
+        let name = self.name();
+        let problem = if text == REDACTED && takes_pem(name) {
+            Some("`******` stands for hidden PEM text; give the text itself")
+        } else {
+            is_misplaced_content(&path, &text)
+                .then_some("expected a path, not the content of a file")
+        };
+        if is_private_key(name, &text) {
             REDACTED.clone_into(&mut text);
         }
-        self.values.push(Effective {
-            path: self.path(),
-            text: literal(&text),
-            origin: origin.clone(),
-        });
+        let finding = |problem| Finding::new(origin, format!("`{path}`: {problem}"));
+        self.findings.extend(problem.map(finding));
+        self.accept_text(literal(&text), origin);
+    }
+
+    /// The last part of the current place.
+    pub(crate) fn name(&self) -> &str {
+        self.path.last().map_or("", String::as_str)
     }
 
     /// Notes a value without a type of its own, already written as HOCON.
@@ -79,11 +91,11 @@ impl Reading {
 
     /// Notes that what stands at the current place is not `wanted`.
     pub(crate) fn refuse(&mut self, node: &Node, wanted: &str) {
-        let message = format!(
-            "`{}` must be {wanted}, not {}",
-            self.path(),
-            node.describe()
-        );
+        let found = match &node.content {
+            Content::Scalar(scalar) if !is_quotable(self.name(), &scalar.raw) => "text".to_owned(),
+            Content::List(_) | Content::Object(_) | Content::Scalar(_) => node.describe(),
+        };
+        let message = format!("`{}` must be {wanted}, not {found}", self.path());
         self.findings.push(Finding::new(&node.origin, message));
     }
 

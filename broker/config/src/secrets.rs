@@ -1,12 +1,18 @@
 //! Hiding the secrets in a document, and putting them back into one that was edited.
 
+mod shown;
+
 use serde_json::Value;
+use wire_text::is_inline_pem;
+
+pub use self::shown::{for_viewer, scrubbed};
+use crate::files::is_private_key_field;
 
 /// What is shown in place of a secret.
 pub const REDACTED: &str = "******";
 
 /// A field holds a secret if its name contains one of these, in any case and with `-` for `_`.
-const SECRET_NAMES: [&str; 8] = [
+const SECRET_NAMES: [&str; 10] = [
     "password",
     "passphrase",
     "secret",
@@ -15,12 +21,31 @@ const SECRET_NAMES: [&str; 8] = [
     "cookie",
     "api_key",
     "apikey",
+    "credential",
+    "private_key",
 ];
+
+/// Fields whose values are sent to a server, and can be credentials whatever they are called.
+const SENT: [&str; 2] = ["body", "headers"];
+
+fn has_secret_name(name: &str) -> bool {
+    let name = name.to_ascii_lowercase().replace('-', "_");
+    SECRET_NAMES.iter().any(|part| name.contains(part))
+}
+
+/// Whether the text at a field is a private key, even a damaged or misplaced one.
+pub(crate) fn is_private_key(name: &str, text: &str) -> bool {
+    is_inline_pem(text) && (is_private_key_field(name) || text.contains("PRIVATE KEY"))
+}
+
+/// Whether an error may quote the text that stands in place of the section or list `name`.
+pub(crate) fn is_quotable(name: &str, text: &str) -> bool {
+    !SENT.contains(&name) && !is_inline_pem(text)
+}
 
 /// Whether the text at a field must not be shown.
 fn is_secret(name: &str, text: &str) -> bool {
-    let name = name.to_ascii_lowercase().replace('-', "_");
-    let is_named = SECRET_NAMES.iter().any(|part| name.contains(part));
+    let name = name.to_ascii_lowercase();
     let authority = text
         .split_once("://")
         .and_then(|(_, rest)| rest.split('/').next());
@@ -28,9 +53,8 @@ fn is_secret(name: &str, text: &str) -> bool {
         .iter()
         .any(|part| name.contains(part))
         && authority.is_some_and(|authority| authority.contains('@'));
-    let is_private_key = text.starts_with("-----BEGIN") && text.contains("PRIVATE KEY");
     let is_reference = text.is_empty() || text.starts_with("file://");
-    (is_named && !is_reference) || has_login || is_private_key
+    (has_secret_name(&name) && !is_reference) || has_login || is_private_key(&name, text)
 }
 
 /// `value` with [`REDACTED`] in place of its secrets.
@@ -42,7 +66,11 @@ pub fn redacted(value: &Value) -> Value {
 fn redact(name: &str, value: &Value) -> Value {
     match value {
         Value::Object(fields) => {
-            let field = |(name, value): (&String, &Value)| (name.clone(), redact(name, value));
+            // All that stands below a secret's name is secret.
+            let outer = has_secret_name(name).then_some(name);
+            let field = |(name, value): (&String, &Value)| {
+                (name.clone(), redact(outer.unwrap_or(name), value))
+            };
             Value::Object(fields.iter().map(field).collect())
         }
         Value::Array(items) => items.iter().map(|item| redact(name, item)).collect(),
@@ -93,7 +121,8 @@ mod tests {
             "server": "db:5432",
             "headers": {"X-Api-Key": "k", "Authorization": "Bearer b", "accept": "a@b"},
             "secret_access_key": "file:///run/key",
-            "ssl": {"keyfile": "-----BEGIN PRIVATE KEY-----"},
+            "ssl": {"keyfile": "Bag Attributes\n-----BEGIN PRIVATE KEY-----"},
+            "credentials": {"id": "k"},
         });
         let mut shown = redacted(&document);
         let expected = json!({
@@ -103,6 +132,7 @@ mod tests {
             "headers": {"X-Api-Key": REDACTED, "Authorization": REDACTED, "accept": "a@b"},
             "secret_access_key": "file:///run/key",
             "ssl": {"keyfile": REDACTED},
+            "credentials": {"id": REDACTED},
         });
         assert_eq!(shown, expected);
         restore_secrets(&mut shown, &document);

@@ -19,7 +19,7 @@ use broker_access::{
 use broker_backends::Backends;
 use broker_config::value::{
     AnonymousClients, DenyAction, Mechanism, PasswordBackend, Permission, Silence, SourceType,
-    TokenPlace, UserIdType, Verdict,
+    TokenPlace, UserIdType, Verdict, is_pem,
 };
 use broker_config::{AuthenticationConfig, Config};
 use broker_control::{AccessChain, DynamicAccess, Providers, Tenants};
@@ -318,6 +318,8 @@ fn tokens(config: &AuthenticationConfig, place: &mut Place<'_>) -> anyhow::Resul
     let mut key = format!("{}.{name}", place.path);
     let (text, file) = if file.is_empty() {
         (inline.clone(), "the value")
+    } else if is_pem(file) {
+        (file.clone(), "the inline PEM")
     } else {
         key.push_str("_file");
         (read(&key, file)?, file.as_str())
@@ -370,7 +372,7 @@ fn bans_of(config: &Config) -> anyhow::Result<Bans> {
 }
 
 fn read(key: &str, file: &str) -> anyhow::Result<String> {
-    let text = broker_config::read_text(file);
+    let text = broker_config::read_regular_text(file);
     text.with_context(|| format!("`{key}`: can't read {file}"))
 }
 

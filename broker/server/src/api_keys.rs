@@ -55,7 +55,7 @@ impl ApiKeys {
         let text = if file.is_empty() {
             String::new()
         } else {
-            let text = broker_config::read_text(file);
+            let text = broker_config::read_regular_text(file);
             text.with_context(|| format!("`api.key_file`: can't read {file}"))?
         };
         let keys = Keys::parse(&format!("{}\n{text}", self.own));

@@ -103,7 +103,7 @@ pub(crate) fn keys(config: &Config) -> anyhow::Result<Option<KeyFile>> {
         return Ok(None);
     }
     let named = || format!("`cluster.key_file`: {path}");
-    let text = broker_config::read_text(path).with_context(named)?;
+    let text = broker_config::read_regular_text(path).with_context(named)?;
     KeyFile::parse(&text).map(Some).with_context(named)
 }
 

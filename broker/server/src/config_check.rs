@@ -64,7 +64,7 @@ pub(crate) fn problems(config: &Config) -> StartProblems {
     let errors = checks.into_iter().chain(sockets).filter_map(Result::err);
     let errors = errors.chain(transports::problems(config));
     let errors = errors.chain(access::problems(config, &mut found.warnings));
-    for error in errors.map(|error| format!("{error:#}")) {
+    for error in errors.map(|error| broker_config::scrubbed(&format!("{error:#}"))) {
         if !found.errors.contains(&error) {
             found.errors.push(error);
         }

@@ -23,6 +23,7 @@ use tracing_subscriber::{Layer, Registry, fmt, reload};
 
 use file::{LogFile, LogFileGuard};
 use files::Files;
+pub(crate) use files::check_regular;
 use levels::Levels;
 pub(crate) use levels::level_filter;
 use throttle::Throttle;
@@ -97,6 +98,23 @@ pub(crate) fn start(
 pub(crate) fn check(config: &LogConfig, data_dir: &Path) -> anyhow::Result<()> {
     if config.file.enable {
         Files::check(&config.file, data_dir).context("`log.file`")?;
+    }
+    Ok(())
+}
+
+/// Refuses a change at run time that would have the log overwrite other files.
+///
+/// # Errors
+///
+/// In one sentence which file is in the way.
+pub(crate) fn check_change(
+    before: &LogConfig,
+    after: &LogConfig,
+    data_dir: &Path,
+) -> anyhow::Result<()> {
+    let (before, after) = (&before.file, &after.file);
+    if after.enable && !(before.enable && before.path == after.path) {
+        Files::check_unused(after, data_dir).context("`log.file.path`")?;
     }
     Ok(())
 }

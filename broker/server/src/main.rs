@@ -57,8 +57,9 @@ fn main() -> ExitCode {
     match result {
         Ok(outcome) => outcome.into(),
         Err(error) => {
+            let error = broker_config::scrubbed(&format!("{error:#}"));
             // Nobody is left to tell if this fails too.
-            let _ = writeln!(Escaped::new(io::stderr()), "skein: {error:#}");
+            let _ = writeln!(Escaped::new(io::stderr()), "skein: {error}");
             ExitCode::FAILURE
         }
     }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context as _, bail};
-use shard_tls::{OcspQuestion, OcspValidity};
+use shard_tls::{OcspQuestion, OcspValidity, file_label};
 use tokio::task::JoinHandle;
 use tracing::{debug, info, warn};
 
@@ -52,7 +52,7 @@ impl Wanted {
     pub(crate) fn new(chain: &Path, responder: &str, data_dir: &Path) -> anyhow::Result<Self> {
         let question = OcspQuestion::new(chain)?;
         if responder == NAMED && question.responder().is_none() {
-            bail!("{} names no OCSP responder", chain.display());
+            bail!("{} names no OCSP responder", file_label(chain));
         }
         let mut name = DefaultHasher::new();
         chain.hash(&mut name);
@@ -99,7 +99,7 @@ impl Wanted {
             .context("invalid OCSP response")?;
         self.keep(&answer)
             .with_context(|| format!("write {}", self.file.display()))?;
-        info!(code = "ocsp_fetched", certificate = %self.chain.display(), "OCSP response fetched");
+        info!(code = "ocsp_fetched", certificate = %file_label(&self.chain), "OCSP response fetched");
         Ok(next(validity, now).max(now + AGAIN))
     }
 
@@ -176,7 +176,7 @@ impl Fetcher {
         let (next, well) = match answer {
             Ok(next) => (next, true),
             Err(error) => {
-                let certificate = wanted.chain.display();
+                let certificate = file_label(&wanted.chain);
                 if went_well {
                     warn!(code = "ocsp_not_fetched", %certificate, error, "Could not fetch an OCSP response; the last one is stapled until it expires");
                 } else {

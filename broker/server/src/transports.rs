@@ -146,6 +146,8 @@ impl Certificates {
             return Ok(former.tls.clone());
         }
         let place = || format!("`{}`", listener.tls_path());
+        let key_log = crate::logging::check_regular(Path::new(&options.sslkeylogfile));
+        key_log.with_context(|| format!("`{}.sslkeylogfile`", listener.tls_path()))?;
         let mut settings = tls_settings(options, protocol);
         settings.listener = listener.to_string();
         if listener.quic_options.is_some() && settings.versions.contains(&TlsVersion::Tls13) {

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use rustls::{CertificateError, OtherError};
 
 use crate::TlsVersion;
+use crate::files::file_label;
 
 /// Settings that no listener can start with, each in one sentence that names the file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsSettingsError {
     /// A file could not be read.
-    #[error("{} cannot be read: {reason}", path.display())]
+    #[error("{} cannot be read: {reason}", file_label(path))]
     Unreadable {
         /// The file.
         path: PathBuf,
@@ -20,7 +21,7 @@ pub enum TlsSettingsError {
         reason: String,
     },
     /// A file holds nothing of the kind that was expected, or something broken.
-    #[error("{} holds no usable {wanted}: {reason}", path.display())]
+    #[error("{} holds no usable {wanted}: {reason}", file_label(path))]
     Unusable {
         /// The file.
         path: PathBuf,
@@ -30,7 +31,7 @@ pub enum TlsSettingsError {
         reason: String,
     },
     /// A certificate of the server, or a revocation list, is out of date.
-    #[error("{} expired at {at}", path.display())]
+    #[error("{} expired at {at}", file_label(path))]
     Expired {
         /// The file.
         path: PathBuf,
@@ -38,7 +39,7 @@ pub enum TlsSettingsError {
         at: String,
     },
     /// A certificate of the server is for later.
-    #[error("{} is not valid before {at}", path.display())]
+    #[error("{} is not valid before {at}", file_label(path))]
     NotYetValid {
         /// The file.
         path: PathBuf,
@@ -46,7 +47,11 @@ pub enum TlsSettingsError {
         at: String,
     },
     /// Key and certificate do not belong together.
-    #[error("the key in {} does not belong to the certificate in {}", key.display(), chain.display())]
+    #[error(
+        "the key in {} does not belong to the certificate in {}",
+        file_label(key),
+        file_label(chain)
+    )]
     KeyMismatch {
         /// The file of the key.
         key: PathBuf,

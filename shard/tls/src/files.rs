@@ -1,6 +1,8 @@
 //! Reads and checks what an operator's files hold.
 
+use std::borrow::Cow;
 use std::fs;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -28,6 +30,10 @@ const TICKET_SECRET_BYTES_MIN: usize = 32;
 pub(crate) const CERTIFICATE: &str = "certificate";
 const REVOCATION_LIST: &str = "revocation list";
 const TICKET_SECRET: &str = "ticket secret";
+
+/// Stands for the errors of the PEM parser, which quote the text and so could repeat a key.
+pub(crate) const MALFORMED: &str =
+    "its PEM is malformed: check the BEGIN and END lines, the line breaks and the base64";
 
 /// A certificate of the server with its key and staple, valid at `now` unless it may be outdated.
 pub(crate) fn certificate(
@@ -178,7 +184,7 @@ pub(crate) fn sections<T: PemObject>(
 ) -> Result<Vec<T>, TlsSettingsError> {
     let found = T::pem_slice_iter(pem_text(path, bytes, wanted)?.as_bytes())
         .collect::<Result<Vec<_>, _>>()
-        .map_err(|error| unusable(path, wanted, &error))?;
+        .map_err(|_| unusable(path, wanted, &MALFORMED))?;
     if found.is_empty() {
         return Err(unusable(path, wanted, &"there is none in PEM"));
     }
@@ -195,8 +201,30 @@ pub(crate) fn read_text(
     Ok(Zeroizing::new(text))
 }
 
+/// The PEM text that stands in place of a path, if it does.
+fn inline(path: &Path) -> Option<&str> {
+    path.to_str().filter(|text| wire_text::is_inline_pem(text))
+}
+
+/// What a message may call a file of [`TlsSettings`](crate::TlsSettings): its path, but never inline PEM text.
+#[must_use]
+pub fn file_label(path: &Path) -> Cow<'_, str> {
+    inline(path).map_or_else(|| path.to_string_lossy(), |_| "the inline PEM".into())
+}
+
+/// The content of a regular file, or the PEM text that stands in place of its path.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, TlsSettingsError> {
-    fs::read(path).map_err(|error| TlsSettingsError::Unreadable {
+    if let Some(text) = inline(path) {
+        return Ok(text.into());
+    }
+    let read = || {
+        // Opening a FIFO would block.
+        if !fs::metadata(path)?.is_file() {
+            return Err(io::Error::other("it is not a regular file"));
+        }
+        fs::read(path)
+    };
+    read().map_err(|error| TlsSettingsError::Unreadable {
         path: path.to_owned(),
         reason: error.to_string(),
     })

@@ -4,6 +4,8 @@
 //! is shared by all of them; a reload makes another one, and connections live on with theirs. It
 //! begins a [`TlsConnection`] for each client, which the runtime feeds with what the socket read.
 //!
+//! Wherever the settings have the path of a PEM file, the PEM text may stand in its place.
+//!
 //! Invariants: buffers are the caller's, and a connection keeps bytes only while a record or the
 //! handshake is partial. A step that costs a signature is announced ([`Progress::HelloWaiting`])
 //! and taken when the caller says so. Connections are `Send`: they follow their session's shard.
@@ -52,7 +54,7 @@ pub use acceptor::TlsAcceptor;
 pub use connection::{Progress, TlsConnection};
 pub use dtls::{DtlsAcceptor, DtlsHello, DtlsOutput, DtlsSession, DtlsState, random};
 pub use error::{TlsError, TlsSettingsError};
-pub use files::read_certificates;
+pub use files::{file_label, read_certificates};
 pub use list_source::{ListError, ListSource};
 pub use meeting::{Meeting, Met, Side, TlsStream};
 pub use ocsp::{OcspError, OcspQuestion, OcspValidity};

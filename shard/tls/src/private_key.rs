@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 use crate::TlsSettingsError;
 use crate::ecdsa::P521Key;
-use crate::files::{pem_text, read, unusable};
+use crate::files::{MALFORMED, pem_text, read, unusable};
 
 /// What the file holds, as sentences call it.
 pub(crate) const KEY: &str = "private key";
@@ -91,7 +91,7 @@ pub(crate) fn read_key(
             .decrypt(text.as_bytes())
             .map_err(|reason| unusable(path, KEY, &reason)),
         Err(pem::Error::NoItemsFound) => Err(unusable(path, KEY, &"there is none in PEM")),
-        read => read.map_err(|error| unusable(path, KEY, &error)),
+        read => read.map_err(|_| unusable(path, KEY, &MALFORMED)),
     }?;
     Ok(Zeroizing::new(key))
 }

@@ -7,6 +7,8 @@
 
 mod decode;
 mod lines;
+mod pem;
 
 pub use decode::{DecodeError, decode};
 pub use lines::{comment_starts, lines};
+pub use pem::is_inline_pem;

@@ -44,7 +44,7 @@ section! {
         secret: Secret => AtReload,
         /// Whether the secret is base64-encoded.
         secret_base64_encoded: bool = "false" => AtReload,
-        /// File with the public key (PEM) that verifies tokens: RSA, ECDSA (P-256, P-384) or Ed25519.
+        /// Public key (PEM) that verifies tokens: RSA, ECDSA (P-256, P-384) or Ed25519.
         public_key_file: String = "" => AtReload,
         /// The public key (PEM) itself, in place of `public_key_file`.
         public_key: String = "" => AtReload,

@@ -8,6 +8,7 @@ use crate::field::{Field, key};
 use crate::key::Declaration;
 use crate::node::{Content, Node, Scalar};
 use crate::reading::Reading;
+use crate::secrets::is_private_key;
 
 /// Values in the order in which they were written: a list, or one text with commas between them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +57,11 @@ impl<T: Value> Field for List<T> {
                 return Self(Vec::new());
             };
             let list = Self(values);
-            reading.accept_text(list.to_string(), &node.origin);
+            let mut text = list.to_string();
+            if is_private_key(reading.name(), &text) {
+                text = literal(crate::REDACTED);
+            }
+            reading.accept_text(text, &node.origin);
             list
         })
     }

@@ -24,7 +24,7 @@ impl fmt::Debug for Secret {
 /// Whether the value of a key that names a PEM file is the PEM text itself.
 #[must_use]
 pub fn is_pem(text: &str) -> bool {
-    text.contains("-----BEGIN ")
+    wire_text::is_inline_pem(text)
 }
 
 impl Field for Secret {

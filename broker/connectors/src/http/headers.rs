@@ -65,7 +65,11 @@ impl TryFrom<BTreeMap<String, Value>> for Headers {
             let name = name.ok_or_else(|| format!("`{written}` cannot be set as a header"))?;
             let dashed = name.as_str().replace('_', "-");
             let content = if SECRET_NAMES.iter().any(|part| dashed.contains(part)) {
-                let template = |secret: Secret| Templated::try_from(Value::from(secret.expose()));
+                // The template's own error would quote the secret.
+                let template = |secret: Secret| {
+                    Templated::try_from(Value::from(secret.expose()))
+                        .map_err(|_| "the value has an invalid `${...}` placeholder".to_owned())
+                };
                 Secret::try_from(value)
                     .and_then(template)
                     .map(Content::Secret)

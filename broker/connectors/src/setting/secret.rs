@@ -64,6 +64,9 @@ impl fmt::Debug for Secret {
 
 /// The text of a small regular file.
 pub(super) fn read_file(path: &str) -> Result<String, String> {
+    if wire_text::is_inline_pem(path) {
+        return Err("expected a path after `file://`, not the content".to_owned());
+    }
     let read = || {
         // Opening a FIFO would block.
         let metadata = std::fs::metadata(path)?;

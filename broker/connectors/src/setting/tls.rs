@@ -73,7 +73,7 @@ impl TryFrom<String> for Pem {
 
     fn try_from(text: String) -> Result<Self, String> {
         // A damaged key must not be quoted as a path in the error.
-        if text.contains("-----") || text.contains('\n') {
+        if text.contains("-----") || wire_text::is_inline_pem(&text) {
             return Ok(Self { path: None, text });
         }
         Ok(Self {
@@ -95,7 +95,9 @@ impl From<Pem> for String {
     fn from(pem: Pem) -> Self {
         match pem.path {
             Some(path) => path,
-            None if pem.text.contains("PRIVATE KEY") => REDACTED.to_owned(),
+            None if pem.text.contains("PRIVATE KEY") || !pem.text.contains("-----BEGIN") => {
+                REDACTED.to_owned()
+            }
             None => pem.text,
         }
     }

@@ -143,7 +143,7 @@ fn read<'a>(
     file: &'a str,
     all: &mut BTreeMap<Box<str>, Named<'a>>,
 ) -> anyhow::Result<Vec<RuleError>> {
-    let text = broker_config::read_text(file).context("it can't be read")?;
+    let text = broker_config::read_regular_text(file).context("it can't be read")?;
     let mut imported_users = UserImport::new(&text)?;
     for imported in &mut imported_users {
         let (line, imported) = imported?;

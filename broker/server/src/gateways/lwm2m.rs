@@ -83,7 +83,7 @@ fn objects(folder: &str) -> Result<Objects, String> {
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "xml"));
     paths.sort();
     for path in paths {
-        let added = fs::read_to_string(&path)
+        let added = broker_config::read_regular_text(&path)
             .map_err(|error| error.to_string())
             .and_then(|xml| objects.add_xml(&xml).map_err(|error| error.to_string()));
         added.map_err(|cause| format!("{}: {cause}", path.display()))?;

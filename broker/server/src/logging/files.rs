@@ -1,7 +1,7 @@
 //! Files of bounded size and number, of which the oldest goes when the newest is full.
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -64,6 +64,25 @@ impl Files {
         opened
     }
 
+    /// Refuses a new place where writing or rotating would damage files that are not a log of the broker.
+    pub(super) fn check_unused(config: &LogFileConfig, data_dir: &Path) -> io::Result<()> {
+        let newest = place(config, data_dir);
+        for path in (0..=NUMBERS_MAX).map(|number| numbered(&newest, number)) {
+            check_regular(&path)?;
+            let mut start = Vec::new();
+            match File::open(&path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                file => file?.take(64).read_to_end(&mut start)?,
+            };
+            if !start.is_empty() && !is_record(&String::from_utf8_lossy(&start)) {
+                let path = path.display();
+                let message = format!("{path} exists, and is not a log of the broker");
+                return Err(io::Error::other(message));
+            }
+        }
+        Ok(())
+    }
+
     /// The newest.
     pub(super) fn path(&self) -> &Path {
         &self.path
@@ -101,13 +120,36 @@ impl Files {
 
     /// The file of a number; 0: the newest.
     fn numbered(&self, number: u16) -> PathBuf {
-        if number == 0 {
-            return self.path.clone();
-        }
-        let mut name = self.path.clone().into_os_string();
-        name.push(format!(".{number}"));
-        name.into()
+        numbered(&self.path, number)
     }
+}
+
+fn numbered(newest: &Path, number: u16) -> PathBuf {
+    let mut name = newest.as_os_str().to_owned();
+    if number > 0 {
+        name.push(format!(".{number}"));
+    }
+    name.into()
+}
+
+/// Whether text starts like a log record in either format: with a time and a level.
+fn is_record(start: &str) -> bool {
+    let start = start.strip_prefix(r#"{"timestamp":""#).unwrap_or(start);
+    start.split_once('Z').is_some_and(|(time, rest)| {
+        let level = rest.trim_start().trim_start_matches(r#"","level":""#);
+        let levels = ["ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
+        time.starts_with(|first: char| first.is_ascii_digit())
+            && levels.iter().any(|it| level.starts_with(it))
+    })
+}
+
+/// Refuses to write to something that exists and is not a regular file: opening a FIFO would block.
+pub(crate) fn check_regular(path: &Path) -> io::Result<()> {
+    if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
+        let message = format!("{} is not a regular file", path.display());
+        return Err(io::Error::other(message));
+    }
+    Ok(())
 }
 
 /// Where the newest is.
@@ -120,6 +162,7 @@ fn place(config: &LogFileConfig, data_dir: &Path) -> PathBuf {
 
 /// Others than the broker's user and group may not read it.
 fn open(path: &Path) -> io::Result<File> {
+    check_regular(path)?;
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder)?;
     }

@@ -9,7 +9,7 @@ use crate::service;
 fn text(report: anyhow::Result<Report>) -> Result<String, String> {
     report
         .map(|report| report.to_string())
-        .map_err(|error| format!("{error:#}"))
+        .map_err(|error| broker_config::scrubbed(&format!("{error:#}")))
 }
 
 impl Reload {

@@ -1,10 +1,10 @@
 //! The TLS files of every listener, checked without starting.
 
-use std::fs::File;
 use std::path::Path;
 
 use anyhow::anyhow;
-use broker_config::Config;
+use broker_config::value::is_pem;
+use broker_config::{Config, open_regular};
 
 use super::{Certificates, check_own, tls_settings};
 
@@ -23,7 +23,8 @@ pub(crate) fn problems(config: &Config) -> Vec<anyhow::Error> {
         };
         for file in tls_settings(options, "mqtt").files() {
             let name = file.display().to_string();
-            if let Err(error) = File::open(file)
+            if !is_pem(&name)
+                && let Err(error) = open_regular(file)
                 && !reported.contains(&format!(" {name}"))
             {
                 problems.push(anyhow!("`{place}`: can't read {name}: {error}"));

@@ -3,10 +3,12 @@
 use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
 
 use tracing::warn;
 
 use super::{Certificates, Watched};
+use crate::logging::check_regular;
 
 impl Certificates {
     /// Appends what has come since the last time.
@@ -49,7 +51,8 @@ impl Watched {
             text.push('\n');
         }
         let mut options = OpenOptions::new();
-        let opened = options.create(true).append(true).mode(0o600).open(file);
+        options.create(true).append(true).mode(0o600);
+        let opened = check_regular(Path::new(file)).and_then(|()| options.open(file));
         if let Err(error) = opened.and_then(|mut file| file.write_all(text.as_bytes())) {
             warn!(code = "tls_secrets_lost", listener = self.listener, file, %error, "Could not write the TLS key log file");
         }

@@ -1,6 +1,5 @@
 //! A file that says where other nodes are, and may be written anew at any time.
 
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -91,7 +90,7 @@ pub fn read_seeds(path: &Path) -> Result<Vec<String>, String> {
 }
 
 fn read(path: &Path) -> io::Result<String> {
-    broker_config::text_of(File::open(path)?, BYTES_MAX)
+    broker_config::text_of(broker_config::open_regular(path)?, BYTES_MAX)
 }
 
 /// One name or address on each line, or nothing; from `#` on stands what people want to know.

@@ -1,0 +1,154 @@
+//! What viewers, error messages and logs get to see of settings.
+
+use serde_json::Value;
+use wire_text::is_inline_pem;
+
+use super::{REDACTED, SENT, redacted};
+use crate::Effective;
+use crate::files::takes_pem;
+use crate::value::literal;
+
+/// What stands for a part of a URL, or for a whole section.
+const HIDDEN: &str = "***";
+
+/// The field `name` for a viewer: without secrets, header values, request bodies, PEM text, and the credentials and queries of URLs.
+#[must_use]
+pub fn for_viewer(name: &str, value: &Value) -> Value {
+    hide(name, &redacted(value), false)
+}
+
+fn hide(name: &str, value: &Value, is_sent: bool) -> Value {
+    let is_sent = is_sent || SENT.contains(&name);
+    match value {
+        Value::Object(fields) => fields
+            .iter()
+            .map(|(name, value)| (name.clone(), hide(name, value, is_sent)))
+            .collect(),
+        Value::Array(items) => items.iter().map(|it| hide(name, it, is_sent)).collect(),
+        Value::String(_) | Value::Number(_) if is_sent && *value != "" => REDACTED.into(),
+        Value::String(text) if takes_pem(name) && is_inline_pem(text) => REDACTED.into(),
+        Value::String(text) if ["endpoint", "path", "server", "url"].contains(&name) => {
+            let scheme = text.find("://").filter(|at| !text[..*at].contains('?'));
+            let (scheme, rest) = text.split_at(scheme.map_or(0, |at| at + 3));
+            format!("{scheme}{}", without_credentials(rest)).into()
+        }
+        Value::String(_) | Value::Number(_) | Value::Bool(_) | Value::Null => value.clone(),
+    }
+}
+
+impl Effective {
+    /// The value as [`for_viewer`] shows it.
+    #[must_use]
+    pub fn for_viewer(&self) -> Self {
+        let name = self.path.rsplit('.').next().unwrap_or_default();
+        let text = match serde_json::from_str(&self.text) {
+            Ok(document @ Value::Object(_)) => for_viewer(name, &document).to_string(),
+            _ if SENT.contains(&name) => HIDDEN.to_owned(),
+            _ if takes_pem(name) && is_inline_pem(&self.text) => literal(REDACTED),
+            _ => hide_in_urls(&self.text, &['"']),
+        };
+        Self {
+            text,
+            ..self.clone()
+        }
+    }
+}
+
+/// An error message without the PEM text, the credentials of URLs and the misplaced values that it quotes.
+#[must_use]
+pub fn scrubbed(message: &str) -> String {
+    let mut message = message.to_owned();
+    while let Some(start) = message.find("-----BEGIN") {
+        let rest = &message[start..];
+        // Behind the dashes that close the last line. Without them, nothing tells where the key ends.
+        let end = rest.find("-----END").and_then(|end| {
+            let label = end + "-----END".len();
+            Some(label + rest[label..].find("-----")? + "-----".len())
+        });
+        let end = start + end.unwrap_or(rest.len());
+        message.replace_range(start..end, REDACTED);
+    }
+    // Serde quotes text that stands in place of an object, such as `headers = "Authorization: ..."`.
+    if let Some((before, rest)) = message.split_once("invalid type: string \"")
+        && let Some((_, expected)) = rest.rsplit_once("\", expected ")
+    {
+        message = format!("{before}invalid type: string, expected {expected}");
+    }
+    hide_in_urls(&message, &['"', '`', ' ', '\n'])
+}
+
+/// `text` with [`without_credentials`] applied to each URL, which goes up to one of `ends`.
+fn hide_in_urls(text: &str, ends: &[char]) -> String {
+    let (mut shown, mut rest) = (String::new(), text);
+    while let Some((before, behind)) = rest.split_once("://") {
+        let (url, behind) = behind.split_at(behind.find(ends).unwrap_or(behind.len()));
+        shown.extend([before, "://", &without_credentials(url)]);
+        rest = behind;
+    }
+    shown + rest
+}
+
+/// What follows the scheme of a URL, with its user information and its query hidden.
+fn without_credentials(url: &str) -> String {
+    let (place, query) = url
+        .split_once('?')
+        .map_or((url, ""), |(place, _)| (place, "?***"));
+    let host_end = place.find('/').unwrap_or(place.len());
+    match place[..host_end].rfind('@') {
+        Some(at) => format!("{HIDDEN}{}{query}", &place[at..]),
+        None => format!("{place}{query}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::Origin;
+
+    #[test]
+    fn a_viewer_sees_nothing_that_is_sent_to_a_server() {
+        let document = json!({
+            "url": "http://h/a?k=hush",
+            "parameters": {"headers": {"x-key": "hush"}, "path": "/a?hush=http://b", "body": "hush", "method": "put"},
+            "ssl": {"certfile": "-----BEGIN CERTIFICATE-----hush", "cacertfile": "ca.pem"},
+        });
+        let expected = json!({
+            "url": "http://h/a?***",
+            "parameters": {"headers": {"x-key": REDACTED}, "path": "/a?***", "body": REDACTED, "method": "put"},
+            "ssl": {"certfile": REDACTED, "cacertfile": "ca.pem"},
+        });
+        for (path, text, shown) in [
+            ("actions.http.a", document.to_string(), expected.to_string()),
+            ("a.headers", "{k = hush}".into(), "***".into()),
+            ("a.headers", "{}".into(), "{}".into()),
+            (
+                "a.url",
+                "\"http://u:hush@h/?to=http://x/hush\"".into(),
+                "\"http://***@h/?***\"".into(),
+            ),
+        ] {
+            let (path, origin) = (path.to_owned(), Origin::Default);
+            assert_eq!(Effective { path, text, origin }.for_viewer().text, shown);
+        }
+    }
+
+    #[test]
+    fn an_error_keeps_its_cause_and_loses_its_secrets() {
+        for (message, expected) in [
+            (
+                "not `-----BEGIN A-----\nhush\n-----END A-----` here",
+                "not `******` here",
+            ),
+            ("not -----BEGIN A----- hush", "not ******"),
+            ("pg://u:hush@h/d?hush is bad", "pg://***@h/d?*** is bad"),
+            (
+                "headers: invalid type: string \"hush\", expected a map",
+                "headers: invalid type: string, expected a map",
+            ),
+        ] {
+            assert_eq!(scrubbed(message), expected);
+        }
+    }
+}
