@@ -1,6 +1,7 @@
 //! The configuration read again while the broker runs: listeners, users, rules and bans follow it, everything
 //! else waits for the next start.
 
+mod accounts;
 mod changes;
 mod layers;
 mod report;
@@ -199,6 +200,10 @@ impl Reload {
 
     /// Has everything follow the configuration as its file says it now.
     async fn reload(&mut self, control: &Control) -> anyhow::Result<Report> {
+        // A key that was deleted from its file is revoked even if the rest fails, which also reports an error here.
+        if let Ok(keys) = self.api_keys.read(&self.config) {
+            self.api_keys.ring.replace(keys);
+        }
         let changes = changes::former(self.former_changes()?.as_deref())?;
         let loaded = broker_config::load_changed(self.file.as_deref(), &changes, environment());
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;

@@ -319,6 +319,8 @@ async fn commit(
         });
     let error = match apply(shared, applied.clone(), Some(change.clone())).await {
         Ok(message) => return Ok(Ok((applied, message))),
+        // Accounts are put in force on their own, and a revocation is never undone because of another setting.
+        Err(error) if change.is_about_accounts() => return Ok(Ok((applied, error))),
         Err(error) => error,
     };
     let undo = ConfigChange {

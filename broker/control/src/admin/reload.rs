@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use broker_config::is_account_key;
 use broker_consensus::{Revision, Values};
 use tokio::sync::{mpsc, oneshot};
 
@@ -47,6 +48,13 @@ pub struct ConfigChange {
 }
 
 impl ConfigChange {
+    /// Whether it changes dashboard users or API keys, and nothing else.
+    #[must_use]
+    pub fn is_about_accounts(&self) -> bool {
+        let mut keys = self.values.keys();
+        self.restores.is_none() && keys.len() > 0 && keys.all(|key| is_account_key(key))
+    }
+
     /// Its entry in a history; `node` was asked.
     pub(crate) fn revision(&self, node: &str) -> Revision {
         Revision {

@@ -1,9 +1,11 @@
 //! The cluster's configuration on this node: validating a change to it, and putting a version in force.
 
+use anyhow::anyhow;
 use broker_config::Scope;
-use broker_control::{Control, SharedConfig, Values, values_of};
+use broker_control::{ConfigChange, Control, SharedConfig, Values, values_of};
 use tracing::info;
 
+use super::accounts::with_accounts;
 use super::layers::Layers;
 use super::{Reload, Report, changes};
 
@@ -34,7 +36,7 @@ impl Reload {
         Ok((report, values_of(&layers.shared)))
     }
 
-    /// Puts the cluster's values in force, all of them or none.
+    /// Puts the cluster's values in force, all of them or only the users and API keys.
     pub(super) async fn apply_shared(
         &mut self,
         config: &SharedConfig,
@@ -47,7 +49,18 @@ impl Reload {
         let merged = layers.merged();
         let mut report = Report::default();
         if merged != former {
-            report = self.put_in_force(merged, &wanted, control).await?;
+            let accounts = with_accounts(&former, &merged);
+            report = match self.put_in_force(merged, &wanted, control).await {
+                Ok(report) => report,
+                Err(error) => {
+                    if accounts != former {
+                        self.put_accounts_in_force(&accounts, &ConfigChange::default(), control)?;
+                    }
+                    let shared = self.shared.as_ref();
+                    self.shared = shared.map(|shared| with_accounts(shared, &layers.shared));
+                    return Err(anyhow!("{error:#}; users and API keys are up to date"));
+                }
+            };
             info!(code = "config_applied", %report, "The cluster's configuration has changed");
         }
         self.brought.extend(brought);

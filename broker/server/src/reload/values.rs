@@ -10,11 +10,12 @@ use broker_config::{CHANGES_FILE, Changes, Loaded, Scope};
 use broker_control::{ConfigChange, Control, NodeHistory, changes_of, write_private};
 use tracing::warn;
 
+use super::accounts::with_accounts;
 use super::layers::{Layers, STANDALONE};
 use super::{Named, Reload, Report, changes, let_go};
 use crate::listeners::plans;
 use crate::transports::transports;
-use crate::{environment, start_check};
+use crate::{environment, logging, start_check};
 
 /// Changes that can be made.
 struct Possible {
@@ -87,7 +88,12 @@ impl Reload {
         control: &Control,
     ) -> anyhow::Result<Report> {
         let (file, former) = (self.changes_file(), self.former_changes()?);
-        let possible = self.validate(&changes::former(former.as_deref())?, changes, wanted)?;
+        let before = changes::former(former.as_deref())?;
+        if before != changes && with_accounts(&before, &changes) == changes {
+            self.put_accounts_in_force(&changes, wanted, control)?;
+            return Ok(Report::default());
+        }
+        let possible = self.validate(&before, changes, wanted)?;
         // Before it is written: the broker could not start again with a mistake in it.
         self.integration
             .prepare(&possible.loaded.config)
@@ -121,6 +127,13 @@ impl Reload {
         changes: Changes,
         wanted: &ConfigChange,
     ) -> anyhow::Result<Report> {
+        if wanted.is_about_accounts() {
+            self.read_accounts(&with_accounts(former, &changes), wanted)?;
+            return Ok(Report {
+                is_trial: true,
+                ..Report::default()
+            });
+        }
         let Possible { loaded, unread, .. } = self.validate(former, changes, wanted)?;
         let (config, report) = self.compared(loaded.config, &loaded.values)?;
         let_go(self.read_access(&config, Named::Stay).await?);
@@ -142,7 +155,7 @@ impl Reload {
     }
 
     /// Where changes are kept.
-    fn changes_file(&self) -> PathBuf {
+    pub(super) fn changes_file(&self) -> PathBuf {
         Path::new(&self.config.node.data_dir).join(CHANGES_FILE)
     }
 
@@ -168,6 +181,8 @@ impl Reload {
         let loaded = broker_config::load_written(&self.written, &changes, environment());
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         changes::hold(wanted, &loaded.values)?;
+        let data_dir = Path::new(&self.config.node.data_dir);
+        logging::check_change(&self.config.log, &loaded.config.log, data_dir)?;
         let unread = self.foresee(former, &changes, &loaded)?;
         Ok(Possible {
             changes,

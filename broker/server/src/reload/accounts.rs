@@ -1,0 +1,48 @@
+//! Users and API keys, which are put in force on their own: no other setting may delay a revocation.
+
+use anyhow::anyhow;
+use broker_api::Accounts;
+use broker_config::{Changes, Loaded, is_account_key};
+use broker_control::{ConfigChange, Control, write_private};
+
+use super::{Reload, changes};
+use crate::environment;
+
+/// `base` with the users and API keys of `other`.
+pub(super) fn with_accounts(base: &Changes, other: &Changes) -> Changes {
+    let rest = base.0.iter().filter(|(key, _)| !is_account_key(key));
+    let accounts = other.0.iter().filter(|(key, _)| is_account_key(key));
+    let all = rest.chain(accounts);
+    Changes(all.map(|it| (it.0.clone(), it.1.clone())).collect())
+}
+
+impl Reload {
+    /// Validates `changes`, which differ from those in force only in their accounts. No file that a setting names is read.
+    pub(super) fn read_accounts(
+        &self,
+        changes: &Changes,
+        wanted: &ConfigChange,
+    ) -> anyhow::Result<(Accounts, Loaded)> {
+        let loaded = broker_config::load_written(&self.written, changes, environment());
+        let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
+        changes::hold(wanted, &loaded.values)?;
+        Ok((Accounts::read(&loaded.config)?, loaded))
+    }
+
+    /// Stores such changes and puts them in force.
+    pub(super) fn put_accounts_in_force(
+        &mut self,
+        changes: &Changes,
+        wanted: &ConfigChange,
+        control: &Control,
+    ) -> anyhow::Result<()> {
+        let (accounts, Loaded { config, values, .. }) = self.read_accounts(changes, wanted)?;
+        self.api_keys.live.set_accounts(accounts);
+        self.config.api.keys = config.api.keys;
+        self.config.dashboard.users = config.dashboard.users;
+        control.set_config(changes::in_force(&self.started, values));
+        // Last, so that a full disk does not keep a revoked key alive.
+        write_private(&self.changes_file(), changes.to_string().as_bytes())?;
+        Ok(())
+    }
+}
