@@ -1,5 +1,7 @@
 //! Nobody gets past without an API key, or a token for one, that allows what he wants.
 
+mod revocation;
+
 use core::convert::Infallible;
 use core::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -32,6 +34,9 @@ const PUBLISHING: [&str; 2] = ["/api/v5/publish", "/api/v5/publish/bulk"];
 
 /// Not audited: it changes nothing, and an SQL editor calls it after every edit.
 const RULE_TEST: &str = "/api/v5/rule_test";
+
+/// A stream that can last for days.
+const WATCH: &str = "/api/v5/watch";
 
 /// What shows hashes of passwords, or all messages of all clients, which are nobody's business who only looks.
 const EXPORTS: [&str; 2] = [
@@ -163,14 +168,9 @@ impl ApiAuth {
 
     /// The user or key that a token stands for, with the rights that it has now.
     fn holder(&self, token: &str) -> Option<Caller> {
-        let (accounts, now) = (self.live.accounts(), time::now());
         match self.tokens.look_up(token, self.limiter.now()) {
-            None => accounts.verify(token, now),
-            Some(user) if user.is_user => accounts.is_still(&user),
-            Some(key) => self
-                .keys
-                .is_still(&key, now)
-                .or_else(|| accounts.keys.is_still(&key, now)),
+            None => self.live.accounts().verify(token, time::now()),
+            Some(caller) => self.current(&caller),
         }
     }
 
@@ -203,7 +203,7 @@ pub(crate) async fn admit(
     let address = address.map(|ConnectInfo(address)| address.ip());
     if STATES.contains(&path) {
         // A probe whose key has ended is answered like one without: it would take the broker out of service otherwise.
-        let caller = cluster::caller(&request);
+        let caller = cluster::caller(&request).filter(|it| auth.confirm(it).is_ok());
         let caller = caller.or_else(|| auth.recognise(request.headers(), address).ok());
         if let Some(caller) = caller.filter(|it| allows(it.role, request.method(), path)) {
             request.extensions_mut().insert(Authenticated);
@@ -222,12 +222,15 @@ pub(crate) async fn admit(
         return next.run(request).await;
     }
     if let Some(caller) = cluster::caller(&request) {
-        // The node that was asked has checked the rate, and audits the request.
+        // The node that was asked checks the rate and audits the request, but it may have missed a revocation.
+        if let Err(problem) = auth.confirm(&caller) {
+            return problem.into_response();
+        }
         request.extensions_mut().insert(caller.clone());
         let path = path.to_owned();
         return finish(async move { answer(&caller, &path, request, next).await }).await;
     }
-    let caller = match auth.recognise(request.headers(), address) {
+    let mut caller = match auth.recognise(request.headers(), address) {
         Ok(caller) => caller,
         Err(problem) => {
             let mut response = problem.into_response();
@@ -241,7 +244,12 @@ pub(crate) async fn admit(
     if let Err(problem) = auth.limiter.turn(&caller.name).await {
         return problem.into_response();
     }
+    caller.is_replicated = auth.live.accounts().replicated.contains(&*caller.name);
     request.extensions_mut().insert(caller.clone());
+    if path == WATCH {
+        let response = answer(&caller, path, request, next).await;
+        return auth.until_revoked(caller, response);
+    }
     if request.method().is_safe() || PUBLISHING.contains(&path) || path == RULE_TEST {
         return answer(&caller, path, request, next).await;
     }

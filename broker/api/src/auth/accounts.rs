@@ -6,10 +6,10 @@ mod token;
 
 use core::fmt;
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use broker_access::Password;
-use broker_config::{Config, Document};
+use broker_config::{Config, Document, Origin};
 use broker_control::random_bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -29,6 +29,8 @@ pub struct Accounts {
     pub(crate) stored_keys: BTreeMap<String, StoredKey>,
     /// Those of them that are enabled.
     pub(crate) keys: Keys,
+    /// The names of the users and keys that come from a run-time change, and not from a file or the environment.
+    pub(crate) replicated: BTreeSet<String>,
     pub(crate) token_lifetime: Duration,
     pub(crate) lockout: LockoutSettings,
 }
@@ -98,6 +100,9 @@ impl Accounts {
             }
             accounts.stored_keys.insert(name.clone(), key);
         }
+        let all = dashboard.users.0.iter().chain(&config.api.keys.0);
+        let changed = all.filter(|(_, it)| matches!(it.origin, Origin::Change { .. }));
+        accounts.replicated = changed.map(|(name, _)| name.clone()).collect();
         Ok(accounts)
     }
 

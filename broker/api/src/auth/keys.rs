@@ -310,6 +310,7 @@ impl Keys {
             role: key.role,
             scopes: key.scopes,
             is_user: false,
+            is_replicated: false,
             hash,
         })
     }

@@ -38,7 +38,7 @@ impl LiveConfig {
         if self.accounts().administrators() > 0 {
             return None;
         }
-        self.setup_links().issue(time::now()).ok()
+        self.setup_links().issue(None, time::now()).ok()
     }
 
     pub(crate) fn accounts(&self) -> Arc<Accounts> {

@@ -188,6 +188,11 @@ impl Scopes {
         self.0.is_none()
     }
 
+    /// Whether a key is for this part.
+    pub(crate) fn contains(self, scope: Scope) -> bool {
+        self.iter().any(|own| own == scope)
+    }
+
     /// The parts, by name.
     pub fn iter(self) -> impl Iterator<Item = Scope> {
         let all = Scope::ALL.into_iter();
@@ -200,7 +205,7 @@ impl Scopes {
         if self.are_all() || COMMON.contains(&path) {
             return None;
         }
-        let is_meant = scope.is_some_and(|scope| self.iter().any(|known| known == scope));
+        let is_meant = scope.is_some_and(|scope| self.contains(scope));
         let belongs = scope.map_or("no scope", Scope::name);
         (!is_meant).then(|| {
             format!(

@@ -31,13 +31,20 @@ const FORWARD_TIME: Duration = Duration::from_mins(10);
 /// The header with the caller, as JSON.
 const CALLER: &str = "skein-caller";
 
+/// The header with the hash of the caller's secret, if the receiving node can check its account.
+const CREDENTIAL: &str = "skein-credential";
+
 /// The caller that another node has authenticated, if the request comes from one.
 pub(crate) fn caller(request: &Request) -> Option<Caller> {
     request.extensions().get::<FromNode>()?;
     let header = request.headers().get(CALLER)?.as_bytes();
     let (name, role, scopes, is_user): (String, String, Vec<String>, bool) =
         serde_json::from_slice(header).ok()?;
-    let mut caller = Caller::user(&name, role.parse().ok()?, [0; 32]);
+    let mut hash = Caller::VOUCHED_FOR;
+    if let Some(credential) = request.headers().get(CREDENTIAL) {
+        hex::decode_to_slice(credential.as_bytes(), &mut hash).ok()?;
+    }
+    let mut caller = Caller::user(&name, role.parse().ok()?, hash);
     caller.scopes = scopes
         .iter()
         .map(|scope| scope.parse().ok())
@@ -180,6 +187,13 @@ impl Target {
             );
         }
         parts.headers.insert(CALLER, caller);
+        let replicated = parts
+            .extensions
+            .get::<Caller>()
+            .filter(|it| it.is_replicated);
+        if let Some(Ok(hash)) = replicated.map(|it| HeaderValue::try_from(hex::encode(it.hash))) {
+            parts.headers.insert(CREDENTIAL, hash);
+        }
         parts.version = axum::http::Version::HTTP_11;
         let response = timeout(time, broker.ask_node(id, Request::from_parts(parts, body))).await;
         let mut response = response

@@ -11,13 +11,12 @@ pub(crate) mod users;
 
 use std::collections::BTreeMap;
 
-use broker_config::value::is_pem;
-use broker_config::{REDACTED, redacted, restore_secrets};
-use serde_json::{Map, Value};
+use broker_config::{REDACTED, for_viewer, redacted, takes_pem};
+use serde_json::{Value, json};
 
 use super::context::Context;
-use super::node::configs::{self, without_credentials};
-use crate::auth::{LiveConfig, Role, Scope};
+use super::node::configs::{self, guard};
+use crate::auth::{LiveConfig, Role};
 use crate::request::{ErrorCode, Problem};
 
 /// One of the two ordered lists of the configuration.
@@ -92,24 +91,7 @@ impl List {
         let live = &context.auth.live;
         let _editing = live.edit().await;
         let mut entries = self.entries(live);
-        let known_files = entries.files();
         let result = edit(&mut entries)?;
-        // A file can be sent to a server as a password, so naming one is reading it.
-        let has_system = context
-            .caller
-            .scopes
-            .iter()
-            .any(|scope| scope == Scope::System);
-        if !has_system
-            && entries
-                .files()
-                .iter()
-                .any(|file| !known_files.contains(file))
-        {
-            let message =
-                "naming a file of the broker needs the scope `system`; send its content inline";
-            return Err(Problem::new(ErrorCode::ApiKeyNotAllow, message));
-        }
         let all: Value = entries.all.into_iter().map(|(_, entry)| entry).collect();
         let values = BTreeMap::from([(self.key().to_owned(), Some(all.to_string()))]);
         configs::set(context, values).await?;
@@ -158,7 +140,7 @@ impl Entries {
         let position = self.position(id)?;
         let former = &mut self.all[position].1;
         let mut flat = Value::from_iter(flat);
-        restore_secrets(&mut flat, &shape::flat(self.list, former).into());
+        guard::keep_secrets(&mut flat, &shape::flat(self.list, former).into())?;
         for name in ["backend", "mechanism", "type"] {
             if flat[name].is_null() {
                 flat[name] = former[name].clone();
@@ -209,45 +191,22 @@ impl Entries {
         self.all.sort_by_key(|(id, _)| position(id));
         Ok(())
     }
-
-    /// The files that the entries name.
-    fn files(&self) -> Vec<String> {
-        let entries = self.all.iter().map(|(_, entry)| entry);
-        let sections =
-            entries.flat_map(|entry| [entry, &entry["database"], &entry["http"], &entry["ldap"]]);
-        let fields = sections.filter_map(Value::as_object).flat_map(Map::iter);
-        let files = fields.filter(|(name, _)| name.ends_with("file") || *name == "path");
-        let names_file = |(name, value): &(&String, &Value)| {
-            let is_inline = !name.contains('_')
-                && *name != "file"
-                && *name != "path"
-                && value.as_str().is_some_and(is_pem);
-            !is_inline && *value != ""
-        };
-        files
-            .filter(names_file)
-            .map(|(_, value)| value.to_string())
-            .collect()
-    }
 }
 
 /// A flat setting with [`REDACTED`] in place of its secrets. Viewers see nothing that is sent to a server.
 fn masked(name: &str, value: Value, role: Role) -> Value {
     match (name, value) {
         ("password" | "secret" | "sentinel_password", value) if value != "" => REDACTED.into(),
-        ("body" | "headers", Value::Object(fields)) if role != Role::Administrator => fields
-            .into_iter()
-            .map(|(name, _)| (name, REDACTED))
-            .collect(),
-        ("endpoint" | "url", Value::String(url)) if role != Role::Administrator => {
-            without_credentials(&url).into()
-        }
         // Sections that the entry's kind does not use stay nested.
         ("database" | "http" | "ldap", Value::Object(fields)) => {
             let field = |(name, value): (String, Value)| (name.clone(), masked(&name, value, role));
             fields.into_iter().map(field).collect()
         }
-        ("headers" | "keyfile" | "ssl", value) => redacted(&value),
+        (_, value) if role != Role::Administrator => for_viewer(name, &value),
+        ("headers" | "ssl", value) => redacted(&value),
+        (_, value) if takes_pem(name) || name == "public_key" => {
+            redacted(&json!({ name: value }))[name].take()
+        }
         (_, value) => value,
     }
 }

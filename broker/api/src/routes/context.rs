@@ -5,8 +5,9 @@ use axum::extract::rejection::ExtensionRejection;
 use axum::http::request::Parts;
 use axum::{Extension, RequestPartsExt as _};
 use broker_control::BrokerHandle;
+use serde_json::Value;
 
-use crate::auth::Caller;
+use crate::auth::{Caller, Role};
 use crate::middleware::ApiAuth;
 
 /// The broker, the API's accounts, and the authenticated sender of a request.
@@ -15,6 +16,17 @@ pub(crate) struct Context {
     pub(crate) broker: BrokerHandle,
     pub(crate) auth: ApiAuth,
     pub(crate) caller: Caller,
+}
+
+impl Context {
+    /// Settings whose secrets are masked already, without what else the caller's role must not see.
+    pub(crate) fn visible(&self, settings: Value) -> Value {
+        if self.caller.role == Role::Administrator {
+            settings
+        } else {
+            broker_config::for_viewer("", &settings)
+        }
+    }
 }
 
 impl FromRequestParts<BrokerHandle> for Context {

@@ -114,7 +114,7 @@ impl Gateway {
 
     /// Refuses a key that lacks a further scope.
     fn needs(&self, scope: Scope, purpose: &str) -> Result<(), Problem> {
-        if self.context.caller.scopes.iter().any(|own| own == scope) {
+        if self.context.caller.scopes.contains(scope) {
             return Ok(());
         }
         let message = format!("{purpose} also needs the scope `{}`", scope.name());

@@ -9,7 +9,7 @@ use store_model::UnixMillis;
 
 use super::random;
 use super::token::later;
-use crate::auth::keys::hash;
+use crate::auth::keys::{Caller, hash};
 use crate::request::Problem;
 
 /// How long a link can be used.
@@ -18,19 +18,31 @@ pub(crate) const LINK_LIFETIME: Duration = Duration::from_hours(24);
 /// Unused links. Full: the oldest ends.
 const LINKS_MAX: usize = 16;
 
-/// The hashes of unused tokens, with their expiry. They end with the process.
+#[derive(Debug)]
+pub(crate) struct Link {
+    hash: [u8; 32],
+    until: UnixMillis,
+    /// `None` for the link that is printed at the start.
+    issuer: Option<Caller>,
+}
+
+/// The unused links. They end with the process.
 #[derive(Debug, Default)]
-pub(crate) struct SetupLinks(Mutex<VecDeque<([u8; 32], UnixMillis)>>);
+pub(crate) struct SetupLinks(Mutex<VecDeque<Link>>);
 
 impl SetupLinks {
     /// The path of a new link. The token is its fragment, which browsers do not send.
-    pub(crate) fn issue(&self, now: UnixMillis) -> Result<String, Problem> {
+    pub(crate) fn issue(&self, issuer: Option<Caller>, now: UnixMillis) -> Result<String, Problem> {
         let token = hex::encode(random::<24>()?);
         let mut all = self.all();
         if all.len() >= LINKS_MAX {
             all.pop_front();
         }
-        all.push_back((hash(token.as_bytes()), later(now, LINK_LIFETIME)));
+        all.push_back(Link {
+            hash: hash(token.as_bytes()),
+            until: later(now, LINK_LIFETIME),
+            issuer,
+        });
         Ok(format!("/setup#token={token}"))
     }
 
@@ -38,10 +50,16 @@ impl SetupLinks {
         let token = hash(token.as_bytes());
         self.all()
             .iter()
-            .any(|(known, until)| *known == token && now < *until)
+            .any(|link| link.hash == token && now < link.until)
     }
 
-    pub(crate) fn all(&self) -> MutexGuard<'_, VecDeque<([u8; 32], UnixMillis)>> {
+    /// Ends the links of issuers that are revoked.
+    pub(crate) fn revoke(&self, is_revoked: impl Fn(&Caller) -> bool) {
+        self.all()
+            .retain(|link| !link.issuer.as_ref().is_some_and(&is_revoked));
+    }
+
+    pub(crate) fn all(&self) -> MutexGuard<'_, VecDeque<Link>> {
         locked(&self.0)
     }
 }
@@ -53,7 +71,7 @@ mod tests {
     #[test]
     fn links_expire_and_are_few() {
         let (links, now) = (SetupLinks::default(), UnixMillis(0));
-        let issue = || links.issue(now).unwrap().replace("/setup#token=", "");
+        let issue = || links.issue(None, now).unwrap().replace("/setup#token=", "");
         let first = issue();
         assert!(links.is_valid(&first, now) && !links.is_valid("", now));
         assert!(!links.is_valid(&first, later(now, LINK_LIFETIME)));

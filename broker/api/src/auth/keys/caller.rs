@@ -16,17 +16,27 @@ pub(crate) struct Caller {
     pub(crate) scopes: Scopes,
     /// Whether it is a dashboard user.
     pub(crate) is_user: bool,
+    /// Whether its account was made through the API, so that every node of a cluster can check it.
+    pub(crate) is_replicated: bool,
     /// Changes with the secret or password.
-    pub(super) hash: [u8; 32],
+    pub(crate) hash: [u8; 32],
 }
 
 impl Caller {
+    /// The hash of a caller that this node can't check: a key from another node's file, or the holder of a setup link.
+    pub(crate) const VOUCHED_FOR: [u8; 32] = [0; 32];
+
+    pub(crate) fn is_vouched_for(&self) -> bool {
+        self.hash == Self::VOUCHED_FOR
+    }
+
     pub(crate) fn user(name: &str, role: Role, hash: [u8; 32]) -> Self {
         Self {
             name: name.into(),
             role,
             scopes: Scopes::default(),
             is_user: true,
+            is_replicated: false,
             hash,
         }
     }

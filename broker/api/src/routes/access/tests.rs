@@ -144,8 +144,5 @@ fn entries_are_added_once_moved_and_removed() {
         .reorder(&["file:2", "file", "http"].map(str::to_owned))
         .unwrap();
     entries.remove("file").unwrap();
-    assert_eq!(
-        (ids(&entries), entries.files()),
-        (vec!["file:2", "http"], vec!["\"b\"".to_owned()])
-    );
+    assert_eq!(ids(&entries), ["file:2", "http"]);
 }

@@ -9,7 +9,7 @@ use super::login::Pass;
 use super::users::check_new_name;
 use super::{USERS, password, store};
 use crate::audit::AuditEntry;
-use crate::auth::{LINK_LIFETIME, Role, User, UserRole};
+use crate::auth::{Caller, LINK_LIFETIME, Role, User, UserRole};
 use crate::middleware::{ApiAuth, Peer};
 use crate::request::{Audited, Body, ErrorCode, Problem, time};
 use crate::routes::context::Context;
@@ -74,6 +74,7 @@ async fn redeem(
 ) -> Result<Json<Pass>, Problem> {
     let (_editing, begun) = (auth.live.edit().await, time::now());
     let (links, name) = (auth.live.setup_links(), &*setup.username);
+    links.revoke(|issuer| auth.confirm(issuer).is_err());
     if !links.is_valid(&setup.token, begun) {
         let message = "the link is used or expired; `skein dashboard login` prints another";
         return Err(Problem::new(ErrorCode::BadUsernameOrPwd, message));
@@ -90,7 +91,7 @@ async fn redeem(
     let context = Context {
         broker,
         auth: auth.clone(),
-        caller: user.caller(name),
+        caller: Caller::user(name, Role::Administrator, Caller::VOUCHED_FOR),
     };
     store(&context, (USERS, name), Some(&user)).await?;
     links.all().clear();
@@ -108,16 +109,16 @@ async fn redeem(
         created_at: time::now().0,
     };
     auth.audit.note(Role::Administrator, entry).await;
-    Pass::issue(&auth, context.caller).map(Json)
+    Pass::issue(&auth, user.caller(name)).map(Json)
 }
 
 /// Issue a one-time link that creates an administrator or resets a password
 #[utoipa::path(post, path = "/setup_links", tag = "Login", responses((status = 200, body = SetupLink)))]
 pub(crate) async fn issue_setup_link(
-    Extension(auth): Extension<ApiAuth>,
+    Context { auth, caller, .. }: Context,
 ) -> Result<Json<SetupLink>, Problem> {
     Ok(Json(SetupLink {
-        path: auth.live.setup_links().issue(time::now())?,
+        path: auth.live.setup_links().issue(Some(caller), time::now())?,
         expires_in: LINK_LIFETIME.as_secs(),
     }))
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use broker_config::restore_secrets;
 use broker_control::BrokerHandle;
 use broker_integration::Integration;
 use broker_plugins::{CallCounts, Server, ServerStatus};
@@ -16,7 +15,9 @@ use utoipa_axum::routes;
 
 use super::plugins::order::Position;
 use crate::request::{Audited, Body, Named, Names, Problem};
+use crate::routes::context::Context;
 use crate::routes::documents::Documents;
+use crate::routes::node::configs::guard;
 
 /// What an answer has besides the settings. A request may carry it back.
 const REPORTED: [&str; 4] = ["hooks", "metrics", "node_metrics", "node_status"];
@@ -81,9 +82,10 @@ fn hook(name: &str, topics: &[String]) -> Value {
     json!({"name": name, "params": params})
 }
 
-fn view(server: &Server, broker: &BrokerHandle) -> ExhookView {
-    let node = broker.node().name;
-    let mut view = with_metrics(server.settings.shown(), server.counts(), &node);
+fn view(server: &Server, context: &Context) -> ExhookView {
+    let node = context.broker.node().name;
+    let settings = context.visible(server.settings.shown());
+    let mut view = with_metrics(settings, server.counts(), &node);
     view["node_status"] = match server.status() {
         ServerStatus::Disabled => json!([{"node": node, "status": "disabled"}]),
         ServerStatus::Connecting => json!([{"node": node, "status": "connecting"}]),
@@ -130,11 +132,11 @@ async fn edit(
 /// List ExHook servers in the order in which they are called
 #[utoipa::path(get, path = "/exhooks", tag = "ExHook", responses((status = 200, body = Vec<ExhookView>)))]
 pub(crate) async fn list_exhooks(
-    broker: BrokerHandle,
+    context: Context,
     Extension(integration): Extension<Integration>,
 ) -> Json<Vec<ExhookView>> {
     let servers = servers(&integration);
-    Json(servers.iter().map(|it| view(it, &broker)).collect())
+    Json(servers.iter().map(|it| view(it, &context)).collect())
 }
 
 /// Add an ExHook server at the end
@@ -142,7 +144,6 @@ pub(crate) async fn list_exhooks(
 /// A server that can't be reached is added all the same; see its `node_status`.
 #[utoipa::path(post, path = "/exhooks", tag = "ExHook", request_body = ExhookSettings, responses((status = 200, body = ExhookView)))]
 pub(crate) async fn create_exhook(
-    broker: BrokerHandle,
     documents: Documents,
     Body(settings): Body<ExhookSettings>,
 ) -> Result<Json<ExhookView>, Problem> {
@@ -159,23 +160,22 @@ pub(crate) async fn create_exhook(
         Ok(())
     })
     .await?;
-    find(&documents.integration, &name).map(|it| Json(view(&it, &broker)))
+    find(&documents.integration, &name).map(|it| Json(view(&it, &documents.context)))
 }
 
 /// Show an ExHook server
 #[utoipa::path(get, path = "/exhooks/{name}", tag = "ExHook", params(("name" = String, Path, description = "The server's name")), responses((status = 200, body = ExhookView)))]
 pub(crate) async fn show_exhook(
-    broker: BrokerHandle,
+    context: Context,
     Extension(integration): Extension<Integration>,
     Named(name): Named,
 ) -> Result<Json<ExhookView>, Problem> {
-    find(&integration, &name).map(|it| Json(view(&it, &broker)))
+    find(&integration, &name).map(|it| Json(view(&it, &context)))
 }
 
 /// Replace the settings of an ExHook server
 #[utoipa::path(put, path = "/exhooks/{name}", tag = "ExHook", params(("name" = String, Path, description = "The server's name")), request_body = ExhookSettings, responses((status = 200, body = ExhookView)))]
 pub(crate) async fn change_exhook(
-    broker: BrokerHandle,
     documents: Documents,
     Named(name): Named,
     Body(settings): Body<ExhookSettings>,
@@ -188,12 +188,12 @@ pub(crate) async fn change_exhook(
             ));
         }
         document["name"] = name.as_str().into();
-        restore_secrets(&mut document, &list[place]);
+        guard::keep_secrets(&mut document, &list[place])?;
         list[place] = document;
         Ok(())
     })
     .await?;
-    find(&documents.integration, &name).map(|it| Json(view(&it, &broker)))
+    find(&documents.integration, &name).map(|it| Json(view(&it, &documents.context)))
 }
 
 /// Delete an ExHook server

@@ -10,7 +10,7 @@ use axum::extract::DefaultBodyLimit;
 use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Extension, Json};
-use broker_config::{redacted, restore_secrets};
+use broker_config::redacted;
 use broker_control::BrokerHandle;
 use broker_integration::Integration;
 use broker_plugins::{Installed, PluginEntry};
@@ -22,7 +22,9 @@ use utoipa_axum::routes;
 
 use self::order::Position;
 use crate::request::{Audited, Body, Named, Problem};
+use crate::routes::context::Context;
 use crate::routes::documents::Documents;
+use crate::routes::node::configs::guard;
 
 pub(crate) fn routes() -> OpenApiRouter<BrokerHandle> {
     let upload_limit = DefaultBodyLimit::max(install::FORM_BYTES_MAX);
@@ -285,11 +287,12 @@ pub(crate) async fn move_plugin(
 /// Show the configuration of a plugin, with defaults and without secrets
 #[utoipa::path(get, path = "/plugins/{name}/config", tag = "Plugins", params(("name" = String, Path, description = "`name` or `name-version`")), responses((status = 200, body = Object)))]
 pub(crate) async fn show_plugin_config(
+    context: Context,
     Extension(integration): Extension<Integration>,
     Named(name): Named,
 ) -> Result<Json<Value>, Problem> {
     let installed = find(&integration, &name)?;
-    Ok(Json(redacted(&config_of(&installed))))
+    Ok(Json(context.visible(redacted(&config_of(&installed)))))
 }
 
 fn config_of(installed: &Installed) -> Value {
@@ -308,7 +311,7 @@ pub(crate) async fn configure_plugin(
 ) -> Result<StatusCode, Problem> {
     edit(&documents, &name, |entries, (place, installed)| {
         let mut config = json!(config);
-        restore_secrets(&mut config, &config_of(installed));
+        guard::keep_secrets(&mut config, &config_of(installed))?;
         let checked = installed.package.complete(&config);
         checked.map_err(Problem::bad_request)?;
         entries[place].config = config.as_object().map_or_else(Map::new, Map::clone);

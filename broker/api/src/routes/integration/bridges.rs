@@ -4,7 +4,7 @@ mod paths;
 
 use core::time::Duration;
 
-use broker_config::{REDACTED, check_document_name, restore_secrets};
+use broker_config::{check_document_name, scrubbed};
 use broker_connectors::{Metrics, Report, Role, Status};
 use broker_integration::{Catalog, Integration};
 use serde::{Deserialize, Serialize};
@@ -13,9 +13,9 @@ use tokio::time::{Instant, sleep};
 use utoipa::ToSchema;
 
 pub(crate) use self::paths::routes;
-use crate::auth::keys;
 use crate::request::{Audited, Names, Problem};
 use crate::routes::documents::Documents;
+use crate::routes::node::configs::guard;
 
 /// How long the response to a change waits for the first status, and how often it looks.
 const STATUS_WAIT: Duration = Duration::from_secs(1);
@@ -65,12 +65,12 @@ impl BridgeSettings {
     }
 
     /// The document to save, with the secrets of `former` in place of placeholders.
-    fn into_document(mut self, former: Option<&Value>) -> Value {
+    fn into_document(mut self, former: Option<&Value>) -> Result<Value, Problem> {
         self.settings
             .retain(|key, _| !READ_ONLY.contains(&key.as_str()));
         let mut document = Value::Object(self.settings);
-        restore_secrets(&mut document, former.unwrap_or(&Value::Null));
-        document
+        guard::keep_secrets(&mut document, former.unwrap_or(&Value::Null))?;
+        Ok(document)
     }
 }
 
@@ -166,14 +166,14 @@ impl Request {
             let message = format!("the {} `{id}` exists already", self.role.name());
             return Err(Problem::name_taken(message));
         }
-        self.put(&id, &settings.into_document(None)).await?;
+        self.put(&id, &settings.into_document(None)?).await?;
         drop(editing);
         self.settled(&id).await
     }
 
     async fn update(&self, id: &str, settings: BridgeSettings) -> Result<Bridge, Problem> {
         let editing = self.integration().edit().await;
-        let document = settings.into_document(Some(&self.written(id)?));
+        let document = settings.into_document(Some(&self.written(id)?))?;
         self.put(id, &document).await?;
         drop(editing);
         self.settled(id).await
@@ -203,12 +203,13 @@ impl Request {
 
     async fn probe(&self, settings: BridgeSettings) -> Result<(), Problem> {
         let (id, role, catalog) = (settings.id()?, self.role, self.integration().catalog());
-        let document = settings.into_document(catalog.plan.written(role, &id));
+        let document = settings.into_document(catalog.plan.written(role, &id))?;
+        guard::check(&self.documents.context, &role.key(&id), &document)?;
         // Validation reads certificates and secrets from files.
         let compiled =
             tokio::task::spawn_blocking(move || catalog.plan.probe(role, &id, &document));
         let compiled = compiled.await.map_err(std::io::Error::other)?;
-        let probe = compiled.map_err(|error| Problem::bad_request(error.to_string()))?;
+        let probe = compiled.map_err(|error| Problem::bad_request(scrubbed(&error.to_string())))?;
         let result = self.integration().bridges().probe(probe).await;
         result.map_err(Problem::bad_request)
     }
@@ -253,9 +254,7 @@ impl Request {
     }
 
     fn view(&self, mut report: Report) -> Bridge {
-        if self.documents.context.caller.role != keys::Role::Administrator {
-            hide_requests(&mut report.settings);
-        }
+        report.settings = self.documents.context.visible(report.settings.take());
         let catalog = self.integration().catalog();
         let (kind, name) = report.id.split_once(':').unwrap_or_default();
         let is_connector = self.role == Role::Connector;
@@ -297,42 +296,4 @@ fn rules(catalog: &Catalog, role: Role, id: &str) -> Vec<String> {
         Role::Connector => false,
     });
     all.map(|(id, _)| id.clone()).collect()
-}
-
-/// Hides header values and URL queries, which can be credentials whatever their names are.
-fn hide_requests(settings: &mut Value) {
-    for (key, value) in settings.as_object_mut().into_iter().flatten() {
-        match (key.as_str(), value) {
-            ("parameters", value) => hide_requests(value),
-            ("headers", Value::Object(headers)) => {
-                headers
-                    .values_mut()
-                    .for_each(|value| *value = REDACTED.into());
-            }
-            ("url" | "server" | "path", Value::String(text)) => {
-                if let Some(at) = text.find('?') {
-                    text.replace_range(at + 1.., REDACTED);
-                }
-            }
-            _ => {}
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_viewer_sees_no_header_values_or_queries() {
-        let settings = |value: &str| {
-            let parameters = json!({"headers": {"x-key": value}, "path": "/a"});
-            json!({"url": format!("http://h/?{value}"), "parameters": parameters})
-        };
-        let mut shown = settings("k=v");
-        hide_requests(&mut shown);
-        assert_eq!(shown, settings(REDACTED));
-    }
 }

@@ -1,5 +1,6 @@
 //! The configuration: what holds, who said so, and changes that hold at once.
 
+pub(crate) mod guard;
 pub(crate) mod history;
 pub(crate) mod section;
 pub(crate) mod settings;
@@ -13,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::auth::Role;
+use crate::auth::{Role, Scope};
 use crate::cluster;
 use crate::request::{Body, ErrorCode, Parameters, Problem, time};
 use crate::routes::accounts;
@@ -140,10 +141,18 @@ pub(crate) async fn commit(
     context: &Context,
     change: ConfigChange,
 ) -> Result<Json<ConfigReport>, Problem> {
+    // The body of a request can arrive long after its credentials.
+    context.auth.confirm(&context.caller)?;
+    for (key, text) in &change.values {
+        let value = text.as_deref().map(serde_json::from_str).transpose();
+        let value = value.map_err(|_| Problem::bad_request(format!("`{key}` is not JSON")))?;
+        guard::check(context, key, &value.unwrap_or_default())?;
+    }
     let change = ConfigChange {
         by: context.caller.name.to_string(),
         at: time::whole(time::now()),
-        is_node_only: cluster::is_node_only(),
+        // A viewer that changed its own account on one node would keep it there when it is deleted.
+        is_node_only: cluster::is_node_only() && context.caller.role == Role::Administrator,
         ..change
     };
     match context.broker.change_config(change).await {
@@ -197,49 +206,20 @@ pub(crate) fn report(changed: Result<String, String>) -> Result<Json<ConfigRepor
     report.map_err(|why| Problem::new(ErrorCode::UpdateFailed, why))
 }
 
-/// What stands for a secret.
-const HIDDEN: &str = "***";
-
-/// A value for those who may not change it: without what servers are sent to know the broker by.
-fn without_secrets(value: &Effective) -> Effective {
-    let is_sent = [".headers", ".body"]
-        .iter()
-        .any(|name| value.path.ends_with(name));
-    let text = if is_sent && value.text != "{}" {
-        HIDDEN.to_owned()
+/// An effective value for the caller. Only one that may change any setting sees what is sent to servers.
+fn visible(context: &Context, value: &Effective) -> Effective {
+    let caller = &context.caller;
+    if caller.role == Role::Administrator && caller.scopes.contains(Scope::System) {
+        value.clone()
     } else {
-        without_credentials(&value.text)
-    };
-    Effective {
-        text,
-        ..value.clone()
+        value.for_viewer()
     }
-}
-
-/// Text with what stands before the hosts of URLs, and with their queries, hidden.
-pub(crate) fn without_credentials(text: &str) -> String {
-    let mut parts = text.split("://");
-    let mut shown = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let (url, behind) = part.split_at(part.find('"').unwrap_or(part.len()));
-        let (place, query) = url
-            .split_once('?')
-            .map_or((url, ""), |(it, _)| (it, "?***"));
-        let host = place.find('/').unwrap_or(place.len());
-        let credentials = place[..host].rfind('@');
-        let (before, place) = credentials.map_or(("", place), |at| (HIDDEN, &place[at..]));
-        shown.extend(["://", before, place, query, behind]);
-    }
-    shown
 }
 
 /// Every value that holds, as far as it is for whoever asks.
 fn shown(context: &Context) -> Vec<ConfigValue> {
     let config = context.broker.config();
-    if context.caller.role == Role::Administrator {
-        return config.iter().map(ConfigValue::from).collect();
-    }
-    let values = config.iter().map(without_secrets);
+    let values = config.iter().map(|value| visible(context, value));
     values.map(|value| ConfigValue::from(&value)).collect()
 }
 

@@ -7,8 +7,7 @@ use broker_config::{Effective, json_of};
 use serde_json::{Map, Value};
 
 use super::section::tree;
-use super::{ConfigValue, set, without_secrets};
-use crate::auth::Role;
+use super::{ConfigValue, set, visible};
 use crate::request::{Body, Problem};
 use crate::routes::context::Context;
 
@@ -49,11 +48,7 @@ impl Group {
                 .path
                 .strip_prefix(self.prefix)
                 .filter(|key| self.contains(key))?;
-            let shown = if context.caller.role == Role::Administrator {
-                effective.clone()
-            } else {
-                without_secrets(effective)
-            };
+            let shown = visible(context, effective);
             Some(ConfigValue {
                 key: format!(".{key}"),
                 value: json_of(&shown.text).unwrap_or_else(|_| shown.text.as_str().into()),

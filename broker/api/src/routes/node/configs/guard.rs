@@ -1,0 +1,220 @@
+//! The guard for settings that name a file of the broker, or that send a stored secret to a server.
+//!
+//! Every change of the configuration and every probe passes [`check`]. Every route that accepts `******` uses [`keep_secrets`].
+
+use std::collections::BTreeSet;
+
+use broker_config::value::is_pem;
+use broker_config::{
+    Changes, Effective, REDACTED, is_part, json_of, restore_secrets, takes_file, takes_pem,
+};
+use serde_json::Value;
+
+use crate::auth::Scope;
+use crate::request::{ErrorCode, Problem};
+use crate::routes::context::Context;
+
+/// Files that the broker writes, or that grant access to the API or to the cluster.
+const PRIVILEGED_FILES: [&str; 4] = [
+    "api.key_file",
+    "cluster.key_file",
+    "log.file.path",
+    ".sslkeylogfile",
+];
+
+/// Sections whose documents can hold any text, and name no file.
+const WITHOUT_FILES: [&str; 2] = ["rule_engine.rules", "schema_registry"];
+
+/// Objects whose field names are the operator's.
+const FREE_FORM: [&str; 4] = ["body", "filter", "headers", "verify_claims"];
+
+/// A scalar of a setting.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Leaf {
+    /// The keys above it, joined by dots. The items of a list have the list's key.
+    parent: String,
+    name: String,
+    text: String,
+}
+
+/// Refuses the new `value` of `key` if the caller lacks the privilege for a file or a stored secret in it.
+pub(crate) fn check(context: &Context, key: &str, value: &Value) -> Result<(), Problem> {
+    let (scopes, config) = (context.caller.scopes, context.broker.config());
+    let key = Changes::key(key).unwrap_or_default();
+    let refusal = if scopes.are_all() {
+        None
+    } else if scopes.contains(Scope::System) {
+        privileged_file(&config, &key, value)
+    } else {
+        let lists = context.auth.live.access_lists();
+        let former = match key.as_str() {
+            "authentication" => lists.authenticators.clone(),
+            "authorization.sources" => lists.sources.clone(),
+            _ => Vec::from_iter(effective(&config, &key)),
+        };
+        new_file(&key, &former, value).or_else(|| redirected_action(&config, &key, value))
+    };
+    refusal.map_or(Ok(()), |why| {
+        Err(Problem::new(ErrorCode::ApiKeyNotAllow, why))
+    })
+}
+
+/// Replaces each `******` in `edited` by the secret in `former`, unless that would send it to another server.
+pub(crate) fn keep_secrets(edited: &mut Value, former: &Value) -> Result<(), Problem> {
+    // A private key never leaves the broker.
+    let masked = leaves("", edited)
+        .into_iter()
+        .find(|leaf| leaf.text == REDACTED && !takes_pem(&leaf.name));
+    restore_secrets(edited, former);
+    match masked {
+        Some(leaf) if !former.is_null() && destination(edited) != destination(former) => {
+            Err(Problem::bad_request(format!(
+                "`{}`: the server or its TLS settings change, so `{REDACTED}` can't keep the secret; send it again",
+                leaf.path()
+            )))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+fn effective(config: &[Effective], key: &str) -> Option<Value> {
+    json_of(&config.iter().find(|value| value.path == key)?.text).ok()
+}
+
+fn privileged_file(config: &[Effective], key: &str, value: &Value) -> Option<String> {
+    let is_changed = |leaf: &Leaf| {
+        let path = leaf.path();
+        let former = effective(config, &path).unwrap_or_else(|| "".into());
+        PRIVILEGED_FILES.iter().any(|it| path.ends_with(it)) && former != *leaf.text
+    };
+    let path = leaves(key, value).into_iter().find(is_changed)?.path();
+    Some(format!("only a key without scopes may change `{path}`"))
+}
+
+/// A file can be sent to a server as a password, so naming one is reading it. An entry may keep its files while it keeps its server.
+fn new_file(key: &str, former: &[Value], value: &Value) -> Option<String> {
+    let entries = value.as_array();
+    let entries = entries.map_or(core::slice::from_ref(value), Vec::as_slice);
+    let file = entries.iter().find_map(|entry| {
+        let same = former
+            .iter()
+            .filter(|former| destination(former) == destination(entry));
+        let known: BTreeSet<_> = same.flat_map(|former| files(key, former)).collect();
+        files(key, entry).find(|file| !known.contains(file))
+    })?;
+    Some(format!(
+        "`{}`: naming a file of the broker, or using it with another server, needs the scope `system`; send its content inline",
+        file.path()
+    ))
+}
+
+/// The actions and sources of a connector send their own secrets to its server.
+fn redirected_action(config: &[Effective], key: &str, value: &Value) -> Option<String> {
+    let (kind, name) = key.strip_prefix("connectors.")?.split_once('.')?;
+    if destination(&effective(config, key)?) == destination(value) {
+        return None;
+    }
+    let sections = ["actions", "sources"].map(|section| format!("{section}.{kind}"));
+    let has_secret = |unit: &&Effective| {
+        let all = leaves("", &json_of(&unit.text).unwrap_or_default());
+        all.iter()
+            .any(|leaf| leaf.path() == "connector" && leaf.text == name)
+            && all
+                .iter()
+                .any(|leaf| leaf.text == REDACTED || leaf.is_file())
+    };
+    let unit = config
+        .iter()
+        .filter(|unit| sections.iter().any(|it| is_part(&unit.path, it)))
+        .find(has_secret)?;
+    Some(format!(
+        "`{}` has a secret, so changing the server of its connector needs the scope `system`",
+        unit.path
+    ))
+}
+
+fn files(key: &str, entry: &Value) -> impl Iterator<Item = Leaf> {
+    let has_files = !WITHOUT_FILES.iter().any(|section| is_part(key, section));
+    let all = has_files.then(|| leaves(key, entry));
+    all.into_iter().flatten().filter(Leaf::is_file)
+}
+
+/// The settings that decide which server gets the secrets of an entry, without those that have their default.
+fn destination(entry: &Value) -> BTreeSet<(String, String)> {
+    let setting = |leaf: Leaf| {
+        let (name, text) = (leaf.name.as_str(), leaf.text.as_str());
+        let is_relevant = match name {
+            _ if leaf.is_free_form() => name.eq_ignore_ascii_case("host"),
+            "enable" => leaf.parent.ends_with("ssl") && text != "false",
+            "ssl" | "starttls" => text != "false",
+            "verify" => text != "verify_peer",
+            "verify_hostname" => text != "true",
+            "cacertfile" | "connector" | "port" => true,
+            _ => name.split('_').any(|word| {
+                ["endpoint", "host", "server", "uri", "url"].contains(&word.trim_end_matches('s'))
+            }),
+        };
+        let path = leaf.path().trim_end_matches('s').to_owned();
+        (is_relevant && !text.is_empty()).then(|| (path, origin(text).to_owned()))
+    };
+    leaves("", entry).into_iter().filter_map(setting).collect()
+}
+
+/// One URL without its path and query; any other text whole.
+fn origin(text: &str) -> &str {
+    let host = text.find("://").filter(|_| !text.contains(','));
+    let end = host.and_then(|at| Some(at + 3 + text[at + 3..].find(['/', '?'])?));
+    &text[..end.unwrap_or(text.len())]
+}
+
+/// The scalars of `value`, which stands at `key`.
+fn leaves(key: &str, value: &Value) -> Vec<Leaf> {
+    let (parent, name) = key.rsplit_once('.').unwrap_or(("", key));
+    let mut found = Vec::new();
+    let mut open = vec![(parent.to_owned(), name, value)];
+    while let Some((parent, name, value)) = open.pop() {
+        let text = match value {
+            Value::Object(fields) => {
+                let path = join(&parent, name);
+                open.extend(fields.iter().map(|it| (path.clone(), it.0.as_str(), it.1)));
+                continue;
+            }
+            Value::Array(items) => {
+                open.extend(items.iter().map(|item| (parent.clone(), name, item)));
+                continue;
+            }
+            Value::Null => continue,
+            Value::String(text) => text.clone(),
+            Value::Bool(_) | Value::Number(_) => value.to_string(),
+        };
+        let name = name.to_owned();
+        found.push(Leaf { parent, name, text });
+    }
+    found
+}
+
+fn join(parent: &str, name: &str) -> String {
+    let dot = if parent.is_empty() { "" } else { "." };
+    format!("{parent}{dot}{name}")
+}
+
+impl Leaf {
+    fn path(&self) -> String {
+        join(&self.parent, &self.name)
+    }
+
+    fn is_free_form(&self) -> bool {
+        let name = self.parent.rsplit('.').next().unwrap_or_default();
+        FREE_FORM.contains(&name)
+    }
+
+    fn is_file(&self) -> bool {
+        let is_path = takes_file(&self.parent, &self.name)
+            && !self.text.is_empty()
+            && !(takes_pem(&self.name) && is_pem(&self.text));
+        is_path || self.text.starts_with("file://")
+    }
+}
+
+#[cfg(test)]
+mod tests;
