@@ -217,7 +217,9 @@ def test_a_key_without_system_cannot_have_a_file_sent_to_its_server(broker, serv
 def test_a_stored_secret_does_not_follow_a_new_server(broker, server, closed):
     broker.expect_log("bridge_down")
     headers = {"authorization": SECRET}
-    made = ok(broker, "POST", "/connectors", {"type": "http", "name": "c", "url": f"http://{closed}", "headers": headers})
+    made = ok(
+        broker, "POST", "/connectors", {"type": "http", "name": "c", "url": f"http://{closed}", "headers": headers}
+    )
     source = ok(broker, "POST", "/authentication", {"backend": "http", "url": f"http://{closed}", "headers": headers})
     for method, path, body in [
         ("POST", "/connectors_probe", made),
