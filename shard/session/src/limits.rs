@@ -7,6 +7,10 @@ pub const ALIAS_BYTES_MAX: usize = 1 << 20;
 /// publishers knew. Full: the new message is dropped.
 pub const OVERSHOOT_BYTES_MAX: u64 = 64 << 20;
 
+/// Bytes of messages that a client was sent and has not acknowledged, and that are kept for it. The last one may exceed this.
+/// Full: further ones wait in its queue.
+pub const WINDOW_BYTES_MAX: usize = 16 << 20;
+
 /// Deliveries at the front of a queue among which the oldest of QoS 0 is looked for. Full: one pass over the queue drops a 64th
 /// of its length at once, so that a flood of QoS 0 behind many others costs little per message.
 pub(crate) const QOS0_SEARCH_MAX: usize = 256;

@@ -20,6 +20,7 @@ use wire_mqtt::PacketId;
 
 use crate::Delivery;
 use crate::coarse::Coarse;
+use crate::limits::WINDOW_BYTES_MAX;
 
 /// What an acknowledgement did.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -168,16 +169,18 @@ impl Outbound {
         self.flight.is_none()
     }
 
-    /// Whether a new delivery may be sent: the window has room and nothing waits to be resent.
+    /// Whether a new delivery may be sent: the window has room, in messages and in bytes, and nothing waits to be resent.
     ///
     /// # Specification
     ///
     /// \[v5 3.3.4-9\], \[v5 4.9.0-1\], \[v5 4.9.0-2\].
     #[must_use]
     pub fn has_room(&self) -> bool {
-        self.flight
-            .as_ref()
-            .is_none_or(|flight| flight.waiting() == 0 && flight.open() < usize::from(self.window))
+        self.flight.as_ref().is_none_or(|flight| {
+            flight.waiting() == 0
+                && flight.open() < usize::from(self.window)
+                && flight.open_bytes() < WINDOW_BYTES_MAX
+        })
     }
 
     /// Takes a delivery of quality of service 1 or 2 that is being sent now; its packet id.

@@ -57,6 +57,8 @@ pub(super) struct Flight {
     next_rank: u64,
     /// Entries with `open` set.
     open: usize,
+    /// Bytes of the messages that those entries keep.
+    open_bytes: usize,
     /// Entries with neither `open` nor `aside` set.
     waiting: usize,
     /// What is still to be sent again, in order, and what was acknowledged before its turn came.
@@ -70,6 +72,10 @@ impl Flight {
 
     pub(super) const fn open(&self) -> usize {
         self.open
+    }
+
+    pub(super) const fn open_bytes(&self) -> usize {
+        self.open_bytes
     }
 
     /// Number of entries that are still to be sent on the present connection.
@@ -106,6 +112,7 @@ impl Flight {
             self.ring.push_back(None);
             id = following(id);
         }
+        self.open_bytes += stage.kept_bytes();
         self.ring.push_back(Some(Entry {
             stage,
             sent,
@@ -159,7 +166,9 @@ impl Flight {
             return false;
         };
         (entry.open, entry.aside) = (false, true);
+        let bytes = entry.stage.kept_bytes();
         self.open -= 1;
+        self.open_bytes -= bytes;
         true
     }
 
@@ -180,9 +189,12 @@ impl Flight {
         let Some(entry) = self.entry_mut(id) else {
             return;
         };
+        let bytes = entry.stage.kept_bytes();
         entry.stage = Stage::RELEASED;
         entry.sent = sent;
-        if !entry.open {
+        if entry.open {
+            self.open_bytes -= bytes;
+        } else {
             // Acknowledged before it was repeated; PUBREL is sent now.
             entry.open = true;
             let was_aside = core::mem::take(&mut entry.aside);
@@ -210,8 +222,12 @@ impl Flight {
             }
             self.stragglers.remove(&id)?.1
         };
-        self.open -= usize::from(entry.open);
-        self.waiting -= usize::from(!entry.open && !entry.aside);
+        if entry.open {
+            self.open -= 1;
+            self.open_bytes -= entry.stage.kept_bytes();
+        } else {
+            self.waiting -= usize::from(!entry.aside);
+        }
         self.tidy();
         Some(entry)
     }
@@ -224,7 +240,7 @@ impl Flight {
             "a session whose messages are not kept ends with its connection"
         );
         self.resends = self.iter().map(|(id, _)| id).collect();
-        (self.open, self.waiting) = (0, self.len());
+        (self.open, self.open_bytes, self.waiting) = (0, 0, self.len());
         for (_, entry) in self.iter_mut() {
             (entry.open, entry.aside) = (false, false);
         }
@@ -246,7 +262,9 @@ impl Flight {
         }
         entry.open = true;
         entry.sent = sent;
+        let bytes = entry.stage.kept_bytes();
         self.open += 1;
+        self.open_bytes += bytes;
         self.waiting -= 1;
         self.resends.pop_front();
         if self.waiting() == 0 {

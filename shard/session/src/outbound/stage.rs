@@ -82,6 +82,12 @@ impl Stage {
         }
     }
 
+    /// Bytes of the message, if it is kept.
+    #[inline]
+    pub(super) fn kept_bytes(&self) -> usize {
+        self.delivery().map_or(0, |it| it.message().cost_bytes())
+    }
+
     /// What to send again; `None` if that is not kept.
     pub(super) const fn resend(&self, id: PacketId) -> Option<Resend<'_>> {
         match self {

@@ -1,5 +1,6 @@
 //! The window: the standard's statements one by one, and random sequences against a model.
 
+mod bytes;
 mod model;
 
 use std::sync::Arc;
