@@ -182,6 +182,10 @@ fn mqtt(config: &MqttConfig, retain: bool) -> MqttSettings {
         topic_levels_max: config.max_topic_levels,
         topic_bytes_max: config.max_topic_length,
         subscriptions_max: config.max_subscriptions.finite().unwrap_or(u32::MAX),
+        wildcard_subscriptions_max: config
+            .max_wildcard_subscriptions
+            .finite()
+            .unwrap_or(u32::MAX),
         exclusive_available: config.exclusive_subscription,
         message_expiry_max_s: seconds(config.message_expiry_interval),
         retry_interval: config.retry_interval.finite().map(|interval| interval.0),

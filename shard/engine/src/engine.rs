@@ -36,7 +36,7 @@ use crate::interface::{GroupPick, Handover, Input, MemoryPressure, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::metrics::Counters;
 use crate::rng::Rng;
-use crate::routing::{Rings, Router};
+use crate::routing::{MatchBudget, Rings, Router};
 use crate::settings::{ListenerId, Settings, ShardInfo};
 
 pub use self::cluster::{MemberInfo, MemberSet, Origin, OutboundLink, Placed};
@@ -53,6 +53,7 @@ pub struct Engine {
     clients: Clients,
     router: Router,
     rings: Rings,
+    budget: MatchBudget,
     retained: RetainedStore,
     subscribing: Subscribing,
     internal: InternalPublishes,
@@ -93,6 +94,7 @@ impl Engine {
         let mut engine = Self {
             router: Router::new(&info, settings.route_cache_topics),
             rings: Rings::new(info.shards, info.seed),
+            budget: MatchBudget::default(),
             retained: RetainedStore::new(&settings.retained),
             subscribing: Subscribing::new(),
             internal: InternalPublishes::new(),

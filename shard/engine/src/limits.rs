@@ -38,6 +38,13 @@ pub const FRAMES_PER_RUN_MAX: usize = 64;
 /// Full: the rest waits for the next turn.
 pub const PACKETS_PER_TURN_MAX: usize = 256;
 
+/// Filters and groups that messages may match before their source, such as a connection or a ring, yields. The last message may
+/// exceed this. Full: its next messages wait for the next turn.
+pub const MATCHES_PER_TURN_MAX: usize = 4096;
+
+/// Matches of one message that are not counted, because the bounds on packets and entries cover them. Full: all of them count.
+pub const MATCHES_FREE_MAX: usize = 16;
+
 /// Bytes of messages handed to the store and not durable yet. Full: publishes for stored sessions
 /// and retained ones are held, by the other shards too as soon as they know; what is in their rings by then still comes.
 pub const JOURNAL_BYTES_MAX: u64 = 64 << 20;

@@ -16,14 +16,16 @@ pub struct Subscriptions(List);
 enum List {
     Few {
         len: u8,
+        wildcards: u8,
         ids: [u32; INLINE],
     },
     /// The box keeps the common case small.
     Many(Box<Many>),
 }
 
+/// The list, and [`Subscriptions::wildcards`].
 #[derive(Debug)]
-struct Many(Vec<u32>);
+struct Many(Vec<u32>, u32);
 
 impl Subscriptions {
     /// No subscription.
@@ -31,6 +33,7 @@ impl Subscriptions {
     pub const fn new() -> Self {
         Self(List::Few {
             len: 0,
+            wildcards: 0,
             ids: [0; INLINE],
         })
     }
@@ -39,7 +42,7 @@ impl Subscriptions {
     #[must_use]
     pub fn as_slice(&self) -> &[u32] {
         match &self.0 {
-            List::Few { len, ids } => &ids[..usize::from(*len)],
+            List::Few { len, ids, .. } => &ids[..usize::from(*len)],
             List::Many(many) => &many.0,
         }
     }
@@ -62,22 +65,39 @@ impl Subscriptions {
         self.as_slice().binary_search(&id).is_ok()
     }
 
+    /// How many of them have been counted as wildcard subscriptions.
+    #[must_use]
+    pub fn wildcards(&self) -> u32 {
+        match &self.0 {
+            List::Few { wildcards, .. } => u32::from(*wildcards),
+            List::Many(many) => many.1,
+        }
+    }
+
+    /// Counts a wildcard subscription that was added (1) or is about to be removed (-1). A number does not show its kind.
+    pub fn count_wildcard(&mut self, change: i8) {
+        match &mut self.0 {
+            List::Few { wildcards, .. } => *wildcards = wildcards.saturating_add_signed(change),
+            List::Many(many) => many.1 = many.1.saturating_add_signed(change.into()),
+        }
+    }
+
     /// Adds a subscription; false if it was there already.
     pub fn add(&mut self, id: u32) -> bool {
         let Err(position) = self.as_slice().binary_search(&id) else {
             return false;
         };
         match &mut self.0 {
-            List::Few { len, ids } if usize::from(*len) < INLINE => {
+            List::Few { len, ids, .. } if usize::from(*len) < INLINE => {
                 ids.copy_within(position..usize::from(*len), position + 1);
                 ids[position] = id;
                 *len += 1;
             }
-            List::Few { ids, .. } => {
+            List::Few { ids, wildcards, .. } => {
                 let mut many = Vec::with_capacity(2 * INLINE);
                 many.extend_from_slice(ids);
                 many.insert(position, id);
-                self.0 = List::Many(Box::new(Many(many)));
+                self.0 = List::Many(Box::new(Many(many, u32::from(*wildcards))));
             }
             List::Many(many) => many.0.insert(position, id),
         }
@@ -90,7 +110,7 @@ impl Subscriptions {
             return false;
         };
         match &mut self.0 {
-            List::Few { len, ids } => {
+            List::Few { len, ids, .. } => {
                 ids.copy_within(position + 1..usize::from(*len), position);
                 *len -= 1;
             }
@@ -102,6 +122,7 @@ impl Subscriptions {
                 if let [a, b, c] = many.0[..] {
                     self.0 = List::Few {
                         len: 3,
+                        wildcards: u8::try_from(many.1).unwrap_or(u8::MAX),
                         ids: [a, b, c],
                     };
                 }
@@ -140,13 +161,18 @@ mod tests {
             let mut model = BTreeSet::new();
             for (add, id) in steps {
                 let id = id * 0x1400_0000;
+                let is_wildcard = |id: &u32| id.is_multiple_of(3);
                 if add {
-                    prop_assert_eq!(list.add(id), model.insert(id));
+                    let is_new = list.add(id);
+                    list.count_wildcard(i8::from(is_new && is_wildcard(&id)));
+                    prop_assert_eq!(is_new, model.insert(id));
                 } else {
+                    list.count_wildcard(-i8::from(list.contains(id) && is_wildcard(&id)));
                     prop_assert_eq!(list.remove(id), model.remove(&id));
                 }
                 prop_assert!(list.as_slice().iter().eq(&model));
                 prop_assert_eq!(list.len(), model.len());
+                prop_assert_eq!(list.wildcards() as usize, model.iter().copied().filter(is_wildcard).count());
                 prop_assert_eq!(list.contains(id), model.contains(&id));
                 prop_assert_eq!(matches!(list.0, List::Few { .. }), model.len() <= INLINE);
             }

@@ -20,6 +20,7 @@ pub(crate) const SUBSCRIBER_QUEUE: &str =
 pub(crate) const SUBSCRIPTIONS: &str = "`mqtt.max_subscriptions`";
 pub(crate) const SUBSCRIPTIONS_TOGETHER: &str =
     "`tenants.max_subscriptions` or `zones.NAME.limits.max_subscriptions`";
+pub(crate) const SUBSCRIPTIONS_WILDCARD: &str = "`mqtt.max_wildcard_subscriptions`";
 pub(crate) const TOPIC: &str = "`mqtt.max_topic_levels` or `mqtt.max_topic_length`";
 
 /// The limit behind a cause that has only one.

@@ -120,6 +120,13 @@ impl Session {
         self.grant()?.tenant.as_deref()
     }
 
+    /// Adds a subscription to its list, unless it is there.
+    pub(crate) fn add_subscription(&mut self, id: SubscriptionId, is_wildcard: bool) {
+        if self.subscriptions.add(id.to_bits()) && is_wildcard {
+            self.subscriptions.count_wildcard(1);
+        }
+    }
+
     /// Tells the client's tenant how many subscriptions it has.
     pub(crate) fn update_tenant(&self) {
         if let Some(permit) = self.permit() {

@@ -97,6 +97,10 @@ impl Engine {
                 Ok(size) => consumed += size,
                 Err(next) => return stop(next),
             }
+            if self.budget.is_spent() {
+                self.budget.renew();
+                break;
+            }
         }
         let next = Next::Again;
         Received { consumed, next }

@@ -4,9 +4,40 @@ use wire_message::{Instant, ShardId};
 
 use super::Engine;
 use super::cluster::AfterBarrier;
-use crate::interface::{Outputs, Publish, RingMessage, RingReply};
+use crate::interface::{Outputs, Publish, PublishBatch, RingMessage, RingReply};
+use crate::routing::{EntryRest, Written};
 
 impl Engine {
+    /// Whether the ring from a shard has had its share of this turn. Its next entry should wait until [`Self::handle_timeout`] has
+    /// changed that; otherwise it costs the rest of the one before it too.
+    #[must_use]
+    #[inline]
+    pub fn defers_entries(&self, from: ShardId) -> bool {
+        self.budget.has_entry_of(from)
+    }
+
+    /// Gives each ring that has yielded one more share.
+    pub(super) fn continue_entries(&mut self, now: Instant, out: &mut Outputs) {
+        for _ in 0..self.budget.deferred_entries() {
+            match self.budget.take_entry() {
+                None => return,
+                Some((from, EntryRest::Packets(packets, done))) => {
+                    self.batch_forwarded(from, packets, done, now, out);
+                }
+                Some((from, EntryRest::Publishes(rest, written))) => {
+                    self.publishes_forwarded(from, rest, written, now, out);
+                }
+            }
+        }
+    }
+
+    #[cold]
+    fn finish_entry(&mut self, from: ShardId, now: Instant, out: &mut Outputs) {
+        while self.defers_entries(from) {
+            self.continue_entries(now, out);
+        }
+    }
+
     // It is large, and would cost all inputs a frame as large as its own.
     #[inline(never)]
     pub(super) fn handle_entry(
@@ -16,6 +47,9 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
+        if self.defers_entries(from) {
+            self.finish_entry(from, now, out);
+        }
         self.clients.store.count_received(from);
         match entry {
             RingMessage::Adopt(_) => {
@@ -39,19 +73,13 @@ impl Engine {
             RingMessage::NodeBack(peer) => self.compare_replicas_anew(peer),
             RingMessage::NodeInterest(update) => self.handle_interest(*update, out),
             RingMessage::Presence(interested) => self.change_presence(&interested, from),
-            RingMessage::Packets(packets) => {
-                let sent = self.clients.counters.messages_sent;
-                let unwanted = self.packets_forwarded(&packets.borrowed(), now, out);
-                if packets.has_guess {
-                    self.clients.counters.messages_dropped += unwanted;
-                    self.clients.counters.messages_dropped_no_subscribers += unwanted;
-                }
-                if !packets.is_far {
-                    self.crossed(packets.received_at, sent, now);
-                }
+            RingMessage::Packets(packets) => self.batch_forwarded(from, packets, 0, now, out),
+            RingMessage::Publish(publish) => {
+                self.publishes_forwarded(from, [publish], Written::default(), now, out);
             }
-            RingMessage::Publish(publish) => self.publishes_forwarded(from, [publish], now, out),
-            RingMessage::Publishes(all) => self.publishes_forwarded(from, all, now, out),
+            RingMessage::Publishes(all) => {
+                self.publishes_forwarded(from, all, Written::default(), now, out);
+            }
             RingMessage::RetainedQuery(id, query) => {
                 self.answer_retained(from, id, *query, now, out);
             }
@@ -72,25 +100,57 @@ impl Engine {
         }
     }
 
-    /// Delivers the messages of one entry.
-    fn publishes_forwarded(
+    /// Delivers the simple publishes of one entry from byte `done` on, as far as the budget goes.
+    #[inline]
+    fn batch_forwarded(
         &mut self,
         from: ShardId,
-        publishes: impl IntoIterator<Item = Publish>,
+        packets: Box<PublishBatch>,
+        done: usize,
         now: Instant,
         out: &mut Outputs,
     ) {
         let sent = self.clients.counters.messages_sent;
-        let (mut is_stored, mut is_urgent, mut received_at) = (false, false, now);
-        for publish in publishes {
-            is_stored |= publish.stored;
-            is_urgent |= publish.stored && publish.urgent;
+        let (unwanted, done) = self.packets_forwarded(&packets.borrowed(), done, now, out);
+        if packets.has_guess {
+            self.clients.counters.messages_dropped += unwanted;
+            self.clients.counters.messages_dropped_no_subscribers += unwanted;
+        }
+        if !packets.is_far {
+            self.crossed(packets.received_at, sent, now);
+        }
+        if self.budget.is_spent() {
+            self.budget
+                .defer_entry(from, EntryRest::Packets(packets, done));
+        }
+    }
+
+    /// Delivers the messages of one entry, as far as the budget goes.
+    fn publishes_forwarded(
+        &mut self,
+        from: ShardId,
+        publishes: impl IntoIterator<Item = Publish>,
+        mut written: Written,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let sent = self.clients.counters.messages_sent;
+        let (mut publishes, mut received_at) = (publishes.into_iter(), now);
+        while let Some(publish) = publishes.next() {
+            written.is_stored |= publish.stored;
+            written.is_urgent |= publish.stored && publish.urgent;
             received_at = publish.message.arrived_at();
             self.forwarded(publish, now, out);
+            if self.budget.is_spent() {
+                let rest = Vec::from_iter(publishes).into_iter();
+                self.budget
+                    .defer_entry(from, EntryRest::Publishes(rest, written));
+                return self.crossed(received_at, sent, now);
+            }
         }
         // Only now: the entry is durable when all that it had written is.
-        if is_stored {
-            self.clients.store.note_written(from, is_urgent);
+        if written.is_stored {
+            self.clients.store.note_written(from, written.is_urgent);
         }
         self.crossed(received_at, sent, now);
     }

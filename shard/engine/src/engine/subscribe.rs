@@ -364,6 +364,11 @@ fn target(text: &str) -> FilterTarget<'_> {
     FilterTarget::parse(text).expect("the text was checked before")
 }
 
+/// Whether a subscription counts towards `wildcard_subscriptions_max`.
+pub(crate) fn counts_as_wildcard(target: FilterTarget<'_>) -> bool {
+    matches!(target, FilterTarget::Shared(..)) || target.filter().is_wildcard()
+}
+
 const fn presence(is_online: bool) -> Presence {
     if is_online {
         Presence::Online

@@ -17,6 +17,8 @@ impl Engine {
     /// Does what is due at `now`. Early or repeated calls are harmless.
     pub fn handle_timeout(&mut self, now: Instant, out: &mut Outputs) {
         self.clients.now = now;
+        self.budget.begin_turn();
+        self.continue_entries(now, out);
         if self.interest_scan_due().is_some_and(|due| due <= now) {
             self.scan_interest(out);
         }
@@ -46,7 +48,7 @@ impl Engine {
     /// When to call [`Self::handle_timeout`]; ask again after every other call.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {
-        let has_changes = self.clients.backpressure.changes() > 0;
+        let has_changes = self.clients.backpressure.changes() + self.budget.deferred_entries() > 0;
         if self.ready_internal() > 0 || has_changes || self.has_turn_to_end() {
             return Some(Instant::ZERO);
         }

@@ -40,6 +40,8 @@ pub struct MqttSettings {
     pub topic_bytes_max: u16,
     /// Subscriptions of one client. More: 0x97.
     pub subscriptions_max: u32,
+    /// Wildcard and shared subscriptions of one client, of which any number can match one topic. More: 0x97.
+    pub wildcard_subscriptions_max: u32,
     /// Whether `$exclusive` subscriptions exist. If not: 0x8F.
     pub exclusive_available: bool,
     /// Cap on every message's life, seconds.
@@ -78,6 +80,7 @@ impl Default for MqttSettings {
             topic_levels_max: 128,
             topic_bytes_max: u16::MAX,
             subscriptions_max: u32::MAX,
+            wildcard_subscriptions_max: 10_000,
             exclusive_available: false,
             message_expiry_max_s: None,
             retry_interval: None,

@@ -184,6 +184,9 @@ impl Shard {
             }
             let mut entries = 0;
             for _ in 0..self.links[index].waiting() {
+                if self.engine.defers_entries(from) {
+                    break;
+                }
                 match self.links[index].entries_in.pop() {
                     Ok(Carried::Entry(entry)) => {
                         self.tell(Input::Entry { from, entry });

@@ -117,7 +117,7 @@ const fn limit(act: &DeniedAction, reason: ReasonCode) -> &'static str {
             "its zone's connection limit is reached (`zones.NAME.limits.max_connections`)"
         }
         _ => {
-            "the subscription limit of the client, its tenant or its zone is reached (`max_subscriptions`)"
+            "the subscription limit of the client, its tenant or its zone is reached (`max_subscriptions`, `max_wildcard_subscriptions`)"
         }
     }
 }

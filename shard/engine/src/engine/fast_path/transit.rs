@@ -10,14 +10,16 @@ use crate::interface::{Outputs, PublishBatchRef};
 use crate::routing::{Envelope, Receivers};
 
 impl Engine {
-    /// Delivers publishes that another shard sent to sessions of this one. Returns how many matched no filter.
+    /// Delivers publishes that another shard sent to sessions of this one, from byte `done` on and until the budget is spent.
+    /// Returns how many matched no filter, and the byte that it has come to.
     pub(crate) fn packets_forwarded(
         &mut self,
         packets: &PublishBatchRef<'_>,
+        mut done: usize,
         now: Instant,
         out: &mut Outputs,
-    ) -> u64 {
-        let (mut done, mut unwanted) = (0, 0);
+    ) -> (u64, usize) {
+        let mut unwanted = 0;
         while let Some((plain, packet)) = packets.parse(done) {
             if let Some((size, dropped)) =
                 self.packet_forwarded(packets, done, (packet, &plain), out)
@@ -27,9 +29,12 @@ impl Engine {
             } else {
                 self.forwarded_on_general_path(packets, &plain, now, out);
                 done += packet.len();
+                if self.budget.is_spent() {
+                    break;
+                }
             }
         }
-        unwanted
+        (unwanted, done)
     }
 
     /// Delivers one of them, which begins at byte `at`, with those like it that follow, and gives their size and

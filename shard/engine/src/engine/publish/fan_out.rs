@@ -47,6 +47,7 @@ impl Engine {
         if matches.is_empty() || self.is_expired(envelope.message(), now) {
             return !matches.is_empty();
         }
+        self.budget.charge(matches.len());
         let merges = self.clients.settings.mqtt.overlap == Overlap::One;
         let mut refused = core::mem::take(&mut self.refused);
         let mut scratch = core::mem::take(&mut self.receivers);
@@ -169,6 +170,7 @@ impl Engine {
         if picks.is_empty() || self.is_expired(envelope.message(), now) {
             return served;
         }
+        self.budget.charge(picks.len());
         for pick in picks {
             let group = self.router.index().group_by_hash(pick.hash);
             let connected = group.is_some_and(|id| self.router.index().group(id).online() > 0);

@@ -232,6 +232,7 @@ impl Engine {
         if groups.is_empty() {
             return;
         }
+        self.budget.charge(groups.len());
         let served = served(envelope.witnesses(), groups);
         for group in groups.iter().filter(|group| !served.contains(&group.hash)) {
             if let Scope::Group(only) = scope

@@ -10,6 +10,7 @@ use wire_message::{FilterTarget, Instant, PublisherId, ShardId, TopicFilter};
 use crate::clients::{Session, UNARMED, from_record};
 use crate::engine::Engine;
 use crate::engine::connect::RECORD_DUE;
+use crate::engine::subscribe::counts_as_wildcard;
 use crate::interface::{Interested, Outputs, Retaining};
 use crate::key::SessionKey;
 
@@ -150,7 +151,7 @@ impl Engine {
         let filters = self.router.index_mut();
         let subscribed = filters.subscribe(target, index, subscription);
         if let Some(session) = self.clients.sessions.get_mut(key) {
-            session.subscriptions.add(subscribed.id.to_bits());
+            session.add_subscription(subscribed.id, counts_as_wildcard(target));
         }
         if subscribed.replaced.is_some() {
             return;

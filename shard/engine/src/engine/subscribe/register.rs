@@ -4,10 +4,10 @@ use shard_topics::{RetainHandling, SessionIndex, Subscription, SubscriptionId};
 use wire_message::{FilterTarget, Instant, Qos, TopicFilter};
 use wire_mqtt::{Packet, ReasonCode, ReasonCodes, ReasonProperties, Suback};
 
-use super::{Item, Progress, target};
+use super::{Item, Progress, counts_as_wildcard, target};
 use crate::access::AclRequest;
 use crate::admission::TenantPermit;
-use crate::clients::{Wait, is_owed, limit};
+use crate::clients::{Clients, Wait, is_owed, limit};
 use crate::engine::Engine;
 use crate::engine::events::{is_system, text_as_indexed};
 use crate::interface::{DeniedAction, DenyReason, Interested, MemoryPressure, Outputs};
@@ -33,15 +33,11 @@ impl Engine {
     /// Tells operators of a client that has as many subscriptions as it may, or as there is memory for.
     fn report_full(&mut self, session: SessionKey, text: &str, qos: Qos, out: &mut Outputs) {
         let clients = &mut self.clients;
-        let own_max = clients.mqtt_of(session).subscriptions_max as usize;
-        let has = clients.sessions.get(session);
-        let has = has.map(|it| it.subscriptions.len());
+        let own = clients.reached_subscription_limit(session, target(text));
         let limit = if clients.lacks_memory(MemoryPressure::High) {
             limit::MEMORY
-        } else if has >= Some(own_max) {
-            limit::SUBSCRIPTIONS
         } else {
-            limit::SUBSCRIPTIONS_TOGETHER
+            own.unwrap_or(limit::SUBSCRIPTIONS_TOGETHER)
         };
         clients.note_limit(session, limit, Some(text));
         let filter = clients.visible(session, text).into();
@@ -61,7 +57,7 @@ impl Engine {
         subscription.persistent = self.clients.stored(session_key).is_some();
         let target = target(&text);
         let index = SessionIndex(session_key.index());
-        let limit = self.clients.mqtt_of(session_key).subscriptions_max as usize;
+        let limit = self.clients.reached_subscription_limit(session_key, target);
         let Some(session) = self.clients.sessions.get_mut(session_key) else {
             // The session ended while its claim was under way.
             if subscription.exclusive {
@@ -73,7 +69,7 @@ impl Engine {
         let known = known.is_some_and(|id| self.router.index().subscription(id, index).is_some());
         let has_room = known
             || self.clients.memory.pressure() == MemoryPressure::Normal
-                && session.subscriptions.len() < limit
+                && limit.is_none()
                 && session.permit().is_none_or(TenantPermit::add_subscription);
         if !has_room {
             self.report_full(session_key, &text, subscription.qos, out);
@@ -99,7 +95,7 @@ impl Engine {
         };
         let filters = self.router.index_mut();
         let subscribed = filters.subscribe(target, index, subscription);
-        session.subscriptions.add(subscribed.id.to_bits());
+        session.add_subscription(subscribed.id, counts_as_wildcard(target));
         if let Some(replays) = session.replays_mut() {
             replays.replace(subscribed.id);
         }
@@ -234,5 +230,21 @@ impl Engine {
             let filter: TopicFilter = target(&item.text).filter().to_owned();
             self.start_replay(session, id, filter, item.subscription);
         }
+    }
+}
+
+impl Clients {
+    /// The limit of its own that keeps a session from having one more subscription, if any does.
+    fn reached_subscription_limit(
+        &self,
+        key: SessionKey,
+        target: FilterTarget<'_>,
+    ) -> Option<&'static str> {
+        let (mqtt, has) = (self.mqtt_of(key), &self.sessions.get(key)?.subscriptions);
+        if has.len() >= mqtt.subscriptions_max as usize {
+            return Some(limit::SUBSCRIPTIONS);
+        }
+        let is_full = has.wildcards() >= mqtt.wildcard_subscriptions_max;
+        (is_full && counts_as_wildcard(target)).then_some(limit::SUBSCRIPTIONS_WILDCARD)
     }
 }

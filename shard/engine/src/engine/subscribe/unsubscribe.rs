@@ -136,8 +136,13 @@ impl Engine {
         });
         let online = member.is_some_and(|member| member.online);
         let presence = super::presence(online);
-        let interested = Interested::new(self.router.index().target(id), mark, presence);
+        let target = self.router.index().target(id);
+        let is_wildcard = super::counts_as_wildcard(target);
+        let interested = Interested::new(target, mark, presence);
         let gone = self.router.index_mut().unsubscribe(id, index)?;
+        if is_wildcard && let Some(session) = self.clients.sessions.get_mut(key) {
+            session.subscriptions.count_wildcard(-1);
+        }
         if gone.subscription.exclusive {
             self.give_back(interested.filter.clone(), index, out);
         }

@@ -164,6 +164,9 @@ impl Engine {
             let mut route = inbound_link.route.take();
             if self.send_arrival(key, &mut arrival, &mut route, now, out) {
                 self.note_sent(key, arrival.number, arrival.waits);
+                if self.budget.is_spent() {
+                    break;
+                }
                 continue;
             }
             if let Some(inbound_link) = self.cluster.inbound_links.get_mut(&key) {
@@ -271,6 +274,10 @@ impl Engine {
                 }
             }
             *done += packet.len();
+            if self.budget.is_spent() {
+                self.internal.wake(passage.key);
+                return false;
+            }
         }
     }
 

@@ -28,6 +28,9 @@ impl Engine {
 
     /// Takes the engine's own publishes on as far as they go, within a budget.
     pub(crate) fn run_internal(&mut self, now: Instant, out: &mut Outputs) {
+        if self.budget.internal_waits() {
+            return;
+        }
         for _ in 0..PUMP_MESSAGES_MAX {
             let Some(turn) = self.internal.ready.pop_front() else {
                 return;
@@ -36,6 +39,9 @@ impl Engine {
                 Ready::Connection(key) => self.resume_behind_will(key, out),
                 Ready::InboundLink(key) => self.run_inbound_link(key, now, out),
                 Ready::Item(key) => self.run_item(key, now, out),
+            }
+            if self.budget.is_spent() {
+                return self.budget.defer_internal();
             }
         }
     }

@@ -1,0 +1,95 @@
+//! Yielding by work done: a message can match thousands of filters, so a count of messages does not bound a turn.
+
+use std::collections::VecDeque;
+use std::vec;
+
+use wire_message::ShardId;
+
+use crate::interface::{Publish, PublishBatch};
+use crate::limits::{MATCHES_FREE_MAX, MATCHES_PER_TURN_MAX};
+
+/// The matches since a source of messages last yielded, and the work that waits for the next turn.
+#[derive(Debug, Default)]
+pub(crate) struct MatchBudget {
+    spent: usize,
+    /// At most one for each ring.
+    rests: VecDeque<(ShardId, EntryRest)>,
+    /// Whether internal publishes and other nodes' frames have yielded.
+    internal_waits: bool,
+}
+
+/// What is left of a ring entry that has yielded. It may be empty, and still makes the ring's next entry wait.
+#[derive(Debug)]
+pub(crate) enum EntryRest {
+    /// The packets from this byte on.
+    Packets(Box<PublishBatch>, usize),
+    /// These publishes, and what those before them have written.
+    Publishes(vec::IntoIter<Publish>, Written),
+}
+
+/// What the publishes of one ring entry have written.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Written {
+    /// The sender waits to hear that the entry is durable.
+    pub(crate) is_stored: bool,
+    /// A client waits for that.
+    pub(crate) is_urgent: bool,
+}
+
+impl MatchBudget {
+    /// Counts the filters or groups that one message has matched.
+    #[inline]
+    pub(crate) const fn charge(&mut self, matches: usize) {
+        if matches > MATCHES_FREE_MAX {
+            self.spent += matches;
+        }
+    }
+
+    /// Whether the source at hand is to yield.
+    #[inline]
+    pub(crate) const fn is_spent(&self) -> bool {
+        self.spent >= MATCHES_PER_TURN_MAX
+    }
+
+    /// The source at hand yields, and the next one begins afresh.
+    pub(crate) const fn renew(&mut self) {
+        self.spent = 0;
+    }
+
+    /// The ring from a shard yields.
+    pub(crate) fn defer_entry(&mut self, from: ShardId, rest: EntryRest) {
+        self.renew();
+        self.rests.push_back((from, rest));
+    }
+
+    /// How many rings have yielded.
+    #[inline]
+    pub(crate) fn deferred_entries(&self) -> usize {
+        self.rests.len()
+    }
+
+    /// Whether the ring from this shard has yielded.
+    #[inline]
+    pub(crate) fn has_entry_of(&self, from: ShardId) -> bool {
+        !self.rests.is_empty() && self.rests.iter().any(|(shard, _)| *shard == from)
+    }
+
+    /// Takes the rest that has waited longest.
+    pub(crate) fn take_entry(&mut self) -> Option<(ShardId, EntryRest)> {
+        self.rests.pop_front()
+    }
+
+    /// Internal publishes and other nodes' frames yield until [`Self::begin_turn`].
+    pub(crate) const fn defer_internal(&mut self) {
+        self.renew();
+        self.internal_waits = true;
+    }
+
+    pub(crate) const fn internal_waits(&self) -> bool {
+        self.internal_waits
+    }
+
+    pub(crate) const fn begin_turn(&mut self) {
+        self.internal_waits = false;
+    }
+}

@@ -1,0 +1,33 @@
+//! The in-flight window is bounded in bytes.
+
+use shard_session::limits::WINDOW_BYTES_MAX;
+use wire_message::Qos;
+use wire_mqtt::Version;
+
+use super::harness::{Broker, Client};
+
+fn packet_ids(broker: &mut Broker, client: Client) -> Vec<u16> {
+    let mut ids = Vec::new();
+    broker.take_publishes(client, |it| {
+        ids.extend(it.packet_id.map(wire_mqtt::PacketId::value))
+    });
+    ids
+}
+
+#[test]
+fn large_messages_wait_until_earlier_ones_are_acknowledged() {
+    const FIT: usize = 32;
+    let mut broker = Broker::new();
+    let subscriber = broker.subscriber("s", "t", Qos::AtLeastOnce);
+    let publisher = broker.client(Version::V5, "p");
+    let payload = "x".repeat(WINDOW_BYTES_MAX / FIT);
+    for _ in 0..FIT + 2 {
+        broker.publish(publisher, "t", &payload, Qos::AtLeastOnce);
+    }
+    let sent = packet_ids(&mut broker, subscriber);
+    assert_eq!(sent.len(), FIT);
+    for (id, follow) in sent.into_iter().zip([1, 1, 0]) {
+        broker.puback(subscriber, id);
+        assert_eq!(packet_ids(&mut broker, subscriber).len(), follow);
+    }
+}
