@@ -140,7 +140,7 @@ impl BackendQuery {
     ) -> Result<Request, Option<Effect>> {
         let who = asker.who();
         let facts = Facts {
-            client: asker.client.as_str(),
+            client: who.client,
             // Anybody can call himself anything.
             username: asker.username.as_deref().filter(|_| asker.is_user),
             password: None,

@@ -39,6 +39,7 @@ pub(crate) fn check(config: &Config, values: &[Effective]) -> Vec<Finding> {
     cluster(config, &mut findings);
     listeners(config, &mut findings);
     zones(&mut findings, config);
+    tenants(config, &mut findings);
     priorities(config, &mut findings);
     auto_subscribe(config, &mut findings);
     rewrite(config, &mut findings);
@@ -166,6 +167,18 @@ fn zones(findings: &mut Findings<'_>, config: &Config) {
     for (own, common) in differing {
         let problem = format!("cannot be overridden in a zone; set `{common}`");
         findings.add(&own, &problem);
+    }
+}
+
+fn tenants(config: &Config, findings: &mut Findings<'_>) {
+    if config.tenants.isolated_by() == Some("") {
+        findings.add("tenants.isolate", "requires `tenants.attribute`");
+    }
+    for (name, zone) in &config.zones.0 {
+        if zone.limits.isolate.chosen().is_some() {
+            let own = format!("zones.{}.limits.isolate", segment(name));
+            findings.add(&own, "is valid only in `tenants`");
+        }
     }
 }
 

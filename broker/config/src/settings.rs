@@ -69,6 +69,7 @@ impl Config {
                 .collect(),
             retained: retained(&self.retainer, shards),
             rules_see_mounts: self.authorization.include_mountpoint,
+            tenant_attribute: self.tenants.isolated_by().map(Into::into),
             congestion_patience: self.alarms.client_congestion.0,
             overload: self.overload_protection.enable.then_some(OverloadSettings {
                 delay_max: self.overload_protection.max_delay.0,
@@ -112,6 +113,10 @@ impl Config {
         ListenerSettings {
             zone: self.zone(&listener.config.zone),
             zone_name: listener.config.zone.as_str().into(),
+            mountpoint: self
+                .tenants
+                .mount_within(&listener.config.mountpoint)
+                .into(),
             ..engine_listener(listener.to_string(), &listener.config, durability)
         }
     }

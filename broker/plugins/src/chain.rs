@@ -108,7 +108,7 @@ impl AccessHooks for Chain {
             };
             let request = Request {
                 client: Client {
-                    id: asker.client.as_str(),
+                    id: asker.who().client,
                     username: asker.username.as_deref(),
                     peer: Some(asker.peer),
                     attributes: &[],

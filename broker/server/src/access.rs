@@ -137,6 +137,13 @@ fn attributes(config: &Config) -> anyhow::Result<AttributeRules> {
         let added = rules.add(&attribute.set_as_attr, &attribute.expression);
         added.with_context(|| format!("`mqtt.client_attrs_init[{index}]`"))?;
     }
+    let tenant = config.tenants.isolated_by();
+    if let Some(name) = tenant.filter(|name| rules.is_client_chosen(name)) {
+        bail!(
+            "`tenants.isolate`: a client could choose its tenant, because `mqtt.client_attrs_init` computes `{name}` from \
+             `clientid`, `protocol` or a user property; use the user name, the certificate or a token's claim"
+        );
+    }
     Ok(rules)
 }
 

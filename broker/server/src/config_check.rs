@@ -69,6 +69,10 @@ pub(crate) fn problems(config: &Config) -> StartProblems {
             found.errors.push(error);
         }
     }
+    if config.tenants.is_unknowingly_shared() {
+        let warning = "`tenants.isolate` is not set: a client of one tenant can take over the session of another";
+        found.warnings.push(warning.to_owned());
+    }
     // A node starts without its seeds, and keeps watching the file.
     let seeds = &config.cluster.seeds_file;
     if !seeds.is_empty()

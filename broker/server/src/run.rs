@@ -314,6 +314,7 @@ async fn control(
     }
     telemetry::start(config, &control, false)?;
     startup_log::listeners(&node.listeners, config);
+    startup_log::tenants(config);
     if let Some(address) = control.api {
         api_keys.write(&format!("{scheme}://{address}"))?;
         info!(code = "control_open", %address, port = address.port(), "API listener is open");

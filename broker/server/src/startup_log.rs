@@ -55,6 +55,17 @@ pub(crate) fn limits(open_files: OpenFiles, config: &Config) {
     }
 }
 
+/// Warns of tenants that share client IDs, unless the operator has chosen that.
+pub(crate) fn tenants(config: &Config) {
+    if config.tenants.is_unknowingly_shared() {
+        warn!(
+            code = "tenants_not_isolated",
+            to_isolate_them_set = "tenants.isolate = true",
+            "Tenants share client IDs: a client of one tenant can take over the connection and session of another"
+        );
+    }
+}
+
 /// Where clients connect, who can, and how to let others in.
 pub(crate) fn listeners(bound: &[BoundListener], config: &Config) {
     for listener in bound {

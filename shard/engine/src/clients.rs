@@ -25,6 +25,7 @@ mod rewrite;
 mod session;
 
 mod tap;
+mod tenants;
 mod timer;
 mod zones;
 
@@ -46,6 +47,7 @@ use self::memory::MemoryGuard;
 use self::persistent::Writing;
 
 use self::tap::Tap;
+use self::tenants::TenantSessions;
 use crate::access::Authorizer;
 use crate::admission::Admission;
 use crate::interface::{Evacuation, Outputs};
@@ -73,6 +75,7 @@ pub(crate) use self::rewrite::{
 };
 pub(crate) use self::session::{Identity, Redispatch, Session};
 pub(crate) use self::tap::{Dropped, EventClient, Hooked, describe};
+pub(crate) use self::tenants::Tenancy;
 pub(crate) use self::timer::TimerId;
 
 /// A shard's connections and sessions, with the state that operations on them need.
@@ -113,6 +116,7 @@ pub(crate) struct Clients {
     pub(crate) queued: u64,
     /// Indices: half as large as keys, and who is listed exists.
     by_id: Table<u32>,
+    pub(crate) of_tenants: TenantSessions,
 }
 
 impl Clients {
@@ -145,6 +149,7 @@ impl Clients {
             live: 0,
             queued: 0,
             by_id: Table::new(),
+            of_tenants: TenantSessions::default(),
         }
     }
 
@@ -179,6 +184,9 @@ impl Clients {
         let hash = self.seed.hash(session.client.as_str().as_bytes());
         let key = self.sessions.insert(session);
         let (sessions, seed) = (&self.sessions, self.seed);
+        if let Some(session) = sessions.get(key) {
+            self.of_tenants.insert(&session.client, key, seed);
+        }
         let rehash = |index: &u32| {
             let (_, session) = sessions.at(*index).expect("a listed session exists");
             seed.hash(session.client.as_str().as_bytes())
@@ -192,6 +200,7 @@ impl Clients {
         let session = self.sessions.remove(key)?;
         self.cluster.dedup_mut().end(key);
         self.backpressure.recheck(key);
+        self.of_tenants.remove(&session.client, key, self.seed);
         let hash = self.seed.hash(session.client.as_str().as_bytes());
         let entry = self.by_id.find_entry(hash, |index| *index == key.index());
         entry.expect("every session is listed").remove();

@@ -59,6 +59,8 @@ pub struct Settings {
     pub congestion_patience: Duration,
     /// Whether rules for topics see them with the mount point of the client in front.
     pub rules_see_mounts: bool,
+    /// The client attribute that names a tenant, if tenants are isolated: each has its own client IDs and topics.
+    pub tenant_attribute: Option<Box<str>>,
     /// When a shard takes no new clients because it can't keep up; `None`: never.
     pub overload: Option<OverloadSettings>,
     /// What decides about clients until [`crate::ControlInput::Access`] brings something else.
@@ -109,6 +111,7 @@ impl Default for Settings {
             route_cache_topics: 65_536,
             congestion_patience: Duration::from_mins(1),
             rules_see_mounts: false,
+            tenant_attribute: None,
             overload: Some(OverloadSettings::default()),
             access: Arc::new(Open),
             rules: Arc::default(),

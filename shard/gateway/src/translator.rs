@@ -1,6 +1,7 @@
 //! The two traits that a protocol implements.
 
 use core::fmt::Debug;
+use core::net::IpAddr;
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
@@ -51,6 +52,12 @@ pub trait Translator: Send {
     /// Handles the end of the current MQTT connection, which the broker closed or refused to open.
     /// A CONNACK or DISCONNECT with the reason, if there is one, was delivered before.
     fn disconnected(&mut self, context: &mut Context<'_>);
+
+    /// Whether a datagram that [`Route::Client`] addresses to this client ID is from this device. Clients of several
+    /// tenants can have the same ID, and only one that recognizes the datagram gets it. Not asked on streams.
+    fn recognizes(&self, _datagram: &[u8], _sender: IpAddr) -> bool {
+        false
+    }
 
     /// Whether a stream should not be read until the broker has answered. Not asked on datagrams.
     fn is_congested(&self) -> bool {

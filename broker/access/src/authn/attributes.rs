@@ -43,6 +43,18 @@ impl AttributeRules {
         self.0.iter().any(|(made, _)| **made == *name)
     }
 
+    /// Whether a client can choose the attribute without proof: by its client ID, its protocol version or a user property.
+    #[must_use]
+    pub fn is_client_chosen(&self, name: &str) -> bool {
+        let mut chosen = Vec::new();
+        for (made, text) in &self.0 {
+            if text.is_client_chosen(&chosen) {
+                chosen.push(&**made);
+            }
+        }
+        chosen.contains(&name)
+    }
+
     /// What can be said of a client that has proved nothing yet, for those who are asked about it.
     #[must_use]
     pub fn claimed(&self, auth: &AuthRequest<'_>) -> ClientAttributes {

@@ -1,4 +1,4 @@
-//! `tenants`: limits that clients share.
+//! `tenants`: isolation, and limits that clients share.
 
 use crate::field::section;
 use crate::value::{Auto, ByteCount, ByteRate, Limit, Rate};
@@ -9,6 +9,9 @@ section! {
         /// Client attribute that identifies the tenant, such as `tenant`; see `mqtt.client_attrs_init`. The limits of this section apply to
         /// all clients of a tenant together, per node. Clients without the attribute are not limited. Empty: no tenants.
         attribute: String = "",
+        /// Give each tenant its own client IDs, topics, retained and delayed messages, wills and shared subscriptions, on every listener
+        /// and gateway. Clients without a tenant are refused, except superusers. `auto`: `false`, with a warning if `attribute` is set.
+        isolate: Auto<bool> = "auto",
         /// Maximum number of concurrent connections per tenant. Further ones get 0x97, Quota exceeded.
         max_connections: Limit<u32> = "infinity"; in "1..infinity",
         /// Connection rate limit per tenant. Excess attempts get 0x9F, Connection rate exceeded.

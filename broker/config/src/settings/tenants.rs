@@ -6,6 +6,27 @@ use super::rates::{byte_rate, count_rate, deliveries};
 use crate::TenantsConfig;
 
 impl TenantsConfig {
+    /// The attribute that names a client's tenant, if tenants are isolated.
+    #[must_use]
+    pub fn isolated_by(&self) -> Option<&str> {
+        (self.isolate.chosen() == Some(true)).then_some(&self.attribute)
+    }
+
+    /// Whether there are tenants, and the operator has not said whether to isolate them.
+    #[must_use]
+    pub fn is_unknowingly_shared(&self) -> bool {
+        !self.attribute.is_empty() && self.isolate.chosen().is_none()
+    }
+
+    /// A listener's mount point, without the tenant's own if it begins with that: isolation adds it anyway.
+    pub(super) fn mount_within<'m>(&self, mountpoint: &'m str) -> &'m str {
+        let own = |attribute| format!("tenants/${{client_attrs.{attribute}}}/");
+        let rest = self
+            .isolated_by()
+            .and_then(|it| mountpoint.strip_prefix(&own(it)));
+        rest.unwrap_or(mountpoint)
+    }
+
     /// What holds for each tenant.
     #[must_use]
     pub fn settings(&self) -> TenantSettings {

@@ -58,7 +58,7 @@ pub(crate) fn authorization(
     wish: &AclRequest,
 ) -> AccessRequest {
     let client = Client {
-        id: asker.client.as_str(),
+        id: asker.who().client,
         username: asker.username.as_deref(),
         peer: Some(asker.peer),
         attributes: &[],

@@ -272,7 +272,7 @@ def token(secret, **claims):
 def test_an_attribute_places_a_client_and_counts_for_its_tenant(start, tmp_path):
     attributes = [{"set_as_attr": "tenant", "expression": "nth(1, tokens(username, '-'))"}, {"set_as_attr": "site", "expression": "user_property.site"}]
     rules = "deny attribute site south publish secret\nallow all publish,subscribe ${client_attrs.site}/#, secret\n"
-    tenants = {"tenants.attribute": "tenant", "tenants.max_connections": 2, "listeners.tcp.default.mountpoint": "of/${client_attrs.tenant}/"}
+    tenants = {"tenants.attribute": "tenant", "tenants.isolate": False, "tenants.max_connections": 2, "listeners.tcp.default.mountpoint": "of/${client_attrs.tenant}/"}
     files = Files(start, tmp_path, rules, **{"mqtt.client_attrs_init": attributes}, **tenants)
     files.users.write_text("".join(f"{name}:$plain$x\n" for name in ("acme-1", "acme-2", "globex-1", "-")))
     files.reload()

@@ -31,7 +31,7 @@ def test_an_attribute_that_nobody_makes_is_told_at_the_start(idle, tmp_path):
 
 
 def test_clients_of_a_tenant_share_subscriptions_and_the_rate_at_which_they_come(start):
-    limits = {"tenants.attribute": "site", "tenants.max_subscriptions": 2, "tenants.max_conn_rate": "3/1h"}
+    limits = {"tenants.attribute": "site", "tenants.isolate": False, "tenants.max_subscriptions": 2, "tenants.max_conn_rate": "3/1h"}
     broker = start({"node.shards": 2, "mqtt.client_attrs_init": SITE} | limits)
 
     def of(site):

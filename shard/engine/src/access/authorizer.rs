@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use wire_message::Seed;
+use store_model::UnixMillis;
+use wire_message::{ClientId, Seed};
+use wire_mqtt::ReasonCode;
 
 use super::cache::AclCache;
 use super::{Access, AclAction, Principal};
@@ -45,6 +47,17 @@ impl Authorizer {
 
     pub(crate) fn policy(&self) -> &dyn Access {
         &*self.policy
+    }
+
+    /// Why a tenant's client has to go, judged by the ID of its session: operators see that one, and ban it.
+    pub(crate) fn expels_session(
+        &self,
+        who: &Principal<'_>,
+        session: &ClientId,
+        now: UnixMillis,
+    ) -> Option<ReasonCode> {
+        let client = Some(session.as_str()).filter(|client| *client != who.client)?;
+        self.policy.expels(&Principal { client, ..*who }, now)
     }
 
     pub(crate) const fn cache_mut(&mut self) -> &mut AclCache {

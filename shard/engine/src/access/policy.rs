@@ -8,7 +8,7 @@ use core::net::IpAddr;
 use std::sync::Arc;
 
 use store_model::UnixMillis;
-use wire_message::Qos;
+use wire_message::{ClientId, Qos};
 use wire_mqtt::{Connect, ReasonCode};
 
 use super::attributes::ClientAttributes;
@@ -19,7 +19,7 @@ use crate::limits::DECISIONS_PER_CLIENT_MAX;
 /// A client as ACL rules see it.
 #[derive(Clone, Copy, Debug)]
 pub struct Principal<'a> {
-    /// Client id.
+    /// Client id, without its tenant.
     pub client: &'a str,
     /// What it calls itself, if anything.
     pub username: Option<&'a str>,
@@ -177,7 +177,7 @@ pub struct Grant {
     pub is_user: bool,
     /// What the client is called from here on, in place of what it calls itself; empty: nothing.
     pub username: Option<Box<str>>,
-    /// Stands in place of the client id in CONNECT.
+    /// Stands in place of the client id in CONNECT. For a client of an isolated tenant, the shard puts its own ID here.
     pub client_id: Option<Box<str>>,
     /// The client may do everything.
     pub superuser: bool,
@@ -198,6 +198,13 @@ pub struct Grant {
 }
 
 impl Grant {
+    /// The ID that a client with this grant knows itself by, given that of its session.
+    #[inline]
+    pub(crate) fn own_id<'a>(grant: Option<&'a Self>, session: &'a str) -> &'a str {
+        let own = grant.and_then(|grant| grant.client_id.as_deref());
+        own.unwrap_or(session)
+    }
+
     /// `connect` with the user name that counts.
     pub(crate) fn apply<'a>(&'a self, connect: &Connect<'a>) -> Connect<'a> {
         let username = match self.username.as_deref() {
@@ -239,6 +246,16 @@ impl Granted {
         self.more.as_ref()?.client_id.as_deref()
     }
 
+    /// The ID that the client knows itself by, given that of its session.
+    pub(crate) fn own_id<'a>(&'a self, session: &'a ClientId) -> &'a str {
+        Grant::own_id(self.more.as_deref(), session.as_str())
+    }
+
+    /// Remembers the client's own ID, because its session gets another.
+    pub(crate) fn set_own_id(&mut self, client: &ClientId) {
+        Arc::make_mut(self.more.get_or_insert_default()).client_id = Some(client.as_str().into());
+    }
+
     /// What is known of the client under that name.
     pub(crate) fn attribute(&self, name: &str) -> Option<&str> {
         self.more.as_ref()?.attributes.find(name)
@@ -248,6 +265,7 @@ impl Granted {
     pub(crate) fn keep(&mut self, before: &Grant) {
         let grant = Arc::make_mut(self.more.get_or_insert_default());
         grant.attributes.clone_from(&before.attributes);
+        grant.client_id.clone_from(&before.client_id);
         grant.tenant.clone_from(&before.tenant);
     }
 }

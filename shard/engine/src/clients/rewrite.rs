@@ -131,7 +131,7 @@ impl Clients {
         let Some(session) = self.sessions.get(key) else {
             return Cow::Borrowed(text);
         };
-        let client = (session.client.as_str(), session.username().unwrap_or(""));
+        let client = (session.own_id(), session.username().unwrap_or(""));
         let rules = &self.settings.rewrite;
         named(rules, session.mount(), text, action, client)
     }

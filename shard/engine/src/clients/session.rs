@@ -100,6 +100,11 @@ impl Session {
             .map_or("", |extras| &extras.identity.mount)
     }
 
+    /// The ID that the client knows itself by, while it is connected: without its tenant.
+    pub(crate) fn own_id(&self) -> &str {
+        Grant::own_id(self.grant(), self.client.as_str())
+    }
+
     /// The user name.
     pub(crate) fn username(&self) -> Option<&str> {
         self.extras.as_ref()?.identity.username.as_deref()
@@ -153,7 +158,7 @@ impl Session {
     ) -> Principal<'a> {
         let listener = listeners.of(connection.listener);
         Principal {
-            client: self.client.as_str(),
+            client: self.own_id(),
             username: self.username(),
             is_user: self.is_user(),
             address: connection.peer.ip(),

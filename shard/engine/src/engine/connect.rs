@@ -61,7 +61,7 @@ impl Engine {
                 return self.refuse_client(key, (connect, &client), reason, now, out);
             }
         };
-        let client = self.client_id(key, transport_info, &terms);
+        let mut client = self.client_id(key, transport_info, &terms);
         let home = ClientId::home(client.as_str(), self.info.shards, self.info.seed);
         if home != self.info.shard {
             return self.send_home(key, home, out);
@@ -72,7 +72,7 @@ impl Engine {
             self.clients.deny_will(asker, will, reason, out);
             return self.refuse_client(key, (connect, &client), reason, now, out);
         }
-        let granted = match self.let_in(key, connect, &client, transport_info, out) {
+        let granted = match self.let_in(key, connect, &mut client, transport_info, out) {
             None => return Step::Parked,
             Some(Err(reason)) => {
                 return self.refuse_client(key, (connect, &client), reason, now, out);
@@ -81,7 +81,7 @@ impl Engine {
         };
         let renamed = granted.clone();
         let connect = &renamed.apply(connect);
-        if let Some(reason) = self.deny_reason(key, connect, &terms, &client) {
+        if let Some(reason) = self.deny_reason(key, connect, &terms, (&client, &granted)) {
             return self.send_back(key, connect, (&client, &granted), reason, now, out);
         }
         if self.cluster.is_joined() && !self.holds_claim(key, &client, terms.clean_start, now, out)
@@ -134,7 +134,7 @@ impl Engine {
         key: ConnectionKey,
         connect: &Connect<'_>,
         terms: &Negotiated<'_>,
-        client: &ClientId,
+        (client, granted): (&ClientId, &Granted),
     ) -> Option<ReasonCode> {
         if self.clients.lacks_memory_for(client) {
             return Some(ReasonCode::ServerBusy);
@@ -142,7 +142,8 @@ impl Engine {
         let late = self.is_too_late(terms);
         late.or_else(|| {
             let takes_all = terms.packet_bytes_max == u32::MAX;
-            let is_told = takes_all || self.takes_connack(key, connect, terms, client);
+            let is_told =
+                takes_all || self.takes_connack(key, connect, terms, granted.own_id(client));
             (!is_told).then_some(ReasonCode::PacketTooLarge)
         })
     }
@@ -153,7 +154,7 @@ impl Engine {
         key: ConnectionKey,
         connect: &Connect<'_>,
         terms: &Negotiated<'_>,
-        client: &ClientId,
+        client: &str,
     ) -> bool {
         let pending = self.clients.pending(key);
         let exchange = pending.and_then(|it| it.exchange.as_ref());

@@ -176,7 +176,7 @@ pub enum AclTrigger {
 /// An owned [`Principal`](crate::Principal), for requests to the control plane.
 #[derive(Clone, Debug)]
 pub struct OwnedPrincipal {
-    /// The client id.
+    /// The ID of the client's session, with its tenant. [`Self::who`] has the one that rules see.
     pub client: ClientId,
     /// What it is called, if anything.
     pub username: Option<Box<str>>,
@@ -214,7 +214,7 @@ impl OwnedPrincipal {
     #[must_use]
     pub fn who(&self) -> Principal<'_> {
         Principal {
-            client: self.client.as_str(),
+            client: Grant::own_id(self.grant.as_deref(), self.client.as_str()),
             username: self.username.as_deref(),
             is_user: self.is_user,
             address: self.peer.ip(),

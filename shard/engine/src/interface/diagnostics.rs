@@ -45,6 +45,8 @@ pub enum DenyReason {
     Pace,
     /// Its names or attributes can't stand where the settings put them into topics.
     Place,
+    /// Tenants are isolated, and it has no valid tenant.
+    Tenant,
     /// Nobody may publish there, whatever the rules say, or it is no topic.
     Topic,
 }

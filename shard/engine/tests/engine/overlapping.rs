@@ -11,7 +11,7 @@ use wire_mqtt::{Connect, FilterRequest, Packet, Publish, ReasonCode, Version};
 use super::clients::{publish_packet, topic};
 use super::harness::{Broker, Client};
 use super::nodes::Nodes;
-use super::troubles::troubles;
+use super::real_clients::troubles;
 
 /// It matches all filters of [`subscribe_overlapping`].
 const TOPIC: &str = "a/a/a/a/a/a/a/a/a/a";

@@ -115,6 +115,10 @@ impl Translator for Client {
         }
     }
 
+    fn recognizes(&self, datagram: &[u8], _: core::net::IpAddr) -> bool {
+        Message::decode(datagram).is_ok_and(|request| self.identity.has_token(&request))
+    }
+
     fn next_timeout(&self) -> Option<Instant> {
         let timeouts = [
             self.upstream.next_timeout(),

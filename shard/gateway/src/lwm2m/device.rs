@@ -35,8 +35,7 @@ impl Translator for Device {
             let Some(request) = reply::first_request(bytes, context) else {
                 return;
             };
-            if !matches!(request.path().as_deref(), Some(["rd", location]) if self.is_at(location))
-            {
+            if !self.is_addressed_by(&request) {
                 return reply::refuse_stranger(&request, Code::NOT_FOUND, context);
             }
             context.rebind();
@@ -76,6 +75,10 @@ impl Translator for Device {
     fn disconnected(&mut self, context: &mut Context<'_>) {
         self.upstream = Upstream::default();
         self.end(Code::SERVICE_UNAVAILABLE, context);
+    }
+
+    fn recognizes(&self, datagram: &[u8], _: core::net::IpAddr) -> bool {
+        Message::decode(datagram).is_ok_and(|request| self.is_addressed_by(&request))
     }
 
     fn next_timeout(&self) -> Option<Instant> {
@@ -367,6 +370,10 @@ impl Device {
         if let Some(request) = self.session.take().and_then(|session| session.request) {
             self.endpoint.respond(&request, response(code), context);
         }
+    }
+
+    fn is_addressed_by(&self, request: &Message) -> bool {
+        matches!(request.path().as_deref(), Some(["rd", location]) if self.is_at(location))
     }
 
     fn is_at(&self, location: &str) -> bool {

@@ -113,6 +113,10 @@ impl Translator for Client {
         self.end_session(0);
     }
 
+    fn recognizes(&self, _: &[u8], sender: IpAddr) -> bool {
+        self.host == Some(sender)
+    }
+
     fn next_timeout(&self) -> Option<Instant> {
         earliest([
             self.lost_at(),

@@ -124,6 +124,37 @@ impl Text {
         };
         (1..=TEXT_BYTES_MAX).contains(&text.len()).then_some(text)
     }
+
+    /// Whether it depends on something that a client states without proof, or on one of the `chosen` attributes.
+    pub(super) fn is_client_chosen(&self, chosen: &[&str]) -> bool {
+        let is_chosen = |text: &Self| text.is_client_chosen(chosen);
+        match self {
+            Self::Attribute(name) => chosen.contains(&&**name),
+            Self::Claim(_) | Self::Literal(_) => false,
+            Self::First(texts) | Self::Joined(texts) => texts.iter().any(is_chosen),
+            Self::Hash(_, text)
+            | Self::Lower(text)
+            | Self::Part(text, ..)
+            | Self::Trimmed(text)
+            | Self::Upper(text)
+            | Self::Without(text, _) => is_chosen(text),
+            Self::Nth(_, list) => {
+                let (List::Groups(text, _) | List::Split(text, _) | List::Tokens(text, _)) =
+                    &**list;
+                is_chosen(text)
+            }
+            Self::OneOf(choice) => {
+                let (condition, one, other) = &**choice;
+                let decides = match condition {
+                    Condition::Matches(text, _) | Condition::There(text) => is_chosen(text),
+                    Condition::Same(left, right) => is_chosen(left) || is_chosen(right),
+                };
+                decides || is_chosen(one) || is_chosen(other)
+            }
+            Self::Property(property) => matches!(property, Property::ClientId | Property::Protocol),
+            Self::UserProperty(_) => true,
+        }
+    }
 }
 
 impl List {

@@ -219,3 +219,27 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn what_a_client_states_without_proof_is_found_in_any_part_of_an_expression() {
+    for (expression, is_chosen) in [
+        ("nth(1, tokens(username, '-'))", false),
+        ("coalesce(jwt_value(password, 'org'), cn, listener)", false),
+        ("lower(client_attrs.user)", false),
+        ("nth(1, tokens(clientid, '-'))", true),
+        ("coalesce(cn, user_property.tenant)", true),
+        ("iif(str_eq(protocol, '5.0'), 'a', 'b')", true),
+        ("iif(cn, cn, substr(clientid, 0, 4))", true),
+        ("concat(username, hash(sha256, client_attrs.site))", true),
+    ] {
+        let mut rules = AttributeRules::default();
+        for (name, expression) in [
+            ("user", "username"),
+            ("site", "user_property.site"),
+            ("tenant", expression),
+        ] {
+            rules.add(name, expression).expect("valid");
+        }
+        assert_eq!(rules.is_client_chosen("tenant"), is_chosen, "{expression}");
+    }
+}

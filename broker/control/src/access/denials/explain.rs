@@ -86,6 +86,9 @@ fn why(access: &AccessChain, denial: &Denial, request: Option<&AclRequest>) -> S
         (DenyReason::Place, _) => {
             "its name is not valid in a topic or is not authenticated, or it lacks an attribute (`mountpoint`, `auto_subscribe`, `rewrite`)"
         }
+        (DenyReason::Tenant, _) => {
+            "it has no tenant, its tenant's name has one of `/+#:`, or its client ID is too long or reserved (`tenants.isolate`)"
+        }
         (DenyReason::Topic, _) if reason == ReasonCode::NotAuthorized => {
             "topics below `$SYS/` are reserved for the broker, also as the result of `rewrite`"
         }
@@ -157,7 +160,7 @@ pub(crate) fn forbidden(
         DecisionReason::Dynamic(scope, rule) => {
             let name = match scope {
                 RuleScope::All => "",
-                RuleScope::Client => asker.client.as_str(),
+                RuleScope::Client => asker.who().client,
                 RuleScope::User => asker.username.as_deref().unwrap_or_default(),
             };
             format!("built_in_database: `{}`", rule.line(scope, name))

@@ -192,6 +192,7 @@ impl BanStore {
         let address = asker.peer.ip().to_canonical().to_string();
         let names = [
             (BannedBy::ClientId, asker.client.as_str()),
+            (BannedBy::ClientId, asker.who().client),
             (
                 BannedBy::Username,
                 asker.username.as_deref().unwrap_or_default(),

@@ -146,7 +146,9 @@ impl Engine {
         };
         let who = session.who(connection, &self.clients.listeners);
         let time = self.info.clock.at(now);
-        if let Some(reason) = self.clients.authorizer.policy().expels(&who, time) {
+        let authorizer = &self.clients.authorizer;
+        let by_session = || authorizer.expels_session(&who, &session.client, time);
+        if let Some(reason) = authorizer.policy().expels(&who, time).or_else(by_session) {
             self.clients.deny(key, DeniedAction::Stay, reason, out);
             // It would be published when the connection ends.
             let mut lost = self.check_held(key, since, now).lost;
@@ -220,7 +222,7 @@ impl Engine {
             return checked;
         };
         let holder = Placeholders {
-            client: session.client.as_str(),
+            client: session.own_id(),
             username: session.username().unwrap_or(""),
             peer: connection.peer.into(),
             grant: session.grant(),

@@ -66,7 +66,8 @@ impl Engine {
         self.clients.arm_release(session);
         self.clients.write_head(session);
         self.set_will(session, connect, now, out);
-        self.send_connack(key, connect, terms, (client, before), session_present, out);
+        let ids = (client, granted.own_id(client));
+        self.send_connack(key, connect, terms, (ids, before), session_present, out);
         // After CONNACK, which must not wait for this write.
         self.record_will(session, now);
         self.hold_behind_will(key, session, now);
@@ -147,12 +148,15 @@ impl Engine {
         let username = connect.username;
         let (peer, name) = (connection.peer.into(), username.unwrap_or(""));
         let holder = Placeholders {
-            client: client.as_str(),
+            client: granted.own_id(client),
             username: name,
             peer,
             grant: granted.more.as_deref(),
         };
-        let mount = holder.fill(mountpoint).into();
+        let settings = &self.clients.settings;
+        let mount = settings
+            .mount_in_tenant(holder.fill(mountpoint), granted)
+            .into();
         Identity {
             username: username.map(Into::into),
             mount,
@@ -286,7 +290,7 @@ impl Engine {
         key: ConnectionKey,
         connect: &Connect<'_>,
         terms: &Negotiated<'_>,
-        (client, before): (&ClientId, u64),
+        ((client, own_id), before): ((&ClientId, &str), u64),
         session_present: bool,
         out: &mut Outputs,
     ) {
@@ -298,7 +302,7 @@ impl Engine {
         let connack = Connack {
             session_present,
             reason: ReasonCode::Success,
-            properties: terms_told(connect, terms, client, answer.as_deref(), limits),
+            properties: terms_told(connect, terms, own_id, answer.as_deref(), limits),
         };
         self.clients.counters.packets_connack_sent += 1;
         let start = out.bytes.len();
@@ -332,7 +336,7 @@ impl Engine {
         ) else {
             return;
         };
-        let (client, username) = (state.client.as_str(), state.username().unwrap_or(""));
+        let (client, username) = (state.own_id(), state.username().unwrap_or(""));
         let holder = Placeholders {
             client,
             username,
@@ -359,13 +363,13 @@ impl Engine {
 pub(super) fn terms_told<'a>(
     connect: &Connect<'a>,
     terms: &Negotiated<'_>,
-    client: &'a ClientId,
+    client: &'a str,
     answer: Option<&'a [u8]>,
     limits: &'a ConnectLimits,
 ) -> ConnackProperties<'a> {
     let asked = connect.properties.session_expiry_interval_s;
     ConnackProperties {
-        assigned_client_id: terms.client_id.is_none().then(|| client.as_str()),
+        assigned_client_id: terms.client_id.is_none().then_some(client),
         authentication_method: connect.properties.authentication_method,
         authentication_data: answer,
         ..terms.connack_properties(asked, limits)

@@ -6,7 +6,7 @@ use wire_message::ClientId;
 use wire_mqtt::{Connect, ReasonCode, UserProperties};
 
 use crate::access::{AuthDecision, Certificate, CredentialKind, Granted, Principal, TransportInfo};
-use crate::clients::{Authorization, Clients, Wait, limit};
+use crate::clients::{Authorization, Clients, Tenancy, Wait, limit};
 use crate::engine::Engine;
 use crate::interface::{ControlOutput, Credentials, DeniedAction, DenyReason, Outputs};
 use crate::key::ConnectionKey;
@@ -14,15 +14,16 @@ use crate::limits::USER_PROPERTY_BYTES_MAX;
 
 impl Engine {
     /// What comes with a client that may connect and have its will published, or why it may not; `None`
-    /// if that is being asked.
+    /// if that is being asked. `id` becomes that of its session, which differs in an isolated tenant.
     pub(super) fn let_in(
         &mut self,
         key: ConnectionKey,
         connect: &Connect<'_>,
-        client: &ClientId,
+        id: &mut ClientId,
         transport_info: Option<&TransportInfo>,
         out: &mut Outputs,
     ) -> Option<Result<Granted, ReasonCode>> {
+        let client = &*id;
         let nobody = (client, &Granted::default());
         if self.clients.rules.hooks.signals {
             self.clients.signal_connect(key, connect, client.as_str());
@@ -44,7 +45,7 @@ impl Engine {
             let why = (DenyReason::Flapping, ReasonCode::Banned);
             return Some(Err(self.turn_away(key, connect, nobody, why, out)));
         }
-        let granted = match self.authenticated(key, connect, client, transport_info, out)? {
+        let mut granted = match self.authenticated(key, connect, client, transport_info, out)? {
             Ok(granted) => granted,
             Err(reason) => {
                 self.clients.counters.authentication_failure += 1;
@@ -53,10 +54,15 @@ impl Engine {
                 return Some(Err(reason));
             }
         };
+        let in_tenant = match self.id_in_tenant(key, connect, (client, &granted), out) {
+            Ok(in_tenant) => in_tenant,
+            Err(reason) => return Some(Err(reason)),
+        };
         let connect = &granted.apply(connect);
         let user = connect.username.filter(|_| granted.is_user);
         let newcomer = (client, &granted);
-        if self.clients.is_flapping(key, client.as_str(), user) {
+        let session = in_tenant.as_ref().unwrap_or(client);
+        if self.clients.is_flapping(key, session.as_str(), user) {
             let why = (DenyReason::Flapping, ReasonCode::Banned);
             return Some(Err(self.turn_away(key, connect, newcomer, why, out)));
         }
@@ -67,10 +73,47 @@ impl Engine {
         match self.right_to_will(key, connect, client, &granted, out) {
             Authorization::Asked => None,
             Authorization::Known(verdicts) if verdicts.iter().all(Result::is_ok) => {
+                if let Some(in_tenant) = in_tenant {
+                    granted.set_own_id(client);
+                    *id = in_tenant;
+                }
                 Some(Ok(granted))
             }
             Authorization::Known(_) | Authorization::Forfeited => {
                 Some(Err(ReasonCode::NotAuthorized))
+            }
+        }
+    }
+
+    /// The ID of an authenticated client's session, if it belongs to an isolated tenant.
+    ///
+    /// # Errors
+    ///
+    /// What it is told if it needs a tenant and has none, or if that ID is banned.
+    fn id_in_tenant(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        (client, granted): (&ClientId, &Granted),
+        out: &mut Outputs,
+    ) -> Result<Option<ClientId>, ReasonCode> {
+        let tenancy = self.clients.settings.tenancy(client, granted);
+        let connect = &granted.apply(connect);
+        let id = match tenancy {
+            Tenancy::Global => return Ok(None),
+            Tenancy::Refused => {
+                let why = (DenyReason::Tenant, ReasonCode::NotAuthorized);
+                return Err(self.turn_away(key, connect, (client, granted), why, out));
+            }
+            Tenancy::Tenant(id) => id,
+        };
+        let (clients, time) = (&self.clients, self.info.clock.at(self.clients.now));
+        let who = clients.newcomer(key, connect, client, granted);
+        match who.and_then(|who| clients.authorizer.expels_session(&who, &id, time)) {
+            None => Ok(Some(id)),
+            Some(reason) => {
+                let why = (DenyReason::Access, reason);
+                Err(self.turn_away(key, connect, (&id, granted), why, out))
             }
         }
     }
@@ -268,7 +311,7 @@ impl Clients {
         let connection = self.connections.get(key)?;
         let listener = self.listeners.of(connection.listener);
         Some(Principal {
-            client: client.as_str(),
+            client: granted.own_id(client),
             username: connect.username,
             is_user: granted.is_user,
             address: connection.peer.ip(),

@@ -3,7 +3,7 @@
 //! CONNECT is consumed with the first step and kept until the last. A connected client may re-authenticate by the same method,
 //! and is served as usual meanwhile.
 
-use wire_message::Instant;
+use wire_message::{ClientId, Instant};
 use wire_mqtt::{Auth, AuthProperties, Packet, PacketType, ReasonCode, Side, Version};
 
 use crate::access::{CredentialKind, Grant, Granted};
@@ -200,7 +200,7 @@ impl Engine {
         let session = self.clients.sessions.get(connection.session?)?;
         let method = session.grant()?.method.clone()?;
         Some(Credentials {
-            client: session.client.clone(),
+            client: ClientId::new(session.own_id()),
             username: session.username().map(Into::into),
             password: None,
             version: connection.version,

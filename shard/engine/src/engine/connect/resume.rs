@@ -117,7 +117,7 @@ impl Engine {
         }
         let who = self.clients.newcomer(key, connect, client, granted)?;
         let holder = Placeholders {
-            client: client.as_str(),
+            client: granted.own_id(client),
             username: connect.username.unwrap_or(""),
             peer: self.clients.connections.get(key)?.peer.into(),
             grant: granted.more.as_deref(),

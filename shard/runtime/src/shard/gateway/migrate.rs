@@ -66,7 +66,7 @@ impl Shard {
         {
             return self.receive_plain(key, datagram);
         }
-        let connection = self.engine.connection_of_client(&client);
+        let connection = self.addressee(&visitor, &client, datagram);
         let key = connection.and_then(|it| self.state.gateways.by_connection.get_mut(it).copied());
         if let Some(key) = key {
             self.catch_up(key);
@@ -106,6 +106,30 @@ impl Shard {
             }
             (None, None) => {}
         }
+    }
+
+    /// The connection that a datagram for `client` is meant for. It names no tenant, so the translators are asked.
+    fn addressee(
+        &mut self,
+        visitor: &Remote,
+        client: &str,
+        datagram: &[u8],
+    ) -> Option<ConnectionKey> {
+        let (gateways, sender) = (&mut self.state.gateways, visitor.sender);
+        let in_tenant = self
+            .engine
+            .connections_in_tenants(client)
+            .find(|connection| {
+                let key = gateways.by_connection.get_mut(*connection).copied();
+                let peer = key.and_then(|key| gateways.peers.get(key));
+                let peer = peer.filter(|peer| {
+                    let own = &peer.remote;
+                    own.sender.listener == sender.listener && own.identity == visitor.identity
+                });
+                let device = peer.and_then(|peer| peer.device.as_ref());
+                device.is_some_and(|it| it.translator.recognizes(datagram, sender.address.ip()))
+            });
+        in_tenant.or_else(|| self.engine.connection_of_client(client))
     }
 
     /// Has the datagrams of an address come to a peer of this shard.

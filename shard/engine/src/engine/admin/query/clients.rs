@@ -18,6 +18,15 @@ impl Engine {
         self.clients.sessions.get(session)?.connection
     }
 
+    /// The connections of this shard whose clients call themselves `client`, each in its tenant.
+    pub fn connections_in_tenants(&self, client: &str) -> impl Iterator<Item = ConnectionKey> {
+        let clients = &self.clients;
+        let candidates = clients.of_tenants.candidates(client, clients.seed);
+        let sessions = candidates.filter_map(|index| Some(clients.sessions.at(index)?.1));
+        let sessions = sessions.filter(move |session| session.own_id() == client);
+        sessions.filter_map(|session| session.connection)
+    }
+
     /// The shard that has the session of a client ID.
     #[must_use]
     pub fn home_of_client(&self, client: &str) -> ShardId {

@@ -1,0 +1,77 @@
+//! Tenant isolation: each tenant has its own client IDs and its own mount point.
+//!
+//! A tenant's client has two IDs. Its session, the store, other nodes and operators know it by [`ClientId::of_tenant`]. The client
+//! itself, the ACL and placeholders see its own, which is kept in [`Grant::client_id`](crate::Grant::client_id).
+
+use std::collections::BTreeSet;
+
+use wire_message::{ClientId, Seed};
+
+use crate::access::Granted;
+use crate::key::SessionKey;
+use crate::settings::Settings;
+
+/// Where a client belongs.
+#[derive(Debug)]
+pub(crate) enum Tenancy {
+    /// Outside of all tenants: they are not isolated, or it is a superuser without one.
+    Global,
+    /// Nowhere.
+    Refused,
+    /// In a tenant, with this ID for its session.
+    Tenant(ClientId),
+}
+
+impl Settings {
+    /// Where an authenticated client belongs.
+    pub(crate) fn tenancy(&self, client: &ClientId, granted: &Granted) -> Tenancy {
+        let Some(attribute) = &self.tenant_attribute else {
+            return Tenancy::Global;
+        };
+        let is_superuser = granted.more.as_ref().is_some_and(|grant| grant.superuser);
+        match granted.attribute(attribute) {
+            Some(tenant) if !tenant.contains(['/', '+', '#']) => {
+                let id = ClientId::of_tenant(tenant, client.as_str());
+                id.map_or(Tenancy::Refused, Tenancy::Tenant)
+            }
+            None if is_superuser && ClientId::within_tenant(client.as_str()).is_none() => {
+                Tenancy::Global
+            }
+            Some(_) | None => Tenancy::Refused,
+        }
+    }
+
+    /// A client's whole mount point: its listener's, behind that of its tenant.
+    pub(crate) fn mount_in_tenant(&self, mount: String, granted: &Granted) -> String {
+        let attribute = self.tenant_attribute.as_deref();
+        match attribute.and_then(|attribute| granted.attribute(attribute)) {
+            Some(tenant) => format!("tenants/{tenant}/{mount}"),
+            None => mount,
+        }
+    }
+}
+
+/// The sessions of tenants' clients by the hash of the client's own ID, which is all that a gateway's datagram has.
+#[derive(Debug, Default)]
+pub(crate) struct TenantSessions(BTreeSet<(u64, u32)>);
+
+impl TenantSessions {
+    pub(super) fn insert(&mut self, client: &ClientId, key: SessionKey, seed: Seed) {
+        if let Some(own) = ClientId::within_tenant(client.as_str()) {
+            self.0.insert((seed.hash(own.as_bytes()), key.index()));
+        }
+    }
+
+    pub(super) fn remove(&mut self, client: &ClientId, key: SessionKey, seed: Seed) {
+        if let Some(own) = ClientId::within_tenant(client.as_str()) {
+            self.0.remove(&(seed.hash(own.as_bytes()), key.index()));
+        }
+    }
+
+    /// The indices of the sessions whose client may have this ID in its tenant.
+    pub(crate) fn candidates(&self, own: &str, seed: Seed) -> impl Iterator<Item = u32> {
+        let hash = seed.hash(own.as_bytes());
+        let all = self.0.range((hash, 0)..=(hash, u32::MAX));
+        all.map(|(_, index)| *index)
+    }
+}
