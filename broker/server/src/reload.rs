@@ -163,6 +163,8 @@ impl Reload {
         let config = Config {
             node,
             zones,
+            // Mount points and attributes must suit the isolation that the shards have.
+            tenants: self.config.tenants.clone(),
             ..config
         };
         let report = Report {

@@ -13,7 +13,7 @@ import wire
 from broker import DEADLINE, HOST, binary, free_port, until
 from datagrams import acl, coap_client, gateway, report
 from raw import RawClient
-from test_api import api
+from test_api import api, run
 from test_cluster import form, kept, reach
 from test_gateway_stomp import Raw
 
@@ -282,3 +282,14 @@ def test_without_the_switch_client_ids_stay_shared_and_the_broker_warns(start):
     assert "Tenants share client IDs" in broker.log()
     checked = broker.cli("config", "check", "--config", str(broker.config_file()))
     assert (checked.returncode, "`tenants.isolate` is not set" in checked.stdout + checked.stderr) == (0, True)
+
+
+def test_a_reload_keeps_the_mount_points_while_the_switch_waits_for_a_restart(start):
+    tenant = [{"set_as_attr": "tenant", "expression": "listener"}]
+    shared = {"mqtt.client_attrs_init": tenant, "tenants.attribute": "tenant", "tenants.isolate": False}
+    broker = start(shared | {"listeners.tcp.default.mountpoint": "tenants/${client_attrs.tenant}/"})
+    broker.expect_log("restart")
+    broker.settings |= {"tenants.isolate": True, "listeners.tcp.default.max_connections": 7}
+    run(broker, "reload")
+    broker.client("dev")
+    assert api(broker, "GET", "/clients/dev")[1]["mountpoint"] == "tenants/tcp:default/"
