@@ -290,6 +290,6 @@ def test_a_reload_keeps_the_mount_points_while_the_switch_waits_for_a_restart(st
     broker = start(shared | {"listeners.tcp.default.mountpoint": "tenants/${client_attrs.tenant}/"})
     broker.expect_log("restart")
     broker.settings |= {"tenants.isolate": True, "listeners.tcp.default.max_connections": 7}
-    run(broker, "reload")
+    run(broker, "config", "reload")
     broker.client("dev")
     assert api(broker, "GET", "/clients/dev")[1]["mountpoint"] == "tenants/tcp:default/"
