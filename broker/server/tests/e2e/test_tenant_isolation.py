@@ -13,7 +13,8 @@ import wire
 from broker import DEADLINE, HOST, binary, free_port, until
 from datagrams import acl, coap_client, gateway, report
 from raw import RawClient
-from test_api import api, run
+from test_access import READ_AGAIN
+from test_api import api
 from test_cluster import form, kept, reach
 from test_gateway_stomp import Raw
 
@@ -290,6 +291,8 @@ def test_a_reload_keeps_the_mount_points_while_the_switch_waits_for_a_restart(st
     broker = start(shared | {"listeners.tcp.default.mountpoint": "tenants/${client_attrs.tenant}/"})
     broker.expect_log("restart")
     broker.settings |= {"tenants.isolate": True, "listeners.tcp.default.max_connections": 7}
-    run(broker, "config", "reload")
+    broker.config_file()
+    broker.process.send_signal(signal.SIGHUP)
+    until(lambda: READ_AGAIN in broker.log(), "the file is read again")
     broker.client("dev")
     assert api(broker, "GET", "/clients/dev")[1]["mountpoint"] == "tenants/tcp:default/"
