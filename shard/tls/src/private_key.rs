@@ -20,6 +20,9 @@ pub(crate) const KEY: &str = "private key";
 /// What stands in keys that a password protects: in the label (PKCS #8) or in a header, as older programs write it.
 const MARK: &str = "ENCRYPTED";
 
+/// The DER of the identifier that `GmSSL` gives HMAC-SM3, 1.2.156.10197.1.401.2.
+const GMSSL_HMAC_SM3: &[u8] = b"\x06\x09\x2a\x81\x1c\xcf\x55\x01\x83\x11\x02";
+
 const UNSUPPORTED: &str = "it is malformed or of an unsupported type; supported are RSA with 2048 \
                            to 4096 bits, ECDSA on P-256, P-384 or P-521, and Ed25519";
 
@@ -52,6 +55,11 @@ impl Passwords {
 
     /// The key in `text`, if one of the passwords fits.
     fn decrypt(&self, text: &[u8]) -> Result<PrivateKeyDer<'static>, &'static str> {
+        if is_encrypted_by_gmssl(text) {
+            return Err(
+                "it is encrypted with GmSSL's PBKDF2 function HMAC-SM3, which is not supported",
+            );
+        }
         if self.0.is_empty() {
             return Err(
                 "it is encrypted, and no password is configured; `openssl pkey` decrypts it",
@@ -64,6 +72,21 @@ impl Passwords {
         let key = key.ok_or("none of the configured passwords decrypts it")?;
         Ok(PrivatePkcs8KeyDer::from(key).into())
     }
+}
+
+fn is_encrypted_by_gmssl(pem: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(pem);
+    let mut parts = text
+        .split("-----")
+        .skip_while(|it| *it != "BEGIN ENCRYPTED PRIVATE KEY");
+    let base64: String = parts
+        .nth(1)
+        .unwrap_or_default()
+        .split_whitespace()
+        .collect();
+    let der = openssl::base64::decode_block(&base64).unwrap_or_default();
+    der.windows(GMSSL_HMAC_SM3.len())
+        .any(|it| it == GMSSL_HMAC_SM3)
 }
 
 /// The key in a PEM file.

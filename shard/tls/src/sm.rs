@@ -16,6 +16,8 @@ mod verifier;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use rustls::DistinguishedName;
+
 pub(crate) use self::direction::SmDirection;
 pub(crate) use self::handshake::SmHandshake;
 use self::keys::{Identity, Role};
@@ -27,6 +29,7 @@ use self::tlcp::TlcpServer;
 pub(crate) use self::verifier::SmVerifier;
 use crate::acceptor::{HandshakePolicy, Shared};
 use crate::private_key::Passwords;
+use crate::x509::Fields;
 use crate::{ClientCertificates, SmSettings, TlsSettings, TlsSettingsError, TlsVersion};
 
 /// The protocols of a listener that has SM certificates.
@@ -79,6 +82,11 @@ impl SmListener {
             suites: suites.tlcp,
             protocols: settings.protocols.clone(),
             verifier: rfc8998.verifier.clone().map(SmVerifier),
+            // GmSSL rejects a request that names no CA, and ECDHE needs the client's certificates.
+            authorities: match &rfc8998.verifier {
+                Some(verifier) => verifier.subjects.clone(),
+                None => chain.last().and_then(|it| issuer(it)).into_iter().collect(),
+            },
             log: policy.log.clone(),
         });
         Ok(Self {
@@ -90,6 +98,11 @@ impl SmListener {
             encryption_until,
         })
     }
+}
+
+fn issuer(certificate: &[u8]) -> Option<DistinguishedName> {
+    let fields = Fields::of(certificate).ok()?;
+    Some(DistinguishedName::in_sequence(fields.issuer.value()))
 }
 
 /// `settings` as they apply to SM clients, which may have CAs of their own.

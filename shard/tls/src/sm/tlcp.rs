@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 use gmcrypto_core::sm2::Sm2PrivateKey;
 use gmcrypto_core::tlcp::record::TLCP_RECORD_VERSION;
-use rustls::AlertDescription;
 use rustls::crypto::SecureRandom;
 use rustls::pki_types::UnixTime;
+use rustls::{AlertDescription, DistinguishedName};
 
 use self::messages::Reader;
 pub(super) use self::messages::{ClientHello, alert, certificate_list};
@@ -48,6 +48,8 @@ pub(super) struct TlcpServer {
     pub(super) protocols: Vec<String>,
     /// `None` if client certificates are not verified.
     pub(super) verifier: Option<SmVerifier>,
+    /// The CAs that a `CertificateRequest` names.
+    pub(super) authorities: Vec<DistinguishedName>,
     pub(super) log: Option<Arc<SecretLog>>,
 }
 

@@ -12,6 +12,14 @@ use shard_tls::{TlsAcceptor, TlsSettings};
 use crate::authority::Authority;
 use crate::client::{BOTH, Pair, config};
 
+/// The algorithms of `gmssl sm2keygen`: PBKDF2 with HMAC-SM3, and SM4-CBC. The rest is zeros.
+const GMSSL_KEY: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----
+MHUwYQYJKoZIhvcNAQUNMFQwNAYJKoZIhvcNAQUMMCcEEAAAAAAAAAAAAAAAAAAA
+AAACAwEAAAIBEDALBgkqgRzPVQGDEQIwHAYIKoEcz1UBaAIEEAAAAAAAAAAAAAAA
+AAAAAAAEEAAAAAAAAAAAAAAAAAAAAAA=
+-----END ENCRYPTED PRIVATE KEY-----
+";
+
 /// As `openssl pkey -aes256` writes keys.
 fn present(key: &[u8], password: &[u8]) -> Vec<u8> {
     let key = PKey::private_key_from_pem(key).unwrap();
@@ -85,4 +93,16 @@ fn a_key_without_its_password_is_of_no_use() {
             "passwords holds no usable password: it is empty"
         );
     }
+}
+
+#[test]
+fn a_key_that_gmssl_has_encrypted_is_not_blamed_on_the_password() {
+    let authority = Authority::new();
+    let mut settings = TlsSettings::new(authority.server(&["localhost"]));
+    settings.certificates[0].key = authority.write("gmssl.key", GMSSL_KEY);
+    settings.key_passwords = Some(authority.write("passwords", "secret\n"));
+    assert_eq!(
+        sentence(&settings, authority.folder.path()),
+        "gmssl.key holds no usable private key: it is encrypted with GmSSL's PBKDF2 function HMAC-SM3, which is not supported"
+    );
 }

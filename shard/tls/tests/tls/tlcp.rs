@@ -131,6 +131,21 @@ fn a_listener_that_verifies_nothing_takes_no_identity_from_ecdhe() {
 }
 
 #[test]
+fn a_listener_that_verifies_nothing_asks_for_certificates_of_its_own_ca() {
+    let authority = SmAuthority::new();
+    let mut settings = authority.settings();
+    let request = |acceptor: &TlsAcceptor| {
+        let mut client = Tlcp::new(acceptor, ECDHE_GCM, &[]);
+        let hello = client.hello(&|_, _| {});
+        client.deliver(&hello).unwrap();
+        client.take_records().swap_remove(3).1
+    };
+    let unverified = request(&acceptor(&settings));
+    settings.client_certificates = ClientCertificates::Optional(authority.trust());
+    assert_eq!(unverified, request(&acceptor(&settings)));
+}
+
+#[test]
 fn the_server_name_and_alpn_are_read_from_the_hello() {
     let (acceptor, _) = listener();
     let extensions = |protocol: &[u8]| {

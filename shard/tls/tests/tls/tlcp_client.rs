@@ -182,7 +182,7 @@ impl Tlcp {
         Some(description)
     }
 
-    fn take_records(&mut self) -> Vec<(u8, Vec<u8>)> {
+    pub(crate) fn take_records(&mut self) -> Vec<(u8, Vec<u8>)> {
         let mut records = Vec::new();
         while let [content, major, minor, high, low, ..] = self.wire[..] {
             assert_eq!([major, minor], VERSION);

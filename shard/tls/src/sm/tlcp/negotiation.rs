@@ -93,8 +93,7 @@ impl Negotiation {
         send(SERVER_KEY_EXCHANGE, &key_exchange);
         let mut expected = CLIENT_KEY_EXCHANGE;
         if suite.is_ephemeral || server.verifier.is_some() {
-            let names = server.verifier.as_ref().map(|it| &it.0.subjects[..]);
-            let request = messages::certificate_request(names.unwrap_or_default());
+            let request = messages::certificate_request(&server.authorities);
             send(CERTIFICATE_REQUEST, &request);
             expected = CERTIFICATE;
         }
