@@ -326,7 +326,7 @@ impl Access for Policy {
     }
 
     fn proves_names(&self) -> bool {
-        self.settings.authenticated
+        self.settings.authenticated || !self.settings.own_chain_listeners.is_empty()
     }
 
     fn edition(&self) -> u64 {
