@@ -4,6 +4,7 @@
 //! at a time, and `subscriptions` turns deliveries into notifications.
 
 mod client;
+mod download;
 pub(crate) mod endpoint;
 mod identity;
 pub(crate) mod limits;
@@ -15,7 +16,7 @@ mod upload;
 use core::time::Duration;
 use std::sync::Arc;
 
-use wire_coap::Message;
+use wire_coap::{Code, Message};
 use wire_message::Qos;
 
 use crate::{AddressValidation, Context, Gateway, Route, Translator};
@@ -50,7 +51,10 @@ impl Gateway for Coap {
         let Some(request) = reply::first_request(datagram, context) else {
             return Route::Done;
         };
-        match connection_of(&request) {
+        // Opening a connection takes credentials, whatever token the request has.
+        let opens = request.code == Code::POST
+            && request.path().as_deref() == Some(&["mqtt", "connection"]);
+        match connection_of(&request).filter(|_| !opens) {
             Some((client_id, _)) => Route::Client(client_id.to_owned()),
             None => Route::New,
         }

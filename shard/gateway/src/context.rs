@@ -4,7 +4,7 @@ use core::fmt;
 use core::net::SocketAddr;
 
 use wire_message::Instant;
-use wire_mqtt::{Packet, Version};
+use wire_mqtt::{Connect, Packet, Version};
 
 use crate::Counter;
 
@@ -14,6 +14,9 @@ pub struct Context<'a> {
     pub now: Instant,
     /// The device's address; with `is_new_address`, the sender's.
     pub peer: SocketAddr,
+    /// Who DTLS has proved the device to be: the client ID that the listener takes from its key or
+    /// certificate, or else the PSK identity or the common name.
+    pub identity: Option<&'a str>,
     /// The datagram came by [`crate::Route::Client`] from another address than the device's. What
     /// this call sends goes to the sender; see [`Self::rebind`].
     pub is_new_address: bool,
@@ -35,6 +38,8 @@ pub struct Effects {
     pub mqtt: Vec<u8>,
     /// Where a CONNECT begins in `mqtt`. What precedes it belongs to the previous connection.
     pub connect_at: Option<usize>,
+    /// The CONNECT of [`Context::authenticate`].
+    pub candidate: Vec<u8>,
     /// Bytes for the device.
     pub device: Vec<u8>,
     /// Where each datagram or frame ends in `device`.
@@ -49,6 +54,8 @@ pub struct Effects {
     pub prove: bool,
     /// See [`Context::rebind`].
     pub rebind: bool,
+    /// See [`Context::decline`].
+    pub decline: bool,
 }
 
 impl Context<'_> {
@@ -64,6 +71,22 @@ impl Context<'_> {
             self.effects.connect_at = Some(start);
         }
         is_encoded
+    }
+
+    /// Has the credentials of `connect` checked without any other effect; false if it cannot be encoded.
+    ///
+    /// The current connection goes on, and [`crate::Translator::authenticated`] gets the verdict,
+    /// unless a later call replaces this one. A CONNECT with the same credentials that follows
+    /// within the connect timeout is not authenticated again. Not for streams.
+    pub fn authenticate(&mut self, connect: Connect<'_>) -> bool {
+        self.effects.candidate.clear();
+        let packet = Packet::Connect(Connect {
+            will: None,
+            ..connect
+        });
+        packet
+            .encode(Version::V5, &mut self.effects.candidate)
+            .is_ok()
     }
 
     /// Sends one datagram or frame to the device.
@@ -102,8 +125,15 @@ impl Context<'_> {
     }
 
     /// Makes the sender of a datagram with [`Self::is_new_address`] the device's address.
+    ///
+    /// The sender gets the connection, so it must have proved to be the device.
     pub const fn rebind(&mut self) {
         self.effects.rebind = true;
+    }
+
+    /// Passes a datagram with [`Self::is_new_address`] on to a new translator.
+    pub const fn decline(&mut self) {
+        self.effects.decline = true;
     }
 
     /// Increments a counter of the gateway.
@@ -141,7 +171,8 @@ impl Effects {
         self.device.clear();
         self.ends.clear();
         self.counted.clear();
-        self.connect_at = None;
+        self.candidate.clear();
+        (self.connect_at, self.decline) = (None, false);
         (self.abort, self.close, self.prove, self.rebind) = (false, false, false, false);
     }
 }

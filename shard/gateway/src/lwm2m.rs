@@ -35,6 +35,10 @@ pub struct Lwm2m {
     pub auto_observe: bool,
     /// Also publish updates that have no object list.
     pub publish_every_update: bool,
+    /// Refuse an endpoint name that differs from the device's DTLS identity, if it has one.
+    pub bind_endpoint_name: bool,
+    /// The largest block in which a body is sent to a device.
+    pub block_size_max: usize,
     /// The filter for commands.
     pub command: Topic,
     /// Where responses to commands go.

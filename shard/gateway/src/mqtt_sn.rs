@@ -18,6 +18,9 @@ pub use topics::Predefined;
 
 use crate::{AddressValidation, Context, Counter, Gateway, Route, Translator};
 
+/// The protocol ID in a CONNECT of version 1.2.
+const PROTOCOL_ID: u8 = 1;
+
 /// The settings of the MQTT-SN gateway.
 #[derive(Clone, Debug, Default)]
 pub struct MqttSn {
@@ -49,6 +52,8 @@ impl Gateway for MqttSn {
         match packet {
             Packet::Connect {
                 clean_session: false,
+                has_will: false,
+                protocol_id: PROTOCOL_ID,
                 client_id,
                 ..
             }

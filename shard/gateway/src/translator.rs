@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 use wire_message::Instant;
-use wire_mqtt::Packet;
+use wire_mqtt::{Packet, ReasonCode};
 
 use crate::Context;
 
@@ -48,6 +48,9 @@ pub trait Translator: Send {
 
     /// Handles an MQTT 5 packet from the broker on the current MQTT connection.
     fn deliver(&mut self, packet: &Packet<'_>, context: &mut Context<'_>);
+
+    /// Handles the verdict of [`Context::authenticate`].
+    fn authenticated(&mut self, _reason: ReasonCode, _context: &mut Context<'_>) {}
 
     /// Handles the end of the current MQTT connection, which the broker closed or refused to open.
     /// A CONNACK or DISCONNECT with the reason, if there is one, was delivered before.

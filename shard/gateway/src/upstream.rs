@@ -59,10 +59,7 @@ impl Upstream {
         connect.properties.maximum_packet_size =
             u32::try_from(size_max).ok().and_then(NonZeroU32::new);
         let packet = Packet::Connect(connect);
-        let mut texts = [connect.client_id].into_iter().chain(connect.username);
-        if texts.any(|text| wire_message::check_text(text.as_bytes()).is_err())
-            || packet.encoded_size(Version::V5).is_err()
-        {
+        if !has_valid_names(&connect) || packet.encoded_size(Version::V5).is_err() {
             return false;
         }
         self.send_disconnect(context);
@@ -160,6 +157,20 @@ impl Upstream {
     }
 }
 
+/// Asks for the verdict on `connect` while the current connection goes on; false if it is invalid.
+pub(crate) fn authenticate(connect: Connect<'_>, context: &mut Context<'_>) -> bool {
+    has_valid_names(&connect) && context.authenticate(connect)
+}
+
+fn has_valid_names(connect: &Connect<'_>) -> bool {
+    is_text(connect.client_id) && connect.username.is_none_or(is_text)
+}
+
+/// Whether MQTT can carry `text` as a string.
+pub(crate) fn is_text(text: &str) -> bool {
+    wire_message::check_text(text.as_bytes()).is_ok()
+}
+
 /// Subscribes to one filter; false if the packet cannot be encoded.
 pub(crate) fn subscribe(
     packet_id: PacketId,
@@ -188,8 +199,7 @@ pub(crate) fn unsubscribe(packet_id: PacketId, filter: &str, context: &mut Conte
 
 /// Whether `filter` is a valid topic filter.
 pub(crate) fn is_filter(filter: &str) -> bool {
-    wire_message::check_text(filter.as_bytes()).is_ok()
-        && wire_message::FilterRef::new(filter).is_ok()
+    is_text(filter) && wire_message::FilterRef::new(filter).is_ok()
 }
 
 pub(crate) const fn success(packet_id: PacketId) -> Ack<'static> {
@@ -210,9 +220,18 @@ impl Receipt {
     }
 
     pub(crate) fn send(self, context: &mut Context<'_>) {
+        self.send_with(ReasonCode::Success, context);
+    }
+
+    /// Frees the delivery's place in the broker's window, and says that it did not arrive.
+    pub(crate) fn refuse(self, context: &mut Context<'_>) {
+        self.send_with(ReasonCode::UnspecifiedError, context);
+    }
+
+    fn send_with(self, reason: ReasonCode, context: &mut Context<'_>) {
         match self.0 {
-            Some((Qos::ExactlyOnce, id)) => context.mqtt(&Packet::Pubrec(success(id))),
-            Some((_, id)) => context.mqtt(&Packet::Puback(success(id))),
+            Some((Qos::ExactlyOnce, id)) => context.mqtt(&Packet::Pubrec(Ack::new(id, reason))),
+            Some((_, id)) => context.mqtt(&Packet::Puback(Ack::new(id, reason))),
             None => false,
         };
     }

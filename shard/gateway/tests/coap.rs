@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use shard_gateway::coap::Coap;
 use shard_gateway::{AddressValidation, Counter};
 use wire_coap::{Block, Code, Kind, Message, Token, option};
+use wire_mqtt::ReasonCode;
 
 use crate::world::{Network, Published, Random, World, message};
 
@@ -22,7 +23,7 @@ fn settings(validation: AddressValidation) -> Coap {
     }
 }
 
-fn world() -> World {
+pub(crate) fn world() -> World {
     World::new(settings(AddressValidation::Remote), 1)
 }
 
@@ -61,7 +62,7 @@ pub(crate) fn empty(kind: Kind, id: u16) -> Vec<u8> {
     Message::new(kind, Code::EMPTY, id).encode()
 }
 
-fn observe(id: u16, uri: &str) -> Message {
+pub(crate) fn observe(id: u16, uri: &str) -> Message {
     with(request(id, Code::GET, uri, ""), option::OBSERVE, 0)
 }
 
@@ -167,6 +168,31 @@ fn an_observation_ends_by_request_by_reset_or_by_silence() {
     world.wait(400_000);
     assert!(world.translator.is_none());
     assert_eq!((world.inbox.len(), next(&mut world).code), (5, Code::EMPTY));
+}
+
+#[test]
+fn each_observation_gets_an_error_when_the_broker_ends_the_connection() {
+    for (reason, code) in [
+        (ReasonCode::SessionTakenOver, Code::SERVICE_UNAVAILABLE),
+        (ReasonCode::NotAuthorized, Code::UNAUTHORIZED),
+    ] {
+        let mut world = world();
+        let tokens =
+            [(1, "ps/a"), (2, "ps/b")].map(|(id, uri)| ask(&mut world, &observe(id, uri)).token);
+        world.wait(100_000);
+        world.kick(reason);
+        for token in tokens {
+            let last = next(&mut world);
+            assert_eq!(
+                (last.token, last.code, last.uint(option::OBSERVE)),
+                (token, code, None)
+            );
+            world.wait(3000);
+            assert_eq!(next(&mut world), last, "it is retransmitted");
+            world.receive(&empty(Kind::Acknowledgement, last.id));
+        }
+        assert!(world.inbox.is_empty());
+    }
 }
 
 #[test]

@@ -13,7 +13,7 @@ use wire_message::Qos;
 use crate::coap::{ask, empty, next, request, with};
 use crate::world::{Network, World, message};
 
-fn settings() -> Lwm2m {
+pub(crate) fn settings() -> Lwm2m {
     let topic = |topic: &str| Topic {
         topic: topic.into(),
         qos: Qos::AtLeastOnce,
@@ -25,6 +25,8 @@ fn settings() -> Lwm2m {
         queue_window: Duration::from_secs(22),
         auto_observe: false,
         publish_every_update: false,
+        bind_endpoint_name: true,
+        block_size_max: 1024,
         command: topic("dn/#"),
         response: topic("resp"),
         notify: topic("notify"),
@@ -36,7 +38,7 @@ fn settings() -> Lwm2m {
 }
 
 /// The world, and the path of the registration.
-fn registered(settings: Lwm2m, query: &str, links: &str) -> (World, String) {
+pub(crate) fn registered(settings: Lwm2m, query: &str, links: &str) -> (World, String) {
     let mut world = World::new(settings, 1);
     let created = ask(
         &mut world,
@@ -50,7 +52,7 @@ fn registered(settings: Lwm2m, query: &str, links: &str) -> (World, String) {
     (world, location)
 }
 
-fn device() -> World {
+pub(crate) fn device() -> World {
     let (mut world, _) = registered(
         settings(),
         "lt=3000&lwm2m=1.1",
@@ -61,13 +63,13 @@ fn device() -> World {
 }
 
 #[track_caller]
-fn report(world: &mut World, topic: &str) -> Value {
+pub(crate) fn report(world: &mut World, topic: &str) -> Value {
     let published = world.server.published.remove(0);
     assert_eq!(published.topic, topic);
     serde_json::from_slice(&published.payload).unwrap()
 }
 
-fn command(world: &mut World, kind: &str, data: &Value) {
+pub(crate) fn command(world: &mut World, kind: &str, data: &Value) {
     world.publish(message(
         "dn/cmd",
         json!({"reqID": 7, "msgType": kind, "data": data}).to_string(),
@@ -75,7 +77,7 @@ fn command(world: &mut World, kind: &str, data: &Value) {
     ));
 }
 
-fn answer(to: &Message, code: Code, payload: impl AsRef<[u8]>) -> Message {
+pub(crate) fn answer(to: &Message, code: Code, payload: impl AsRef<[u8]>) -> Message {
     let mut message = Message::new(Kind::Acknowledgement, code, to.id);
     (message.token, message.payload) = (to.token, payload.as_ref().into());
     message
@@ -148,6 +150,7 @@ fn a_bad_registration_is_refused_and_a_silent_one_expires() {
     let cases = [
         ("rd?lt=60", Code::BAD_REQUEST),
         ("rd?ep=a/dn", Code::BAD_REQUEST),
+        ("rd?ep=$share", Code::BAD_REQUEST),
         ("rd?ep=a&lt=1", Code::BAD_REQUEST),
         ("rd?ep=a&lwm2m=2.0", Code::PRECONDITION_FAILED),
         ("rd?ep=denied", Code::UNAUTHORIZED),

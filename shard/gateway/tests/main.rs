@@ -2,6 +2,8 @@
 
 #![cfg(test)]
 
+mod authentication;
+mod blocks;
 mod coap;
 mod lwm2m;
 mod mqtt_sn;

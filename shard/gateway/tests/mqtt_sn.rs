@@ -10,7 +10,7 @@ use crate::world::{Network, Random, World, message};
 
 const OK: ReturnCode = ReturnCode::ACCEPTED;
 
-fn world(validation: AddressValidation, seed: u64) -> World {
+pub(crate) fn world(validation: AddressValidation, seed: u64) -> World {
     let mut predefined = Predefined::default();
     predefined.insert(1, "pre/1").unwrap();
     predefined.insert(2, "denied").unwrap();
@@ -26,7 +26,7 @@ fn world(validation: AddressValidation, seed: u64) -> World {
     )
 }
 
-fn bytes(packet: Packet<'_>) -> Vec<u8> {
+pub(crate) fn bytes(packet: Packet<'_>) -> Vec<u8> {
     let mut out = Vec::new();
     packet.encode(&mut out).unwrap();
     out
@@ -45,12 +45,12 @@ fn expect(world: &mut World, packets: &[Packet<'_>]) {
 }
 
 #[track_caller]
-fn exchange(world: &mut World, packet: Packet<'_>, answers: &[Packet<'_>]) {
+pub(crate) fn exchange(world: &mut World, packet: Packet<'_>, answers: &[Packet<'_>]) {
     world.receive(&bytes(packet));
     expect(world, answers);
 }
 
-fn connect(client_id: &str, has_will: bool, clean_session: bool) -> Packet<'_> {
+pub(crate) fn connect(client_id: &str, has_will: bool, clean_session: bool) -> Packet<'_> {
     Packet::Connect {
         has_will,
         clean_session,
@@ -288,6 +288,22 @@ fn unreleased_publishes_stay_within_the_receive_maximum() {
 }
 
 #[test]
+fn a_message_id_is_free_again_after_connect_or_sleep() {
+    for between in [connect("c", false, false), Packet::Disconnect(Some(60))] {
+        let mut world = world(AddressValidation::Remote, 1);
+        world.receive(&bytes(connect("c", false, false)));
+        for _ in 0..3 {
+            world.inbox.clear();
+            let reading = publish(Topic::Predefined(1), Qos::ExactlyOnce, 1, b"pulse");
+            exchange(&mut world, reading, &[Packet::Pubrec(1)]);
+            exchange(&mut world, Packet::Pubrel(1), &[Packet::Pubcomp(1)]);
+            world.receive(&bytes(between));
+        }
+        assert_eq!(world.server.published.len(), 3, "{between:?}");
+    }
+}
+
+#[test]
 fn a_delivery_on_a_new_topic_waits_for_regack() {
     let mut world = subscribed(
         AddressValidation::Remote,
@@ -400,7 +416,7 @@ fn a_sleeping_client_gets_what_has_waited_and_sleeps_again() {
     assert_eq!(world.server.connections, 1);
 }
 
-fn with_will() -> World {
+pub(crate) fn with_will() -> World {
     let mut world = world(AddressValidation::Remote, 1);
     let topic = WillTopic {
         qos: Qos::AtLeastOnce,

@@ -10,8 +10,8 @@ use serde_json::Value;
 use shard_gateway::{CommandError, Context, Counter, Effects, Gateway, Route, Translator};
 use wire_message::{FilterRef, Instant, Qos, TopicRef};
 use wire_mqtt::{
-    Ack, Connack, ConnackProperties, Packet, PacketId, Publish, ReasonCode, ReasonCodes,
-    ReasonProperties, Side, Suback, SubscriptionIds, Unsuback, Version,
+    Ack, Connack, ConnackProperties, Disconnect, Packet, PacketId, Publish, ReasonCode,
+    ReasonCodes, ReasonProperties, Side, Suback, SubscriptionIds, Unsuback, Version,
 };
 
 /// A message as the server sees it.
@@ -41,6 +41,8 @@ pub(crate) struct Server {
     pub(crate) connections: usize,
     pub(crate) subscriptions: BTreeMap<String, (Qos, Option<u32>)>,
     pub(crate) inflight: BTreeSet<PacketId>,
+    /// Deliveries that were acknowledged with an error.
+    pub(crate) refused: usize,
     will: Option<Published>,
     window: usize,
     last_id: u16,
@@ -120,6 +122,7 @@ impl Server {
             Packet::Pubrec(ack) if !ack.reason.is_error() => self.send(&Packet::Pubrel(*ack)),
             Packet::Puback(ack) | Packet::Pubrec(ack) | Packet::Pubcomp(ack) => {
                 assert!(self.inflight.remove(&ack.packet_id), "acknowledged twice");
+                self.refused += usize::from(ack.reason.is_error());
             }
             Packet::Subscribe(subscribe) => {
                 let request = subscribe.requests.iter().next().unwrap();
@@ -210,9 +213,14 @@ pub(crate) struct World {
     pub(crate) source: SocketAddr,
     /// Where the gateway sends to.
     pub(crate) bound: SocketAddr,
+    /// Who DTLS has proved the device to be.
+    pub(crate) identity: Option<&'static str>,
     pub(crate) credit: usize,
     pub(crate) inbox: VecDeque<Vec<u8>>,
     pub(crate) counted: Vec<Counter>,
+    /// The answer to [`Context::authenticate`] that is on its way.
+    verdict: Option<ReasonCode>,
+    is_declined: bool,
     random: Random,
 }
 
@@ -227,7 +235,10 @@ impl World {
             now: Instant::from_secs(1),
             source: address,
             bound: address,
+            identity: None,
             credit: 0,
+            verdict: None,
+            is_declined: false,
             inbox: VecDeque::new(),
             counted: Vec::new(),
             random: Random(seed),
@@ -253,9 +264,20 @@ impl World {
         self.call(self.source != self.bound, |translator, context| {
             translator.unwrap().receive(datagram, context);
         });
+        if self.is_declined {
+            self.translator = None;
+            return self.receive(datagram);
+        }
         if self.source != self.bound {
             self.credit = kept;
         }
+        self.settle();
+    }
+
+    /// Has the server end the connection.
+    pub(crate) fn kick(&mut self, reason: ReasonCode) {
+        self.server
+            .send(&Packet::Disconnect(Disconnect::new(reason)));
         self.settle();
     }
 
@@ -300,11 +322,19 @@ impl World {
     }
 
     fn settle(&mut self) {
+        if let Some(reason) = self.verdict.take() {
+            self.call(false, |translator, context| {
+                translator.unwrap().authenticated(reason, context);
+            });
+        }
         while let Some(bytes) = self.server.out.pop_front() {
             let packet = Packet::decode(&bytes, Version::V5, Side::Client).unwrap();
             self.call(false, |translator, context| {
                 translator.unwrap().deliver(&packet, context);
             });
+        }
+        if self.verdict.is_some() {
+            self.settle();
         }
     }
 
@@ -321,6 +351,7 @@ impl World {
             } else {
                 self.bound
             },
+            identity: self.identity,
             is_new_address,
             credit: self.credit,
             random: &mut || self.random.next(),
@@ -356,6 +387,12 @@ impl World {
             self.server
                 .handle(&Packet::decode(packet, Version::V5, Side::Server).unwrap());
         }
+        if let Ok(Packet::Connect(connect)) =
+            Packet::decode(&effects.candidate, Version::V5, Side::Server)
+        {
+            self.verdict = Some(verdict(connect.client_id));
+        }
+        self.is_declined = effects.decline;
         if effects.rebind {
             self.bound = self.source;
         }

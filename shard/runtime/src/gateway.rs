@@ -1,5 +1,6 @@
 //! What a shard keeps for gateways: translators on streams, and the peers of datagram listeners.
 
+mod candidate;
 mod device;
 mod peer;
 mod peers;
@@ -11,8 +12,9 @@ use arc_swap::ArcSwap;
 use shard_gateway::{Counter, Gateway};
 use shard_tls::DtlsAcceptor;
 
+pub(crate) use candidate::Candidate;
 pub(crate) use device::{Device, Stream, Timer, packets};
-pub(crate) use peer::{Peer, PeerKey, PeerMessage, Remote, Sender};
+pub(crate) use peer::{Handshake, Peer, PeerKey, PeerMessage, Remote, Sender};
 pub(crate) use peers::{Gateways, Place, Waiting};
 
 use crate::limits::GATEWAYS_MAX;

@@ -8,7 +8,9 @@ mod stomp;
 use std::collections::BTreeMap;
 
 pub use coap::{BlockwiseConfig, CoapConfig};
-pub use lwm2m::{BootstrapConfig, Lwm2mConfig, Lwm2mTopicConfig, Lwm2mTopicsConfig};
+pub use lwm2m::{
+    BootstrapConfig, Lwm2mBlockwiseConfig, Lwm2mConfig, Lwm2mTopicConfig, Lwm2mTopicsConfig,
+};
 pub use mqtt_sn::{MqttSnConfig, PredefinedTopicConfig};
 pub use stomp::{StompConfig, StompFrameConfig};
 

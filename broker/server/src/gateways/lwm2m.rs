@@ -23,6 +23,8 @@ pub(super) fn gateway(config: &Lwm2mConfig) -> Result<Arc<dyn Gateway>, String> 
         queue_window: config.qmode_time_window.0,
         auto_observe: config.auto_observe,
         publish_every_update: config.update_msg_publish_condition == UpdateCondition::Always,
+        bind_endpoint_name: config.bind_endpoint_name,
+        block_size_max: config.blockwise.max_block_size.into(),
         command: topic("command", &topics.command, "dn/#")?,
         response: topic("response", &topics.response, "up/resp")?,
         notify: topic("notify", &topics.notify, "up/notify")?,

@@ -24,8 +24,8 @@ def message(kind, body):
     return bytes([len(body) + 2, kind]) + body
 
 
-def connect(client, will=False):
-    return message(0x04, bytes([0x04 | will << 3, 1, 0, 60]) + client.encode())
+def connect(client, will=False, clean=True, protocol=1):
+    return message(0x04, bytes([clean << 2 | will << 3, protocol, 0, 60]) + client.encode())
 
 
 def publish(short_topic, payload):

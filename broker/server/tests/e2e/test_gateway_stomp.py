@@ -200,6 +200,19 @@ def test_bad_input_gets_an_error_and_ends_only_that_connection(start):
     assert "ServerShuttingDown" in other.frame()
 
 
+def test_control_characters_cost_only_their_header_or_their_frame(start):
+    broker, port = serve(start)
+    raw, mqtt = Raw(port), broker.client("m")
+    raw.frame()
+    mqtt.subscribe("t")
+    headers = b"note:a\\nb\ntab:a\tb\na\tb:name\ncontent-type:a\tb\nunit:K"
+    assert raw.ask(b"SEND\ndestination:t\nreceipt:r\n" + headers + b"\n\nx\0").startswith("RECEIPT")
+    assert mqtt.message().all("user") == [("unit", "K")]
+    for command in (b"SEND", b"SUBSCRIBE"):
+        assert raw.ask(command + b"\ndestination:a\tb\nreceipt:r\n\n\0").startswith("ERROR\nreceipt-id:r\n")
+        assert raw.ask(command + b"\ndestination:u\nreceipt:r\n\n\0").startswith("RECEIPT")
+
+
 def test_a_gateway_has_its_own_authenticators_and_shares_the_acl(start, tmp_path):
     (tmp_path / "acl").write_text("allow all publish,subscribe ok/#\n")
     checks = [{"is_match": "username == 'ada'", "result": "allow"}]

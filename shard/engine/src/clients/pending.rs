@@ -21,6 +21,7 @@ use crate::routing::PinnedRoute;
 ///
 /// Grants stay until the packet is consumed, so that each wait happens once for each packet.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Pending {
     /// What it waits for now; `None`: the driver was told to feed it again.
     pub(crate) waiting: Option<Wait>,
@@ -52,6 +53,8 @@ pub(crate) struct Pending {
     pub(crate) client: Option<ClientId>,
     /// Whether the client may connect, and what comes with it.
     pub(crate) authenticated: Option<Result<Granted, ReasonCode>>,
+    /// Its CONNECT stops after authentication.
+    pub(crate) is_held: bool,
     /// The right to its client id, in a cluster.
     pub(crate) claimed: Option<Claimed>,
     /// What the client may do, in the order the control side was asked.

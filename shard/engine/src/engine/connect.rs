@@ -5,6 +5,7 @@ mod authenticate;
 mod client_id;
 mod disconnect;
 mod enhanced_auth;
+mod hold;
 mod listeners;
 mod normalize;
 mod resume;
@@ -63,7 +64,7 @@ impl Engine {
         };
         let mut client = self.client_id(key, transport_info, &terms);
         let home = ClientId::home(client.as_str(), self.info.shards, self.info.seed);
-        if home != self.info.shard {
+        if home != self.info.shard && !self.is_held(key) {
             return self.send_home(key, home, out);
         }
         if let Err((will, reason)) = self.check_will(connect) {
@@ -77,6 +78,7 @@ impl Engine {
             Some(Err(reason)) => {
                 return self.refuse_client(key, (connect, &client), reason, now, out);
             }
+            Some(Ok(granted)) if self.is_held(key) => return self.hold(key, granted, out),
             Some(Ok(granted)) => granted,
         };
         let renamed = granted.clone();

@@ -1,9 +1,11 @@
 //! One CoAP client: its connection, and its requests, which are served in order.
 
+mod connect;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use wire_coap::{Code, Message};
+use wire_coap::{Code, Kind, Message};
 use wire_message::{Instant, Qos};
 use wire_mqtt::{FilterRequest, Packet, Publish, ReasonCode};
 
@@ -93,26 +95,32 @@ impl Translator for Client {
             (Packet::Pubrel(ack), _) => {
                 context.mqtt(&Packet::Pubcomp(success(ack.packet_id)));
             }
-            (Packet::Disconnect(disconnect), Some(_)) => {
-                self.finish(
-                    response(code_of(disconnect.reason, Code::SERVICE_UNAVAILABLE)),
-                    context,
-                );
+            (Packet::Disconnect(disconnect), _) => {
+                let code = code_of(disconnect.reason, Code::SERVICE_UNAVAILABLE);
+                self.finish(response(code), context);
                 // The next request must not go to the connection that is ending.
                 self.upstream.disconnect(context);
-                self.forget();
+                self.lose_connection(code, context);
             }
             _ => {}
         }
         self.serve(context);
     }
 
+    fn authenticated(&mut self, reason: ReasonCode, context: &mut Context<'_>) {
+        if self.awaited == Some(Awaited::Authentication) {
+            self.replace_connection(reason, context);
+            self.serve(context);
+        }
+    }
+
     fn disconnected(&mut self, context: &mut Context<'_>) {
         self.upstream = Upstream::default();
-        self.forget();
         while !self.requests.is_empty() {
             self.finish(response(Code::SERVICE_UNAVAILABLE), context);
         }
+        self.lose_connection(Code::SERVICE_UNAVAILABLE, context);
+        self.endpoint.flush(context);
     }
 
     fn recognizes(&self, datagram: &[u8], _: core::net::IpAddr) -> bool {
@@ -135,7 +143,11 @@ impl Translator for Client {
     fn handle_timeout(&mut self, context: &mut Context<'_>) {
         let is_lost = self.endpoint.handle_timeout(context).is_some();
         let is_silent = self.silent_at() <= context.now;
-        if is_lost || (is_silent && self.identity.token.is_some()) {
+        if is_lost {
+            return context.close();
+        } else if is_silent && self.identity.token.is_some() {
+            self.forget(Kind::NonConfirmable, Code::SERVICE_UNAVAILABLE, context);
+            self.endpoint.flush(context);
             return context.close();
         } else if is_silent && self.subscriptions.is_empty() {
             self.upstream.disconnect(context);
@@ -145,7 +157,7 @@ impl Translator for Client {
             self.endpoint.ping(context);
         }
         self.upstream.handle_timeout(context);
-        self.subscriptions.handle_timeout(context.now);
+        self.subscriptions.handle_timeout(&self.endpoint, context);
         if is_due(self.retained_until(), context.now) {
             self.finish_read(None, context);
         }
@@ -197,55 +209,17 @@ impl Client {
             && let Some((request, operation)) = self.requests.pop_front()
         {
             match self.authenticate(&request, &operation, context) {
-                Ok(true) => self.start(request, operation, context),
-                Ok(false) => self.wait(Awaited::Connack, request, operation),
+                Ok(None) => self.start(request, operation, context),
+                Ok(Some(awaited)) => self.wait(awaited, request, operation),
                 Err(refused) => self.refuse(&request, refused, context),
             }
         }
         while context.effects.abort && !self.requests.is_empty() {
             self.finish(response(Code::SERVICE_UNAVAILABLE), context);
         }
+        self.subscriptions
+            .resume(&mut self.endpoint, &self.settings, context);
         self.endpoint.flush(context);
-    }
-
-    /// Whether the MQTT connection is the request's; if not, that one is being opened.
-    fn authenticate(
-        &mut self,
-        request: &Message,
-        operation: &Operation,
-        context: &mut Context<'_>,
-    ) -> Result<bool, Refusal> {
-        let is_open = self.upstream.is_open();
-        let Some(identity) =
-            self.identity
-                .replacement(request, operation, is_open, &self.settings)?
-        else {
-            return Ok(true);
-        };
-        if !self.upstream.connect(
-            identity.connect(),
-            self.settings.body_size_max + 1024,
-            context,
-        ) {
-            return Err((Code::BAD_REQUEST, "invalid clientid or username"));
-        }
-        self.forget();
-        self.identity = identity;
-        Ok(false)
-    }
-
-    fn connected(&mut self, reason: ReasonCode, context: &mut Context<'_>) {
-        self.awaited = None;
-        let mut answer = response(code_of(reason, Code::CREATED));
-        if reason.is_error() {
-            context.abort();
-        } else if matches!(self.requests.front(), Some((_, Operation::Connect))) {
-            let token = self.identity.token.insert(context.random() >> 1);
-            answer.payload = token.to_string().into_bytes();
-        } else {
-            return;
-        }
-        self.finish(answer, context);
     }
 
     fn start(&mut self, request: Message, operation: Operation, context: &mut Context<'_>) {
@@ -259,7 +233,7 @@ impl Client {
             Operation::Connect | Operation::Heartbeat => response(Code::CHANGED),
             Operation::Disconnect => {
                 self.upstream.disconnect(context);
-                self.forget();
+                self.forget(Kind::NonConfirmable, Code::SERVICE_UNAVAILABLE, context);
                 response(Code::DELETED)
             }
             Operation::Publish {
@@ -369,13 +343,6 @@ impl Client {
         if let Some((request, _)) = self.requests.pop_front() {
             self.endpoint.respond(&request, answer, context);
         }
-    }
-
-    /// Drops what belonged to the MQTT connection.
-    fn forget(&mut self) {
-        (self.identity.token, self.awaited, self.subscriptions) =
-            (None, None, Subscriptions::default());
-        self.endpoint.clear();
     }
 
     fn retained_until(&self) -> Option<Instant> {

@@ -17,6 +17,18 @@ pub(super) struct Identity {
 }
 
 impl Identity {
+    /// The credentials in the query of a request.
+    pub(super) fn of(request: &Message) -> Self {
+        let [client_id, username, password] =
+            ["clientid", "username", "password"].map(|name| request.query(name).map(Box::from));
+        Self {
+            client_id,
+            username,
+            password,
+            token: None,
+        }
+    }
+
     /// The identity to connect with first, or `None` if `request` may use this connection.
     pub(super) fn replacement(
         &self,
@@ -34,17 +46,10 @@ impl Identity {
             let refusal = (Code::BAD_REQUEST, "wrong or missing clientid or token");
             return self.has_token(request).then_some(None).ok_or(refusal);
         }
-        let [client_id, username, password] =
-            ["clientid", "username", "password"].map(|name| request.query(name).map(Box::from));
-        if opens && client_id.as_deref().is_none_or(str::is_empty) {
+        let new = Self::of(request);
+        if opens && new.client_id.as_deref().is_none_or(str::is_empty) {
             return Err((Code::BAD_REQUEST, "clientid is missing"));
         }
-        let new = Self {
-            client_id,
-            username,
-            password,
-            token: None,
-        };
         Ok((opens || !is_open || new != *self).then_some(new))
     }
 

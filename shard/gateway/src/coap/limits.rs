@@ -42,5 +42,15 @@ pub(crate) const NOTIFICATIONS_MAX: usize = 256;
 /// Notifications that wait for an unproven address. Full: as for [`NOTIFICATIONS_MAX`].
 pub(crate) const UNPROVEN_NOTIFICATIONS_MAX: usize = 16;
 
+/// Bytes of the notifications that wait for a block-wise one. Full: as for [`NOTIFICATIONS_MAX`].
+pub(crate) const WAITING_BYTES_MAX: usize = 256 * 1024;
+
+/// How long a notification of QoS 1 or 2 waits for the request for its next block:
+/// `MAX_TRANSMIT_SPAN`. Then it is dropped and counted.
+pub(crate) const BLOCK_WAIT: Duration = Duration::from_secs(45);
+
+/// The same at QoS 0, which allows for one retransmission.
+pub(crate) const QOS_0_BLOCK_WAIT: Duration = Duration::from_secs(5);
+
 /// Bodies of which the client may ask for further blocks. Full: the oldest is forgotten.
 pub(crate) const DOWNLOADS_MAX: usize = 4;

@@ -31,6 +31,8 @@ pub(super) enum Operation {
 /// What a request waits for from the broker. A `u32` is a subscription identifier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Awaited {
+    /// The verdict on credentials that would replace those of the open connection.
+    Authentication,
     Connack,
     Ack(PacketId),
     Suback(u32),

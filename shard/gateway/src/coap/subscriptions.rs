@@ -1,19 +1,21 @@
-//! The observations of a client, and the bodies that it fetches block by block.
+//! The observations of a client, and its notifications.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use wire_coap::{Block, Code, Kind, Message, Token, option};
 use wire_message::{Instant, Qos};
 use wire_mqtt::Publish;
 
 use super::Coap;
+use super::download::{Download, Notification, Transfer};
 use super::endpoint::Endpoint;
 use super::limits::{
-    DOWNLOADS_MAX, EXCHANGE_LIFETIME, NOTIFICATIONS_MAX, OBSERVATIONS_MAX, UNPROVEN_BYTES_MAX,
+    DOWNLOADS_MAX, NOTIFICATIONS_MAX, OBSERVATIONS_MAX, UNPROVEN_BYTES_MAX,
     UNPROVEN_NOTIFICATIONS_MAX,
 };
 use super::reply::response;
-use crate::upstream::{Receipt, fingerprint};
+use crate::upstream::{Receipt, earliest};
 use crate::{Context, Counter};
 
 /// The observations of one client, at most one for each topic filter.
@@ -21,6 +23,7 @@ use crate::{Context, Counter};
 pub(super) struct Subscriptions {
     observations: Vec<Observation>,
     downloads: VecDeque<Download>,
+    transfer: Option<Box<Transfer>>,
     last_id: u32,
     /// One Observe number for all, so that it also rises when an observation is renewed.
     sequence: u32,
@@ -37,17 +40,13 @@ pub(super) struct Observation {
     last_message_id: Option<u16>,
 }
 
-#[derive(Debug)]
-struct Download {
-    filter: Box<str>,
-    body: Box<[u8]>,
-    tag: [u8; 8],
-    ends_at: Instant,
-}
-
 impl Subscriptions {
     pub(super) fn is_empty(&self) -> bool {
         self.observations.is_empty()
+    }
+
+    pub(super) fn tokens(&self) -> impl Iterator<Item = Token> {
+        self.observations.iter().map(|one| one.token)
     }
 
     pub(super) fn has_room_for(&self, filter: &str) -> bool {
@@ -93,7 +92,11 @@ impl Subscriptions {
         is_meant: impl Fn(&Observation) -> bool,
     ) -> Option<Observation> {
         let at = self.observations.iter().position(is_meant)?;
-        Some(self.observations.swap_remove(at))
+        let observation = self.observations.swap_remove(at);
+        if let Some(transfer) = &mut self.transfer {
+            transfer.is_over |= transfer.id == observation.id;
+        }
+        Some(observation)
     }
 
     /// Queues a notification for each observation that a delivery is for.
@@ -104,43 +107,116 @@ impl Subscriptions {
         settings: &Coap,
         context: &mut Context<'_>,
     ) {
-        let mut receipt = Receipt::of(publish);
+        let (mut receipt, qos) = (Receipt::of(publish), publish.qos);
         let room = if context.credit == usize::MAX {
             NOTIFICATIONS_MAX
         } else {
             UNPROVEN_NOTIFICATIONS_MAX
         };
-        for id in publish.properties.subscription_ids {
-            let Some(observation) = self.observations.iter_mut().find(|one| one.id == id) else {
-                continue;
-            };
-            // Receive Maximum bounds those that carry a receipt.
-            if endpoint.queued() >= room && !receipt.is_expected() {
+        let mut shared = None;
+        let mut ids = publish.properties.subscription_ids.iter().peekable();
+        while let Some(id) = ids.next() {
+            // Receive Maximum bounds those of QoS 1 and 2.
+            let is_full = |transfer: &Transfer| transfer.is_full(context);
+            if qos == Qos::AtMostOnce
+                && (endpoint.queued() >= room || self.transfer.as_deref().is_some_and(is_full))
+            {
                 context.count(Counter::MessagesDropped);
                 continue;
             }
-            let block = Block::at(0, observation.block_size);
-            let mut message = content(
-                &mut self.downloads,
-                &observation.filter,
-                publish.payload,
-                block,
-                context.now,
-            );
-            let is_confirmed = settings
-                .confirm_notifications
-                .unwrap_or(publish.qos != Qos::AtMostOnce);
-            message.kind = if is_confirmed {
-                Kind::Confirmable
-            } else {
-                Kind::NonConfirmable
+            // The broker is acknowledged after the last of them.
+            let receipt = match ids.peek() {
+                Some(_) => Receipt::default(),
+                None => core::mem::take(&mut receipt),
             };
-            message.token = observation.token;
-            message.set_uint(option::OBSERVE, advance(&mut self.sequence));
-            observation.last_message_id =
-                Some(endpoint.send(message, std::mem::take(&mut receipt), context));
+            if let Some(transfer) = &mut self.transfer {
+                let body = Arc::clone(shared.get_or_insert_with(|| Arc::from(publish.payload)));
+                transfer.waiting.push_back(Notification {
+                    id,
+                    body,
+                    qos,
+                    receipt,
+                });
+            } else {
+                let body = publish.payload;
+                self.send(
+                    Notification {
+                        id,
+                        body,
+                        qos,
+                        receipt,
+                    },
+                    endpoint,
+                    settings,
+                    context,
+                );
+            }
         }
         receipt.send(context);
+    }
+
+    /// Sends a notification, or the first block of one, which begins a transfer.
+    fn send(
+        &mut self,
+        notification: Notification<impl AsRef<[u8]> + Into<Arc<[u8]>>>,
+        endpoint: &mut Endpoint,
+        settings: &Coap,
+        context: &mut Context<'_>,
+    ) {
+        let Notification {
+            id,
+            body,
+            qos,
+            receipt,
+        } = notification;
+        let Some(observation) = self.observations.iter_mut().find(|one| one.id == id) else {
+            return receipt.send(context);
+        };
+        let (mut message, receipt) = if body.as_ref().len() <= observation.block_size {
+            (whole(body.as_ref()), receipt)
+        } else {
+            let first = Notification {
+                id,
+                body: body.into(),
+                qos,
+                receipt,
+            };
+            let transfer = Transfer::new(&observation.filter, first, context.now);
+            let block = Block::at(0, observation.block_size);
+            let message = self.transfer.insert(transfer).block(block, context.now);
+            (message, Receipt::default())
+        };
+        let is_confirmed = settings
+            .confirm_notifications
+            .unwrap_or(qos != Qos::AtMostOnce);
+        message.kind = if is_confirmed {
+            Kind::Confirmable
+        } else {
+            Kind::NonConfirmable
+        };
+        message.token = observation.token;
+        message.set_uint(option::OBSERVE, advance(&mut self.sequence));
+        observation.last_message_id = Some(endpoint.send(message, receipt, context));
+    }
+
+    /// If the transfer is over, acknowledges it and sends what has waited, up to the next transfer.
+    pub(super) fn resume(
+        &mut self,
+        endpoint: &mut Endpoint,
+        settings: &Coap,
+        context: &mut Context<'_>,
+    ) {
+        let Some(mut over) = self.transfer.take_if(|transfer| transfer.is_over) else {
+            return;
+        };
+        over.receipt.send(context);
+        while let Some(next) = over.waiting.pop_front() {
+            self.send(next, endpoint, settings, context);
+            if let Some(transfer) = &mut self.transfer {
+                transfer.waiting = core::mem::take(&mut over.waiting);
+            }
+        }
+        self.keep(over.download);
     }
 
     /// The response to a GET whose body is the retained message `body`.
@@ -153,10 +229,15 @@ impl Subscriptions {
         context: &Context<'_>,
     ) -> Message {
         let block = block_of(request, settings);
-        let response = content(&mut self.downloads, filter, body, block, context.now);
+        if block.offset() == 0 && body.len() <= block.size() {
+            return whole(body);
+        }
+        let mut download = Download::new(filter, body.into(), context.now);
+        let response = download.block(block, context.now);
+        self.keep(download);
         if context.credit != usize::MAX && body.len() > UNPROVEN_BYTES_MAX {
             // The request for the next block reads it again.
-            self.downloads.retain(|one| &*one.filter != filter);
+            self.downloads.pop_front();
         }
         response
     }
@@ -170,20 +251,39 @@ impl Subscriptions {
         now: Instant,
     ) -> Option<Message> {
         let block = Some(block_of(request, settings)).filter(|block| block.offset() > 0)?;
+        let transfer = self.transfer.as_mut();
+        if let Some(transfer) = transfer.filter(|one| &*one.download.filter == filter) {
+            return Some(transfer.block(block, now));
+        }
         let download = self
             .downloads
             .iter_mut()
             .find(|one| &*one.filter == filter)?;
-        download.ends_at = now + EXCHANGE_LIFETIME;
-        Some(download.block(block))
+        Some(download.block(block, now))
+    }
+
+    fn keep(&mut self, download: Download) {
+        self.downloads.retain(|one| one.filter != download.filter);
+        self.downloads.truncate(DOWNLOADS_MAX - 1);
+        self.downloads.push_front(download);
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        self.downloads.iter().map(|one| one.ends_at).min()
+        earliest([
+            self.downloads.iter().map(|one| one.ends_at).min(),
+            self.transfer.as_ref().map(|transfer| transfer.ends_at),
+        ])
     }
 
-    pub(super) fn handle_timeout(&mut self, now: Instant) {
+    pub(super) fn handle_timeout(&mut self, endpoint: &Endpoint, context: &mut Context<'_>) {
+        let now = context.now;
         self.downloads.retain(|one| one.ends_at > now);
+        match self.transfer.as_mut().filter(|one| one.ends_at <= now) {
+            // The first block is still being retransmitted.
+            Some(transfer) if endpoint.queued() > 0 => transfer.extend(now),
+            Some(transfer) => transfer.abandon(context),
+            None => {}
+        }
     }
 }
 
@@ -193,46 +293,10 @@ impl Observation {
     }
 }
 
-impl Download {
-    fn block(&self, block: Block) -> Message {
-        let Some((block, part)) = block.cut(&self.body) else {
-            return response(Code::BAD_OPTION);
-        };
-        let mut message = response(Code::CONTENT);
-        message.add(option::ETAG, self.tag);
-        message.set_uint(option::BLOCK2, block.value());
-        message.set_uint(
-            option::SIZE2,
-            u32::try_from(self.body.len()).unwrap_or(u32::MAX),
-        );
-        message.payload = part.to_vec();
-        message
-    }
-}
-
-/// A 2.05 with all of `body`, or with one block of it while the body is kept for the others.
-fn content(
-    downloads: &mut VecDeque<Download>,
-    filter: &str,
-    body: &[u8],
-    block: Block,
-    now: Instant,
-) -> Message {
-    if block.offset() == 0 && body.len() <= block.size() {
-        let mut message = response(Code::CONTENT);
-        message.payload = body.to_vec();
-        return message;
-    }
-    let download = Download {
-        filter: filter.into(),
-        body: body.into(),
-        tag: fingerprint(body).to_be_bytes(),
-        ends_at: now + EXCHANGE_LIFETIME,
-    };
-    let message = download.block(block);
-    downloads.retain(|one| &*one.filter != filter);
-    downloads.truncate(DOWNLOADS_MAX - 1);
-    downloads.push_front(download);
+/// A 2.05 with all of `body`.
+fn whole(body: &[u8]) -> Message {
+    let mut message = response(Code::CONTENT);
+    message.payload = body.to_vec();
     message
 }
 

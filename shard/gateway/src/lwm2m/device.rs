@@ -1,23 +1,25 @@
 //! One `LwM2M` device: the requests that it makes, and when it can take commands.
 
+mod register;
+
 use std::sync::Arc;
 
 use serde_json::{Map, Value as Json, json};
 use wire_coap::lwm2m::{Path, format};
 use wire_coap::{Code, Message, option};
 use wire_message::Instant;
-use wire_mqtt::{Connect, FilterRequest, Packet, Version};
+use wire_mqtt::{Packet, ReasonCode};
 
 use super::command::Target;
-use super::exchanges::{Exchanges, Handler};
-use super::limits::{BODY_BYTES_MAX, BOOTSTRAP_TIME, REGISTRATION_BYTES_MAX};
-use super::registration::{Refusal, Registration};
-use super::reports::{Channel, Reports, content};
+use super::exchanges::Handler;
+use super::limits::{BODY_BYTES_MAX, REGISTRATION_BYTES_MAX};
+use super::registration::Refusal;
+use super::reports::{Channel, content};
 use super::session::Session;
 use super::{Bootstrap, Lwm2m};
 use crate::coap::endpoint::{Endpoint, Event};
 use crate::coap::reply::{self, code_of, refusal, response};
-use crate::upstream::{self, Receipt, Upstream, earliest, is_due, success};
+use crate::upstream::{Receipt, Upstream, earliest, is_due, success};
 use crate::{CommandError, Context, Translator};
 
 /// The translator of one device.
@@ -26,6 +28,8 @@ pub(super) struct Device {
     upstream: Upstream,
     endpoint: Endpoint,
     session: Option<Session>,
+    /// A registration or bootstrap request that is being authenticated.
+    candidate: Option<Box<Message>>,
     heard_at: Instant,
 }
 
@@ -53,8 +57,8 @@ impl Translator for Device {
             && connack.reason.is_error()
         {
             self.end(code_of(connack.reason, Code::CREATED), context);
-        } else if let Packet::Suback(_) = packet {
-            self.accept(context);
+        } else if let Packet::Suback(suback) = packet {
+            self.subscribed(suback.codes.iter().next().unwrap_or_default(), context);
         } else if let Packet::Pubrel(ack) = packet {
             context.mqtt(&Packet::Pubcomp(success(ack.packet_id)));
         } else if let Some(session) = &mut self.session {
@@ -68,6 +72,18 @@ impl Translator for Device {
                     receipt.send(context);
                 }
             }
+        }
+        self.handle(None, context);
+    }
+
+    fn authenticated(&mut self, reason: ReasonCode, context: &mut Context<'_>) {
+        match self.candidate.take() {
+            Some(request) if reason.is_error() => {
+                let answer = response(code_of(reason, Code::CREATED));
+                self.endpoint.respond(&request, answer, context);
+            }
+            Some(request) => self.serve(*request, context),
+            None => {}
         }
         self.handle(None, context);
     }
@@ -166,6 +182,7 @@ impl Device {
             upstream: Upstream::default(),
             endpoint: Endpoint::default(),
             session: None,
+            candidate: None,
             heard_at: Instant::ZERO,
         }
     }
@@ -173,7 +190,7 @@ impl Device {
     /// Handles an event of the endpoint, if any, and sends what has become possible.
     fn handle(&mut self, event: Option<Event>, context: &mut Context<'_>) {
         match (event, self.handler()) {
-            (Some(Event::Request(request)), _) => self.serve(request, context),
+            (Some(Event::Request(request)), _) => self.admit(request, context),
             (Some(Event::Response(message)), Some(mut handler)) => {
                 handler.response(message, context);
             }
@@ -229,6 +246,7 @@ impl Device {
             exchanges: &mut session.exchanges,
             endpoint: &mut self.endpoint,
             reports: &mut session.reports,
+            block_size_max: self.settings.block_size_max,
             target,
         })
     }
@@ -264,59 +282,6 @@ impl Device {
             Ok(Some(code)) => response(code),
             Err((code, cause)) => refusal(code, &cause, context),
         };
-        self.endpoint.respond(&request, answer, context);
-    }
-
-    /// Opens the MQTT connection for a registration or a bootstrap. The answer waits for SUBACK.
-    fn begin(
-        &mut self,
-        request: &Message,
-        is_bootstrap: bool,
-        context: &mut Context<'_>,
-    ) -> Result<Option<Code>, Refusal> {
-        let registration = Registration::new(request, context.random(), &self.settings)?;
-        let mut connect = Connect::new(Version::V5, &registration.endpoint);
-        connect.username = request.query("username").or(request.query("imei"));
-        connect.password = request.query("password").map(str::as_bytes);
-        // Base64 makes a command a third larger than its body.
-        if !self
-            .upstream
-            .connect(connect, BODY_BYTES_MAX / 2 * 3, context)
-        {
-            return Err((Code::BAD_REQUEST, "invalid username".to_owned()));
-        }
-        let filter = self.settings.command.of(&registration.endpoint);
-        upstream::subscribe(
-            self.upstream.next_id(),
-            FilterRequest::new(&filter, self.settings.command.qos),
-            None,
-            context,
-        );
-        self.endpoint.clear();
-        self.session = Some(Session {
-            ends_at: context.now
-                + if is_bootstrap {
-                    BOOTSTRAP_TIME
-                } else {
-                    registration.lifetime
-                },
-            registration,
-            is_bootstrap,
-            request: Some(Box::new(request.clone())),
-            exchanges: Exchanges::default(),
-            reports: Reports::default(),
-        });
-        Ok(None)
-    }
-
-    fn accept(&mut self, context: &mut Context<'_>) {
-        let Some(session) = &mut self.session else {
-            return;
-        };
-        let Some(request) = session.request.take() else {
-            return;
-        };
-        let answer = session.accept(&self.settings, context.now);
         self.endpoint.respond(&request, answer, context);
     }
 

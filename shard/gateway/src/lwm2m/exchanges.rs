@@ -7,7 +7,7 @@ use wire_message::Instant;
 
 use super::command::{Command, Subject, Target, address};
 use super::limits::{
-    BLOCK_BYTES_MAX, BODY_BYTES_MAX, COMMANDS_MAX, EXCHANGES_MAX, OBSERVATIONS_MAX, QUEUE_BYTES_MAX,
+    BODY_BYTES_MAX, COMMANDS_MAX, EXCHANGES_MAX, OBSERVATIONS_MAX, QUEUE_BYTES_MAX,
 };
 use super::reports::{Reports, data_of};
 use crate::Context;
@@ -33,6 +33,8 @@ struct Exchange {
     token: Token,
     /// Bytes of the request's body that were sent.
     sent: usize,
+    /// Of the next block that is sent or asked for.
+    block_size: usize,
     /// The first block of the response, with the payload of all blocks so far.
     received: Option<Message>,
     /// It fetches the further blocks of a notification.
@@ -45,6 +47,7 @@ pub(super) struct Handler<'a> {
     pub(super) exchanges: &'a mut Exchanges,
     pub(super) endpoint: &'a mut Endpoint,
     pub(super) reports: &'a mut Reports,
+    pub(super) block_size_max: usize,
     pub(super) target: Target<'a>,
 }
 
@@ -111,11 +114,12 @@ impl Handler<'_> {
                 command,
                 token,
                 sent: 0,
+                block_size: self.block_size_max,
                 received: None,
                 is_notification: false,
                 ends_at: context.now,
             };
-            self.send(exchange, BLOCK_BYTES_MAX, context);
+            self.send(exchange, context);
         }
         if self.exchanges.queue.is_empty() && self.exchanges.open.is_empty() {
             (self.exchanges.queue, self.exchanges.open) = (VecDeque::new(), Vec::new());
@@ -123,11 +127,15 @@ impl Handler<'_> {
     }
 
     /// Sends the request: with the next block of its body, or for the next block of the response.
-    fn send(&mut self, mut exchange: Exchange, block_size: usize, context: &mut Context<'_>) {
+    fn send(&mut self, mut exchange: Exchange, context: &mut Context<'_>) {
         let body = std::mem::take(&mut exchange.command.request.payload);
-        let mut request = exchange.command.request.clone();
+        let (mut request, block_size) = (exchange.command.request.clone(), exchange.block_size);
         if let Some(received) = &exchange.received {
             request.remove(option::OBSERVE);
+            // Without Observe, a device may prefer another format.
+            if let Some(format) = received.uint(option::CONTENT_FORMAT) {
+                request.set_uint(option::ACCEPT, format);
+            }
             request.set_uint(
                 option::BLOCK2,
                 Block::at(received.payload.len(), block_size).value(),
@@ -191,6 +199,7 @@ impl Handler<'_> {
             command,
             token: response.token,
             sent: 0,
+            block_size: self.block_size_max,
             received: None,
             is_notification: true,
             ends_at: context.now,
@@ -206,15 +215,22 @@ impl Handler<'_> {
     ) {
         let block_of = |number| response.uint(number).and_then(Block::from_value);
         let (block1, block2) = (block_of(option::BLOCK1), block_of(option::BLOCK2));
+        let body_size = exchange.command.request.payload.len();
+        let wanted_size = block1.map_or(usize::MAX, Block::size);
+        if response.code == Code::REQUEST_ENTITY_TOO_LARGE
+            && exchange.received.is_none()
+            && wanted_size < exchange.block_size.min(body_size)
+        {
+            // RFC 7959 section 2.9.3.
+            (exchange.sent, exchange.block_size) = (0, wanted_size);
+            return self.send(exchange, context);
+        }
         if !response.code.is_success() {
             return self.finish(&exchange, &response, context);
         }
-        if exchange.sent < exchange.command.request.payload.len() {
-            return self.send(
-                exchange,
-                block1.map_or(BLOCK_BYTES_MAX, Block::size),
-                context,
-            );
+        if exchange.sent < body_size {
+            exchange.block_size = exchange.block_size.min(wanted_size);
+            return self.send(exchange, context);
         }
         let is_observing = exchange.command.request.uint(option::OBSERVE) == Some(0)
             && exchange.received.is_none();
@@ -233,7 +249,7 @@ impl Handler<'_> {
         let is_same = exchange
             .received
             .as_ref()
-            .is_none_or(|first| first.values(option::ETAG).eq(response.values(option::ETAG)));
+            .is_none_or(|first| is_same_body(first, &response));
         if !is_same
             || block.offset() != offset
             || (block.more && response.payload.len() != block.size())
@@ -252,8 +268,8 @@ impl Handler<'_> {
             response = first;
         }
         if block.more {
-            exchange.received = Some(response);
-            self.send(exchange, block.size(), context);
+            (exchange.received, exchange.block_size) = (Some(response), block.size());
+            self.send(exchange, context);
         } else {
             self.finish(&exchange, &response, context);
         }
@@ -317,4 +333,11 @@ impl Handler<'_> {
             self.abandon(token, "coap_timeout", context);
         }
     }
+}
+
+/// Whether two blocks are of one representation. Some devices name the format only in the first.
+fn is_same_body(first: &Message, next: &Message) -> bool {
+    let format = |block: &Message| block.uint(option::CONTENT_FORMAT);
+    first.values(option::ETAG).eq(next.values(option::ETAG))
+        && (format(next).is_none() || format(next) == format(first))
 }

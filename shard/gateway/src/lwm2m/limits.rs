@@ -12,9 +12,6 @@ pub(crate) const REGISTRATION_BYTES_MAX: usize = 16 * 1024;
 /// broker drops a larger command.
 pub(crate) const BODY_BYTES_MAX: usize = 1024 * 1024;
 
-/// Bytes of a block that is sent to a device. Full: the body is sent block-wise.
-pub(crate) const BLOCK_BYTES_MAX: usize = 1024;
-
 /// Commands that wait for the device. Full: one of QoS 0 or from the API is refused with 5.03.
 pub(crate) const COMMANDS_MAX: usize = 128;
 

@@ -34,15 +34,13 @@ pub(super) struct Registration {
 }
 
 impl Registration {
-    pub(super) fn new(request: &Message, secret: u64, settings: &Lwm2m) -> Result<Self, Refusal> {
-        let endpoint = request.query("ep").unwrap_or_default();
-        // The name becomes a topic level: with a slash, it could reach another device's topics.
-        let is_level = !endpoint.contains(['/', '+', '#']) && crate::upstream::is_filter(endpoint);
-        if !is_level || endpoint.len() > ENDPOINT_BYTES_MAX {
-            return Err(bad(format!(
-                "ep must have 1 to {ENDPOINT_BYTES_MAX} bytes, without / + #"
-            )));
-        }
+    /// `endpoint` comes from [`endpoint_name`].
+    pub(super) fn new(
+        endpoint: &str,
+        request: &Message,
+        secret: u64,
+        settings: &Lwm2m,
+    ) -> Result<Self, Refusal> {
         let mut version = request.query("lwm2m").unwrap_or("1.0").split('.');
         if !matches!(
             (version.next(), version.next()),
@@ -192,6 +190,26 @@ impl Registration {
         data.insert("objectList".to_owned(), self.objects().collect());
         data
     }
+}
+
+/// The endpoint name of a registration or a bootstrap request, if a device with this DTLS `identity` may have it.
+pub(super) fn endpoint_name<'a>(
+    request: &'a Message,
+    identity: Option<&str>,
+    settings: &Lwm2m,
+) -> Result<&'a str, Refusal> {
+    let name = request.query("ep").unwrap_or_default();
+    // The name becomes a topic level: with a slash or as `$share`, it could reach other devices' topics.
+    let is_level = !name.contains(['/', '+', '#']) && !name.starts_with('$');
+    if !is_level || !crate::upstream::is_filter(name) || name.len() > ENDPOINT_BYTES_MAX {
+        return Err(bad(format!(
+            "ep must have 1 to {ENDPOINT_BYTES_MAX} bytes, without / + # or a leading $"
+        )));
+    }
+    if settings.bind_endpoint_name && identity.is_some_and(|identity| identity != name) {
+        return Err(bad("ep must be the DTLS identity".to_owned()));
+    }
+    Ok(name)
 }
 
 /// The endpoint name in a location.

@@ -1,12 +1,14 @@
 //! The states of one device: connecting, active, asleep and awake.
 
+mod connect;
+
 use core::net::IpAddr;
 use core::time::Duration;
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
 use wire_message::Instant;
-use wire_mqtt::{Connect, Packet as Mqtt, Version};
+use wire_mqtt::{Connect, Packet as Mqtt, ReasonCode, Version};
 use wire_mqtt_sn::{Packet, Publish, ReturnCode};
 
 use super::downlink::Downlink;
@@ -16,8 +18,8 @@ use super::limits::{
 use super::topics::Topics;
 use super::uplink::{Handler, Uplink, return_code};
 use super::will::{Dialog, Will, set_will_payload, set_will_topic};
-use super::{MqttSn, send};
-use crate::upstream::{Upstream, earliest, is_due, random_id};
+use super::{MqttSn, PROTOCOL_ID, send};
+use crate::upstream::{Upstream, earliest, is_due};
 use crate::{Context, Counter, Translator};
 
 /// The translator of one device.
@@ -34,7 +36,9 @@ pub(super) struct Client {
     will: Option<Box<Will>>,
     /// The will differs from the one in the MQTT connection.
     is_will_updated: bool,
-    /// A CONNECT whose will is being asked for.
+    /// QoS -1 messages behind a CONNECT that the broker has not answered.
+    unconfirmed: u16,
+    /// A CONNECT that is being authenticated, or whose will is being asked for.
     dialog: Option<Box<Dialog>>,
     /// The keep alive, or the duration of sleep.
     silence_max_s: u16,
@@ -67,11 +71,15 @@ impl Translator for Client {
         };
         self.delivery_bytes_max.get_or_insert(size_max);
         if context.is_new_address {
-            // A new port is a NAT's doing. Another host must connect, and be authenticated.
-            if !matches!(packet, Packet::Connect { .. }) && self.host != Some(context.peer.ip()) {
-                return send(Packet::Disconnect(None), context);
+            // A new port is a NAT's doing. Any other sender needs a connection of its own.
+            let is_own = |id| self.is_connected_as(id) && self.host == Some(context.peer.ip());
+            match packet {
+                Packet::Connect { client_id: id, .. } | Packet::Pingreq(id) if is_own(id) => {
+                    context.rebind();
+                }
+                Packet::Connect { .. } => return context.decline(),
+                _ => return send(Packet::Disconnect(None), context),
             }
-            context.rebind();
         }
         self.heard_at = context.now;
         self.handle(packet, context);
@@ -80,6 +88,9 @@ impl Translator for Client {
 
     fn deliver(&mut self, packet: &Mqtt<'_>, context: &mut Context<'_>) {
         self.upstream.deliver(packet, context.now);
+        if self.upstream.is_open() {
+            self.unconfirmed = 0;
+        }
         match (packet, self.state) {
             (_, State::Disconnected(_)) => {}
             (Mqtt::Connack(connack), _) => {
@@ -101,7 +112,19 @@ impl Translator for Client {
         self.flush(context);
     }
 
+    fn authenticated(&mut self, reason: ReasonCode, context: &mut Context<'_>) {
+        match self.dialog.take_if(|dialog| !dialog.is_authenticated) {
+            Some(_) if reason.is_error() => send(Packet::Connack(return_code(reason)), context),
+            Some(request) => self.proceed(*request, context),
+            None => {}
+        }
+        self.flush(context);
+    }
+
     fn disconnected(&mut self, context: &mut Context<'_>) {
+        for _ in 0..core::mem::take(&mut self.unconfirmed) {
+            context.count(Counter::MessagesDropped);
+        }
         match self.state {
             State::Disconnected(_) | State::Asleep => {}
             State::Connecting => send(Packet::Connack(ReturnCode::CONGESTION), context),
@@ -156,6 +179,7 @@ impl Client {
             host: None,
             will: None,
             is_will_updated: false,
+            unconfirmed: 0,
             dialog: None,
             silence_max_s: 0,
             heard_at: Instant::ZERO,
@@ -175,20 +199,18 @@ impl Client {
                 },
                 _,
             ) => {
-                let dialog = Dialog {
+                let request = Dialog {
                     id: client_id.into(),
                     clean_session,
                     keep_alive_s,
+                    has_will,
+                    is_authenticated: false,
                     will: None,
                 };
-                if protocol_id != 1 || client_id.len() > FIELD_BYTES_MAX {
+                if protocol_id != PROTOCOL_ID || client_id.len() > FIELD_BYTES_MAX {
                     send(Packet::Connack(ReturnCode::NOT_SUPPORTED), context);
-                } else if has_will {
-                    self.dialog = Some(Box::new(dialog));
-                    send(Packet::WillTopicRequest, context);
                 } else {
-                    self.dialog = None;
-                    self.connect(dialog, false, context);
+                    self.admit(request, context);
                 }
             }
             (Packet::WillTopic(_) | Packet::WillMessage(_), _) => {
@@ -242,6 +264,7 @@ impl Client {
             Packet::Pingreq(_) => send(Packet::Pingresp, context),
             Packet::Disconnect(Some(duration_s)) => {
                 (self.state, self.silence_max_s) = (State::Asleep, duration_s);
+                self.uplink.forget_completed();
                 self.downlink.pause();
                 send(Packet::Disconnect(None), context);
             }
@@ -268,65 +291,6 @@ impl Client {
         }
     }
 
-    fn continue_dialog(&mut self, packet: Packet<'_>, context: &mut Context<'_>) {
-        let Some(mut dialog) = self.dialog.take() else {
-            // The last packet of the dialog again: CONNACK was lost.
-            if self.state == State::Active
-                && matches!(packet, Packet::WillMessage(_) | Packet::WillTopic(None))
-            {
-                send(Packet::Connack(ReturnCode::ACCEPTED), context);
-            }
-            return;
-        };
-        if dialog.advance(packet, context) {
-            self.connect(*dialog, true, context);
-        } else {
-            self.dialog = Some(dialog);
-        }
-    }
-
-    fn connect(&mut self, request: Dialog, replaces_will: bool, context: &mut Context<'_>) {
-        let is_same = request.id == self.id && self.host == Some(context.peer.ip());
-        if is_same && self.state == State::Connecting {
-            return context.count(Counter::Duplicates);
-        }
-        let resumes = request.id == self.id && !request.clean_session;
-        self.silence_max_s = request.keep_alive_s;
-        if replaces_will || !resumes {
-            (self.will, self.is_will_updated) = (request.will, true);
-        }
-        if self.settings.subs_resume {
-            self.topics.set_all_unknown();
-        }
-        if is_same && resumes && !matches!(self.state, State::Disconnected(_)) {
-            self.state = State::Active;
-            self.downlink.pause();
-            return send(Packet::Connack(ReturnCode::ACCEPTED), context);
-        }
-        self.end_session(0);
-        if request.clean_session {
-            self.topics = Topics::default();
-        } else if !resumes {
-            self.topics = Topics::displaced(random_id(context));
-        }
-        (self.id, self.host, self.is_will_updated) = (request.id, Some(context.peer.ip()), false);
-        let mut connect = Connect::new(Version::V5, &self.id);
-        connect.clean_start = request.clean_session;
-        connect.keep_alive_s = request.keep_alive_s;
-        connect.will = self.will.as_deref().and_then(Will::as_mqtt);
-        connect.properties.session_expiry_interval_s =
-            (!request.clean_session).then_some(self.settings.session_expiry_interval_s);
-        if self
-            .upstream
-            .connect(connect, self.delivery_bytes_max.unwrap_or(0), context)
-        {
-            self.state = State::Connecting;
-        } else {
-            self.upstream.disconnect(context);
-            send(Packet::Connack(ReturnCode::NOT_SUPPORTED), context);
-        }
-    }
-
     /// QoS -1 uses the device's connection or an anonymous one, so access control applies.
     fn publish_connectionless(&mut self, publish: Publish<'_>, context: &mut Context<'_>) {
         if !self.settings.enable_qos3 {
@@ -340,7 +304,19 @@ impl Client {
             };
             self.upstream.connect(connect, DELIVERY_BYTES_MAX, context);
         }
+        let written = context.effects.mqtt.len();
         self.handler().publish(publish, context);
+        if !self.upstream.is_open() && context.effects.mqtt.len() > written {
+            self.unconfirmed = self.unconfirmed.saturating_add(1);
+        }
+    }
+
+    fn is_connected(&self) -> bool {
+        !matches!(self.state, State::Disconnected(_) | State::Connecting)
+    }
+
+    fn is_connected_as(&self, id: &str) -> bool {
+        self.is_connected() && *self.id == *id
     }
 
     fn flush(&mut self, context: &mut Context<'_>) {

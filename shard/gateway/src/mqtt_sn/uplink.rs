@@ -250,6 +250,11 @@ impl Uplink {
         }
     }
 
+    /// Makes the ids of completed publishes free at once: a client that connects or sleeps may count anew.
+    pub(super) fn forget_completed(&mut self) {
+        self.completed = VecDeque::new();
+    }
+
     /// A packet id for a publish of the translator's own.
     pub(super) fn unused_id(&self) -> PacketId {
         let mut ids = (1..=u16::MAX).rev().map(packet_id);

@@ -23,6 +23,10 @@ pub(super) struct Dialog {
     pub(super) id: Box<str>,
     pub(super) clean_session: bool,
     pub(super) keep_alive_s: u16,
+    /// The Will flag.
+    pub(super) has_will: bool,
+    /// Until then, the will is not asked for.
+    pub(super) is_authenticated: bool,
     pub(super) will: Option<Box<Will>>,
 }
 

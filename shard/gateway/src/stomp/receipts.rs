@@ -18,6 +18,8 @@ struct Entry {
     /// The packet whose acknowledgement it waits for.
     awaits: Option<PacketId>,
     error: Option<String>,
+    /// It is part of a transaction, whose COMMIT follows and is answered in its place.
+    is_committed: bool,
 }
 
 /// Answers that cannot be sent yet.
@@ -29,6 +31,10 @@ pub(super) struct Receipts {
     last_id: u16,
     /// The broker takes no QoS 1.
     pub(super) is_qos_0_only: bool,
+    /// The frames that are added belong to a COMMIT that wants a receipt.
+    pub(super) is_committing: bool,
+    /// The first error of those frames, until that COMMIT is answered.
+    commit_error: Option<Box<str>>,
 }
 
 impl Receipts {
@@ -74,7 +80,9 @@ impl Receipts {
         while self.window > 0
             && let Some(entry) = self.entries.pop_front_if(|it| it.awaits.is_none())
         {
-            match (entry.error, entry.receipt.as_deref()) {
+            let error = self.commit_error.take().or(entry.error.map(Into::into));
+            match (error, entry.receipt.as_deref()) {
+                (error, _) if entry.is_committed => self.commit_error = error,
                 (Some(message), receipt) => send_error(&message, receipt, version, context),
                 (None, Some(receipt)) => context.send_with(|out| {
                     Frame::write(
@@ -100,6 +108,7 @@ impl Receipts {
             receipt,
             awaits,
             error,
+            is_committed: self.is_committing,
         });
     }
 }

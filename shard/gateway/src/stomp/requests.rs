@@ -7,6 +7,7 @@ use wire_stomp::{Command, Decoded, Frame};
 use super::transactions::Step;
 use super::{Connection, Phase, Refusal, is_reserved, required};
 use crate::Context;
+use crate::upstream::is_text;
 
 impl Connection {
     /// Handles a frame whose bytes are `raw`.
@@ -63,10 +64,12 @@ impl Connection {
         match self.transactions.next_step() {
             None => return false,
             Some(Step::Done(receipt)) => {
+                self.receipts.is_committing = false;
                 self.receipts.push(receipt.as_deref());
                 self.flush_receipts(context);
             }
             Some(Step::Frame { raw, is_confirmed }) => {
+                self.receipts.is_committing = is_confirmed;
                 let decoded = Frame::decode(&raw, self.version, &self.settings.limits);
                 if let Ok(Decoded::Frame(mut frame, _)) = decoded {
                     // Its own receipt was sent when it joined the transaction.
@@ -94,13 +97,19 @@ impl Connection {
             self.receipts.push(receipt);
             return Ok(());
         }
-        let topic = TopicRef::new(required(frame, "destination")?);
+        let topic = TopicRef::from_bytes(required(frame, "destination")?.as_bytes());
         let topic =
             topic.map_err(|error| Refusal::Ignored(format!("Invalid destination: {error}")))?;
-        let others = frame.headers.iter().filter(|(name, _)| !is_reserved(name));
-        let others: Vec<_> = others.map(|(name, value)| (&**name, &**value)).collect();
+        // STOMP allows control characters, which would make the MQTT packet malformed.
+        let headers = frame
+            .headers
+            .iter()
+            .map(|(name, value)| (&**name, &**value));
+        let others: Vec<_> = headers
+            .filter(|(name, value)| !is_reserved(name) && is_text(name) && is_text(value))
+            .collect();
         let mut publish = Publish::new(topic, frame.body);
-        publish.properties.content_type = frame.header("content-type");
+        publish.properties.content_type = frame.header("content-type").filter(|it| is_text(it));
         publish.properties.user_properties = UserProperties::new(&others);
         if is_confirmed && !self.receipts.is_qos_0_only {
             publish.qos = Qos::AtLeastOnce;

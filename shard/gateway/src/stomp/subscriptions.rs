@@ -12,6 +12,7 @@ use wire_stomp::{Command, Frame, Version};
 
 use super::receipts::Receipts;
 use super::{Refusal, is_reserved, required};
+use crate::upstream::is_filter;
 use crate::{Context, Counter};
 
 /// Subscriptions of one client. More: ERROR.
@@ -99,7 +100,7 @@ impl Subscriptions {
             },
             requests: FilterRequests::new(&requests),
         };
-        if context.mqtt(&Packet::Subscribe(subscribe)) {
+        if is_filter(destination) && context.mqtt(&Packet::Subscribe(subscribe)) {
             self.all.push(Subscription {
                 number: self.last_number,
                 id: id.into(),

@@ -40,6 +40,7 @@ impl Client {
         let mut context = Context {
             now: Instant::ZERO,
             peer: ([127, 0, 0, 1], 1).into(),
+            identity: None,
             is_new_address: false,
             credit: usize::MAX,
             random: &mut || 4,
@@ -124,6 +125,32 @@ fn a_commit_is_confirmed_after_all_its_messages() {
     assert_eq!(client.frames(), "RECEIPT\nreceipt-id:r\n\n\0");
     client.send(&format!("BEGIN\ntransaction:x\n\n\0{sends}{sends}"));
     assert!(client.1.close && client.frames().contains("More than 200 bytes"));
+}
+
+#[test]
+fn a_commit_with_a_refused_message_gets_one_error_in_place_of_its_receipt() {
+    for (destination, reason, cause) in [
+        ("t", ReasonCode::NotAuthorized, "Refused: NotAuthorized"),
+        ("#", ReasonCode::Success, "Invalid destination"),
+    ] {
+        let mut client = Client::connected();
+        let sends =
+            [destination, "t"].map(|it| format!("SEND\ndestination:{it}\ntransaction:x\n\nx\0"));
+        client.send(&format!("BEGIN\ntransaction:x\n\n\0{}", sends.concat()));
+        client.send("COMMIT\ntransaction:x\nreceipt:r\n\n\0");
+        let mut frames = client.frames().to_owned();
+        for (id, reason) in [(1, reason), (2, ReasonCode::Success)] {
+            client.puback(id, reason);
+            frames += client.frames();
+        }
+        assert!(
+            frames.starts_with("ERROR\nreceipt-id:r\n") && frames.contains(cause),
+            "{frames}"
+        );
+        assert_eq!(frames.matches('\0').count(), 1);
+        client.send("BEGIN\ntransaction:y\nreceipt:s\n\n\0");
+        assert_eq!(client.frames(), "RECEIPT\nreceipt-id:s\n\n\0");
+    }
 }
 
 #[test]

@@ -12,7 +12,7 @@ use shard_table::Key;
 use shard_tls::DtlsSession;
 use wire_message::{Instant, ShardId};
 
-use super::{Device, GatewayTransport};
+use super::{Candidate, Device, GatewayTransport};
 use crate::limits::AMPLIFICATION_MAX;
 use crate::transport::TransportSettings;
 
@@ -50,6 +50,8 @@ pub(crate) struct Peer {
     pub(crate) remote: Remote,
     pub(crate) device: Option<Device>,
     pub(crate) connection: Option<ConnectionKey>,
+    pub(crate) candidate: Option<Box<Candidate>>,
+    pub(crate) handshake: Option<Box<Handshake>>,
     /// The engine has accepted the latest CONNECT.
     pub(crate) is_connected: bool,
     /// The engine has closed or refused the connection, and the translator has not been told.
@@ -57,6 +59,12 @@ pub(crate) struct Peer {
     /// From when on it is idle while it is not connected.
     pub(crate) heard: Instant,
     pub(crate) armed: Option<Instant>,
+}
+
+/// A DTLS handshake from the address of a connected client. It replaces the session when it is complete.
+pub(crate) struct Handshake {
+    pub(crate) session: DtlsSession,
+    pub(crate) ends_at: Instant,
 }
 
 /// What shards tell each other about peers.
@@ -101,6 +109,13 @@ impl Remote {
         self.credit = self.credit.saturating_add(bytes * AMPLIFICATION_MAX);
     }
 
+    /// The name by which DTLS identifies the client; see [`shard_gateway::Context::identity`].
+    pub(crate) fn name(&self) -> Option<&str> {
+        let identity = self.identity.as_deref()?;
+        let common_name = identity.certificate.as_ref().map(|it| &*it.common_name);
+        identity.client_id.as_deref().or(common_name)
+    }
+
     pub(crate) fn is_handshaking(&self) -> bool {
         self.dtls.as_ref().is_some_and(|it| !it.is_established())
     }
@@ -112,6 +127,8 @@ impl Peer {
             remote,
             device: None,
             connection: None,
+            candidate: None,
+            handshake: None,
             is_connected: false,
             is_closed: false,
             heard: now,
@@ -124,12 +141,23 @@ impl Peer {
         (!self.is_connected).then(|| self.heard + self.remote.gateway().idle_timeout)
     }
 
+    pub(crate) fn is_handshaking(&self) -> bool {
+        self.handshake.is_some() || self.remote.is_handshaking()
+    }
+
+    /// The candidate, if `connection` is its connection.
+    pub(crate) fn candidate_at(&mut self, connection: ConnectionKey) -> Option<&mut Candidate> {
+        let candidate = self.candidate.as_deref_mut();
+        candidate.filter(|it| it.connection == Some(connection))
+    }
+
     pub(crate) fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        let device = self.device.as_ref();
+        let (device, candidate) = (self.device.as_ref(), self.candidate.as_ref());
+        let is_closed = self.is_closed || candidate.is_some_and(|it| it.connection.is_none());
         let dues = [
-            self.is_closed.then_some(now),
+            is_closed.then_some(now),
             self.expiry(),
-            self.remote.is_handshaking().then(|| now + HANDSHAKE_POLL),
+            self.is_handshaking().then(|| now + HANDSHAKE_POLL),
             device.and_then(|device| device.translator.next_timeout()),
         ];
         dues.into_iter().flatten().min()

@@ -81,7 +81,14 @@ impl Gateways {
         spare: &mut Vec<Vec<u8>>,
     ) -> bool {
         let key = self.by_connection.get_mut(connection);
-        let device = key.and_then(|key| self.peers.get_mut(*key)?.device.as_mut());
+        let Some(peer) = key.and_then(|key| self.peers.get_mut(*key)) else {
+            return false;
+        };
+        if let Some(candidate) = peer.candidate_at(connection) {
+            candidate.staged.extend_from_slice(bytes);
+            return candidate.staged.len() == bytes.len();
+        }
+        let device = peer.device.as_mut();
         device.is_some_and(|device| device.stage(bytes, packet_id, spare))
     }
 
@@ -91,7 +98,11 @@ impl Gateways {
         if let Some(key) = self.by_connection.remove(connection)
             && let Some(peer) = self.peers.get_mut(*key)
         {
-            (peer.connection, peer.is_closed) = (None, true);
+            if let Some(candidate) = peer.candidate_at(connection) {
+                candidate.connection = None;
+            } else {
+                (peer.connection, peer.is_closed) = (None, true);
+            }
             self.timers.arm((*key).into(), &mut peer.armed, Some(now));
         }
     }

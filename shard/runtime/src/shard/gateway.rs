@@ -3,6 +3,7 @@
 //! A translator's MQTT joins the connection's unconsumed bytes and reaches the engine when the
 //! connection is served. The engine's packets are staged and translated at the end of the turn.
 
+mod candidate;
 mod datagrams;
 mod dtls;
 mod migrate;

@@ -18,12 +18,24 @@ section! {
         auto_observe: bool = "false",
         /// Which registration updates are published.
         update_msg_publish_condition: UpdateCondition = "contains_object_list",
+        /// Refuse a device whose endpoint name differs from its DTLS identity: the PSK identity or the certificate's common name.
+        bind_endpoint_name: bool = "true",
+        /// Block-wise transfer.
+        blockwise: Lwm2mBlockwiseConfig,
         /// Topics below the mount point.
         translators: Lwm2mTopicsConfig,
         /// The bootstrap interface.
         bootstrap: BootstrapConfig,
         /// Which accepted UDP clients must prove their address before they get more than three times what they sent; `remote` exempts loopback.
         validate_address: ValidateAddress = "remote",
+    }
+}
+
+section! {
+    /// Block-wise transfer to devices.
+    pub struct Lwm2mBlockwiseConfig {
+        /// Largest block in which a write is sent, rounded down to a power of two.
+        max_block_size: u16 = "1024"; in "16..1024",
     }
 }
 

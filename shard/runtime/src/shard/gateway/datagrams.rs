@@ -127,6 +127,7 @@ impl Shard {
         let mut context = Context {
             now: self.state.now,
             peer: remote.sender.address,
+            identity: remote.name(),
             is_new_address: false,
             credit: remote.credit,
             random: &mut shard_tls::random,

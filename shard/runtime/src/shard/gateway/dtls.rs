@@ -1,13 +1,18 @@
 //! DTLS between a gateway's socket and its translators.
 
+use std::sync::Arc;
+
 use shard_gateway::Counter;
-use shard_tls::{DtlsAcceptor, DtlsHello, DtlsOutput, DtlsState};
+use shard_tls::{DtlsAcceptor, DtlsHello, DtlsOutput, DtlsState, TlsError};
 use tracing::debug;
 use wire_message::Instant;
 
-use crate::gateway::{Peer, PeerKey, Place, Sender};
+use crate::gateway::{Handshake, Peer, PeerKey, Place, Remote, Sender};
 use crate::limits::DTLS_HELLOS_PER_TURN_MAX;
 use crate::shard::Shard;
+
+/// The content type of a record with application data.
+const APPLICATION_DATA: u8 = 23;
 
 impl Shard {
     /// Takes a datagram of a DTLS listener; `key` is its address's peer, if there is one.
@@ -19,7 +24,11 @@ impl Shard {
         datagram: &[u8],
     ) {
         let gateways = &mut self.state.gateways;
-        let session = key.and_then(|key| gateways.peers.get(key)?.remote.dtls.as_deref());
+        let session = key.and_then(|key| {
+            let peer = gateways.peers.get(key)?;
+            let newer = peer.handshake.as_ref().map(|it| &it.session);
+            newer.or(peer.remote.dtls.as_deref())
+        });
         let (uptime, has_session) = (self.state.now.since(Instant::ZERO), session.is_some());
         match acceptor.inspect(datagram, sender.address, session, uptime) {
             DtlsHello::Challenge(answer) => self.transmit(sender, &answer),
@@ -34,13 +43,19 @@ impl Shard {
                 let Some(session) = has_room.then(|| acceptor.accept(datagram)).flatten() else {
                     return self.count_for(sender, Counter::DatagramsDropped);
                 };
-                // RFC 6347 section 4.2.8: a new handshake from a proven address replaces its session.
                 let key = key.unwrap_or_else(|| {
                     let remote = self.new_remote(sender);
                     self.add_peer(Peer::new(remote, self.state.now))
                 });
                 if let Some(peer) = self.state.gateways.peers.get_mut(key) {
-                    peer.remote.dtls = Some(Box::new(session));
+                    // RFC 6347 section 4.2.8 allows either. A client keeps its session until the
+                    // new handshake has proved a key.
+                    if peer.is_connected {
+                        let ends_at = self.state.now + peer.remote.gateway().idle_timeout;
+                        peer.handshake = Some(Box::new(Handshake { session, ends_at }));
+                    } else {
+                        (peer.remote.dtls, peer.handshake) = (Some(Box::new(session)), None);
+                    }
                     peer.remote.credit = usize::MAX;
                 }
                 self.decrypt(key, datagram);
@@ -53,22 +68,30 @@ impl Shard {
         let Some(peer) = self.state.gateways.peers.get_mut(key) else {
             return;
         };
-        let (sender, was_handshaking) = (peer.remote.sender, peer.remote.is_handshaking());
-        let Some(session) = &mut peer.remote.dtls else {
+        let (sender, mut was_handshaking) = (peer.remote.sender, peer.remote.is_handshaking());
+        let mut output = DtlsOutput::default();
+        let is_data = datagram.first() == Some(&APPLICATION_DATA);
+        let state = if let Some(mut handshake) = peer.handshake.take_if(|_| !is_data) {
+            let state = handshake.session.receive(datagram, &mut output);
+            if !handshake.session.is_established() {
+                peer.handshake = state.is_ok().then_some(handshake);
+                for datagram in &output.wire {
+                    self.transmit(sender, datagram);
+                }
+                if let Err(error) = &state {
+                    self.note_dtls_failure(sender, error, true);
+                }
+                return self.arm_peer(key);
+            }
+            (peer.remote.dtls, was_handshaking) = (Some(Box::new(handshake.session)), true);
+            state
+        } else if let Some(session) = &mut peer.remote.dtls {
+            session.receive(datagram, &mut output)
+        } else {
             return;
         };
-        let mut output = DtlsOutput::default();
-        let state = session.receive(datagram, &mut output);
-        if was_handshaking && session.is_established() {
-            let settings = &peer.remote.settings;
-            let by_key = session.identity().map(|it| settings.introduce_identity(it));
-            let identity = by_key.or_else(|| Some(settings.introduce(&session.certificate()?)));
-            let identity = identity.map(Box::new);
-            // Another client at the same address does not inherit the translator.
-            if core::mem::replace(&mut peer.remote.identity, identity) != peer.remote.identity {
-                peer.device = None;
-                self.detach_peer(key);
-            }
+        if was_handshaking && !peer.remote.is_handshaking() {
+            self.identify(key);
         }
         for datagram in &output.wire {
             self.transmit(sender, datagram);
@@ -85,10 +108,7 @@ impl Shard {
         }
         let Some(key) = here(self) else { return };
         if let Err(error) = &state {
-            debug!(code = "dtls_failed", peer = %sender.address, %error, "A DTLS session failed");
-            if was_handshaking {
-                self.count_for(sender, Counter::HandshakesFailed);
-            }
+            self.note_dtls_failure(sender, error, was_handshaking);
         }
         if matches!(state, Ok(DtlsState::Closed) | Err(_))
             && let Some(peer) = self.state.gateways.peers.get_mut(key)
@@ -100,5 +120,47 @@ impl Shard {
             }
         }
         self.arm_peer(key);
+    }
+
+    /// Takes the identity of a session that was just established.
+    ///
+    /// Only a session that proves the same identity inherits the translator. Any other gets the
+    /// address as a new peer, and a connected client stays without one until it is lost or returns.
+    fn identify(&mut self, key: PeerKey) {
+        let Some(peer) = self.state.gateways.peers.get_mut(key) else {
+            return;
+        };
+        let (sender, settings) = (peer.remote.sender, &peer.remote.settings);
+        let identity = peer.remote.dtls.as_ref().and_then(|session| {
+            let by_key = session.identity().map(|it| settings.introduce_identity(it));
+            by_key.or_else(|| Some(settings.introduce(&session.certificate()?)))
+        });
+        let identity = identity.map(Box::new);
+        if peer.device.is_none() || (identity.is_some() && identity == peer.remote.identity) {
+            peer.remote.identity = identity;
+            return;
+        }
+        let newcomer = Remote {
+            sender,
+            settings: Arc::clone(settings),
+            dtls: peer.remote.dtls.take(),
+            identity,
+            credit: usize::MAX,
+        };
+        if peer.is_connected {
+            self.close_candidate(key);
+            self.unregister(sender, key);
+            self.arm_peer(key);
+        } else {
+            self.end_peer(key);
+        }
+        self.keep_session(newcomer);
+    }
+
+    fn note_dtls_failure(&mut self, sender: Sender, error: &TlsError, is_handshake: bool) {
+        debug!(code = "dtls_failed", peer = %sender.address, %error, "A DTLS session failed");
+        if is_handshake {
+            self.count_for(sender, Counter::HandshakesFailed);
+        }
     }
 }

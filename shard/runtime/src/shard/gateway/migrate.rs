@@ -76,29 +76,31 @@ impl Shard {
             let own = &peer.remote;
             let is_same =
                 own.sender.listener == sender.listener && own.identity == visitor.identity;
-            is_same && peer.device.is_some()
+            is_same && peer.is_connected && peer.device.is_some()
         });
         let (Some(key), Some(peer)) = (key, peer) else {
             return self.begin_peer(visitor, datagram);
         };
+        let (credit, number) = (visitor.credit, visitor.gateway().number);
         visitor.earn(datagram.len());
         let (former, connection) = (mem::replace(&mut peer.remote, visitor), peer.connection);
-        self.count(
-            former.gateway().number,
-            Counter::BytesReceived,
-            datagram.len(),
-        );
         let called = self.translate(key, true, |it, context| it.receive(datagram, context));
         let ((), effects) = called.expect("the peer has a translator");
-        let mut rejected = None;
+        let (mut rejected, is_declined) = (None, effects.decline);
+        let peer = self.state.gateways.peers.get_mut(key);
+        let peer = peer.expect("translating removes no peer");
         if effects.rebind {
+            peer.handshake = None;
             self.unregister(former.sender, key);
             self.register(sender, key);
-        } else if let Some(peer) = self.state.gateways.peers.get_mut(key) {
+        } else {
             rejected = Some(mem::replace(&mut peer.remote, former));
         }
         self.apply(key, effects);
         match (rejected, connection) {
+            (Some(visitor), _) if is_declined => {
+                return self.begin_peer(Remote { credit, ..visitor }, datagram);
+            }
             (Some(visitor), _) => self.keep_session(visitor),
             (None, Some(connection)) => {
                 let peer = sender.address;
@@ -106,6 +108,7 @@ impl Shard {
             }
             (None, None) => {}
         }
+        self.count(number, Counter::BytesReceived, datagram.len());
     }
 
     /// The connection that a datagram for `client` is meant for. It names no tenant, so the translators are asked.

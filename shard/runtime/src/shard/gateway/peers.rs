@@ -40,6 +40,7 @@ impl Shard {
 
     /// Takes a peer out of all tables but that of connections.
     pub(super) fn remove_peer(&mut self, key: PeerKey) -> Option<Box<Peer>> {
+        self.close_candidate(key);
         let gateways = &mut self.state.gateways;
         let mut peer = gateways.peers.remove(key)?;
         gateways.timers.disarm(key.into(), &mut peer.armed);
@@ -95,13 +96,16 @@ impl Shard {
             peer.armed = None;
         }
         self.catch_up(key);
-        let Some(peer) = self.state.gateways.peers.get(key) else {
+        let Some(peer) = self.state.gateways.peers.get_mut(key) else {
             return;
         };
-        if peer.expiry().is_some_and(|expiry| expiry <= self.state.now) {
+        let (now, sender) = (self.state.now, peer.remote.sender);
+        if peer.expiry().is_some_and(|expiry| expiry <= now) {
             return self.end_peer(key);
         }
-        if peer.remote.is_handshaking() {
+        if peer.handshake.take_if(|it| it.ends_at <= now).is_some() {
+            self.count_for(sender, Counter::HandshakesFailed);
+        } else if peer.is_handshaking() {
             self.decrypt(key, &[]);
         }
         self.call_peer(key, |translator, context| {
@@ -147,6 +151,7 @@ impl Shard {
             self.detach_peer(key);
             self.call_peer(key, |translator, context| translator.disconnected(context));
         }
+        self.settle_candidate(key);
     }
 
     /// Calls the peer's translator and does what it asks for.
@@ -174,6 +179,7 @@ impl Shard {
         let mut context = Context {
             now: self.state.now,
             peer: remote.sender.address,
+            identity: remote.name(),
             is_new_address,
             credit: remote.credit,
             random: &mut shard_tls::random,
@@ -209,9 +215,12 @@ impl Shard {
         }
         if !after.is_empty() {
             self.detach_peer(key);
-            if let Some(connection) = self.connect_peer(key) {
-                self.pass_mqtt(connection, after);
-            }
+            self.connect_peer(key, after);
+        }
+        if effects.close {
+            self.close_candidate(key);
+        } else if !effects.candidate.is_empty() {
+            self.begin_candidate(key, &effects.candidate);
         }
         if effects.close && !has_session {
             self.end_peer(key);
@@ -230,26 +239,42 @@ impl Shard {
         if let Some(key) = peer
             && let Some(peer) = gateways.peers.get_mut(key)
         {
-            peer.connection = Some(connection);
+            if peer.candidate_at(connection).is_none() {
+                peer.connection = Some(connection);
+            }
             gateways.by_connection.insert(connection, Box::new(key));
         } else {
             self.abandon(connection);
         }
     }
 
-    fn connect_peer(&mut self, key: PeerKey) -> Option<ConnectionKey> {
-        let peer = self.state.gateways.peers.get_mut(key)?;
+    /// Gives a peer without a connection one for `mqtt`, which begins with a CONNECT.
+    fn connect_peer(&mut self, key: PeerKey, mqtt: &[u8]) {
+        let connection = self.promote_candidate(key, mqtt).or_else(|| {
+            let connection = self.open_connection(key)?;
+            self.attach_peer(connection, Some(key));
+            Some(connection)
+        });
+        if let Some(peer) = self.state.gateways.peers.get_mut(key) {
+            (peer.connection, peer.is_closed) = (connection, connection.is_none());
+        }
+        if let Some(connection) = connection {
+            self.pass_mqtt(connection, mqtt);
+        }
+    }
+
+    /// A new connection of the engine with the peer's address and DTLS identity, if the listener admits one.
+    pub(super) fn open_connection(&mut self, key: PeerKey) -> Option<ConnectionKey> {
+        let peer = self.state.gateways.peers.get(key)?;
         let (listener, address) = (peer.remote.sender.listener, peer.remote.sender.address);
         match self.engine.accepted(listener, address, self.state.now) {
             Ok(connection) => {
                 if let Some(identity) = peer.remote.identity.as_deref() {
                     self.engine.set_transport_info(connection, identity.clone());
                 }
-                self.attach_peer(connection, Some(key));
                 Some(connection)
             }
             Err(reason) => {
-                peer.is_closed = true;
                 self.tell_refused(listener, address, reason);
                 None
             }

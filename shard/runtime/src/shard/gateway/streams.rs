@@ -123,6 +123,7 @@ impl Shard {
         let mut context = Context {
             now: state.now,
             peer: stream.peer,
+            identity: None,
             is_new_address: false,
             credit: usize::MAX,
             random: &mut shard_tls::random,
