@@ -326,7 +326,12 @@ impl Access for Policy {
     }
 
     fn proves_names(&self) -> bool {
-        self.settings.authenticated || !self.settings.own_chain_listeners.is_empty()
+        self.settings.authenticated
+    }
+
+    fn has_own_chain(&self, listener: &str) -> bool {
+        let mut own_chains = self.settings.own_chain_listeners.iter();
+        own_chains.any(|name| **name == *listener)
     }
 
     fn edition(&self) -> u64 {

@@ -249,6 +249,10 @@ impl Access for BanFilter {
         self.rest.proves_names()
     }
 
+    fn has_own_chain(&self, listener: &str) -> bool {
+        self.rest.has_own_chain(listener)
+    }
+
     fn rests_on(&self, rule: &str, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
         self.rest.rests_on(rule, who, intent)
     }

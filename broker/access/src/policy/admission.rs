@@ -1,6 +1,6 @@
 //! Whether a connecting client is accepted, refused or authenticated.
 
-use shard_engine::{AuthDecision, CredentialKind, Principal};
+use shard_engine::{Access, AuthDecision, CredentialKind, Principal};
 use wire_mqtt::ReasonCode;
 
 use super::Policy;
@@ -27,8 +27,7 @@ impl Policy {
         if self.is_open(who.listener) {
             return AuthDecision::Accept;
         }
-        let mut own_chains = self.settings.own_chain_listeners.iter();
-        if own_chains.any(|name| **name == *who.listener) {
+        if self.has_own_chain(who.listener) {
             return match proof {
                 CredentialKind::Transport => AuthDecision::Accept,
                 CredentialKind::Both | CredentialKind::Nothing | CredentialKind::Password => {

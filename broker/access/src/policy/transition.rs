@@ -55,6 +55,10 @@ impl Access for PolicyTransition {
         self.before.proves_names() || self.after.proves_names()
     }
 
+    fn has_own_chain(&self, listener: &str) -> bool {
+        self.before.has_own_chain(listener) || self.after.has_own_chain(listener)
+    }
+
     fn edition(&self) -> u64 {
         self.after.edition()
     }

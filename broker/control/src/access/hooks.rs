@@ -133,6 +133,10 @@ impl Access for Hooked {
         self.authenticates || self.rest.proves_names()
     }
 
+    fn has_own_chain(&self, listener: &str) -> bool {
+        self.rest.has_own_chain(listener)
+    }
+
     fn edition(&self) -> u64 {
         self.rest.edition()
     }

@@ -222,6 +222,8 @@ def test_a_refused_stomp_login_takes_nothing_over_and_its_frames_are_ignored(sta
 
 def test_a_user_name_that_the_gateways_chain_has_not_verified_gets_no_mount_point(start):
     own = {"authentication": allow(f"peerhost in ('{HOST}/32')"), "mountpoint": "users/${username}/"}
-    broker, port = stomp.serve(start, {f"gateway.stomp.{key}": value for key, value in own.items()})
+    settings = {f"gateway.stomp.{key}": value for key, value in own.items()}
+    broker, port = stomp.serve(start, settings | {"listeners.tcp.default.mountpoint": "local/${username}/"})
+    broker.client("unaffected", user="alice")
     broker.expect_log("denied|refused")
     assert "NotAuthorized" in stomp.login(port, "alice", "guess")

@@ -235,6 +235,18 @@ def test_lwm2m_updates_from_new_ports_reach_their_own_registration(isolated):
         assert update["data"]["lt"] == 90
 
 
+def test_a_registration_from_the_address_of_another_lands_in_its_own_tenant(isolated):
+    settings, port = gateway("lwm2m")
+    broker, source = isolated(settings), ["-a", HOST, "-p", str(free_port()), "-m", "post"]
+    operator = root(broker)
+    operator.subscribe(("#", 1))
+    for number, tenant in enumerate(TENANTS * 4):
+        uri = f"coap://{HOST}:{port}/rd?ep=d{number // 2}&username={tenant}-1&password="
+        assert coap_client(*source, uri + "x") == ""
+        assert report(operator)[0] == f"tenants/{tenant}/lwm2m/d{number // 2}/up/resp"
+    until(lambda: len(ids(broker)) == 2, "only the operator and the last device are left")
+
+
 def test_mqtt_sn_clients_wake_in_their_own_tenant(start):
     settings, port = gateway("mqttsn", {"validate_address": "never"})
     tenant = [{"set_as_attr": "tenant", "expression": "peerhost"}]

@@ -147,6 +147,11 @@ pub trait Access: AclRules {
         false
     }
 
+    /// Whether a listener has its gateway's own authenticator chain. Then its clients can prove user names too.
+    fn has_own_chain(&self, _listener: &str) -> bool {
+        false
+    }
+
     /// The number of its rights, which grows with each change of them; 0: nobody counts, and any change may concern
     /// everybody.
     fn edition(&self) -> u64 {

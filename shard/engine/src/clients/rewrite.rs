@@ -71,7 +71,10 @@ impl Clients {
             grant: granted.more.as_deref(),
         };
         let is_claim = connect.username.is_some_and(|name| !name.is_empty());
-        let is_claim = is_claim && !granted.is_user && self.authorizer.policy().proves_names();
+        let is_claim = is_claim && !granted.is_user && {
+            let (policy, listener) = (self.authorizer.policy(), connection.listener);
+            policy.proves_names() || policy.has_own_chain(&self.listeners.of(listener).name)
+        };
         let is_anybodys = |template: &str| is_claim && template.contains("${username}");
         // Topics that begin like that are the broker's own.
         let is_hidden = || mountpoint.starts_with("${") && holder.fill(mountpoint).starts_with('$');

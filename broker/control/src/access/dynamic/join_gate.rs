@@ -91,4 +91,8 @@ impl Access for Unavailable {
     fn proves_names(&self) -> bool {
         self.0.proves_names()
     }
+
+    fn has_own_chain(&self, listener: &str) -> bool {
+        self.0.has_own_chain(listener)
+    }
 }
