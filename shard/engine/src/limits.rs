@@ -250,6 +250,14 @@ pub const RULE_JOB_MESSAGES_MAX: usize = 10_000;
 /// Bytes of those messages. Full: more are discarded and counted.
 pub const RULE_JOB_BYTES_MAX: usize = 64 << 20;
 
+/// Bytes by which outputs of accepted messages may exceed the size of a refusing buffer, or that size if it is more. Full:
+/// more are dropped and counted.
+pub const BUFFER_RESERVE_BYTES_MIN: u64 = 64 << 20;
+
+/// Estimated bytes of the internal publishes when a delayed message joins them on its way to a buffer, whose level does not
+/// include them yet. Full: it waits for the next turn.
+pub const DELAYED_UNDER_WAY_BYTES_MAX: usize = 16 << 20;
+
 /// Errors of rules that a shard reports in one second. Full: more are only counted.
 pub const RULE_ERRORS_PER_SECOND_MAX: u32 = 100;
 

@@ -7,13 +7,15 @@
 
 mod counters;
 mod effects;
+mod lineage;
 mod publishers;
 mod runner;
 mod set;
 
 pub use self::counters::{BufferLevel, RuleCount, RuleCounters};
-pub(crate) use self::effects::{FROM_MESSAGE_EVENT, Republication};
-pub use self::effects::{Lineage, RuleEffects, RuleReport};
+pub(crate) use self::effects::{FROM_MESSAGE_EVENT, Origin, Republication};
+pub use self::effects::{RuleEffects, RuleReport};
+pub use self::lineage::Lineage;
 pub(crate) use self::publishers::Publisher;
 pub use self::runner::RuleRunner;
 pub use self::set::{BufferTarget, RuleAction, RuleEntry, RuleMode, RuleOptions, RuleSet};

@@ -46,6 +46,7 @@ mod rates;
 mod real_clients;
 mod reviewing;
 mod rights;
+mod rule_chains;
 mod rules;
 mod runs;
 mod sessions;

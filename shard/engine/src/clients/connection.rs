@@ -35,7 +35,7 @@ pub(crate) struct Connection {
     pub(crate) acks: Option<Box<AckQueue>>,
     /// When the next timer of the connection fires, if one is armed.
     pub(crate) armed: Instant,
-    /// When the connection was accepted.
+    /// When the socket was accepted; once there is a session, when its CONNECT was.
     pub(crate) accepted_at: Instant,
     pub(crate) keep_alive: KeepAlive,
     pub(crate) received: Traffic,

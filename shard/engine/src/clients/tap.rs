@@ -147,16 +147,24 @@ impl Tap {
         selected.iter().map(|number| &set.entries[*number as usize])
     }
 
-    /// Whether a selected rule would write to a full buffer that refuses publishes.
-    pub(crate) fn is_refused(
+    /// Whether the selected rules may lead to a full buffer that refuses publishes.
+    pub(crate) fn may_refuse(&self) -> bool {
+        self.state.set.may_refuse(&self.state.selected)
+    }
+
+    /// The name of such a buffer, if an output for this message would meet one.
+    pub(crate) fn refusing_buffer(
         &mut self,
-        event: &Event<'_>,
-        journal: &Journal,
-        now: Instant,
-    ) -> bool {
+        (client, message): (&Client<'_>, &MessageRef<'_>),
+        lineage: Lineage,
+        (journal, now): (&Journal, Instant),
+    ) -> Option<Arc<str>> {
         let state = &mut *self.state;
         state.prepare(journal, now);
-        state.runner.is_refused(&state.set, &state.selected, event)
+        let message = &describe(message, journal.clock(), now);
+        let event = (&Event::Publish { client, message }, lineage);
+        let rules = (&*state.set, &state.selected[..]);
+        state.runner.refusing_buffer(rules, &state.set, event, "")
     }
 
     /// Runs the selected rules on a routed message, and raises `message.dropped` if nobody subscribes to it.

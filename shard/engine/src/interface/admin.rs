@@ -82,6 +82,8 @@ pub enum AdminQuery {
 /// The answer to an [`AdminQuery`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminReply {
+    /// How many messages were taken, from the first on, and the full buffer that refused the next.
+    BufferFull(usize, Box<str>),
     /// Those that fit.
     Clients(ListPage<ClientView>),
     /// The next ones, the first due first; fewer than [`INQUIRY_ROWS_MAX`]: there are no more.

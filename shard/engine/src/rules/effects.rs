@@ -7,6 +7,7 @@ use shard_rules::{HookMessage, Notification, Republished};
 use store_model::Append;
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId};
 
+use super::lineage::Lineage;
 use super::set::RuleSet;
 use crate::limits::{RULE_JOB_BYTES_MAX, RULE_JOB_MESSAGES_MAX};
 
@@ -15,53 +16,6 @@ pub(super) const REPUBLISHED: PublisherId = PublisherId(2);
 
 /// The publisher of a message that descends from a message event. It raises no such event itself, which would never end.
 pub(crate) const FROM_MESSAGE_EVENT: PublisherId = PublisherId(4);
-
-/// How an event came about, as far as rules had a part in it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Lineage {
-    /// Whether it descends from a message that its publisher is promised to be durable.
-    pub is_acknowledged: bool,
-    /// Republish actions that led to it.
-    pub(super) depth: u8,
-    /// The tag of the last of their rules; 0 if there is none.
-    pub(super) last_rule: u64,
-    pub(super) is_from_message_event: bool,
-}
-
-impl Lineage {
-    /// That of an event that no rule caused.
-    #[must_use]
-    pub fn root(is_acknowledged: bool) -> Self {
-        Self {
-            is_acknowledged,
-            ..Self::default()
-        }
-    }
-
-    /// Splits an entry in the buffer of a deferred rule into its lineage and its recorded event.
-    #[must_use]
-    pub fn split(entry: &[u8]) -> Option<(Self, &[u8])> {
-        let ([depth, flags, last_rule @ ..], event) = entry.split_first_chunk::<10>()?;
-        let lineage = Self {
-            is_acknowledged: flags & 1 != 0,
-            depth: *depth,
-            last_rule: u64::from_be_bytes(*last_rule),
-            is_from_message_event: flags & 2 != 0,
-        };
-        Some((lineage, event))
-    }
-
-    pub(crate) fn join(self, event: &[u8]) -> Box<[u8]> {
-        let flags = u8::from(self.is_acknowledged) | u8::from(self.is_from_message_event) << 1;
-        [
-            &[self.depth, flags][..],
-            &self.last_rule.to_be_bytes(),
-            event,
-        ]
-        .concat()
-        .into()
-    }
-}
 
 /// Something that a shard tells the control plane about rules.
 #[derive(Debug)]
@@ -101,9 +55,11 @@ pub enum RuleReport {
 #[derive(Clone, Debug)]
 pub(crate) struct Republication {
     pub(crate) message: Arc<Message>,
-    /// The rule's ID, which is the message's `clientid`, and its lineage. `None`: rules skip the message.
-    pub(crate) origin: Option<(Arc<str>, Lineage)>,
+    pub(crate) origin: Origin,
 }
+
+/// The ID of the rule that published a message, which is its `clientid`, and its lineage. `None`: rules skip the message.
+pub(crate) type Origin = Option<(Arc<str>, Lineage)>;
 
 /// What remains to be done for the outputs of rules.
 #[derive(Debug, Default)]

@@ -1,5 +1,7 @@
 //! Evaluating rules on one event, and turning their outputs into effects. Shards and worker threads share this code.
 
+mod admission;
+
 use std::sync::Arc;
 
 use shard_rules::{
@@ -10,8 +12,9 @@ use wire_message::{Instant, Seed};
 
 use super::counters::RuleCount;
 use super::effects::{
-    FROM_MESSAGE_EVENT, Lineage, REPUBLISHED, Republication, RuleEffects, RuleReport, to_message,
+    FROM_MESSAGE_EVENT, REPUBLISHED, Republication, RuleEffects, RuleReport, to_message,
 };
+use super::lineage::Lineage;
 use super::set::{BufferTarget, RuleAction, RuleEntry, RuleMode, RuleOptions, RuleSet};
 use crate::limits::{
     RULE_DEPTH_MAX, RULE_ERRORS_PER_SECOND_MAX, RULE_INPUT_SHOWN_BYTES_MAX, RULE_JOB_BYTES_MAX,
@@ -60,6 +63,8 @@ impl From<shard_rules::EvalError> for Failure {
 struct Run<'a> {
     entry: &'a RuleEntry,
     lineage: Lineage,
+    /// What `effects` had used before the first rule ran on the event.
+    used_before: (usize, usize),
     /// What orders the event's entries in buffers.
     order_by: &'a str,
     state: &'a mut State,
@@ -107,20 +112,6 @@ impl RuleRunner {
         hook.event(cx, &mut self.scratch.begin(event, &environment));
     }
 
-    /// Whether one of `rules` would write to a full buffer that refuses publishes. Nothing is counted.
-    pub fn is_refused(&mut self, set: &RuleSet, rules: &[u32], event: &Event<'_>) -> bool {
-        let environment = self.state.environment(&set.options);
-        let mut evaluation = self.scratch.begin(event, &environment);
-        rules.iter().any(|number| {
-            let entry = &set.entries[*number as usize];
-            entry.buffers().any(BufferTarget::is_refusing)
-                && (matches!(entry.mode, RuleMode::Deferred(_))
-                    || evaluation
-                        .run(&entry.rule)
-                        .is_ok_and(|outputs| outputs.len() > 0))
-        })
-    }
-
     /// Runs `rules` of `set` on `event`. Entries with the same `order_by` reach an action's target in order.
     pub fn run(
         &mut self,
@@ -139,10 +130,12 @@ impl RuleRunner {
         );
         let environment = self.state.environment(&set.options);
         let mut evaluation = self.scratch.begin(event, &environment);
-        for number in rules {
+        let (used_before, first) = (effects.used, effects.republications.len());
+        let mut run_one = |entry, lineage, effects: &mut RuleEffects| {
             let mut run = Run {
-                entry: &set.entries[*number as usize],
+                entry,
                 lineage,
+                used_before,
                 order_by,
                 state: &mut self.state,
                 effects,
@@ -150,6 +143,31 @@ impl RuleRunner {
             if let Err(error) = run.evaluate(&mut evaluation) {
                 run.report_error(error, &mut evaluation);
             }
+        };
+        let entries = rules.iter().map(|number| &set.entries[*number as usize]);
+        let mut deferred = 0;
+        for entry in entries.clone() {
+            if entry.is_deferred() {
+                deferred += 1;
+            } else {
+                run_one(entry, lineage, effects);
+            }
+        }
+        // Whatever can republish in turn gets an equal part of the remaining budget.
+        let used = (
+            effects.used.0 - used_before.0,
+            effects.used.1 - used_before.1,
+        );
+        if used.0 + deferred == 0 {
+            return;
+        }
+        lineage.share = lineage.share.divide(used, used.0 + deferred);
+        let republished = effects.republications.range_mut(first..);
+        for (_, child) in republished.filter_map(|it| it.origin.as_mut()) {
+            child.share = lineage.share;
+        }
+        for entry in entries.filter(|entry| entry.is_deferred()).take(deferred) {
+            run_one(entry, lineage, effects);
         }
     }
 }
@@ -186,6 +204,12 @@ impl State {
 impl Run<'_> {
     fn count(&self, count: RuleCount) {
         self.entry.counters.add(self.state.slot, count);
+    }
+
+    /// The messages that rules have republished for this event, and their bytes.
+    const fn used(&self) -> (usize, usize) {
+        let (now, before) = (self.effects.used, self.used_before);
+        (now.0 - before.0, now.1 - before.1)
     }
 
     /// Returns the last error.
@@ -316,7 +340,10 @@ impl Run<'_> {
             ));
         }
         let (messages, bytes) = self.effects.used;
-        if messages >= RULE_JOB_MESSAGES_MAX || bytes >= RULE_JOB_BYTES_MAX {
+        if messages >= RULE_JOB_MESSAGES_MAX
+            || bytes >= RULE_JOB_BYTES_MAX
+            || self.lineage.is_detached && self.lineage.share.is_spent_by(self.used())
+        {
             return Err(Failure::Discarded(
                 "republish: one message caused too many others",
             ));

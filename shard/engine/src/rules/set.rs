@@ -10,6 +10,7 @@ use wire_message::Seed;
 
 use super::counters::{BufferLevel, RuleCounters};
 use super::publishers::Publishers;
+use crate::limits::BUFFER_RESERVE_BYTES_MIN;
 
 /// The events that name both the publisher and the subscriber.
 const DELIVERY_EVENTS: [EventKind; 3] = [
@@ -36,14 +37,14 @@ impl BufferTarget {
         self.refuses && self.level.bytes() >= self.bytes_max
     }
 
-    /// An entry that cannot be refused any more, because its message has been accepted, may use as much space again.
+    /// An entry that cannot be refused any more, because its message has been accepted, may use a reserve.
     pub(crate) fn has_room(&self, is_acknowledged: bool) -> bool {
-        let factor = if self.refuses && is_acknowledged {
-            2
+        let reserve = if self.refuses && is_acknowledged {
+            self.bytes_max.max(BUFFER_RESERVE_BYTES_MIN)
         } else {
-            1
+            0
         };
-        self.level.bytes() < self.bytes_max.saturating_mul(factor)
+        self.level.bytes() < self.bytes_max.saturating_add(reserve)
     }
 }
 
@@ -93,6 +94,24 @@ impl RuleEntry {
     /// Identifies the rule in a message's [`Lineage`](crate::Lineage).
     pub(crate) fn tag(&self) -> u64 {
         Seed(0).hash(self.id.as_bytes()) | 1
+    }
+
+    pub(super) const fn is_deferred(&self) -> bool {
+        matches!(self.mode, RuleMode::Deferred(_))
+    }
+
+    /// Whether it republishes messages that rules see.
+    pub(super) fn is_chained(&self) -> bool {
+        let is_seen = |action: &RuleAction| {
+            matches!(
+                action,
+                RuleAction::Republish {
+                    is_direct: false,
+                    ..
+                }
+            )
+        };
+        matches!(&self.mode, RuleMode::Inline(actions) if actions.iter().any(is_seen))
     }
 
     pub(crate) fn buffers(&self) -> impl Iterator<Item = &BufferTarget> {
@@ -162,6 +181,8 @@ pub struct RuleSet {
     pub(crate) publishers: Option<Publishers>,
     /// Indexed by [`EventKind`].
     by_event: Vec<Vec<u32>>,
+    /// The distinct buffers that refuse publishes when they are full.
+    refusing: Vec<BufferTarget>,
 }
 
 impl RuleSet {
@@ -195,7 +216,11 @@ impl RuleSet {
             Arc::new(tapped)
         };
         let names_publishers = DELIVERY_EVENTS.iter().any(|kind| events.contains(*kind));
+        let buffers = entries.iter().flat_map(RuleEntry::buffers);
+        let refusing = buffers.filter(|it| it.refuses).map(|it| (&it.name, it));
+        let refusing: BTreeMap<_, _> = refusing.collect();
         Self {
+            refusing: refusing.into_values().cloned().collect(),
             entries,
             options,
             topics,
@@ -223,6 +248,23 @@ impl RuleSet {
     #[must_use]
     pub fn selecting(&self, kind: EventKind) -> &[u32] {
         self.by_event.get(kind as usize).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether any buffer is full and refuses publishes.
+    pub(crate) fn has_refusing_buffer(&self) -> bool {
+        self.refusing.iter().any(BufferTarget::is_refusing)
+    }
+
+    /// Whether an input of these rules may meet such a buffer. If so, [`crate::RuleRunner::refusing_buffer`] decides.
+    pub(crate) fn may_refuse(&self, rules: &[u32]) -> bool {
+        let mut entries = rules.iter().map(|number| &self.entries[*number as usize]);
+        if self.refusing.is_empty() {
+            false
+        } else if entries.clone().any(RuleEntry::is_chained) {
+            self.has_refusing_buffer()
+        } else {
+            entries.any(|entry| entry.buffers().any(BufferTarget::is_refusing))
+        }
     }
 
     /// Whether a rule selects events that the fast paths do not raise.

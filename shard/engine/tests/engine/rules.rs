@@ -20,7 +20,7 @@ use super::harness::{Broker, Client};
 use super::moving::lasting;
 use super::rights::{forbidding, with_will};
 
-fn rule(id: &str, sql: &str, actions: impl Into<Arc<[RuleAction]>>) -> RuleEntry {
+pub(crate) fn rule(id: &str, sql: &str, actions: impl Into<Arc<[RuleAction]>>) -> RuleEntry {
     RuleEntry {
         id: id.into(),
         rule: Arc::new(Rule::compile(id, sql).expect("it is valid")),
@@ -29,7 +29,7 @@ fn rule(id: &str, sql: &str, actions: impl Into<Arc<[RuleAction]>>) -> RuleEntry
     }
 }
 
-fn republish(topic: &str, payload: &str, qos: &str) -> RuleAction {
+pub(crate) fn republish(topic: &str, payload: &str, qos: &str) -> RuleAction {
     let settings = RepublishSettings {
         topic,
         payload,
@@ -43,7 +43,7 @@ fn republish(topic: &str, payload: &str, qos: &str) -> RuleAction {
     }
 }
 
-fn buffer(bytes_max: u64) -> BufferTarget {
+pub(crate) fn buffer(bytes_max: u64) -> BufferTarget {
     BufferTarget {
         name: "a".into(),
         level: Arc::default(),
@@ -57,7 +57,7 @@ fn set(rules: &[&RuleEntry]) -> Arc<RuleSet> {
     Arc::new(RuleSet::new(entries, RuleOptions::default()))
 }
 
-fn install(broker: &mut Broker, rules: &[&RuleEntry]) {
+pub(crate) fn install(broker: &mut Broker, rules: &[&RuleEntry]) {
     let set = set(rules);
     for shard in 0..broker.engines.len() {
         broker.control_input(shard, ControlInput::Rules(Arc::clone(&set)));
@@ -360,6 +360,24 @@ fn the_life_of_a_client_raises_its_events_in_order() {
         "client.disconnected normal",
     ];
     assert_eq!(payloads(&mut broker, out), expected);
+}
+
+#[test]
+fn a_replaced_connection_ends_no_later_than_the_new_one_begins() {
+    let mut broker = Broker::new();
+    let out = subscriber(&mut broker, "out", "out", Qos::AtMostOnce);
+    broker.client(Version::V5, "c");
+    let sql = r#"SELECT coalesce(disconnected_at, connected_at) AS at
+                 FROM "$events/client/connected", "$events/client/disconnected""#;
+    install(
+        &mut broker,
+        &[&rule("r", sql, [republish("out", "${at}", "0")])],
+    );
+    let new = broker.open(0);
+    broker.pass(Duration::from_secs(1));
+    broker.send(new, &Packet::Connect(lasting("c")));
+    let times = payloads(&mut broker, out);
+    assert!(times.len() == 2 && times[0] == times[1], "{times:?}");
 }
 
 #[test]

@@ -168,13 +168,14 @@ async fn post(
             published.push(Published { id });
         }
         let reply = broker.inquire(ShardId(0), AdminQuery::Publish(batch)).await;
-        let Some(AdminReply::Published(taken)) = reply else {
-            return Err(Problem::silent_shard());
+        let (taken, full) = match reply {
+            Some(AdminReply::Published(taken)) => (taken, "the publish queue".to_owned()),
+            Some(AdminReply::BufferFull(taken, name)) => (taken, format!("the buffer of `{name}`")),
+            Some(_) | None => return Err(Problem::silent_shard()),
         };
         if taken < wanted {
             let taken = before + taken;
-            let message =
-                format!("the publish queue is full: {taken} of {count} messages were accepted");
+            let message = format!("{full} is full: {taken} of {count} messages were accepted");
             return Err(Problem::unavailable(message));
         }
     }

@@ -95,7 +95,7 @@ impl Engine {
             }
             AdminQuery::KeptSlow => AdminReply::KeptSlow(self.list_kept_slow(now)),
             AdminQuery::Messages(wanted) => AdminReply::Messages(self.list_messages(&wanted)),
-            AdminQuery::Publish(postings) => AdminReply::Published(self.post(&postings, now)),
+            AdminQuery::Publish(postings) => self.post(&postings, now),
             AdminQuery::Retained(query) => AdminReply::Retained(self.list_retained(query, now)),
             AdminQuery::Slow(wanted) => AdminReply::Slow(self.list_slow(&wanted, now)),
             AdminQuery::TopicCounts => AdminReply::TopicCounts(self.topic_counts()),
@@ -147,11 +147,11 @@ impl Engine {
         true
     }
 
-    fn post(&mut self, postings: &[PublishRequest], now: Instant) -> usize {
+    fn post(&mut self, postings: &[PublishRequest], now: Instant) -> AdminReply {
         let cap = self.clients.settings.mqtt.message_expiry_max_s;
         for (taken, request) in postings.iter().enumerate() {
             if !self.internal.has_room() {
-                return taken;
+                return AdminReply::Published(taken);
             }
             let message = MessageRef {
                 topic: request.topic.as_ref(),
@@ -163,8 +163,12 @@ impl Engine {
                 received_at: self.clients.rules.stamp(now),
                 publisher: PublisherId::BROKER,
             };
+            if let Some(buffer) = self.refusing_buffer(&message, None, now) {
+                self.clients.counters.messages_dropped += 1;
+                return AdminReply::BufferFull(taken, (*buffer).into());
+            }
             self.publish_own(message.to_message().into());
         }
-        postings.len()
+        AdminReply::Published(postings.len())
     }
 }

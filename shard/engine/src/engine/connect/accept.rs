@@ -246,8 +246,9 @@ impl Engine {
     ) {
         self.clients.live += 1;
         self.clients.counters.client_connected += 1;
-        if let Some(connection) = self.clients.connections.get(key) {
-            let took = now.since(connection.accepted_at);
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            // The connection that this one replaces has ended by now, and not when the socket was accepted.
+            let took = now.since(core::mem::replace(&mut connection.accepted_at, now));
             self.clients.latencies.connect.count(took, 1);
         }
         let zone = self.clients.zone_at(key);

@@ -1,14 +1,17 @@
 //! `$delayed/<seconds>/<topic>`: messages that are published later.
 
-use std::collections::BTreeMap;
+use core::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use store_model::DelayedKey;
 use wire_message::{Expiry, Instant, Message, MessageRef, TopicRef};
 
+use super::rules::Job;
 use crate::clients::TimerId;
 use crate::engine::Engine;
-use crate::limits::{DELAY_S_MAX, TIMERS_PER_TURN_MAX};
+use crate::limits::{DELAY_S_MAX, DELAYED_UNDER_WAY_BYTES_MAX, TIMERS_PER_TURN_MAX};
+use crate::rules::Origin;
 
 /// Why a delayed message is not taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,11 +27,28 @@ pub(crate) enum DelayError {
 /// When a message is due, and its number among all of this shard.
 pub(crate) type Place = (Instant, u64);
 
+/// How often messages that wait for a full buffer look for room.
+const HELD_RETRY: Duration = Duration::from_millis(100);
+
+#[derive(Debug)]
+struct Waiting {
+    message: Arc<Message>,
+    record: Option<DelayedKey>,
+    /// Present if a rule published it in this run of this node.
+    origin: Option<Box<Origin>>,
+}
+
 /// Messages by the time at which they are due; those of one time in the order they came.
 #[derive(Debug, Default)]
 pub(crate) struct Delayed {
-    messages: BTreeMap<Place, (Arc<Message>, Option<DelayedKey>)>,
+    messages: BTreeMap<Place, Waiting>,
     next: u64,
+    /// The messages before this place were due, and are in `held`.
+    unseen: Place,
+    /// Those messages in their order, by the full buffer that they wait for. Some may have been cancelled.
+    held: BTreeMap<Arc<str>, VecDeque<Place>>,
+    /// When the timer fires next, if it is set.
+    armed: Option<Instant>,
 }
 
 impl Delayed {
@@ -40,35 +60,52 @@ impl Delayed {
         self.messages.len()
     }
 
-    fn insert(&mut self, due: Instant, message: Arc<Message>, record: Option<DelayedKey>) {
-        self.messages.insert((due, self.next), (message, record));
+    fn insert(&mut self, due: Instant, waiting: Waiting) {
+        self.messages
+            .insert((due.max(self.unseen.0), self.next), waiting);
         self.next += 1;
     }
 
     /// Messages that are due at `from` or later, in their order.
     pub(crate) fn due_from(&self, from: Instant) -> impl Iterator<Item = (Place, &Arc<Message>)> {
         let later = self.messages.range((from, 0)..);
-        later.map(|(place, (message, _))| (*place, message))
+        later.map(|(place, waiting)| (*place, &waiting.message))
     }
 
     /// A message that has not been published.
     pub(crate) fn get(&self, place: Place) -> Option<&Arc<Message>> {
-        self.messages.get(&place).map(|(message, _)| message)
+        self.messages.get(&place).map(|waiting| &waiting.message)
     }
 
     /// Takes a message out that somebody else publishes; its record, if it is stored.
     pub(crate) fn take(&mut self, place: Place) -> Option<DelayedKey> {
-        self.messages.remove(&place)?.1
+        self.messages.remove(&place)?.record
     }
 
-    fn pop_due(&mut self, now: Instant) -> Option<(Arc<Message>, Option<DelayedKey>)> {
-        let entry = self.messages.first_entry()?;
-        (entry.key().0 <= now).then(|| entry.remove())
+    /// The first message that is not held.
+    fn first_unseen(&self) -> Option<Place> {
+        let first = self.messages.range(self.unseen..).next();
+        first.map(|(place, _)| *place)
     }
 
-    fn next_due(&self) -> Option<Instant> {
-        self.messages.first_key_value().map(|((due, _), _)| *due)
+    /// Notes that the timer must fire at `at`; false if it does by then anyway.
+    fn arm(&mut self, at: Instant) -> bool {
+        let is_earlier = self.armed.is_none_or(|armed| at < armed);
+        if is_earlier {
+            self.armed = Some(at);
+        }
+        is_earlier
     }
+}
+
+/// What became of a message that is due.
+enum Attempt {
+    /// It is published, or was cancelled.
+    Gone,
+    /// This buffer is full.
+    Refused(Arc<str>),
+    /// Too many publishes are under way.
+    Busy,
 }
 
 impl Engine {
@@ -79,10 +116,11 @@ impl Engine {
 
     /// Takes a message for later if its topic says so; false if it is for now.
     ///
-    /// The expiry of the message counts from its publication.
+    /// The expiry of the message counts from its publication. It has an `origin` if a rule published it.
     pub(super) fn delay(
         &mut self,
         message: &MessageRef<'_>,
+        origin: Option<&Origin>,
         now: Instant,
     ) -> Result<bool, DelayError> {
         let settings = &self.clients.settings.delayed;
@@ -100,7 +138,7 @@ impl Engine {
         if self.delayed.len() >= settings.messages_max as usize {
             return Err(DelayError::Full);
         }
-        let due = now + core::time::Duration::from_secs(delay_s);
+        let due = now + Duration::from_secs(delay_s);
         let life = message.expiry.instant().map(|end| end.since(now));
         let expiry = life.map_or(Expiry::NEVER, |life| Expiry::at(due + life));
         let message = MessageRef {
@@ -111,7 +149,17 @@ impl Engine {
         .to_message();
         let message = Arc::new(message);
         let record = self.clients.write_delayed(due, &message);
-        self.keep_delayed(due, message, record);
+        let origin = origin.map(|origin| {
+            let detached = origin.clone().map(|(rule, it)| (rule, it.detached()));
+            Box::new(detached)
+        });
+        let waiting = Waiting {
+            message,
+            record,
+            origin,
+        };
+        self.delayed.insert(due, waiting);
+        self.arm_delayed(due);
         self.clients.counters.messages_delayed += 1;
         Ok(true)
     }
@@ -123,10 +171,18 @@ impl Engine {
         message: Arc<Message>,
         record: Option<DelayedKey>,
     ) {
-        let first = self.delayed.next_due().is_none_or(|next| due < next);
-        self.delayed.insert(due, message, record);
-        if first {
-            self.clients.schedule(due, TimerId::Delayed);
+        let waiting = Waiting {
+            message,
+            record,
+            origin: None,
+        };
+        self.delayed.insert(due, waiting);
+        self.arm_delayed(due);
+    }
+
+    fn arm_delayed(&mut self, at: Instant) {
+        if self.delayed.arm(at) {
+            self.clients.schedule(at, TimerId::Delayed);
         }
     }
 
@@ -144,22 +200,97 @@ impl Engine {
         }
     }
 
-    /// Publishes the delayed messages that are due, as far as the queue of internal publishes has room.
+    /// Publishes the delayed messages that are due. One whose outputs would meet a full buffer is held until that has room.
     pub(crate) fn publish_delayed(&mut self, now: Instant) {
-        for _ in 0..TIMERS_PER_TURN_MAX {
-            if !self.internal.has_room() {
-                break;
+        self.delayed.armed.take_if(|armed| *armed <= now);
+        let mut budget = TIMERS_PER_TURN_MAX;
+        // Held messages go first, which keeps the order.
+        let is_done = self.publish_held(&mut budget, now) && self.publish_unseen(&mut budget, now);
+        if !is_done {
+            self.arm_delayed(now);
+        } else if !self.delayed.held.is_empty() {
+            self.arm_delayed(now + HELD_RETRY);
+        }
+        if let Some((due, _)) = self.delayed.first_unseen() {
+            self.arm_delayed(due.max(now));
+        }
+    }
+
+    /// False if the turn ends before each full buffer has refused a message.
+    fn publish_held(&mut self, budget: &mut usize, now: Instant) -> bool {
+        let buffers: Vec<_> = self.delayed.held.keys().cloned().collect();
+        for buffer in buffers {
+            let mut places = self.delayed.held.remove(&buffer).unwrap_or_default();
+            let mut is_busy = false;
+            while let Some(&place) = places.front() {
+                match self.attempt_delayed(place, *budget, now) {
+                    Attempt::Gone => {}
+                    Attempt::Refused(other) if other != buffer => {
+                        self.delayed.held.entry(other).or_default().push_back(place);
+                    }
+                    attempt @ (Attempt::Refused(_) | Attempt::Busy) => {
+                        is_busy = matches!(attempt, Attempt::Busy);
+                        self.delayed.held.insert(buffer, places);
+                        break;
+                    }
+                }
+                places.pop_front();
+                *budget -= 1;
             }
-            let Some((message, record)) = self.delayed.pop_due(now) else {
-                break;
-            };
-            match record {
-                Some(record) => self.publish_kept(message, record),
-                None => self.internal.push(message, Vec::new()),
-            };
+            if is_busy {
+                return false;
+            }
         }
-        if let Some(due) = self.delayed.next_due() {
-            self.clients.schedule(due.max(now), TimerId::Delayed);
+        true
+    }
+
+    /// False if the turn ends before all that are due are published or held.
+    fn publish_unseen(&mut self, budget: &mut usize, now: Instant) -> bool {
+        while let Some(place) = self.delayed.first_unseen().filter(|it| it.0 <= now) {
+            match self.attempt_delayed(place, *budget, now) {
+                Attempt::Gone => {}
+                Attempt::Refused(buffer) => {
+                    self.delayed
+                        .held
+                        .entry(buffer)
+                        .or_default()
+                        .push_back(place);
+                    self.delayed.unseen = (place.0, place.1 + 1);
+                }
+                Attempt::Busy => return false,
+            }
+            *budget -= 1;
         }
+        true
+    }
+
+    fn attempt_delayed(&mut self, place: Place, budget: usize, now: Instant) -> Attempt {
+        if budget == 0 || !self.internal.has_room() {
+            return Attempt::Busy;
+        }
+        let Some(waiting) = self.delayed.messages.remove(&place) else {
+            return Attempt::Gone;
+        };
+        let under_way = self.internal.len() * waiting.message.cost_bytes();
+        let message = (*waiting.message).as_ref();
+        let rules = &mut self.clients.rules;
+        let obstacle = if under_way > DELAYED_UNDER_WAY_BYTES_MAX && rules.select(message.topic) {
+            Some(Attempt::Busy)
+        } else {
+            let buffer = self.refusing_buffer(&message, waiting.origin.as_deref(), now);
+            buffer.map(Attempt::Refused)
+        };
+        if let Some(obstacle) = obstacle {
+            self.delayed.messages.insert(place, waiting);
+            return obstacle;
+        }
+        let key = match waiting.record {
+            Some(record) => self.publish_kept(waiting.message, record),
+            None => self.internal.push(waiting.message, Vec::new()),
+        };
+        if let Some(origin) = waiting.origin {
+            self.internal.set_job(key, Job::delayed(*origin));
+        }
+        Attempt::Gone
     }
 }

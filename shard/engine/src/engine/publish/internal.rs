@@ -123,6 +123,13 @@ impl InternalPublishes {
         }
     }
 
+    /// Has rules see a publish as the first message of `job`.
+    pub(super) fn set_job(&mut self, key: InternalKey, job: Job) {
+        if let Some(item) = self.items.get_mut(key) {
+            item.job = Some(Box::new(job));
+        }
+    }
+
     /// Adds the next message of a job, which goes on when that is routed.
     pub(super) fn push_job(&mut self, message: Arc<Message>, job: Box<Job>) {
         self.push_ready(InternalPublish {

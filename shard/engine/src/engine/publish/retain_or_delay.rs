@@ -35,7 +35,7 @@ impl Engine {
         }
         let before = self.clients.store.journal().operations();
         self.clients.store.journal_mut().begin();
-        match self.delay(message, now) {
+        match self.delay(message, None, now) {
             Ok(false) => return None,
             Ok(true) => {}
             Err(DelayError::Full) => {

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use shard_rules::{Client, Event, EventKind};
+use shard_rules::{Client, EventKind};
 use store_model::Operation;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos};
 use wire_mqtt::{PacketId, Publish, ReasonCode};
@@ -21,7 +21,7 @@ use crate::limits::PUMP_MESSAGES_MAX;
 use crate::persistence::Watermarks;
 use crate::routing::Envelope;
 use crate::rules::{
-    FROM_MESSAGE_EVENT, Lineage, Publisher, Republication, RuleEffects, RuleReport, RuleSet,
+    FROM_MESSAGE_EVENT, Lineage, Origin, Publisher, Republication, RuleEffects, RuleReport, RuleSet,
 };
 
 /// The acknowledgement of a PUBLISH.
@@ -39,7 +39,7 @@ pub(crate) struct Job {
     /// What must be durable for all that has been done so far.
     waits: Watermarks,
     /// Of the message that is in the internal publishes.
-    current: Option<(Arc<str>, Lineage)>,
+    current: Origin,
     requester: Requester,
 }
 
@@ -60,6 +60,15 @@ impl Job {
             waits,
             current: None,
             requester,
+        }
+    }
+
+    /// The job of a delayed message that a rule published.
+    pub(super) fn delayed(origin: Origin) -> Self {
+        let requester = Requester::Internal(Vec::new());
+        Self {
+            current: origin,
+            ..Self::new(RuleEffects::default(), Watermarks::NONE, requester)
         }
     }
 
@@ -119,20 +128,45 @@ impl Engine {
         if !rules.select(message.topic) {
             return None;
         }
-        let is_buffered = publish.qos != Qos::AtMostOnce && rules.selects_buffer();
-        if is_buffered && journal.is_congested() || !self.internal.has_room() {
+        let is_acknowledged = publish.qos != Qos::AtMostOnce;
+        if is_acknowledged && journal.is_congested() && rules.selects_buffer()
+            || !self.internal.has_room()
+        {
             return Some(self.park_for_store(key, now));
         }
-        let is_refused = is_buffered && {
+        let is_refused = is_acknowledged && rules.may_refuse() && {
             let view = EventClient::new(session, connection);
-            let message = &describe(message, journal.clock(), now);
-            let event = Event::Publish {
-                client: &view.client(),
-                message,
-            };
-            rules.is_refused(&event, journal, now)
+            let input = (&view.client(), message);
+            let buffer = rules.refusing_buffer(input, Lineage::root(true), (journal, now));
+            buffer.is_some()
         };
         is_refused.then(|| self.refuse_over_limit(key, publish, limit::ACTION_BUFFER, now, out))
+    }
+
+    /// The full buffer that refuses a message of the API or a delayed one, which has an `origin` if a rule published it.
+    pub(crate) fn refusing_buffer(
+        &mut self,
+        message: &MessageRef<'_>,
+        origin: Option<&Origin>,
+        now: Instant,
+    ) -> Option<Arc<str>> {
+        let clients = &mut self.clients;
+        let rules = &mut clients.rules;
+        if !(rules.is_active() && rules.select(message.topic) && rules.may_refuse()) {
+            return None;
+        }
+        let author = clients.publisher_of(message.publisher);
+        let mut client = client_of(message, author.as_deref());
+        let mut lineage = Lineage::root(message.qos != Qos::AtMostOnce);
+        if let Some(origin) = origin {
+            let (rule, inherited) = origin.as_ref()?;
+            (client.id, lineage) = (&**rule, *inherited);
+        }
+        if !lineage.is_acknowledged {
+            return None;
+        }
+        let (rules, journal) = (&mut clients.rules, clients.store.journal());
+        rules.refusing_buffer((&client, message), lineage, (journal, now))
     }
 
     /// Runs the rules that [`Self::admit_to_rules`] selected, and acknowledges when their outputs are durable too.
@@ -178,6 +212,9 @@ impl Engine {
     ) {
         let job = if let Some(mut job) = job {
             job.waits.join(&waits);
+            if let Requester::Internal(operations) = &mut job.requester {
+                operations.extend(after);
+            }
             let origin = job.current.take();
             self.tap_republished(message, origin, any, &mut job.effects);
             *job
@@ -185,16 +222,7 @@ impl Engine {
             let mut job = Job::new(RuleEffects::default(), waits, Requester::Internal(after));
             let is_system = message.topic.as_str().starts_with("$SYS/");
             let author = author.or_else(|| self.clients.publisher_of(message.publisher));
-            let id = if message.publisher == PublisherId::BROKER && !is_system {
-                "http_api"
-            } else {
-                ""
-            };
-            let anonymous = Client {
-                id,
-                ..Client::default()
-            };
-            let client = author.as_deref().map_or(anonymous, Publisher::client);
+            let client = client_of(message, author.as_deref());
             let lineage = Lineage::root(message.qos != Qos::AtMostOnce);
             let how = (lineage, !any && !is_system);
             self.tap_own((&client, message), how, &mut job.effects);
@@ -206,7 +234,7 @@ impl Engine {
     fn tap_republished(
         &mut self,
         message: &MessageRef<'_>,
-        origin: Option<(Arc<str>, Lineage)>,
+        origin: Origin,
         any: bool,
         effects: &mut RuleEffects,
     ) {
@@ -292,7 +320,7 @@ impl Engine {
                 break;
             };
             let mut envelope = Envelope::shared(&message, now);
-            if self.sets_aside(envelope.message(), &mut job.waits, now) {
+            if self.sets_aside((envelope.message(), &origin), &mut job.waits, now) {
                 continue;
             }
             envelope.is_urgent = job.is_urgent();
@@ -315,13 +343,13 @@ impl Engine {
     /// Delays a republished message whose topic says so, or drops one whose topic is beyond the limits.
     fn sets_aside(
         &mut self,
-        message: &MessageRef<'_>,
+        (message, origin): (&MessageRef<'_>, &Origin),
         waits: &mut Watermarks,
         now: Instant,
     ) -> bool {
         let before = self.clients.store.journal().operations();
         let is_valid = keeps_limits(message.topic.as_str(), &self.clients.settings.mqtt);
-        match is_valid.then(|| self.delay(message, now)) {
+        match is_valid.then(|| self.delay(message, Some(origin), now)) {
             Some(Ok(false)) => return false,
             Some(Ok(true)) => waits.join(&self.clients.waits_since(before)),
             Some(Err(_)) | None => self.clients.counters.messages_dropped += 1,
@@ -343,4 +371,15 @@ impl Engine {
             Requester::Internal(after) => self.write_after(job.waits, after),
         }
     }
+}
+
+/// The client that rules see as the publisher of one of the engine's own messages.
+fn client_of<'a>(message: &MessageRef<'_>, author: Option<&'a Publisher>) -> Client<'a> {
+    let is_api =
+        message.publisher == PublisherId::BROKER && !message.topic.as_str().starts_with("$SYS/");
+    let anonymous = Client {
+        id: if is_api { "http_api" } else { "" },
+        ..Client::default()
+    };
+    author.map_or(anonymous, Publisher::client)
 }

@@ -1,0 +1,145 @@
+//! What a message or an event inherits from the rules that led to it.
+
+use crate::limits::{RULE_JOB_BYTES_MAX, RULE_JOB_MESSAGES_MAX};
+
+const ACKNOWLEDGED: u8 = 1;
+const FROM_MESSAGE_EVENT: u8 = 2;
+const HAS_SHARE: u8 = 4;
+
+/// How an event came about, as far as rules had a part in it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Lineage {
+    /// Whether it descends from a message that its publisher is promised to be durable.
+    pub is_acknowledged: bool,
+    /// Republish actions that led to it.
+    pub(super) depth: u8,
+    /// The tag of the last of their rules; 0 if there is none.
+    pub(super) last_rule: u64,
+    pub(super) is_from_message_event: bool,
+    pub(super) share: Share,
+    /// Whether it has left the job of its root, whose count no longer bounds it. Then `share` does.
+    pub(super) is_detached: bool,
+}
+
+/// The part of the root's republish budget that is left for the descendants of one message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Share {
+    messages: u32,
+    bytes: u32,
+}
+
+impl Default for Share {
+    fn default() -> Self {
+        Self::new((RULE_JOB_MESSAGES_MAX, RULE_JOB_BYTES_MAX))
+    }
+}
+
+impl Share {
+    fn new((messages, bytes): (usize, usize)) -> Self {
+        let narrow = |amount| u32::try_from(amount).unwrap_or(u32::MAX);
+        Self {
+            messages: narrow(messages),
+            bytes: narrow(bytes),
+        }
+    }
+
+    /// Whether so many messages and bytes use it up.
+    pub(super) const fn is_spent_by(self, (messages, bytes): (usize, usize)) -> bool {
+        messages >= self.messages as usize || bytes >= self.bytes as usize
+    }
+
+    /// One of `parts` equal parts of what remains after so many messages and bytes.
+    pub(super) fn divide(self, (messages, bytes): (usize, usize), parts: usize) -> Self {
+        let part = |whole: u32, used| (whole as usize).saturating_sub(used) / parts.max(1);
+        Self::new((part(self.messages, messages), part(self.bytes, bytes)))
+    }
+}
+
+impl Lineage {
+    /// That of an event that no rule caused.
+    #[must_use]
+    pub fn root(is_acknowledged: bool) -> Self {
+        Self {
+            is_acknowledged,
+            ..Self::default()
+        }
+    }
+
+    /// The same for a message that continues in a job of its own.
+    pub(crate) const fn detached(self) -> Self {
+        Self {
+            is_detached: true,
+            ..self
+        }
+    }
+
+    /// Splits an entry in the buffer of a deferred rule into its lineage and its recorded event.
+    #[must_use]
+    pub fn split(entry: &[u8]) -> Option<(Self, &[u8])> {
+        let ([depth, flags, last_rule @ ..], mut event) = entry.split_first_chunk::<10>()?;
+        let mut lineage = Self {
+            is_acknowledged: flags & ACKNOWLEDGED != 0,
+            depth: *depth,
+            last_rule: u64::from_be_bytes(*last_rule),
+            is_from_message_event: flags & FROM_MESSAGE_EVENT != 0,
+            share: Share::default(),
+            is_detached: flags & HAS_SHARE != 0,
+        };
+        if lineage.is_detached {
+            let (messages, rest) = event.split_first_chunk::<4>()?;
+            let (bytes, rest) = rest.split_first_chunk::<4>()?;
+            lineage.share = Share {
+                messages: u32::from_be_bytes(*messages),
+                bytes: u32::from_be_bytes(*bytes),
+            };
+            event = rest;
+        }
+        Some((lineage, event))
+    }
+
+    /// The entry for [`Self::split`]. It has a share only if a republish led to it: otherwise it is a root itself.
+    pub(super) fn join(self, event: &[u8]) -> Box<[u8]> {
+        let has_share = self.depth > 0;
+        let flags = (u8::from(self.is_acknowledged) * ACKNOWLEDGED)
+            | (u8::from(self.is_from_message_event) * FROM_MESSAGE_EVENT)
+            | (u8::from(has_share) * HAS_SHARE);
+        let share = [self.share.messages, self.share.bytes].map(u32::to_be_bytes);
+        let share = if has_share { share.as_flattened() } else { &[] };
+        let last_rule = self.last_rule.to_be_bytes();
+        [&[self.depth, flags][..], &last_rule, share, event]
+            .concat()
+            .into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_without_a_share_has_the_whole_budget() {
+        let stored = b"\x02\x01\0\0\0\0\0\0\0\x07event";
+        let expected = Lineage {
+            depth: 2,
+            last_rule: 7,
+            ..Lineage::root(true)
+        };
+        assert_eq!(Lineage::split(stored), Some((expected, &b"event"[..])));
+        assert_eq!(*Lineage::root(true).join(b"e"), *b"\0\x01\0\0\0\0\0\0\0\0e");
+    }
+
+    #[test]
+    fn an_entry_after_a_republish_keeps_its_share() {
+        let stored = b"\x02\x05\0\0\0\0\0\0\0\x07\0\0\0\x03\0\0\x01\0event";
+        let lineage = Lineage {
+            depth: 2,
+            last_rule: 7,
+            share: Share::new((8, 522)).divide((2, 10), 2),
+            ..Lineage::root(true)
+        };
+        assert_eq!(*lineage.join(b"event"), *stored);
+        let expected = (lineage.detached(), &b"event"[..]);
+        assert_eq!(Lineage::split(stored), Some(expected));
+        assert_eq!(Lineage::split(&stored[..17]), None);
+    }
+}

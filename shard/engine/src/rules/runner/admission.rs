@@ -1,0 +1,120 @@
+//! Finding out, before a message is accepted, whether one of its outputs would meet a full buffer.
+
+use std::sync::Arc;
+
+use shard_rules::{Client, Event, Message};
+
+use super::{RuleRunner, Run};
+use crate::rules::effects::{Republication, RuleEffects};
+use crate::rules::lineage::Lineage;
+use crate::rules::set::{RuleAction, RuleMode, RuleSet};
+
+/// What stays the same along a chain of republished messages.
+struct Trial<'a> {
+    /// The buffer that the event is read from, whose reader must not wait for itself.
+    origin: &'a str,
+    /// Whether republished messages can meet a full buffer at all.
+    follows_chain: bool,
+    /// The messages that would be republished.
+    effects: RuleEffects,
+}
+
+impl RuleRunner {
+    /// The full, refusing buffer that `rules` of `set` would write to for `event`: directly, or through the rules of
+    /// `chained` that select what they republish. The buffer named `origin` does not count. Nothing is written or counted.
+    pub fn refusing_buffer(
+        &mut self,
+        (set, rules): (&RuleSet, &[u32]),
+        chained: &RuleSet,
+        (event, lineage): (&Event<'_>, Lineage),
+        origin: &str,
+    ) -> Option<Arc<str>> {
+        let mut trial = Trial {
+            origin,
+            follows_chain: chained.has_refusing_buffer(),
+            effects: RuleEffects::default(),
+        };
+        let mut found = self.try_rules((set, rules), (event, lineage), &mut trial);
+        let (mut filters, mut rules) = (Vec::new(), Vec::new());
+        while found.is_none() {
+            let Republication { message, origin } = trial.effects.republications.pop_front()?;
+            let Some((rule, lineage)) = origin else {
+                continue;
+            };
+            let message = (*message).as_ref();
+            chained
+                .topics
+                .owners(message.topic, &mut filters, &mut rules);
+            let event = Event::Publish {
+                client: &Client {
+                    id: &rule,
+                    ..Client::default()
+                },
+                message: &Message {
+                    id: 0,
+                    topic: message.topic.as_str(),
+                    payload: message.payload,
+                    qos: message.qos,
+                    retain: message.retain,
+                    dup: false,
+                    properties: message.properties,
+                    expiry_interval_s: message.expiry.remaining_s(self.state.now),
+                    received_at_ms: self.state.now_ns / 1_000_000,
+                },
+            };
+            found = self.try_rules((chained, &rules), (&event, lineage), &mut trial);
+        }
+        found
+    }
+
+    /// One step of the chain.
+    fn try_rules(
+        &mut self,
+        (set, rules): (&RuleSet, &[u32]),
+        (event, lineage): (&Event<'_>, Lineage),
+        trial: &mut Trial<'_>,
+    ) -> Option<Arc<str>> {
+        let environment = self.state.environment(&set.options);
+        let mut evaluation = self.scratch.begin(event, &environment);
+        let used_before = trial.effects.used;
+        for entry in rules.iter().map(|number| &set.entries[*number as usize]) {
+            let mut buffers = entry.buffers();
+            let full = buffers.find(|it| it.is_refusing() && *it.name != *trial.origin);
+            let full = full.map(|buffer| Arc::clone(&buffer.name));
+            let actions = match &entry.mode {
+                RuleMode::Deferred(_) if full.is_some() => return full,
+                RuleMode::Deferred(_) | RuleMode::Sampled => continue,
+                RuleMode::Inline(actions) => actions,
+            };
+            if full.is_none() && !(trial.follows_chain && entry.is_chained()) {
+                continue;
+            }
+            let Ok(outputs) = evaluation.run(&entry.rule) else {
+                continue;
+            };
+            if full.is_some() && outputs.len() > 0 {
+                return full;
+            }
+            let mut run = Run {
+                entry,
+                lineage,
+                used_before,
+                order_by: "",
+                state: &mut self.state,
+                effects: &mut trial.effects,
+            };
+            for output in outputs {
+                for action in &**actions {
+                    if let RuleAction::Republish {
+                        republish,
+                        is_direct,
+                    } = action
+                    {
+                        _ = run.republish(republish, *is_direct, &output);
+                    }
+                }
+            }
+        }
+        None
+    }
+}
