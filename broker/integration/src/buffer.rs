@@ -92,6 +92,19 @@ impl Buffers {
         queue
     }
 
+    /// Whether the store has an entry of the buffer `name`, or cannot tell. It blocks.
+    pub(crate) fn is_stored(&self, name: &str) -> bool {
+        let Some((store, _)) = self.backing.store.get() else {
+            return false;
+        };
+        let (action, position, mut is_found) = (name, Number(0), false);
+        let walked = store.walk_buffer(BufferKey { action, position }, &mut |_, _| {
+            is_found = true;
+            ControlFlow::Break(())
+        });
+        is_found || walked.is_err()
+    }
+
     /// Keeps an entry in memory.
     pub(crate) fn push(&self, append: &Append) {
         let queue = self.queue(&append.action);

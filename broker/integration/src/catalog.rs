@@ -12,6 +12,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 use shard_engine::RuleOptions;
 use shard_rules::{Diagnostic, Rule, Variables};
+use tracing::warn;
 
 use crate::definition::Action;
 use crate::{RuleDefinition, RuleState, now_ns};
@@ -192,6 +193,18 @@ impl Catalog {
             rule.check_jq(&**formats)?;
         }
         Ok(rule)
+    }
+
+    /// Logs the warnings of the rules that differ from `former`, except those that `POST /rules` has returned to their author.
+    pub(crate) fn log_warnings(&self, former: &Self) {
+        for (id, rule) in &self.rules {
+            let is_known = || former.rules.get(id).is_some_and(|it| Arc::ptr_eq(it, rule));
+            for warning in rule.rule.warnings() {
+                if !is_known() && !rule.definition.metadata.contains_key("created_at") {
+                    warn!(code = "rule_warning", rule = id, %warning, "A rule uses a name that is always undefined");
+                }
+            }
+        }
     }
 
     /// Whether putting it into force after `former` would change nothing.

@@ -11,7 +11,7 @@ use store_model::{Append, UnixMillis};
 
 use crate::buffer::Buffers;
 use crate::integration::{STOPPING, Shared};
-use crate::worker::{Input, Worker};
+use crate::worker::{Input, Stream, Worker};
 use crate::{lock, now_ns, seed};
 
 pub(crate) struct BridgeHost {
@@ -35,15 +35,19 @@ impl Host for BridgeHost {
     }
 
     async fn ingest(&self, source: &str, messages: Vec<SourceMessage>) -> Result<(), String> {
+        let (shared, name) = (self.shared()?, Arc::<str>::from(source));
+        let stream = Stream::Source(Arc::clone(&name));
+        if !stream.is_read(&shared.rule_sets.borrow().workers) {
+            return Err("paused: no enabled rule reads this source".to_owned());
+        }
         let worker = lock(&self.workers)
             .remove(source)
-            .unwrap_or_else(Worker::new);
-        let (shared, name) = (self.shared()?, Arc::<str>::from(source));
+            .unwrap_or_else(|| Worker::new(stream));
         let inputs: Vec<_> = messages
             .into_iter()
             .map(|message| Input::Source(Arc::clone(&name), message))
             .collect();
-        let worker = worker.run(&shared, source, inputs).await?;
+        let worker = worker.run(&shared, inputs).await?;
         lock(&self.workers).insert(source.to_owned(), worker);
         Ok(())
     }

@@ -23,7 +23,7 @@ use crate::definition::Action;
 use crate::host::BridgeHost;
 use crate::limits::DEFERRED_BYTES_MAX;
 use crate::trial::Trials;
-use crate::{Catalog, ManagedRule, lock, metrics, reports, worker};
+use crate::{Catalog, ManagedRule, metrics, reports, worker};
 
 pub(crate) const STOPPING: &str = "the broker is stopping";
 
@@ -38,8 +38,7 @@ pub struct Integration(pub(crate) Arc<Shared>);
 pub(crate) struct Shared {
     compiler: Compiler,
     pub(crate) catalog: watch::Sender<Arc<Catalog>>,
-    /// The rules as workers run them: none is deferred.
-    worker_set: Mutex<Arc<RuleSet>>,
+    pub(crate) rule_sets: watch::Sender<RuleSets>,
     pub(crate) buffers: Arc<Buffers>,
     bridges: Bridges,
     pub(crate) trials: Trials,
@@ -47,6 +46,15 @@ pub(crate) struct Shared {
     /// The tasks of deferred rules by the name of their buffer. Locked while shards are told, so that the last set holds.
     deferred: tokio::sync::Mutex<BTreeMap<String, AbortHandle>>,
     editing: tokio::sync::Mutex<()>,
+}
+
+/// The enabled rules.
+#[derive(Clone, Default)]
+pub(crate) struct RuleSets {
+    /// As workers run them: none is deferred.
+    pub(crate) workers: Arc<RuleSet>,
+    /// As shards run them, also on what workers republish.
+    pub(crate) shards: Arc<RuleSet>,
 }
 
 impl fmt::Debug for Integration {
@@ -88,7 +96,7 @@ impl Integration {
                 bridges: Bridges::new(Arc::new(host), &compiler.node),
                 compiler,
                 catalog: watch::Sender::new(Arc::new(catalog)),
-                worker_set: Mutex::default(),
+                rule_sets: watch::Sender::default(),
                 buffers,
                 trials: Trials::default(),
                 broker: OnceLock::new(),
@@ -122,7 +130,18 @@ impl Integration {
         self.plugins().start(&broker);
         _ = shared.broker.set(broker);
         tokio::spawn(reports::follow_registrations(self.clone()));
+        shared.update_rule_sets();
+        self.catalog().log_warnings(&Catalog::default());
         shared.run(&self.catalog()).await;
+        // A rule may have inputs from when it called jq.
+        let (catalog, buffers) = (self.catalog(), Arc::clone(&shared.buffers));
+        let waiting = blocking(move || {
+            let ids = catalog.rules.values().map(|rule| Arc::clone(&rule.id));
+            Ok(ids
+                .filter(|id| buffers.is_stored(&deferred_buffer(id)))
+                .collect())
+        });
+        shared.serve(waiting.await.unwrap_or_default()).await;
     }
 
     /// Compiles `config` without changing anything, but for fetching the plugin packages that this node lacks.
@@ -142,6 +161,7 @@ impl Integration {
         if catalog.is_like(&former) {
             return;
         }
+        catalog.log_warnings(&former);
         let catalog = Arc::new(catalog);
         shared.catalog.send_replace(Arc::clone(&catalog));
         shared.run(&catalog).await;
@@ -203,7 +223,7 @@ impl Integration {
 }
 
 /// The name of the buffer in which the inputs of a rule wait for a worker.
-fn deferred_buffer(rule: &str) -> String {
+pub(crate) fn deferred_buffer(rule: &str) -> String {
     format!("$rule:{rule}")
 }
 
@@ -212,41 +232,50 @@ impl Shared {
         Arc::clone(&self.catalog.borrow())
     }
 
-    pub(crate) fn worker_set(&self) -> Arc<RuleSet> {
-        Arc::clone(&lock(&self.worker_set))
+    /// Gives workers the current rules, and returns those for the shards.
+    fn update_rule_sets(&self) -> Arc<RuleSet> {
+        let catalog = self.catalog();
+        let shards = self.rule_set(&catalog, true);
+        let has_deferred = catalog.rules.values().any(|it| it.rule.needs_worker());
+        self.rule_sets.send_replace(RuleSets {
+            workers: if has_deferred {
+                self.rule_set(&catalog, false)
+            } else {
+                Arc::clone(&shards)
+            },
+            shards: Arc::clone(&shards),
+        });
+        shards
     }
 
     /// Starts what `catalog` needs beside the shards.
     async fn run(self: &Arc<Self>, catalog: &Catalog) {
-        *lock(&self.worker_set) = self.rule_set(catalog, false);
         for (name, _) in catalog.plan.actions() {
             // The action reports a store that can't be read.
             _ = self.buffers.queue(name).count().await;
         }
         self.bridges.apply(catalog.plan.clone());
+        let rules = catalog.rules.values().filter(|it| it.rule.needs_worker());
+        self.serve(rules.map(|it| Arc::clone(&it.id)).collect())
+            .await;
+    }
+
+    /// Starts the workers of these rules. One stays when its rule no longer calls jq, to finish the inputs that wait.
+    async fn serve(self: &Arc<Self>, rules: Vec<Arc<str>>) {
         let mut tasks = self.deferred.lock().await;
-        // A task stays when its rule no longer calls jq, to finish the inputs that wait.
-        for rule in catalog
-            .rules
-            .values()
-            .filter(|rule| rule.rule.needs_worker())
-        {
-            tasks
-                .entry(deferred_buffer(&rule.id))
-                .or_insert_with_key(|buffer| {
-                    tokio::spawn(worker::serve_deferred(Arc::clone(self), buffer.clone()))
-                        .abort_handle()
-                });
+        for id in rules {
+            tasks.entry(deferred_buffer(&id)).or_insert_with(|| {
+                tokio::spawn(worker::serve_deferred(Arc::clone(self), id)).abort_handle()
+            });
         }
     }
 
     /// Gives shards and workers the current rules and dry runs.
     pub(crate) async fn distribute(&self) {
         let _one_at_a_time = self.deferred.lock().await;
-        let catalog = self.catalog();
-        *lock(&self.worker_set) = self.rule_set(&catalog, false);
+        let set = self.update_rule_sets();
         if let Some(broker) = self.broker.get() {
-            broker.set_rules(self.rule_set(&catalog, true)).await;
+            broker.set_rules(set).await;
         }
     }
 

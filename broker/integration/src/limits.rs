@@ -1,5 +1,7 @@
 //! The bounds of data integration on the control side.
 
+use core::time::Duration;
+
 /// Actions of one rule. Full: the rule is refused.
 pub const ACTIONS_MAX: usize = 64;
 
@@ -11,6 +13,9 @@ pub const DEFERRED_BYTES_MAX: u64 = 256 << 20;
 
 /// Inputs that a worker takes at once. Full: the others wait for the next batch.
 pub const WORKER_BATCH_MAX: usize = 256;
+
+/// Time after which a worker begins no further input before it has submitted the outputs so far.
+pub const WORKER_BATCH_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// Dry runs at the same time. Full: another is refused.
 pub const DRY_RUNS_MAX: usize = 8;

@@ -11,7 +11,7 @@ use tracing::info;
 
 use crate::catalog::utc_offset_s;
 use crate::integration::Shared;
-use crate::worker::{Input, Worker};
+use crate::worker::{Input, Stream, Worker};
 use crate::{Integration, RuleError, now_ns};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -60,7 +60,11 @@ async fn raise_alarm_events(shared: Arc<Shared>, mut changes: broadcast::Receive
     loop {
         match changes.recv().await {
             // It fails only when the broker stops.
-            Ok(alarm) => _ = Worker::new().run(&shared, "", [Input::Alarm(alarm)]).await,
+            Ok(alarm) => {
+                _ = Worker::new(Stream::Alarms)
+                    .run(&shared, [Input::Alarm(alarm)])
+                    .await
+            }
             Err(RecvError::Lagged(_)) => {}
             Err(RecvError::Closed) => return,
         }

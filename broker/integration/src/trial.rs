@@ -20,7 +20,7 @@ use crate::{Catalog, Integration, ManagedRule, lock, now_ns, seed};
 pub enum TestError {
     /// The statement or the context is invalid, or the evaluation failed.
     Invalid(String),
-    /// `FROM` or `WHERE` does not match.
+    /// `FROM` or `WHERE` does not match, or `FOREACH` gives no output.
     NoMatch,
 }
 
@@ -181,7 +181,7 @@ impl Catalog {
             return Err(TestError::NoMatch);
         }
         let mut outputs = outputs(&mut evaluation, &rule).map_err(TestError::Invalid)?;
-        if rule.is_foreach() {
+        if rule.is_foreach() && !outputs.is_empty() {
             Ok(outputs.into())
         } else {
             outputs.pop().ok_or(TestError::NoMatch)

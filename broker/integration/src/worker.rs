@@ -7,12 +7,13 @@ use std::sync::Arc;
 use broker_connectors::{Buffer as _, Entry, SourceMessage};
 use broker_control::Alarm;
 use serde_json::Value;
-use shard_engine::{Lineage, RuleEffects, RuleRunner, RuleSet};
+use shard_engine::{Lineage, RuleEffects, RuleMode, RuleRunner, RuleSet};
 use shard_rules::{Event, EventKind};
+use tokio::time::Instant;
 
 use crate::buffer::blocking;
-use crate::integration::Shared;
-use crate::limits::WORKER_BATCH_MAX;
+use crate::integration::{RuleSets, STOPPING, Shared, deferred_buffer};
+use crate::limits::{WORKER_BATCH_MAX, WORKER_BATCH_TIME_MAX};
 use crate::{now_ns, seed};
 
 /// The pause while an action's buffer is full, or the store can't be read.
@@ -30,7 +31,6 @@ pub(crate) enum Input {
 impl Input {
     /// The numbers of the rules that select it.
     fn rules(&self, set: &RuleSet) -> Vec<u32> {
-        let entry = |number: &u32| &set.entries()[*number as usize];
         match self {
             Self::Alarm(alarm) if alarm.until.is_none() => {
                 set.selecting(EventKind::AlarmActivated).into()
@@ -43,21 +43,7 @@ impl Input {
                     .map(|(number, _)| number)
                     .collect()
             }
-            Self::Source(source, _) => {
-                let selects = |number: &u32| {
-                    entry(number)
-                        .rule
-                        .inputs()
-                        .sources()
-                        .iter()
-                        .any(|name| **name == **source)
-                };
-                set.selecting(EventKind::Source)
-                    .iter()
-                    .copied()
-                    .filter(selects)
-                    .collect()
-            }
+            Self::Source(source, _) => readers(set, source).collect(),
         }
     }
 
@@ -105,82 +91,144 @@ impl Input {
     }
 }
 
-/// Runs rules on inputs in their order.
+/// Where the inputs of a worker come from.
+#[derive(Clone)]
+pub(crate) enum Stream {
+    Alarms,
+    /// The buffer of the rule with this ID.
+    Rule(Arc<str>),
+    Source(Arc<str>),
+}
+
+impl Stream {
+    /// Whether an enabled rule takes its inputs. Otherwise they wait.
+    pub(crate) fn is_read(&self, set: &RuleSet) -> bool {
+        match self {
+            Self::Alarms => true,
+            Self::Rule(id) => set.entries().iter().any(|entry| entry.id == *id),
+            Self::Source(source) => readers(set, source)
+                .any(|number| !matches!(set.entries()[number as usize].mode, RuleMode::Sampled)),
+        }
+    }
+
+    /// The name of its buffer or source.
+    fn name(&self) -> String {
+        match self {
+            Self::Alarms => String::new(),
+            Self::Rule(id) => deferred_buffer(id),
+            Self::Source(source) => source.to_string(),
+        }
+    }
+}
+
+/// The numbers of the rules that select from `source`.
+fn readers<'a>(set: &'a RuleSet, source: &'a str) -> impl Iterator<Item = u32> + 'a {
+    let numbers = set.selecting(EventKind::Source).iter().copied();
+    numbers.filter(move |number| {
+        let inputs = set.entries()[*number as usize].rule.inputs();
+        inputs.sources().iter().any(|name| name == source)
+    })
+}
+
+/// Runs rules on the inputs of one stream, in their order.
 pub(crate) struct Worker {
+    stream: Stream,
     runner: RuleRunner,
     inputs: VecDeque<Input>,
 }
 
 impl Worker {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(stream: Stream) -> Self {
         Self {
+            stream,
             runner: RuleRunner::new(usize::MAX, seed()),
             inputs: VecDeque::new(),
         }
     }
 
     /// Takes inputs until the effects should be submitted, or until one needs a full buffer.
-    fn run_some(&mut self, set: &RuleSet) -> (RuleEffects, bool) {
-        let mut effects = RuleEffects::default();
+    fn run_some(&mut self, sets: &RuleSets) -> (RuleEffects, bool) {
+        let (mut effects, started) = (RuleEffects::default(), Instant::now());
+        // An action can have the name of a source.
+        let is_rule = matches!(self.stream, Stream::Rule(_));
+        let own = is_rule.then(|| self.stream.name()).unwrap_or_default();
+        let set = &*sets.workers;
         for _ in 0..WORKER_BATCH_MAX {
-            let Some(input) = self.inputs.front().filter(|_| !effects.is_half_full()) else {
+            let Some(input) = self.inputs.front() else {
                 break;
             };
             let (rules, runner) = (input.rules(set), &mut self.runner);
             runner.set_time(now_ns());
             let is_taken = input.with_event(|event, order_by, lineage| {
-                let is_taken = !(lineage.is_acknowledged && runner.is_refused(set, &rules, event));
-                if is_taken {
+                let is_refused = lineage.is_acknowledged
+                    && runner
+                        .refusing_buffer((set, &rules), &sets.shards, (event, lineage), &own)
+                        .is_some();
+                if !is_refused {
                     runner.run(set, &rules, (event, order_by), lineage, &mut effects);
                 }
-                is_taken
+                !is_refused
             });
             if !is_taken {
                 return (effects, true);
             }
             self.inputs.pop_front();
+            if effects.is_half_full() || started.elapsed() >= WORKER_BATCH_TIME_MAX {
+                break;
+            }
         }
         (effects, false)
     }
 
-    /// Returns when the outputs of all `inputs` are durable. Those of one `stream` stay in order.
+    /// Runs some of the inputs once a rule reads them, and returns when their outputs are durable.
+    async fn step(mut self, shared: &Shared) -> Result<Self, String> {
+        let mut changes = shared.rule_sets.subscribe();
+        let read = changes.wait_for(|sets| self.stream.is_read(&sets.workers));
+        let sets = RuleSets::clone(&*read.await.map_err(|_| STOPPING)?);
+        let (effects, is_blocked);
+        ((effects, is_blocked), self) = blocking(move || Ok((self.run_some(&sets), self))).await?;
+        shared.submit(&self.stream.name(), effects).await?;
+        if is_blocked {
+            tokio::time::sleep(RETRY).await;
+        }
+        Ok(self)
+    }
+
+    /// Returns when the outputs of all `inputs` are durable.
     pub(crate) async fn run(
         mut self,
         shared: &Shared,
-        stream: &str,
         inputs: impl IntoIterator<Item = Input>,
     ) -> Result<Self, String> {
         self.inputs.extend(inputs);
         while !self.inputs.is_empty() {
-            let set = shared.worker_set();
-            let (effects, is_blocked);
-            ((effects, is_blocked), self) =
-                blocking(move || Ok((self.run_some(&set), self))).await?;
-            shared.submit(stream, effects).await?;
-            if is_blocked {
-                tokio::time::sleep(RETRY).await;
-            }
+            self = self.step(shared).await?;
         }
         Ok(self)
     }
 }
 
 /// Runs one rule on the inputs that shards have recorded for it, until the broker stops.
-pub(crate) async fn serve_deferred(shared: Arc<Shared>, buffer: String) {
-    let (queue, mut worker) = (shared.buffers.queue(&buffer), Worker::new());
+pub(crate) async fn serve_deferred(shared: Arc<Shared>, rule: Arc<str>) {
+    let queue = shared.buffers.queue(&deferred_buffer(&rule));
+    let mut worker = Worker::new(Stream::Rule(rule));
     loop {
         let Ok(entries) = queue.read(0, WORKER_BATCH_MAX, 16 << 20).await else {
             tokio::time::sleep(RETRY).await;
             continue;
         };
-        let below = entries.last().map_or(0, |entry| entry.position + 1);
-        match worker
-            .run(&shared, &buffer, entries.into_iter().map(Input::Deferred))
-            .await
-        {
-            Ok(idle) => worker = idle,
-            Err(_) => return,
+        let positions: Vec<_> = entries.iter().map(|entry| entry.position).collect();
+        worker
+            .inputs
+            .extend(entries.into_iter().map(Input::Deferred));
+        while !worker.inputs.is_empty() {
+            match worker.step(&shared).await {
+                Ok(idle) => worker = idle,
+                Err(_) => return,
+            }
+            if let Some(last) = positions.iter().rev().nth(worker.inputs.len()) {
+                queue.release(last + 1);
+            }
         }
-        queue.release(below);
     }
 }

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from bridges import await_metrics, call, ok, republish, rule
+from bridges import action, await_metrics, await_status, call, connector, ok, republish, rule, source
 from broker import HOST, binary, free_port, until
 from test_api import run
 from test_cluster import form, reach
@@ -149,6 +149,8 @@ def test_statements_are_tested_on_samples(broker):
     assert tested(HOT, **sample, payload="x")[0] == 400
     each = 'FOREACH payload.l DO item AS n FROM "#"'
     assert tested(each, **sample, payload='{"l": [1, 2]}') == (200, [{"n": 1}, {"n": 2}])
+    none = 'FOREACH payload INCASE item > 2 FROM "#"'
+    assert tested(none, **sample, payload="[1, 2]")[1]["code"] == "NOT_MATCH"
     events = ok(broker, "GET", "/rule_events")
     assert len(events) > 14
     for event in events:
@@ -212,6 +214,67 @@ def test_a_cycle_of_rules_ends_and_is_counted(broker):
     assert out.payloads(17) == [b"x"] * 17
     out.quiet()
     await_metrics(broker, "/rules/a", {"actions.success": 8, "actions.discarded": 1})
+
+
+@pytest.mark.parametrize("calls_jq", [True, False])
+def test_a_disabled_jq_rule_keeps_its_backlog_also_through_a_restart(broker, calls_jq):
+    broker.expect_log("buffer")
+    connector(broker, "http", {"url": f"http://{HOST}:{free_port()}"})
+    action(broker, "http", {}, options={"max_buffer_bytes": "1KB"})
+    sql = """SELECT first(jq('.n', payload)) AS n, payload FROM "t" """
+    rule(broker, 'SELECT payload FROM "out/n"', "http:a", name="stuck")
+    rule(broker, sql, republish("out/n", payload="${n}"))
+    device = broker.client("c")
+    device.publish("out/n", "x" * 2000, 1)
+    status, refusal = call(broker, "POST", "/publish", {"topic": "out/n", "payload": "x", "qos": 1})
+    assert status == 503 and "the buffer of `http:a` is full" in refusal["message"]
+    # The worker waits for that buffer too, so these stay in the rule's backlog.
+    for number in range(20):
+        assert device.publish("t", json.dumps({"n": number}), 1).code < 0x80
+    ok(broker, "PUT", "/rules/r", {"enable": False})
+    ok(broker, "DELETE", "/rules/stuck")
+    if not calls_jq:
+        ok(broker, "PUT", "/rules/r", {"sql": 'SELECT payload.n AS n FROM "t"'})
+    broker.kill()
+    broker.start()
+    out = subscriber(broker)
+    out.quiet()
+    ok(broker, "PUT", "/rules/r", {"enable": True})
+    assert out.payloads(20) == [b"%d" % number for number in range(20)]
+
+
+def test_a_jq_output_does_not_wait_for_all_slow_inputs_behind_it(broker):
+    sql = """SELECT first(jq('reduce range(.n) as $i (0; . + 1)', payload, 1000)) AS n FROM "t" """
+    rule(broker, sql, republish("out/n", payload="${n}"))
+    out, device = subscriber(broker), broker.client("c")
+    for count in [10**12, 1, *[10**12] * 10]:
+        device.publish("t", json.dumps({"n": count}), 1)
+    assert out.message(30).payload == b"1"
+    assert ok(broker, "GET", "/rules/r/metrics")["metrics"]["failed.exception"] < 11
+
+
+def test_a_source_pauses_while_no_enabled_rule_reads_it(start):
+    origin, broker = start(), start()
+    connector(broker, "mqtt", {"server": f"{HOST}:{origin.port}"})
+    source(broker, "mqtt", {"topic": "t"})
+    await_status(broker, "/sources/mqtt:s")
+    out, device = subscriber(broker), origin.client("c")
+    device.publish("t", "before", 1)
+    await_status(broker, "/sources/mqtt:s", "disconnected", "no enabled rule")
+    rule(broker, 'SELECT * FROM "$bridges/mqtt:s"', republish("out/1"))
+    assert out.message().payload == b"before"
+    ok(broker, "PUT", "/rules/r", {"enable": False})
+    device.publish("t", "meanwhile", 1)
+    await_status(broker, "/sources/mqtt:s", "disconnected", "no enabled rule")
+    ok(broker, "PUT", "/rules/r", {"enable": True})
+    assert out.message().payload == b"meanwhile"
+    await_status(broker, "/sources/mqtt:s")
+
+
+def test_the_warnings_of_a_rule_in_the_configuration_are_logged(broker):
+    broker.expect_log("rule_warning")
+    ok(broker, "PUT", "/configs", {"rule_engine.rules.r": {"sql": 'SELECT * FROM "t" WHERE clientid = "c1"'}})
+    until(lambda: re.search(r"rule_warning.*single quotes", broker.log()), "the warning is logged")
 
 
 def test_a_dry_run_shows_where_two_statements_differ(broker):
