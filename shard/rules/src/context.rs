@@ -114,7 +114,7 @@ impl<'a> Context<'a> {
     ///
     /// # Errors
     ///
-    /// It is nested too deeply, or the budget is used up.
+    /// It is nested too deeply, a string in it is not UTF-8, or the budget is used up.
     pub fn to_json(&self, value: &Value<'_>) -> Result<&'a [u8]> {
         let mut text = Buffer::new(self);
         json::write_json(&mut text, value)?;

@@ -76,6 +76,9 @@ pub enum EvalError {
         /// What is wrong.
         problem: &'static str,
     },
+    /// JSON cannot hold a string, which is described here.
+    #[error("{0} is not UTF-8 text, so JSON cannot hold it; use `base64_encode` or `bin2hexstr`")]
+    NotText(Box<str>),
     /// Data does not conform to its schema, or a jq program failed.
     #[error("{0}")]
     Format(Box<str>),

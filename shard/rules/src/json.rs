@@ -11,7 +11,7 @@ use core::cell::{OnceCell, RefCell};
 
 pub(crate) use document::Node;
 use scan::{Span, scan};
-pub(crate) use write::{write_json, write_text};
+pub(crate) use write::{to_lossy_json, write_json, write_text};
 
 use crate::JsonError;
 use crate::context::Context;
@@ -66,4 +66,12 @@ pub(crate) fn parse<'a>(cx: &Context<'a>, text: &'a [u8]) -> Result<Node<'a>> {
     let mut spans = indexes.other.borrow_mut();
     scan(text, &mut spans)?;
     Ok(Node::root(text, cx.copy(&spans)?))
+}
+
+/// `text` for another parser: unchanged, unless it is JSON only to [`parse`].
+pub(crate) fn standardized<'a>(cx: &Context<'a>, text: &'a [u8]) -> Result<&'a [u8]> {
+    match parse(cx, text) {
+        Ok(node) if node.is_lenient() => cx.to_json(&node.decode(cx)?),
+        Ok(_) | Err(_) => Ok(text),
+    }
 }

@@ -22,6 +22,8 @@ rule for that message.
 - A string that is compared with a number must be numeric, and one that is compared with a boolean
   or `null` is compared with its name. Other types are ordered as in EMQX: numbers, `false`, `null`,
   `true`, maps, arrays, strings. So `payload.t > 40` holds if `t` is `null`; `is_num` excludes that.
+- In JSON, a bare `nan`, `inf` or `infinity`, in any case and with or without `-`, reads as `null`.
+  NUL bytes after the JSON text are ignored. A JSON Schema accepts neither.
 - `IN`, `CASE x WHEN` and `contains` convert nothing: 1 differs from 1.0 and from `'1'`.
 - `plugin_call(function[, argument, ...])` calls a function of a running [plugin](plugins.md).
 ";

@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::encoding::{decode_value, encode_event, encode_output, split_output};
 use crate::evaluate::evaluate;
 use crate::input::{read, with_properties};
-use crate::json::Indexes;
+use crate::json::{Indexes, to_lossy_json};
 use crate::limits::{BYTES_DEFAULT, RETAINED_BYTES_MAX, STEPS_DEFAULT};
 use crate::{Buffer, Environment, EvalError, Event, Rule, Value};
 
@@ -168,7 +168,7 @@ impl<'e> Evaluation<'e> {
         encode_event(context)
     }
 
-    /// All columns of the event but `metadata`, as a JSON object.
+    /// All columns of the event but `metadata`, as a JSON object for people, like [`Output::to_json`].
     ///
     /// # Errors
     ///
@@ -179,7 +179,7 @@ impl<'e> Evaluation<'e> {
         for column in context.event.kind().own_columns() {
             entries.push((column.name().as_bytes(), read(context, column)?))?;
         }
-        context.to_json(&Value::map(entries.finish()))
+        to_lossy_json(context, &Value::map(entries.finish()))
     }
 
     #[inline]
@@ -232,10 +232,21 @@ impl<'a> Output<'a> {
 
     /// The output as compact JSON, which is what the console action prints.
     ///
+    /// It is for people: bytes that are not UTF-8 become U+FFFD. For data use [`Output::to_exact_json`].
+    ///
     /// # Errors
     ///
     /// The rest of the rule's budget does not suffice, or the output is nested too deeply.
     pub fn to_json(&self) -> Result<&'a [u8], EvalError> {
+        to_lossy_json(self.context, &self.value)
+    }
+
+    /// The output as compact JSON, as the template `${.}` gives it.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Output::to_json`], or a string in it is not UTF-8.
+    pub fn to_exact_json(&self) -> Result<&'a [u8], EvalError> {
         self.context.to_json(&self.value)
     }
 

@@ -164,6 +164,17 @@ fn a_name_that_means_nothing_gets_a_warning_with_the_nearest_name() {
 }
 
 #[test]
+fn a_string_in_double_quotes_gets_a_warning() {
+    let source = r#"SELECT * FROM "t" WHERE "topic" = 't' AND payload.state IN ("on")"#;
+    let rule = Rule::compile("r1", source).unwrap();
+    let [warning] = rule.warnings() else {
+        panic!("{:?}", rule.warnings());
+    };
+    assert!(warning.message.starts_with("`on` is not a column"));
+    assert!(warning.message.contains("a string needs single quotes"));
+}
+
+#[test]
 fn the_printed_form_is_canonical() {
     let source = "foreach payload.\"a b\"[ 1..-1 ] e do ((1+2))*(3*4)-(-(-x)) \"end\" \
                   incase not(a<>b) from 't/#', u where (a or b) and (c not in (1.50, 'it''s'))";

@@ -81,8 +81,8 @@ fn write(out: &mut String, value: &Val, depth: usize) -> Result<(), String> {
         Val::Num(Num::Dec(text)) => out.push_str(&float(text.parse().unwrap_or(f64::NAN))),
         Val::Null | Val::Bool(_) | Val::Num(_) => out.push_str(&value.to_string()),
         Val::BStr(bytes) | Val::TStr(bytes) => {
-            let text = serde_json::Value::from(String::from_utf8_lossy(bytes));
-            out.push_str(&text.to_string());
+            let text = str::from_utf8(bytes).or(Err("a result is not UTF-8 text"))?;
+            out.push_str(&serde_json::Value::from(text).to_string());
         }
         Val::Arr(items) => {
             out.push('[');

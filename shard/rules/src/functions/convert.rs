@@ -16,7 +16,8 @@ pub(super) const GROUP: Group = Group {
 const FUNCTIONS: &[Function] = &[
     function(
         "str(value)",
-        "The value as text. A float gets at most 10 decimals; a map or an array becomes JSON.",
+        "The value as text. A float gets at most 10 decimals, or below 0.001 at most 15 \
+         significant digits; a map or an array becomes JSON.",
         "str(2 / 3)",
         |call| str_of(call, 0).map(Value::String),
     ),
@@ -67,12 +68,23 @@ const FUNCTIONS: &[Function] = &[
 /// The decimals of a float in `str`.
 const STR_DECIMALS: usize = 10;
 
+/// Below this magnitude, `str` counts significant digits instead.
+const SMALL: f64 = 1e-3;
+
+/// The significant digits that any float keeps.
+const SMALL_DIGITS: usize = f64::DIGITS as usize;
+
 /// Printing a float with a given precision is slow; it is charged as this many steps.
 const DECIMALS_STEPS: usize = 16;
 
 /// Appends what `str` makes of `value`.
 pub(crate) fn write_str(out: &mut Buffer<'_, '_, u8>, value: &Value<'_>) -> Result<()> {
     match value {
+        Value::Float(number) if *number != 0.0 && number.abs() < SMALL => {
+            let scaled = core::iter::successors(Some(number.abs()), |it| Some(it * 10.0));
+            let zeros = scaled.take_while(|it| *it < 0.1).count();
+            write_decimals(out, *number, zeros + SMALL_DIGITS)
+        }
         Value::Float(number) => write_decimals(out, *number, STR_DECIMALS),
         _ => write_text(out, value),
     }
@@ -89,11 +101,7 @@ pub(crate) fn boolean(value: Value<'_>) -> Option<bool> {
 }
 
 /// Appends `number` rounded to `decimals` places, with at least one of them if any are asked for.
-pub(super) fn write_decimals(
-    out: &mut Buffer<'_, '_, u8>,
-    number: f64,
-    decimals: usize,
-) -> Result<()> {
+fn write_decimals(out: &mut Buffer<'_, '_, u8>, number: f64, decimals: usize) -> Result<()> {
     let mut digits = rounded(out.context, number, decimals)?;
     while decimals > 0 && digits.ends_with(b"0") && !digits.ends_with(b".0") {
         digits = &digits[..digits.len() - 1];

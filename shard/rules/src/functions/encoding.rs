@@ -19,8 +19,8 @@ use crate::json::{self, write_json};
 
 pub(super) const GROUP: Group = Group {
     title: "Encoding, hashing and compression",
-    introduction: "Binary results are strings. JSON replaces bytes that are not UTF-8 by \
-        U+FFFD, so encode them as hexadecimal or Base64 first.",
+    introduction: "Binary results are strings. JSON cannot hold a string that is not UTF-8: the \
+        rule or the action fails, so encode it as hexadecimal or Base64 first.",
     functions: FUNCTIONS,
 };
 

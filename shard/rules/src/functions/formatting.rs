@@ -1,6 +1,6 @@
 //! Functions that build strings from other values.
 
-use super::convert::{write_decimals, write_str};
+use super::convert::write_str;
 use super::{Call, Function, Group, function};
 use crate::Value;
 use crate::error::Result;
@@ -34,7 +34,8 @@ const FUNCTIONS: &[Function] = &[
     ),
     function(
         "map_to_redis_hset_args(map)",
-        "The keys and values in turn, as strings for Redis `HSET`. Members that are not \
+        "The keys and values in turn, as strings for the `HSET` of a \
+         [Redis action](bridge-targets.md#redis). Members that are not \
          strings, numbers or booleans are left out.",
         "map_to_redis_hset_args(payload)",
         map_to_redis_hset_args,
@@ -53,9 +54,6 @@ const FUNCTIONS: &[Function] = &[
         unescape,
     ),
 ];
-
-/// The decimals of a float in the arguments of `HSET`.
-const REDIS_DECIMALS: usize = 6;
 
 fn concat<'a>(call: &Call<'a>) -> Result<Value<'a>> {
     let values = if call.has(1) {
@@ -109,8 +107,9 @@ fn map_to_redis_hset_args<'a>(call: &Call<'a>) -> Result<Value<'a>> {
         call.cx.step(1)?;
         let mut text = call.buffer();
         match value {
-            Value::Float(number) => write_decimals(&mut text, *number, REDIS_DECIMALS)?,
-            Value::Bool(_) | Value::Integer(_) | Value::String(_) => write_text(&mut text, value)?,
+            Value::Bool(_) | Value::Integer(_) | Value::Float(_) | Value::String(_) => {
+                write_text(&mut text, value)?
+            }
             _ => continue,
         }
         arguments.extend(&[Value::String(key), text.into()])?;

@@ -120,7 +120,7 @@ fn check<'a>(call: &Call<'a>) -> Result<Value<'a>> {
 fn jq<'a>(call: &Call<'a>) -> Result<Value<'a>> {
     let program = call.text(0)?;
     let input = match call.value(1) {
-        Value::String(_) => call.bytes(1)?,
+        Value::String(_) => crate::json::standardized(call.cx, call.bytes(1)?)?,
         value => call.cx.to_json(&value)?,
     };
     let timeout = call.has(2).then(|| call.size(2)).transpose()?;

@@ -28,6 +28,14 @@ impl<'a> Node<'a> {
         matches!(self.shape(), Shape::Array | Shape::Object)
     }
 
+    /// Whether the document has what only this scanner accepts: `nan`, `inf` or a trailing NUL.
+    pub(super) fn is_lenient(self) -> bool {
+        let is_not_finite = |span: &Span| {
+            span.shape == Shape::Null && !self.text[span.start as usize..].starts_with(b"null")
+        };
+        self.text.ends_with(&[0]) || self.spans.iter().any(is_not_finite)
+    }
+
     /// The value of the last member called `key`, if this is an object.
     pub(crate) fn member(self, cx: &Context<'a>, key: &[u8]) -> Result<Option<Self>> {
         if self.shape() != Shape::Object {

@@ -47,7 +47,8 @@ pub(super) fn scan(text: &[u8], spans: &mut Vec<Span>) -> Result<(), JsonError> 
     let mut scanner = Scanner { text, spans };
     let end = scanner.value(scanner.skip_space(0), 0)?;
     let end = scanner.skip_space(end);
-    if end == text.len() {
+    // C programs send the terminator of their string.
+    if text[end..].iter().all(|&byte| byte == 0) {
         Ok(())
     } else {
         Err(syntax(end))
@@ -93,9 +94,25 @@ impl Scanner<'_> {
             b'[' => self.container(at, depth, Shape::Array, b']'),
             b't' => self.word(at, b"true", Shape::True),
             b'f' => self.word(at, b"false", Shape::False),
-            b'n' => self.word(at, b"null", Shape::Null),
-            _ => self.number(at),
+            b'n' if self.byte(at + 1) == b'u' => self.word(at, b"null", Shape::Null),
+            _ => self
+                .number(at)
+                .or_else(|error| self.not_finite(at).ok_or(error)),
         }
+    }
+
+    /// What `printf` and JavaScript write for a float that JSON cannot express. It reads as `null`.
+    #[cold]
+    fn not_finite(&mut self, start: usize) -> Option<usize> {
+        let at = start + usize::from(self.byte(start) == b'-');
+        let is_next = |word: &&[u8]| {
+            let next = self.text.get(at..at + word.len());
+            next.is_some_and(|next| next.eq_ignore_ascii_case(word))
+        };
+        let words: [&[u8]; 3] = [b"nan", b"infinity", b"inf"];
+        let end = at + words.into_iter().find(is_next)?.len();
+        self.record(Shape::Null, start, end);
+        Some(end)
     }
 
     fn container(

@@ -1,16 +1,33 @@
 //! Writes values as JSON or as text.
 
 use crate::buffer::Buffer;
+use crate::context::Context;
 use crate::error::Result;
 use crate::limits::VALUE_DEPTH_MAX;
 use crate::{EvalError, Value};
 
+/// What becomes of a string that is not UTF-8.
+#[derive(Clone, Copy)]
+enum Binary<'k> {
+    /// It is an error, which names the innermost member around the string.
+    Refuse(&'k [u8]),
+    /// Its invalid bytes become U+FFFD.
+    Replace,
+}
+
 /// Appends `value` as compact JSON.
 ///
-/// An undefined member of a map is left out; elsewhere undefined is `null`. Bytes that are not
-/// UTF-8 become U+FFFD. A float always has a fraction or an exponent.
+/// An undefined member of a map is left out; elsewhere undefined is `null`. A string that is
+/// not UTF-8 is an error. A float always has a fraction or an exponent.
 pub(crate) fn write_json(out: &mut Buffer<'_, '_, u8>, value: &Value<'_>) -> Result<()> {
-    write_nested(out, value, 0)
+    write_nested(out, value, 0, Binary::Refuse(b""))
+}
+
+/// `value` as JSON for people to read, in which bytes that are not UTF-8 become U+FFFD.
+pub(crate) fn to_lossy_json<'a>(cx: &Context<'a>, value: &Value<'_>) -> Result<&'a [u8]> {
+    let mut text = Buffer::new(cx);
+    write_nested(&mut text, value, 0, Binary::Replace)?;
+    Ok(text.finish())
 }
 
 /// Appends a string unchanged, undefined as `undefined`, and any other value as JSON.
@@ -22,7 +39,12 @@ pub(crate) fn write_text(out: &mut Buffer<'_, '_, u8>, value: &Value<'_>) -> Res
     }
 }
 
-fn write_nested(out: &mut Buffer<'_, '_, u8>, value: &Value<'_>, depth: usize) -> Result<()> {
+fn write_nested(
+    out: &mut Buffer<'_, '_, u8>,
+    value: &Value<'_>,
+    depth: usize,
+    binary: Binary<'_>,
+) -> Result<()> {
     if depth > VALUE_DEPTH_MAX {
         return Err(EvalError::Depth);
     }
@@ -33,12 +55,12 @@ fn write_nested(out: &mut Buffer<'_, '_, u8>, value: &Value<'_>, depth: usize) -
         Value::Bool(false) => out.extend(b"false"),
         Value::Integer(number) => write!(out, "{number}"),
         Value::Float(number) => write!(out, "{number:?}"),
-        Value::String(bytes) => write_string(out, bytes),
+        Value::String(bytes) => write_string(out, bytes, binary),
         Value::Array(items) => {
             out.push(b'[')?;
             for (at, item) in items.iter().enumerate() {
                 out.extend(if at == 0 { b"" } else { b"," })?;
-                write_nested(out, item, depth + 1)?;
+                write_nested(out, item, depth + 1, binary)?;
             }
             out.push(b']')
         }
@@ -48,16 +70,20 @@ fn write_nested(out: &mut Buffer<'_, '_, u8>, value: &Value<'_>, depth: usize) -
             let defined = entries.iter().filter(|(_, value)| value.is_defined());
             for (at, (key, value)) in defined.enumerate() {
                 out.extend(if at == 0 { b"" } else { b"," })?;
-                write_string(out, key)?;
+                write_string(out, key, binary)?;
                 out.push(b':')?;
-                write_nested(out, value, depth + 1)?;
+                let inner = match binary {
+                    Binary::Refuse(_) => Binary::Refuse(key),
+                    Binary::Replace => Binary::Replace,
+                };
+                write_nested(out, value, depth + 1, inner)?;
             }
             out.push(b'}')
         }
     }
 }
 
-fn write_string(out: &mut Buffer<'_, '_, u8>, bytes: &[u8]) -> Result<()> {
+fn write_string(out: &mut Buffer<'_, '_, u8>, bytes: &[u8], binary: Binary<'_>) -> Result<()> {
     let needs_escape = |&byte: &u8| byte < 0x20 || byte == b'"' || byte == b'\\';
     out.context.read(bytes.len())?;
     out.push(b'"')?;
@@ -76,8 +102,19 @@ fn write_string(out: &mut Buffer<'_, '_, u8>, bytes: &[u8]) -> Result<()> {
         }
         out.extend(rest)?;
         if !chunk.invalid().is_empty() {
+            if let Binary::Refuse(member) = binary {
+                return Err(not_text(member));
+            }
             out.push_char(char::REPLACEMENT_CHARACTER)?;
         }
     }
     out.push(b'"')
+}
+
+#[cold]
+fn not_text(member: &[u8]) -> EvalError {
+    EvalError::NotText(match member {
+        b"" => "a string".into(),
+        name => format!("`{:.64}`", String::from_utf8_lossy(name)).into(),
+    })
 }

@@ -89,6 +89,14 @@ impl Compiler<'_> {
         // Once FOREACH has iterated over a path in the payload, `*` shows the payload decoded.
         let is_in_payload = matches!(value, syntax::Expr::Path(path) if path.root.text == PAYLOAD);
         let is_below = matches!(value, syntax::Expr::Path(path) if !path.steps.is_empty());
+        if let Some(Field {
+            value: Expr::Variable(array),
+            ..
+        }) = compiled.last_mut()
+        {
+            // The payload itself is read as JSON, like a path in it.
+            array.is_strict |= is_in_payload;
+        }
         let shows_all = fields.contains(&syntax::Field::All);
         if is_in_payload && is_below && shows_all && !self.scope.contains_key(PAYLOAD) {
             let value = Expr::Variable(Variable {
@@ -186,7 +194,10 @@ impl Compiler<'_> {
             let aliases = self.scope.iter().filter(|(_, own)| own.is_visible);
             let known = aliases.map(|(name, _)| name.as_str());
             let hint = hint(nearest(&name.text, known.chain(self.inherited_names())));
-            let message = format!("`{name}` is not a column or an alias{hint}");
+            let mut message = format!("`{name}` is not a column or an alias{hint}");
+            if self.source[name.offset..].starts_with('"') {
+                message.push_str(" (double quotes enclose a name; a string needs single quotes)");
+            }
             let warning = Diagnostic::new(self.source, name.offset, message);
             if !self.warnings.contains(&warning) {
                 self.warnings.push(warning);
