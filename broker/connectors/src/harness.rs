@@ -36,8 +36,17 @@ pub(crate) fn with_output<T>(fields: &Value, then: impl FnOnce(&Output<'_>) -> T
     let list: Vec<_> = keys
         .map(|key| format!(r#"payload."{key}" AS "{key}""#))
         .collect();
-    let rule = Rule::compile("test", &format!(r#"SELECT {} FROM "t""#, list.join(", "))).unwrap();
-    let columns = json!({"payload": fields.to_string()}).to_string();
+    with_selected(&list.join(", "), fields, then)
+}
+
+/// Calls `then` with an output whose only field, `raw`, is not UTF-8.
+pub(crate) fn with_binary<T>(then: impl FnOnce(&Output<'_>) -> T) -> T {
+    with_selected("hexstr2bin('FF01') AS raw", &json!({}), then)
+}
+
+fn with_selected<T>(list: &str, payload: &Value, then: impl FnOnce(&Output<'_>) -> T) -> T {
+    let rule = Rule::compile("test", &format!(r#"SELECT {list} FROM "t""#)).unwrap();
+    let columns = json!({"payload": payload.to_string()}).to_string();
     let event = Event::Simulated {
         kind: EventKind::Publish,
         columns: columns.as_bytes(),

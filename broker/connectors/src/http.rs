@@ -1,13 +1,15 @@
 //! The HTTP connector and its action: one request per message.
 
+mod body;
 mod headers;
 
 use core::time::Duration;
 use std::sync::Arc;
 
+use self::body::Body;
+use self::headers::Headers;
 use async_trait::async_trait;
 use bytes::Bytes;
-use headers::Headers;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::{Client, Url};
@@ -189,7 +191,7 @@ pub(crate) struct Webhook {
     paths: [Vec<Piece>; 2],
     headers: [Headers; 2],
     method: reqwest::Method,
-    body: Option<Templated>,
+    body: Option<Body>,
     retry_statuses: Vec<u16>,
     pool_size: usize,
 }
@@ -228,7 +230,7 @@ impl Action for Webhook {
                 Method::Get => reqwest::Method::GET,
                 Method::Delete => reqwest::Method::DELETE,
             },
-            body: (parameters.method != Method::Get).then_some(body),
+            body: (parameters.method != Method::Get).then(|| Body::new(body)),
             retry_statuses: parameters.retry_statuses,
             pool_size: connector.pool_size,
         })
@@ -249,11 +251,11 @@ impl Action for Webhook {
         for some in &self.headers {
             some.render(output, &mut headers)?;
         }
-        let body = self.body.as_ref().map(|body| body.bytes(output));
+        let body = self.body.as_ref().map(|body| body.render(output, &headers));
         Ok(Request {
             url: self.url(output)?,
             headers,
-            body: body.transpose()?.map(Bytes::from),
+            body: body.transpose()?,
         })
     }
 

@@ -1,5 +1,7 @@
 //! A template split into its syntax and its placeholders, so that values never become syntax.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use shard_rules::{Output, Template, Value};
 
 use crate::setting::{Piece, Templated};
@@ -86,7 +88,7 @@ impl Datum {
     }
 }
 
-/// `value` as JSON. It must have been rendered before, which bounds its size and depth.
+/// `value` as JSON. It must have been rendered as JSON before, which bounds its size and depth and checks that it is text.
 #[cfg(any(feature = "kafka", feature = "s3"))]
 pub(crate) fn json_of(value: &Value<'_>) -> serde_json::Value {
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
@@ -103,6 +105,12 @@ pub(crate) fn json_of(value: &Value<'_>) -> serde_json::Value {
             .map(|it| (text(it.0), json_of(&it.1)))
             .collect(),
     }
+}
+
+/// A column of a source for `bytes`: their text, or `{"base64": ...}` if they are not UTF-8.
+pub(crate) fn column_of(bytes: &[u8]) -> serde_json::Value {
+    let encoded = |_| serde_json::json!({"base64": STANDARD.encode(bytes)});
+    str::from_utf8(bytes).map_or_else(encoded, Into::into)
 }
 
 #[cfg(test)]

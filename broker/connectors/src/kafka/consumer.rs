@@ -24,6 +24,7 @@ use super::record::default_batch_bytes;
 use super::{Kafka, Session, check_topic};
 use crate::contract::{Inlet, Settings, Source};
 use crate::setting::{ByteCount, Interval};
+use crate::skeleton::column_of;
 use crate::{Error, SourceMessage};
 
 /// Records that are delivered together.
@@ -219,8 +220,8 @@ impl KafkaSource {
     fn message(&self, record: &impl Message) -> SourceMessage {
         let encode = |bytes: Option<&[u8]>, encoding| {
             Value::from(bytes.map(|bytes| match encoding {
-                Encoding::None => String::from_utf8_lossy(bytes).into_owned(),
-                Encoding::Base64 => STANDARD.encode(bytes),
+                Encoding::None => column_of(bytes),
+                Encoding::Base64 => STANDARD.encode(bytes).into(),
             }))
         };
         let time_type = match record.timestamp() {

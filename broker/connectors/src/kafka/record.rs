@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 
 use super::check_topic;
 use crate::contract::Settings;
+use crate::json_template::quoted;
 use crate::setting::{ByteCount, Templated};
 use crate::skeleton::{Datum, json_of};
 
@@ -162,31 +163,35 @@ impl KafkaParameters {
             let value = template.render(output).and_then(|_| template.value(output));
             value.map_err(|error| error.to_string())
         };
+        let text =
+            |bytes: &[u8]| String::from_utf8(bytes.to_vec()).or(Err("a header is not UTF-8 text"));
         let mut headers = Vec::new();
         let mut add = |key: &[u8], value: Value<'_>| {
             let bytes = match (value, self.kafka_header_value_encode_mode) {
-                (Value::Undefined, _) => return,
+                (Value::Undefined, _) => return Ok(()),
                 (Value::String(bytes), HeaderEncoding::None) => bytes.to_vec(),
+                (Value::String(bytes), _) => quoted(&text(bytes)?).into_bytes(),
                 _ => json_of(&value).to_string().into_bytes(),
             };
-            headers.push((String::from_utf8_lossy(key).into_owned(), bytes));
+            headers.push((text(key)?, bytes));
+            Ok::<_, String>(())
         };
         if let Some(Value::Map(members)) = self.kafka_headers.as_ref().map(value).transpose()? {
             for &(key, member) in members {
                 match (key, member) {
                     (b"User-Property", Value::Map(pairs)) => {
                         for &(key, member) in pairs {
-                            add(key, member);
+                            add(key, member)?;
                         }
                     }
                     (b"User-Property-Pairs", _) => {}
-                    _ => add(key, member),
+                    _ => add(key, member)?,
                 }
             }
         }
         for header in &self.kafka_ext_headers {
             let key = header.kafka_ext_header_key.bytes(output)?;
-            add(&key, value(&header.kafka_ext_header_value)?);
+            add(&key, value(&header.kafka_ext_header_value)?)?;
         }
         Ok(headers)
     }

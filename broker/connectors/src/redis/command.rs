@@ -41,7 +41,8 @@ const RETRIED_TEXTS: [&str; 3] = [
 #[derive(Debug, Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RedisParameters {
-    /// The command name and its arguments. Each element stays one argument.
+    /// The command name and its arguments. Each element stays one argument, except for the result of
+    /// `map_to_redis_hset_args` in `HSET` and `HMSET`.
     command_template: Vec<Templated>,
 }
 
@@ -53,6 +54,8 @@ impl Settings for RedisParameters {
 #[derive(Debug)]
 pub(crate) struct RedisAction {
     words: Vec<Templated>,
+    /// Whether it sets fields of a hash, and lacks a word unless an array gives fields and values.
+    takes_pairs: bool,
     inflight: usize,
 }
 
@@ -72,9 +75,12 @@ impl Action for RedisAction {
             Some("EVAL") if !words.get(1).is_some_and(is_constant) => {
                 "expected a script without placeholders: pass values as its arguments"
             }
-            Some(_) => {
-                let inflight = connector.inflight;
-                return Ok(Self { words, inflight });
+            Some(name) => {
+                return Ok(Self {
+                    takes_pairs: matches!(name, "HSET" | "HMSET") && words.len() % 2 == 1,
+                    words,
+                    inflight: connector.inflight,
+                });
             }
         };
         Err(Error::new("command_template", problem))
@@ -86,8 +92,22 @@ impl Action for RedisAction {
 
     fn render(&self, output: &Output<'_>, _: &Entry) -> Result<Cmd, String> {
         let mut command = Cmd::new();
+        let mut count = 0_usize;
         for word in &self.words {
-            command.arg(word.bytes(output)?.as_slice());
+            let is_field = self.takes_pairs && count >= 2 && count.is_multiple_of(2);
+            let pairs = is_field.then(|| pairs(word, output)).transpose()?.flatten();
+            if let Some(pairs) = pairs {
+                count += pairs.len();
+                command.arg(pairs);
+            } else {
+                count += 1;
+                command.arg(word.bytes(output)?.as_slice());
+            }
+        }
+        if self.takes_pairs && (count == 2 || count % 2 == 1) {
+            return Err(
+                "expected fields with values, as `map_to_redis_hset_args` gives them".to_owned(),
+            );
         }
         Ok(command)
     }
@@ -121,6 +141,21 @@ impl Action for RedisAction {
     }
 }
 
+/// The fields and values in turn, if `word` is an array of strings.
+fn pairs<'a>(word: &'a Templated, output: &Output<'a>) -> Result<Option<Vec<&'a [u8]>>, String> {
+    let value = word.template().value(output).map_err(|it| it.to_string())?;
+    let shard_rules::Value::Array(items) = value else {
+        return Ok(None);
+    };
+    let bytes = |item: &shard_rules::Value<'a>| {
+        let shard_rules::Value::String(bytes) = *item else {
+            return None;
+        };
+        Some(bytes)
+    };
+    Ok(items.iter().map(bytes).collect())
+}
+
 fn failure(error: &RedisError) -> Failure {
     let message = message(error);
     match error.code() {
@@ -150,6 +185,26 @@ mod tests {
         let packed = render(&action, &json!({"a": "x\r\nDEL y"})).unwrap();
         let expected = "*3\r\n$3\r\nSET\r\n$10\r\nk:x\r\nDEL y\r\n$8\r\nx\r\nDEL y\r\n";
         assert_eq!(packed.get_packed_command(), expected.as_bytes());
+    }
+
+    #[test]
+    fn an_array_gives_the_fields_of_a_hash_only_where_a_word_is_lacking() {
+        let packed = |words: &[&str], fields| {
+            let command = render(&command(words).unwrap(), &json!({"f": fields}));
+            command.map(|it| it.get_packed_command())
+        };
+        let pairs = || json!(["a", "1 2"]);
+        assert_eq!(
+            packed(&["hset", "k", "${f}", "t", "${f}"], pairs()),
+            packed(&["hset", "k", "a", "1 2", "t", r#"["a","1 2"]"#], pairs())
+        );
+        assert_eq!(
+            packed(&["RPUSH", "k", "${f}"], pairs()),
+            packed(&["RPUSH", "k", r#"["a","1 2"]"#], pairs())
+        );
+        for fields in [json!([]), json!(["a"]), json!("a"), json!(["a", {}])] {
+            assert!(packed(&["HSET", "k", "${f}"], fields).is_err());
+        }
     }
 
     #[test]

@@ -13,6 +13,7 @@ use utoipa::ToSchema;
 use super::Redis;
 use super::link::{Link, message};
 use crate::contract::{Inlet, Settings, Source};
+use crate::skeleton::column_of;
 use crate::{Error, SourceMessage};
 
 /// Entries per read.
@@ -191,14 +192,17 @@ impl Reader<'_> {
 
 impl RedisSource {
     fn message(&self, id: &[u8], pairs: &[Value]) -> SourceMessage {
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let text = |bytes: &[u8]| match str::from_utf8(bytes) {
+            Ok(text) => text.to_owned(),
+            Err(_) => column_of(bytes).to_string(),
+        };
         let (mut fields, mut payload) = (Map::new(), None);
         for pair in pairs.chunks(2) {
             if let [Value::BulkString(name), Value::BulkString(value)] = pair {
                 if name == self.payload_field.as_bytes() {
                     payload = Some(value.clone());
                 }
-                fields.insert(text(name), text(value).into());
+                fields.insert(text(name), column_of(value));
             }
         }
         let fields = serde_json::Value::Object(fields);
@@ -236,7 +240,7 @@ mod tests {
         assert_eq!(message.payload, &b"\xff"[..]);
         assert_eq!(
             message.columns["fields"],
-            json!({"to": "a", "payload": "\u{fffd}"})
+            json!({"to": "a", "payload": {"base64": "/w=="}})
         );
         assert_eq!(source.message(b"1-0", &pairs[..2]).payload, r#"{"to":"a"}"#);
     }

@@ -39,8 +39,8 @@ impl Container {
     }
 
     pub(super) fn render(&self, output: &Output<'_>) -> Result<Parts, String> {
-        // For CSV too: it bounds the size of the output.
-        let json = output.to_json().map_err(|error| error.to_string())?;
+        // For CSV too: it bounds the size of the output, and checks that all of it is text.
+        let json = output.to_exact_json().map_err(|error| error.to_string())?;
         let (Format::Csv, Value::Map(fields)) = (self.format, output.value()) else {
             return Ok(vec![(String::new(), [json, b"\n"].concat())]);
         };
@@ -90,7 +90,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::harness::with_output;
+    use crate::harness::{with_binary, with_output};
 
     fn object(container: serde_json::Value) -> String {
         let container: Container = serde_json::from_value(container).unwrap();
@@ -107,6 +107,15 @@ mod tests {
     fn csv_has_the_columns_of_all_records_and_quotes_values() {
         let csv = object(json!({"type": "csv", "column_order": ["z"]}));
         assert_eq!(csv, "z,a,b\n1.5,\"x,\"\"y\"\"\n\",\n,,\"[1,2]\"\n");
+    }
+
+    #[test]
+    fn bytes_that_are_not_text_are_rejected() {
+        for format in ["csv", "json_lines"] {
+            let container: Container = serde_json::from_value(json!({"type": format})).unwrap();
+            let error = with_binary(|output| container.render(output)).unwrap_err();
+            assert!(error.contains("`raw` is not UTF-8"), "{error}");
+        }
     }
 
     #[test]
