@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 
 use crate::check::segment;
 use crate::document::parse_value;
-use crate::documents::is_document;
+use crate::documents::{collections, is_document};
 use crate::environment::{merged, wrap};
 use crate::node::{Content, Node};
-use crate::{Finding, KEYS_MAX, Key, Origin, Written, keys, limits};
+use crate::{Finding, KEYS_MAX, Key, Origin, Written, limits};
 
-static DECLARED: LazyLock<Vec<Key>> = LazyLock::new(keys);
+static DECLARED: LazyLock<Vec<Key>> = LazyLock::new(collections);
 
 /// The file in `node.data_dir` that they are kept in.
 pub const CHANGES_FILE: &str = "changes.json";
@@ -107,13 +107,16 @@ impl Changes {
         if segments(&key).is_some_and(|path| is_document(&path, &DECLARED)) {
             self.take_back(&key);
         }
+        let below = self.keys_below(&key);
         // Whoever reads the configuration is told what is wrong with it.
-        if let Ok(value) = parse_value(&change.value, &Origin::Default) {
-            self.0.retain(|other, _| {
-                let below = other.strip_prefix(&*key);
-                let below = below.and_then(|rest| segments(rest.strip_prefix('.')?));
-                !below.is_some_and(|below| says(&value, &below))
-            });
+        if !below.is_empty()
+            && let Ok(value) = parse_value(&change.value, &Origin::Default)
+        {
+            for other in below {
+                if segments(&other[key.len() + 1..]).is_some_and(|path| says(&value, &path)) {
+                    self.0.remove(&other);
+                }
+            }
         }
         self.0.insert(key, change);
     }
@@ -121,8 +124,17 @@ impl Changes {
     /// Takes back what was said of a key and of those below it; false if nothing was.
     pub fn take_back(&mut self, key: &str) -> bool {
         let before = self.0.len();
-        self.0.retain(|other, _| !is_part(other, key));
+        self.0.remove(key);
+        for other in self.keys_below(key) {
+            self.0.remove(&other);
+        }
         self.0.len() < before
+    }
+
+    fn keys_below(&self, key: &str) -> Vec<String> {
+        // `/` follows `.` in ASCII.
+        let below = self.0.range(format!("{key}.")..format!("{key}/"));
+        below.map(|(other, _)| other.clone()).collect()
     }
 
     /// These changes merged by key with those of an archive. The archive's value replaces one of the same key, unless that could

@@ -15,7 +15,7 @@ use hocon::{HoconValue, ScalarType};
 use crate::limits::{self, Survey};
 use crate::node::{Content, Form, Node, Scalar};
 use crate::places::{self, Places};
-use crate::{Finding, Origin};
+use crate::{Finding, Origin, json};
 
 /// A file's text and its name.
 #[derive(Clone, Debug)]
@@ -105,6 +105,9 @@ pub(crate) fn parse_value(text: &str, origin: &Origin) -> Result<Node, Finding> 
     // For HOCON a comment begins in the middle of each URL, and may begin in base64.
     if (text.contains("://") || text.contains("-----BEGIN")) && !is_quoted {
         return Ok(plain());
+    }
+    if let Some(node) = json::plain_object(text, origin) {
+        return Ok(node);
     }
     // On a line of its own, so that a comment in the value ends with it.
     let field = format!("value = {text}\n");

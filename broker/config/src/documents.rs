@@ -58,16 +58,22 @@ pub fn check_document_name(name: &str) -> Result<(), String> {
     ))
 }
 
-/// Whether `path` names a whole document of one of the collections among `keys`.
-pub(crate) fn is_document(path: &[String], keys: &[Key]) -> bool {
+/// The declared collections of documents.
+pub(crate) fn collections() -> Vec<Key> {
+    let mut keys = crate::keys();
+    keys.retain(|key| key.path.ends_with(ID));
+    keys
+}
+
+/// Whether `path` names a whole document of one of the [`collections`].
+pub(crate) fn is_document(path: &[String], collections: &[Key]) -> bool {
     let matches = |key: &Key| {
         let declared = key.path.split('.');
         let fits =
             |(declared, name): (&str, &String)| declared.starts_with('<') || declared == name;
         declared.clone().count() == path.len() && declared.zip(path).all(fits)
     };
-    keys.iter()
-        .any(|key| key.path.ends_with(ID) && matches(key))
+    collections.iter().any(matches)
 }
 
 fn read_all(node: Option<Node>, reading: &mut Reading) -> BTreeMap<String, Document> {

@@ -3,8 +3,9 @@
 use serde_json::{Map, Value};
 
 use crate::document::parse_value;
+use crate::limits::DEPTH_MAX;
 use crate::node::{Content, Form, Node, Scalar};
-use crate::{LoadError, Origin};
+use crate::{KEYS_MAX, LoadError, Origin};
 
 /// A value as it stands in a configuration file, as JSON.
 ///
@@ -19,6 +20,43 @@ pub fn json_of(text: &str) -> Result<Value, LoadError> {
 }
 
 /// A tree as JSON.
+/// The tree of an object as the API stores it, which this reads several times faster than the HOCON parser.
+///
+/// `None` if that parser could read it otherwise, or refuse it.
+pub(crate) fn plain_object(text: &str, origin: &Origin) -> Option<Node> {
+    // No more keys than bytes.
+    if !text.starts_with("{\"") || text.len() >= KEYS_MAX {
+        return None;
+    }
+    let value: Value = serde_json::from_str(text).ok()?;
+    // Then no key is repeated, and numbers are as they were written.
+    let is_canonical = serde_json::to_vec(&value).ok()? == text.as_bytes();
+    is_canonical.then(|| node(value, origin, 1))?
+}
+
+fn node(value: Value, origin: &Origin, depth: usize) -> Option<Node> {
+    if depth >= DEPTH_MAX {
+        return None;
+    }
+    let scalar = |raw, form| Content::Scalar(Scalar { raw, form });
+    let below = |value| node(value, origin, depth + 1);
+    let content = match value {
+        Value::Null => scalar("null".to_owned(), Form::Null),
+        Value::Bool(value) => scalar(value.to_string(), Form::Boolean),
+        Value::Number(number) => scalar(number.as_i64()?.to_string(), Form::Number),
+        Value::String(text) => scalar(text, Form::Text),
+        Value::Array(items) => Content::List(items.into_iter().map(below).collect::<Option<_>>()?),
+        Value::Object(fields) => {
+            let fields = fields
+                .into_iter()
+                .map(|(name, it)| Some((name, below(it)?)));
+            Content::Object(fields.collect::<Option<_>>()?)
+        }
+    };
+    let origin = origin.clone();
+    Some(Node { content, origin })
+}
+
 pub(crate) fn json(node: Node) -> Value {
     match node.content {
         Content::List(items) => items.into_iter().map(json).collect(),
@@ -45,6 +83,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn an_object_of_the_api_is_read_as_the_hocon_parser_reads_it() {
+        let origin = Origin::Default;
+        let object = json!({"a.b": [-1, null, {"c": true}, []], "d": "${x}\n\"é\u{1} #//", "e": {}, "f": "1"});
+        let by_parser = parse_value(&format!("{object:#}"), &origin).ok();
+        assert!(by_parser.is_some());
+        assert_eq!(plain_object(&object.to_string(), &origin), by_parser);
+        let deep = format!("{}1{}", "{\"a\":".repeat(DEPTH_MAX), "}".repeat(DEPTH_MAX));
+        for text in [r#"{"a":{"b":1},"a":{"c":2}}"#, r#"{"a":1.50}"#, &deep] {
+            assert_eq!(plain_object(text, &origin), None, "{text}");
+        }
+    }
 
     #[test]
     fn values_are_written_as_in_a_file() {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::node::{Content, Node};
-use crate::{Finding, read};
+use crate::{Finding, LoadError, read};
 
 /// What a configuration file said when it was read, with all that it includes. It can be built upon whatever becomes of the
 /// file.
@@ -12,6 +12,19 @@ use crate::{Finding, read};
 pub struct Written(pub(crate) Option<Node>);
 
 impl Written {
+    /// What `file` says now.
+    ///
+    /// # Errors
+    ///
+    /// It can't be read or parsed.
+    pub fn of(
+        file: Option<&Path>,
+        environment: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<Self, LoadError> {
+        let environment = environment.into_iter().collect();
+        Self::read(file, &environment).map_err(|findings| LoadError { findings })
+    }
+
     /// Reads `file`; without one nothing is written.
     pub(crate) fn read(
         file: Option<&Path>,

@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail};
-use broker_config::{CHANGES_FILE, Changes, Loaded, Scope};
+use broker_config::{CHANGES_FILE, Changes, LoadError, Loaded, Scope, Written};
 use broker_control::{ConfigChange, Control, NodeHistory, changes_of, write_private};
 use tracing::warn;
 
@@ -199,25 +199,28 @@ impl Reload {
         changes: &Changes,
         loaded: &Loaded,
     ) -> anyhow::Result<Option<String>> {
-        let read = |changes: &Changes| {
-            broker_config::load_changed(self.file.as_deref(), changes, environment())
-        };
-        let (before, after, unread) = match read(former) {
-            Ok(before) => {
-                let after = read(changes);
-                let after =
-                    after.map_err(|error| anyhow!("the broker could not start again: {error}"))?;
-                let unread = changes::unread(&loaded.values, &after.values);
-                (Some(before), after, unread)
+        let load = |written, changes| broker_config::load_written(written, changes, environment());
+        let file = Written::of(self.file.as_deref(), environment());
+        let (mut written, mut edited, mut unread) = (&self.written, None, None);
+        // Usually the file says what it said, and nothing needs to be loaded again.
+        if file.as_ref().ok() != Some(written) {
+            let before = file.as_ref().map_err(LoadError::clone);
+            match before.and_then(|file| load(file, former).map(|_| file)) {
+                Ok(file) => {
+                    let after = load(file, changes)
+                        .map_err(|error| anyhow!("the broker could not start again: {error}"))?;
+                    unread = changes::unread(&loaded.values, &after.values);
+                    (written, edited) = (file, Some(after));
+                }
+                // Whoever corrects it is not to find mistakes of others in its place.
+                Err(error) => unread = Some(changes::mistaken(&error)),
             }
-            // Whoever corrects it is not to find mistakes of others in its place.
-            Err(error) => {
-                let before = broker_config::load_written(&self.written, former, environment());
-                (before.ok(), loaded.clone(), Some(changes::mistaken(&error)))
-            }
-        };
+        }
+        let after = edited.as_ref().unwrap_or(loaded);
         let mut found = start_check::check(&after.config, &self.started);
-        if let Some(before) = before.filter(|_| !found.is_empty()) {
+        if !found.is_empty()
+            && let Ok(before) = load(written, former)
+        {
             let known = start_check::check(&before.config, &self.started);
             found.retain(|problem| !known.contains(problem));
         }
