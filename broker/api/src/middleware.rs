@@ -39,7 +39,8 @@ const RULE_TEST: &str = "/api/v5/rule_test";
 const WATCH: &str = "/api/v5/watch";
 
 /// What shows hashes of passwords, or all messages of all clients, which are nobody's business who only looks.
-const EXPORTS: [&str; 2] = [
+const EXPORTS: [&str; 3] = [
+    "/api/v5/actions/{id}/dead_letters/download",
     "/api/v5/authentication/{id}/export_users",
     "/api/v5/data/files/{filename}",
 ];

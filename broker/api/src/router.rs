@@ -173,6 +173,7 @@ fn integration() -> OpenApiRouter<BrokerHandle> {
     crate::routes::integration::rule_engine::routes()
         .merge(crate::routes::integration::schema_registry::routes())
         .merge(crate::routes::integration::bridges::routes())
+        .merge(crate::routes::integration::dead_letters::routes())
         .merge(crate::routes::gateways::routes())
         .merge(crate::routes::extensions::plugins::routes())
         .merge(crate::routes::extensions::exhooks::routes())

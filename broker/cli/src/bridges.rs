@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use serde_json::{Map, Value};
 
 use crate::broker::{Broker, Undone, encoded, outcome};
-use crate::{BridgeCommand, BridgeFile, BridgesCommand, Outcome};
+use crate::{ActionsCommand, BridgeCommand, BridgeFile, BridgesCommand, Outcome, dead_letters};
 
 /// Lists, shows, changes or tests connectors, actions or sources.
 ///
@@ -19,12 +19,15 @@ pub fn bridges(
     out: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> io::Result<Outcome> {
+    let environment = environment.into_iter().collect();
     let (section, command) = match command {
-        BridgesCommand::Actions(command) => ("actions", command),
+        BridgesCommand::Actions(ActionsCommand::DeadLetters(command)) => {
+            return outcome(dead_letters::run(command, environment, out), errors);
+        }
+        BridgesCommand::Actions(ActionsCommand::Bridge(command)) => ("actions", command),
         BridgesCommand::Connectors(command) => ("connectors", command),
         BridgesCommand::Sources(command) => ("sources", command),
     };
-    let environment = environment.into_iter().collect();
     outcome(run(section, command, environment, out), errors)
 }
 

@@ -21,7 +21,9 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
 pub use backup::BackupCommand;
-pub use bridges::{BridgeCommand, BridgeFile, BridgeId, BridgesCommand};
+pub use bridges::{
+    ActionsCommand, BridgeCommand, BridgeFile, BridgeId, BridgesCommand, DeadLettersCommand,
+};
 pub use config::ConfigCommand;
 pub use dashboard::DashboardCommand;
 pub use gateways::{GatewayCommand, GatewaysArguments, OneGateway};

@@ -18,6 +18,7 @@ mod config_migrate;
 mod config_reset;
 mod config_show;
 mod data;
+mod dead_letters;
 mod describe;
 mod escape;
 mod gateways;
@@ -38,6 +39,7 @@ mod watch;
 pub use bans::bans;
 pub use bridges::bridges;
 pub use cli::DashboardCommand;
+pub use cli::{ActionsCommand, DeadLettersCommand};
 pub use cli::{
     BackupCommand, BanKind, BansCommand, BrokerArguments, Cli, ClientState, ClientsCommand,
     ClusterCommand, Command, ConfigCommand, DataCommand, DataFolder, DescribeCommand,

@@ -147,16 +147,17 @@ impl Batching {
 pub enum Failure {
     /// The cause is not in the data: an outage, overload, a wrong password, a missing table.
     ///
-    /// The batch is sent again after a back-off, and the message becomes the action's status.
+    /// The batch is sent again after a back-off, and the message becomes the action's status. Use it
+    /// for unknown errors too: an item that keeps failing while others succeed is rejected.
     Retry(String),
     /// The target will never take one or more of the items.
     ///
-    /// The batch is halved and sent again until the rejected items are alone, and only those fail.
-    /// So the target should have kept none of them, or ignore duplicates.
+    /// The batch is halved and sent again until the rejected items are alone. So the target should
+    /// have kept none of them, or ignore duplicates. If all items are rejected, the action waits.
     Rejected(String),
     /// The target answered for each item: one result per item, in order, and none of them `Each`.
     ///
-    /// Rejected items fail without a split, and only the items to retry are sent again.
+    /// Confirmed items are not sent again.
     Each(Vec<Result<(), Failure>>),
 }
 

@@ -55,6 +55,15 @@ pub trait Buffer: Send + Sync {
     fn depth(&self) -> Depth;
 }
 
+/// An entry that has failed for good.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rejection {
+    /// The entry.
+    pub entry: Entry,
+    /// The target's answer, or why it could not be rendered.
+    pub reason: String,
+}
+
 /// A message that a source received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourceMessage {
@@ -87,6 +96,12 @@ pub trait Host: Send + Sync {
 
     /// Appends `entry` to the buffer of a fallback action, and returns when it is durable.
     async fn append(&self, action: &str, entry: &Entry) -> Result<(), String>;
+
+    /// Appends to the dead-letter queue of `action`, and returns when that is durable.
+    async fn dead_letter(&self, action: &str, rejections: &[Rejection]) -> Result<(), String>;
+
+    /// The size and totals of the dead-letter queue of `action`.
+    fn dead_letter_depth(&self, action: &str) -> Depth;
 
     /// Counts the result of one entry for `rule`.
     fn finished(&self, rule: &str, outcome: Outcome);

@@ -8,9 +8,10 @@
 //!
 //! Invariants:
 //!
-//! - An entry is released only after the target confirmed it, or after it failed for good and its
-//!   fallback actions ran.
-//! - Entries with the same key are first sent in the order of their positions.
+//! - An entry is released only after the target confirmed it, or after it expired, or after a fallback
+//!   action or the dead-letter queue took it.
+//! - Entries with the same key are first sent in the order of their positions, except for a probe
+//!   behind a full window.
 //! - An action holds a bounded window of its buffer in memory; see [`limits`].
 
 pub mod contract;
@@ -47,6 +48,6 @@ mod skeleton;
 mod sql;
 
 pub use error::Error;
-pub use host::{Buffer, Depth, Entry, Host, Outcome, SourceMessage};
+pub use host::{Buffer, Depth, Entry, Host, Outcome, Rejection, SourceMessage};
 pub use plan::{BufferFull, BufferPolicy, Plan, Probe, Role, schemas};
 pub use runtime::{Bridges, Metrics, Report, Status};

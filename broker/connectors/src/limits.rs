@@ -58,6 +58,36 @@ pub const PAUSE_FIRST: Duration = Duration::from_millis(100);
 /// The longest pause before a retry or a reconnect.
 pub const PAUSE_MAX: Duration = Duration::from_secs(5);
 
+/// Messages that a lane tries between two pauses while its oldest message is rejected.
+///
+/// Full: it goes on after the pause.
+pub const PROBES_MAX: u32 = 1024;
+
+/// Those of them that may get an error that is retried.
+///
+/// Full: it goes on after the pause.
+pub const PROBES_RETRIED_MAX: u32 = 4;
+
+/// How often a message must get a retried error while others succeed.
+///
+/// Full: it is rejected, once `reject_after` has passed.
+pub const STRIKES: u32 = 3;
+
+/// How long a rejected message waits for a later one.
+///
+/// Full: the next rejection is final, unless the action holds its backlog.
+pub const LONE_REJECTION_WAIT: Duration = Duration::from_secs(1);
+
+/// How long an action remembers which error messages cause, and that its target fails at random.
+///
+/// Full: it needs new evidence.
+pub const EVIDENCE_LIFETIME: Duration = Duration::from_mins(10);
+
+/// Requests that succeed after the batch size was halved.
+///
+/// Full: it is doubled again, up to `batch_size`.
+pub const BATCHES_BEFORE_GROWTH: u32 = 16;
+
 /// How long a probe may take.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -7,6 +7,7 @@ mod options;
 mod tests;
 
 use core::fmt;
+use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -72,6 +73,12 @@ pub struct BufferPolicy {
     pub max_bytes: u64,
     /// `buffer_full`.
     pub when_full: BufferFull,
+    /// `request_ttl`.
+    pub request_ttl: Option<Duration>,
+    /// `max_dead_letter_bytes`.
+    pub max_dead_letter_bytes: u64,
+    /// `dead_letter_ttl`.
+    pub dead_letter_ttl: Option<Duration>,
 }
 
 /// All connectors, actions and sources, validated, by `type:name`.
@@ -124,6 +131,9 @@ impl Plan {
                 enable: action.header.enable,
                 max_bytes: action.options.max_buffer_bytes.0,
                 when_full: action.options.buffer_full,
+                request_ttl: action.options.request_ttl.0,
+                max_dead_letter_bytes: action.options.max_dead_letter_bytes.0,
+                dead_letter_ttl: action.options.dead_letter_ttl.0,
             };
             (id.as_str(), policy)
         })

@@ -3,9 +3,12 @@
 mod action;
 mod backoff;
 mod connector;
+mod finish;
+mod judge;
 mod lane;
 mod metrics;
 mod monitor;
+mod schedule;
 mod source;
 #[cfg(test)]
 mod tests;

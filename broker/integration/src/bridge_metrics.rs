@@ -30,6 +30,19 @@ const ACTIONS: &[Series] = &[
         "Messages that needed at least one retry",
         |it| it.retried,
     ),
+    ("dead_letters", "Messages in the dead-letter queue", |it| {
+        it.dead_letters
+    }),
+    (
+        "dead_letters_bytes",
+        "Size of the dead-letter queue",
+        |it| it.dead_letters_bytes,
+    ),
+    (
+        "dead_letters_dropped_total",
+        "Messages dropped from the dead-letter queue at its size or age limit",
+        |it| it.dead_letters_dropped,
+    ),
     ("queuing", "Messages that wait in the buffer", |it| {
         it.queuing
     }),

@@ -196,6 +196,17 @@ impl Queue {
         }
     }
 
+    /// The unfinished entries from `from` on. It does not wait, and they cannot be released.
+    pub(crate) async fn peek(
+        &self,
+        from: u64,
+        max_entries: usize,
+        max_bytes: usize,
+    ) -> Result<Vec<Entry>, String> {
+        let from = from.max(lock(&self.state).released_below);
+        self.read_now(from, max_entries, max_bytes).await
+    }
+
     /// The entries from `from` on that are there now.
     async fn read_now(
         &self,

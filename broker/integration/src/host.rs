@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 
 use async_trait::async_trait;
-use broker_connectors::{Buffer, Entry, Host, Outcome, SourceMessage};
+use broker_connectors::{Buffer, Depth, Entry, Host, Outcome, Rejection, SourceMessage};
 use shard_engine::{RuleCount, RuleEffects};
 use shard_rules::{Republish, Scratch};
 use store_model::{Append, UnixMillis};
 
 use crate::buffer::Buffers;
+use crate::dead_letters::{self, DeadLetters};
 use crate::integration::{STOPPING, Shared};
 use crate::worker::{Input, Stream, Worker};
 use crate::{lock, now_ns, seed};
@@ -88,6 +89,17 @@ impl Host for BridgeHost {
             output: entry.output[..].into(),
         });
         shared.submit("", effects).await
+    }
+
+    async fn dead_letter(&self, action: &str, rejections: &[Rejection]) -> Result<(), String> {
+        let letters = DeadLetters::of(&self.shared()?, action).ok_or("the action is deleted")?;
+        letters.append(rejections).await
+    }
+
+    fn dead_letter_depth(&self, action: &str) -> Depth {
+        self.buffers
+            .queue(&dead_letters::buffer_name(action))
+            .depth()
     }
 
     fn finished(&self, rule: &str, outcome: Outcome) {

@@ -19,6 +19,7 @@ use wire_message::{Seed, ShardId};
 
 use crate::buffer::{Buffers, blocking};
 use crate::catalog::{Compiler, utc_offset_s};
+use crate::dead_letters::{self, Removals};
 use crate::definition::Action;
 use crate::host::BridgeHost;
 use crate::limits::DEFERRED_BYTES_MAX;
@@ -40,6 +41,7 @@ pub(crate) struct Shared {
     pub(crate) catalog: watch::Sender<Arc<Catalog>>,
     pub(crate) rule_sets: watch::Sender<RuleSets>,
     pub(crate) buffers: Arc<Buffers>,
+    pub(crate) removals: Removals,
     bridges: Bridges,
     pub(crate) trials: Trials,
     pub(crate) broker: OnceLock<BrokerHandle>,
@@ -98,6 +100,7 @@ impl Integration {
                 catalog: watch::Sender::new(Arc::new(catalog)),
                 rule_sets: watch::Sender::default(),
                 buffers,
+                removals: Removals::default(),
                 trials: Trials::default(),
                 broker: OnceLock::new(),
                 deferred: tokio::sync::Mutex::default(),
@@ -176,7 +179,7 @@ impl Integration {
             .iter()
             .filter(|(id, _)| !catalog.rules.contains_key(*id));
         let deleted: Vec<_> = actions
-            .map(str::to_owned)
+            .flat_map(|name| [name.to_owned(), dead_letters::buffer_name(name)])
             .chain(rules.map(|(id, _)| deferred_buffer(id)))
             .collect();
         for buffer in deleted {
@@ -253,6 +256,8 @@ impl Shared {
         for (name, _) in catalog.plan.actions() {
             // The action reports a store that can't be read.
             _ = self.buffers.queue(name).count().await;
+            let dead_letters = self.buffers.queue(&dead_letters::buffer_name(name));
+            _ = dead_letters.count().await;
         }
         self.bridges.apply(catalog.plan.clone());
         let rules = catalog.rules.values().filter(|it| it.rule.needs_worker());

@@ -15,6 +15,7 @@
 mod bridge_metrics;
 mod buffer;
 mod catalog;
+mod dead_letters;
 mod definition;
 mod host;
 mod integration;
@@ -28,6 +29,7 @@ mod worker;
 use system::{lock, now_ns, seed};
 
 pub use catalog::{Catalog, ManagedRule};
+pub use dead_letters::{DeadLetter, DeadLetters};
 pub use definition::RuleDefinition;
 pub use integration::Integration;
 pub use metrics::{RuleError, RuleMetrics, RuleState};

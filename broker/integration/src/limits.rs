@@ -17,6 +17,12 @@ pub const WORKER_BATCH_MAX: usize = 256;
 /// Time after which a worker begins no further input before it has submitted the outputs so far.
 pub const WORKER_BATCH_TIME_MAX: Duration = Duration::from_millis(50);
 
+/// Dead letters that are read at once. Full: the others are read next.
+pub const DEAD_LETTER_READ_MAX: usize = 1024;
+
+/// Their bytes; one alone may have more. Full: the others are read next.
+pub const DEAD_LETTER_READ_BYTES_MAX: usize = 1 << 20;
+
 /// Dry runs at the same time. Full: another is refused.
 pub const DRY_RUNS_MAX: usize = 8;
 

@@ -37,6 +37,7 @@ pub(super) fn fan_out(method: &Method, path: &str, query: &Query) -> FanOut {
         | ["monitor" | "monitor_current", "nodes", "{node}"]
         | ["mqtt", "delayed", "messages", "{node}", _] => FanOut::NamedInPath,
         _ if is_get => query_fan_out(&segments, query),
+        ["actions", _, "dead_letters", ..] => FanOut::Everywhere(Merge::Figures),
         ["trace", ..] => FanOut::Everywhere(Merge::Traces),
         ["clients", "kickout", "bulk"]
         | ["alarms" | "slow_subscriptions"]
@@ -53,6 +54,7 @@ fn query_fan_out(segments: &[&str], query: &Query) -> FanOut {
         // Every node knows which nodes want one topic.
         ["topics"] if query.get("topic").is_some() => FanOut::Local,
         ["clients" | "clients_v2" | "subscriptions" | "topics"]
+        | ["actions", _, "dead_letters"]
         | ["mqtt", "delayed", "messages"] => FanOut::Pages { has_cursor: true },
         ["alarms"] | ["gateways", _, "clients"] => FanOut::Pages { has_cursor: false },
         ["metrics" | "stats" | "monitor_current"] | ["gateways", _, "metrics"] => {
@@ -62,7 +64,7 @@ fn query_fan_out(segments: &[&str], query: &Query) -> FanOut {
         ["nodes"] => FanOut::Gather(Merge::Nodes),
         ["slow_subscriptions"] => FanOut::Gather(Merge::Slowest),
         ["trace"] => FanOut::Gather(Merge::Traces),
-        ["trace", _, "download"] => FanOut::Files,
+        ["trace", _, "download"] | ["actions", _, "dead_letters", "download"] => FanOut::Files,
         ["watch"] => FanOut::Lines,
         ["rules", _, "errors"] => FanOut::Gather(Merge::Errors),
         ["rules" | "actions" | "sources", _, "metrics"]

@@ -11,7 +11,7 @@ use super::BrokerArguments;
 pub enum BridgesCommand {
     /// Manage the actions that rules write to
     #[command(subcommand)]
-    Actions(BridgeCommand),
+    Actions(ActionsCommand),
     /// Manage the connectors to databases, queues and other brokers
     #[command(subcommand)]
     Connectors(BridgeCommand),
@@ -20,12 +20,43 @@ pub enum BridgesCommand {
     Sources(BridgeCommand),
 }
 
+/// What to do with actions.
+#[derive(Debug, Subcommand)]
+pub enum ActionsCommand {
+    /// What connectors and sources have too.
+    #[command(flatten)]
+    Bridge(BridgeCommand),
+    /// Manage the messages that an action could not deliver
+    #[command(subcommand)]
+    DeadLetters(DeadLettersCommand),
+}
+
+/// What to do with the dead-letter queue of an action.
+#[derive(Debug, Subcommand)]
+pub enum DeadLettersCommand {
+    /// Print all messages with their content, one JSON object per line
+    Download(BridgeId),
+    /// List the oldest messages with the target's answers
+    List {
+        /// Which action.
+        #[command(flatten)]
+        target: BridgeId,
+        /// Maximum number of messages
+        #[arg(long, default_value_t = 100)]
+        limit: usize,
+    },
+    /// Delete all messages
+    Purge(BridgeId),
+    /// Send the messages again
+    Replay(BridgeId),
+}
+
 /// What to do with connectors, actions or sources.
 #[derive(Debug, Subcommand)]
 pub enum BridgeCommand {
     /// Create one from a JSON file
     Create(BridgeFile),
-    /// Delete one; an action's buffer is deleted with it
+    /// Delete one; an action's buffer and dead letters are deleted with it
     Delete(BridgeId),
     /// Stop one, and keep its settings and its buffer
     Disable(BridgeId),

@@ -111,6 +111,14 @@ pub(crate) struct DeliveryOptions {
     pub(crate) max_buffer_bytes: ByteCount,
     /// When the buffer is full: `refuse` QoS 1 and 2 publishes, or accept them and `drop_new` output.
     pub(crate) buffer_full: BufferFull,
+    /// How long a message is retried while later ones succeed, before it is rejected, or `infinity`.
+    pub(crate) reject_after: Lifetime,
+    /// Rejected messages in a row from which the action holds its backlog. With 0 it never does.
+    pub(crate) hold_after_rejections: u32,
+    /// Maximum size of the dead-letter queue on each node. Beyond it, the oldest messages are dropped.
+    pub(crate) max_dead_letter_bytes: ByteCount,
+    /// How long a message stays in the dead-letter queue, or `infinity`.
+    pub(crate) dead_letter_ttl: Lifetime,
 }
 
 impl DeliveryOptions {
@@ -124,11 +132,22 @@ impl DeliveryOptions {
                 .ok_or_else(error)
         };
         at_least_10ms("request_timeout", self.request_timeout)?;
-        if let Some(lifetime) = self.request_ttl.0 {
-            at_least_10ms("request_ttl", Interval(lifetime))?;
+        for (key, lifetime) in [
+            ("request_ttl", self.request_ttl),
+            ("reject_after", self.reject_after),
+            ("dead_letter_ttl", self.dead_letter_ttl),
+        ] {
+            lifetime
+                .0
+                .map_or(Ok(()), |it| at_least_10ms(key, Interval(it)))?;
         }
-        if self.max_buffer_bytes.0 < 1024 {
-            return Err(Error::new("max_buffer_bytes", "must be at least 1KB"));
+        for (key, bytes) in [
+            ("max_buffer_bytes", self.max_buffer_bytes),
+            ("max_dead_letter_bytes", self.max_dead_letter_bytes),
+        ] {
+            if bytes.0 < 1024 {
+                return Err(Error::new(key, "must be at least 1KB"));
+            }
         }
         let size = self.batch_size.unwrap_or(defaults.size);
         let bytes = self.batch_bytes.map_or(defaults.bytes, ByteCount::as_usize);
@@ -157,6 +176,10 @@ impl Default for DeliveryOptions {
             request_ttl: Lifetime(None),
             max_buffer_bytes: ByteCount(256 << 20),
             buffer_full: BufferFull::Refuse,
+            reject_after: Lifetime(Some(Duration::from_secs(10))),
+            hold_after_rejections: 5,
+            max_dead_letter_bytes: ByteCount(256 << 20),
+            dead_letter_ttl: Lifetime(Some(Duration::from_hours(14 * 24))),
         }
     }
 }

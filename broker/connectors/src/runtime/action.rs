@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::backoff::{Backoff, within};
 use super::connector::Line;
+use super::judge::Judge;
 use super::lane::Lane;
 use super::metrics::Counters;
 use super::unit::{Health, shortened};
@@ -30,13 +31,16 @@ pub(super) struct Producer {
     pub(super) counters: Arc<Counters>,
     pub(super) window: Arc<Window>,
     /// The result of the action's own health check.
-    pub(super) health: Health,
-    pub(super) problems: Mutex<Problems>,
+    health: Health,
+    problems: Mutex<Problems>,
+    pub(super) judge: Mutex<Judge>,
+    /// The origin of the judge's times.
+    pub(super) started: Instant,
 }
 
 /// What currently goes wrong in an action.
 #[derive(Default)]
-pub(super) struct Problems {
+struct Problems {
     /// Why each lane retries; `None` is the reader of the buffer.
     retrying: BTreeMap<Option<usize>, String>,
     logged: Option<Instant>,
@@ -44,6 +48,28 @@ pub(super) struct Problems {
 }
 
 impl Producer {
+    pub(super) fn new(
+        plan: Arc<ActionPlan>,
+        line: Arc<Line>,
+        host: &Arc<dyn Host>,
+        counters: Arc<Counters>,
+        window: Arc<Window>,
+    ) -> Self {
+        let options = plan.options;
+        let judge = Judge::new(options.hold_after_rejections, options.reject_after.0);
+        Self {
+            plan,
+            line,
+            host: Arc::clone(host),
+            counters,
+            window,
+            health: Health::default(),
+            problems: Mutex::default(),
+            judge: Mutex::new(judge),
+            started: Instant::now(),
+        }
+    }
+
     /// Runs until it is aborted. `turn` is free again when all lanes have stopped too.
     pub(super) async fn run(self: Arc<Self>, turn: OwnedMutexGuard<()>) {
         let turn = Arc::new(turn);
@@ -51,10 +77,13 @@ impl Producer {
         let lanes = (0..self.plan.batching.inflight).map(|index| {
             // The window bounds these queues.
             let (sender, queue) = mpsc::unbounded_channel();
-            let (lane, turn) = (Lane::new(Arc::clone(&self), index), Arc::clone(&turn));
+            let (lane, turn) = (
+                Lane::new(Arc::clone(&self), index, queue),
+                Arc::clone(&turn),
+            );
             tasks.spawn(async move {
                 let _turn = turn;
-                lane.run(queue).await;
+                lane.run().await;
             });
             sender
         });
@@ -110,6 +139,10 @@ impl Producer {
         let mut backoff = Backoff::new(self.plan.header.health);
         let mut turn = 0;
         loop {
+            // During an outage, following each commit would only take CPU time from the shards.
+            if self.plan.options.request_ttl.0.is_none() {
+                self.line.connection().await;
+            }
             let result = reader.read().await;
             self.set_retrying(None, result.as_ref().err().map(String::as_str));
             let Ok(entries) = result else {

@@ -14,7 +14,7 @@ pub(super) struct Backoff {
 
 impl Backoff {
     pub(super) fn new(options: HealthOptions) -> Self {
-        let max = options.health_check_interval.0.min(PAUSE_MAX);
+        let max = pause_max(options);
         let next = PAUSE_FIRST.min(max);
         Self { next, max }
     }
@@ -23,6 +23,11 @@ impl Backoff {
         tokio::time::sleep(self.next).await;
         self.next = (self.next * 2).min(self.max);
     }
+}
+
+/// The longest pause between attempts.
+pub(super) fn pause_max(options: HealthOptions) -> Duration {
+    options.health_check_interval.0.min(PAUSE_MAX)
 }
 
 /// The result of `work`, or an error after `limit`.

@@ -1,5 +1,6 @@
 //! Keeps a connector connected, and shares its connection.
 
+use core::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::Arc;
 
 use tokio::sync::{Notify, watch};
@@ -19,6 +20,7 @@ pub(super) struct Line {
     pub(super) health: Health,
     connection: watch::Sender<Option<AnyConnection>>,
     suspect: Notify,
+    failed_connects: AtomicU64,
 }
 
 impl Line {
@@ -28,6 +30,7 @@ impl Line {
             health: Health::default(),
             connection: watch::Sender::new(None),
             suspect: Notify::new(),
+            failed_connects: AtomicU64::new(0),
         }
     }
 
@@ -50,6 +53,11 @@ impl Line {
         _ = changes
             .wait_for(|it| !it.as_ref().is_some_and(is_same))
             .await;
+    }
+
+    /// How often connecting has failed. When this grows, the target was down for all messages.
+    pub(super) fn failed_connects(&self) -> u64 {
+        self.failed_connects.load(Relaxed)
     }
 
     /// Asks for a health check ahead of time.
@@ -75,7 +83,10 @@ impl Line {
                     }
                     reason
                 }
-                Err(reason) => reason,
+                Err(reason) => {
+                    self.failed_connects.fetch_add(1, Relaxed);
+                    reason
+                }
             };
             self.health.set(Status::Disconnected, &reason);
             backoff.pause().await;

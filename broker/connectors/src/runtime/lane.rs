@@ -1,23 +1,27 @@
 //! A lane sends one batch at a time, which keeps the entries of each key in order.
+//!
+//! Its [`Schedule`] makes the decisions.
 
 use core::cell::RefCell;
 use core::ops::Range;
 use core::time::Duration;
-use std::sync::Arc;
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
 use std::time::SystemTime;
 
-use futures_util::future::join_all;
 use shard_rules::{Environment, Scratch};
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::action::Producer;
-use super::backoff::{Backoff, timed_out};
+use super::backoff::{pause_max, timed_out};
+use super::judge::Ticket;
+use super::lock;
 use super::metrics::Counters;
+use super::schedule::{Schedule, Step, Verdict};
 use crate::contract::Failure;
 use crate::kind::{AnyConnection, AnyItems};
-use crate::plan::Fallback;
-use crate::{Entry, Outcome};
+use crate::{Entry, Rejection};
 
 thread_local! {
     /// Templates use no randomness, so the seed does not matter.
@@ -27,63 +31,162 @@ thread_local! {
 pub(super) struct Lane {
     producer: Arc<Producer>,
     index: usize,
+    queue: UnboundedReceiver<Entry>,
+    /// An entry from the queue that begins the next batch.
+    held: Option<Entry>,
+    schedule: Schedule,
+    /// From the oldest batch with an unfinished entry on. The window bounds them.
+    batches: VecDeque<Batch>,
+    /// The connection of the last step, and how often connecting had failed by then.
+    connection: Option<(Weak<dyn core::any::Any + Send + Sync>, u64)>,
+    is_retrying: bool,
 }
 
-/// Rendered entries, and what remains to be done with them.
+/// Rendered entries.
 struct Batch {
+    /// The schedule's number of the first entry.
+    first: usize,
     entries: Vec<Entry>,
     /// One item per entry.
     items: Box<AnyItems>,
     retried: Vec<bool>,
-    /// The ranges that are still to be sent, the next one last.
-    unsent: Vec<Range<usize>>,
 }
 
-/// How an entry ends.
-#[derive(Clone, Copy)]
-enum End<'a> {
-    Confirmed,
-    Failed(&'a str),
-    Expired,
+impl Batch {
+    /// The indexes of the entries with these numbers.
+    const fn indexes(&self, numbers: &Range<usize>) -> Range<usize> {
+        numbers.start - self.first..numbers.end - self.first
+    }
+
+    const fn end(&self) -> usize {
+        self.first + self.entries.len()
+    }
+
+    fn count_retried(&self, indexes: Range<usize>) -> u64 {
+        self.retried[indexes].iter().filter(|&&it| it).count() as u64
+    }
 }
 
 impl Lane {
-    pub(super) const fn new(producer: Arc<Producer>, index: usize) -> Self {
-        Self { producer, index }
-    }
-
-    pub(super) async fn run(self, mut queue: UnboundedReceiver<Entry>) {
-        let limits = self.producer.plan.batching;
-        let mut held = None;
-        loop {
-            let first = match held.take() {
-                Some(entry) => Some(entry),
-                None => queue.recv().await,
-            };
-            let Some(first) = first else { return };
-            let deadline = Instant::now() + limits.time;
-            let mut bytes = first.output.len();
-            let mut entries = vec![first];
-            while entries.len() < limits.size && bytes < limits.bytes {
-                let next = match queue.try_recv() {
-                    Ok(entry) => Some(entry),
-                    Err(_) if limits.time.is_zero() => None,
-                    Err(_) => timeout_at(deadline, queue.recv()).await.ok().flatten(),
-                };
-                let Some(entry) = next else { break };
-                bytes += entry.output.len();
-                if bytes > limits.bytes {
-                    held = Some(entry);
-                } else {
-                    entries.push(entry);
-                }
-            }
-            let batch = self.render(entries).await;
-            self.deliver(batch).await;
+    pub(super) fn new(
+        producer: Arc<Producer>,
+        index: usize,
+        queue: UnboundedReceiver<Entry>,
+    ) -> Self {
+        let plan = &producer.plan;
+        Self {
+            schedule: Schedule::new(plan.batching.size, pause_max(plan.header.health)),
+            producer,
+            index,
+            queue,
+            held: None,
+            batches: VecDeque::new(),
+            connection: None,
+            is_retrying: false,
         }
     }
 
-    async fn render(&self, mut entries: Vec<Entry>) -> Batch {
+    pub(super) async fn run(mut self) {
+        loop {
+            let Some(head) = self.schedule.head() else {
+                self.batches.clear();
+                self.set_retrying(None);
+                if self.take(self.producer.plan.batching.time).await.is_none() {
+                    return;
+                }
+                continue;
+            };
+            while self.batches[0].end() <= head.start {
+                self.batches.pop_front();
+            }
+            let batch = &self.batches[0];
+            let Range { start, end } = batch.indexes(&head);
+            let entries = &batch.entries[start..end];
+            let expired = entries.iter().take_while(|it| self.time_left(it).is_zero());
+            let expired = expired.count();
+            if expired > 0 {
+                let retried = batch.count_retried(start..start + expired);
+                self.producer.expire(&entries[..expired], retried).await;
+                self.schedule.expire(expired);
+                continue;
+            }
+            let time_left = self.time_left(&entries[0]);
+            let connection = timeout(time_left, self.producer.line.connection()).await;
+            if let Ok(connection) = connection {
+                self.step(connection).await;
+            }
+        }
+    }
+
+    async fn step(&mut self, connection: AnyConnection) {
+        let current = (
+            Arc::downgrade(&connection),
+            self.producer.line.failed_connects(),
+        );
+        match self.connection.replace(current.clone()) {
+            Some((_, failed)) if failed != current.1 => self.schedule.outage(),
+            Some((former, _)) if !former.ptr_eq(&current.0) => self.schedule.reconnected(),
+            Some(_) | None => {}
+        }
+        let has_more = self.held.is_some() || !self.queue.is_empty();
+        let now = self.producer.started.elapsed();
+        let step = self
+            .schedule
+            .next(has_more, &lock(&self.producer.judge), now);
+        match step {
+            Step::Send(numbers) => self.send(connection, numbers).await,
+            Step::Scout => self.scout(&connection).await,
+            Step::Take => _ = self.take(Duration::ZERO).await,
+            Step::Await(time) => {
+                drop(connection);
+                self.held = timeout(time, self.queue.recv()).await.ok().flatten();
+            }
+            Step::Pause(time, reason) => {
+                drop(connection);
+                self.set_retrying(Some(&reason));
+                sleep(time).await;
+            }
+        }
+    }
+
+    /// Takes a batch from the queue, which may wait `time` to fill. `None` if the queue is closed.
+    async fn take(&mut self, time: Duration) -> Option<()> {
+        let (size, bytes_max) = (
+            self.schedule.batch_size(),
+            self.producer.plan.batching.bytes,
+        );
+        let first = match self.held.take() {
+            Some(entry) => entry,
+            None => self.queue.recv().await?,
+        };
+        let deadline = Instant::now() + time;
+        let mut bytes = first.output.len();
+        let mut entries = vec![first];
+        while entries.len() < size && bytes < bytes_max {
+            let next = match self.queue.try_recv() {
+                Ok(entry) => Some(entry),
+                Err(_) if time.is_zero() => None,
+                Err(_) => timeout_at(deadline, self.queue.recv()).await.ok().flatten(),
+            };
+            let Some(entry) = next else { break };
+            bytes += entry.output.len();
+            if bytes > bytes_max {
+                self.held = Some(entry);
+            } else {
+                entries.push(entry);
+            }
+        }
+        let (batch, failed) = self.render(entries);
+        self.producer.reject(failed, 0).await;
+        if !batch.entries.is_empty() {
+            self.schedule.push(batch.first..batch.end());
+            self.batches.push_back(batch);
+        }
+        Some(())
+    }
+
+    /// The next batch, and the entries that could not be rendered.
+    fn render(&self, mut entries: Vec<Entry>) -> (Batch, Vec<Rejection>) {
         let action = &self.producer.plan.action;
         let (mut items, mut failed) = (action.no_items(), Vec::new());
         SCRATCH.with_borrow_mut(|scratch| {
@@ -92,178 +195,100 @@ impl Lane {
                 let output = scratch.restore(&entry.output, &environment);
                 let output = output.map_err(|error| error.to_string());
                 let pushed = output.and_then(|output| action.push(&mut *items, &output, entry));
-                let noted = pushed.map_err(|reason| failed.push((entry.clone(), reason)));
-                noted.is_ok()
+                let Err(reason) = pushed else { return true };
+                let entry = entry.clone();
+                failed.push(Rejection { entry, reason });
+                false
             });
         });
-        for (entry, reason) in failed {
-            self.finish(&[entry], &[false], End::Failed(&reason)).await;
-        }
-        Batch {
+        let batch = Batch {
+            first: self.batches.back().map_or(0, Batch::end),
             retried: vec![false; entries.len()],
-            unsent: core::iter::once(0..entries.len()).collect(),
             entries,
             items,
+        };
+        (batch, failed)
+    }
+
+    async fn send(&mut self, connection: AnyConnection, numbers: Range<usize>) {
+        let at = self.batches.partition_point(|it| it.end() <= numbers.start);
+        let (ticket, result) = {
+            let _inflight = Inflight::new(&self.producer.counters, numbers.len());
+            let batch = &self.batches[at];
+            self.request(&connection, batch, batch.indexes(&numbers))
+                .await
+        };
+        drop(connection);
+        let (producer, batch) = (&*self.producer, &mut self.batches[at]);
+        let (sent, now) = ((numbers, ticket), producer.started.elapsed());
+        let verdicts = self
+            .schedule
+            .settle(sent, result, &mut lock(&producer.judge), now);
+        let (mut rejections, mut rejected_retried, mut is_confirmed) = (Vec::new(), 0, false);
+        for (numbers, verdict) in verdicts {
+            let indexes = batch.indexes(&numbers);
+            let retried = batch.count_retried(indexes.clone());
+            let entries = &batch.entries[indexes.clone()];
+            match verdict {
+                Verdict::Confirmed => {
+                    producer.confirm(entries, retried);
+                    is_confirmed = true;
+                }
+                Verdict::Rejected(reason) => {
+                    let entry = entries[0].clone();
+                    rejections.push(Rejection { entry, reason });
+                    rejected_retried += retried;
+                }
+                Verdict::Retried => {
+                    let first = entries.len() as u64 - retried;
+                    producer.counters.update(|it| it.retried += first);
+                    batch.retried[indexes].fill(true);
+                    producer.line.suspect();
+                }
+            }
+        }
+        let has_progress = is_confirmed || !rejections.is_empty();
+        producer.reject(rejections, rejected_retried).await;
+        if has_progress {
+            self.set_retrying(None);
         }
     }
 
-    /// Returns when every entry of `batch` is finished.
-    async fn deliver(&self, mut batch: Batch) {
-        let producer = &*self.producer;
-        let mut backoff = Backoff::new(producer.plan.header.health);
-        while let Some(mut range) = batch.unsent.pop() {
-            let expired = batch.entries[range.clone()].iter();
-            let expired = expired
-                .take_while(|it| self.time_left(it).is_zero())
-                .count();
-            let expired = range.start..range.start + expired;
-            range.start = expired.end;
-            self.finish_range(&batch, expired, End::Expired).await;
-            if range.is_empty() {
-                continue;
-            }
-            let time_left = self.time_left(&batch.entries[range.start]);
-            let Ok(connection) = timeout(time_left, producer.line.connection()).await else {
-                batch.unsent.push(range);
-                continue;
-            };
-            let result = self.request(&connection, &batch, range.clone()).await;
-            drop(connection);
-            if let Some(reason) = self.settle(&mut batch, range, result).await {
-                producer.set_retrying(Some(self.index), Some(&reason));
-                producer.line.suspect();
-                backoff.pause().await;
-            }
+    /// Sends an entry from behind the window, only to see whether the target takes it.
+    async fn scout(&mut self, connection: &AnyConnection) {
+        let interval = pause_max(self.producer.plan.header.health);
+        let entry = self.producer.window.scout(interval).await;
+        let (batch, _) = self.render(entry.into_iter().collect());
+        if batch.entries.is_empty() {
+            return;
         }
-        producer.set_retrying(Some(self.index), None);
+        let (ticket, result) = self.request(connection, &batch, 0..1).await;
+        if result.is_ok() || result == Err(Failure::Each(vec![Ok(())])) {
+            lock(&self.producer.judge).confirm(ticket, None, self.producer.started.elapsed());
+            self.schedule.scouted();
+        }
     }
 
     async fn request(
         &self,
         connection: &AnyConnection,
         batch: &Batch,
-        range: Range<usize>,
-    ) -> Result<(), Failure> {
-        let Producer { plan, counters, .. } = &*self.producer;
+        indexes: Range<usize>,
+    ) -> (Ticket, Result<(), Failure>) {
+        let plan = &self.producer.plan;
         let limit = plan.options.request_timeout.0;
         let limit = limit.min(plan.options.request_ttl.0.unwrap_or(limit));
-        let _inflight = Inflight::new(counters, range.len());
-        let request = plan.action.request(connection, &*batch.items, range);
+        let ticket = lock(&self.producer.judge).begin();
+        let request = plan.action.request(connection, &*batch.items, indexes);
         let result = timeout(limit, request).await;
-        result.unwrap_or_else(|_| Err(Failure::Retry(timed_out(limit))))
+        let result = result.unwrap_or_else(|_| Err(Failure::Retry(timed_out(limit))));
+        (ticket, result)
     }
 
-    /// Acts on the result of a request. Returns the reason if something must be retried.
-    async fn settle(
-        &self,
-        batch: &mut Batch,
-        range: Range<usize>,
-        result: Result<(), Failure>,
-    ) -> Option<String> {
-        let runs = match result {
-            Err(Failure::Rejected(_)) if range.len() > 1 => {
-                let middle = range.start + range.len() / 2;
-                batch
-                    .unsent
-                    .extend([middle..range.end, range.start..middle]);
-                return None;
-            }
-            Err(Failure::Each(results)) if results.len() == range.len() => {
-                let mut end = range.start;
-                let runs = results.chunk_by(PartialEq::eq).map(|run| {
-                    end += run.len();
-                    (end - run.len()..end, run[0].clone())
-                });
-                runs.collect()
-            }
-            result => vec![(range, result)],
-        };
-        let (mut again, mut cause) = (Vec::new(), None);
-        for (range, result) in runs {
-            match result {
-                Ok(()) => self.finish_range(batch, range, End::Confirmed).await,
-                Err(Failure::Rejected(reason)) => {
-                    self.finish_range(batch, range, End::Failed(&reason)).await;
-                }
-                Err(Failure::Retry(reason)) => {
-                    cause.get_or_insert(reason);
-                    again.push(range);
-                }
-                Err(Failure::Each(_)) => {
-                    cause = Some("the response does not match the request".to_owned());
-                    again.push(range);
-                }
-            }
+    fn set_retrying(&mut self, reason: Option<&str>) {
+        if core::mem::replace(&mut self.is_retrying, reason.is_some()) || reason.is_some() {
+            self.producer.set_retrying(Some(self.index), reason);
         }
-        for range in again.into_iter().rev() {
-            let retried = &mut batch.retried[range.clone()];
-            let first = retried.iter().filter(|&&before| !before).count() as u64;
-            retried.fill(true);
-            self.producer.counters.update(|it| it.retried += first);
-            batch.unsent.push(range);
-        }
-        cause
-    }
-
-    async fn finish_range(&self, batch: &Batch, range: Range<usize>, end: End<'_>) {
-        if !range.is_empty() {
-            let (entries, retried) = (&batch.entries[range.clone()], &batch.retried[range]);
-            self.finish(entries, retried, end).await;
-        }
-    }
-
-    /// Runs the fallback actions if needed, and then counts and releases `entries`.
-    async fn finish(&self, entries: &[Entry], retried: &[bool], end: End<'_>) {
-        let producer = &*self.producer;
-        let (outcome, reason) = match end {
-            End::Confirmed => (Outcome::Success, None),
-            End::Failed(reason) => (Outcome::Failed, Some(reason)),
-            End::Expired => (Outcome::Failed, Some("`request_ttl` has passed")),
-        };
-        if let Some(reason) = reason {
-            producer.log_failure(reason);
-            for fallback in &producer.plan.fallbacks {
-                for chunk in entries.chunks(256) {
-                    join_all(chunk.iter().map(|entry| self.fall_back(fallback, entry))).await;
-                }
-            }
-        }
-        for entry in entries.iter().filter(|entry| !entry.rule.is_empty()) {
-            producer.host.finished(&entry.rule, outcome);
-        }
-        let count = entries.len() as u64;
-        let retried = retried.iter().filter(|&&retried| retried).count() as u64;
-        producer.counters.update(|metrics| {
-            let (total, of_retried) = match end {
-                End::Confirmed => (&mut metrics.success, &mut metrics.retried_success),
-                End::Failed(_) => (&mut metrics.failed, &mut metrics.retried_failed),
-                End::Expired => (&mut metrics.dropped_expired, &mut metrics.retried_failed),
-            };
-            *total += count;
-            *of_retried += retried;
-            producer.window.finish(entries);
-        });
-    }
-
-    /// Tries once: a fallback action that is full or disabled must not block this action.
-    async fn fall_back(&self, fallback: &Fallback, entry: &Entry) {
-        let Producer { host, counters, .. } = &*self.producer;
-        let result = match fallback {
-            Fallback::Republish(republish) => host.republish(republish, entry).await,
-            Fallback::Reference(action) => {
-                // The rule has its outcome, and the other action's `request_ttl` starts now.
-                let entry = Entry {
-                    rule: "".into(),
-                    created_ms: now_ms(),
-                    ..entry.clone()
-                };
-                host.append(action, &entry).await
-            }
-        };
-        counters.update(|metrics| match result {
-            Ok(()) => metrics.fallback_success += 1,
-            Err(_) => metrics.fallback_failed += 1,
-        });
     }
 
     /// The time until `entry` expires.

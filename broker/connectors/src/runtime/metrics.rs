@@ -44,6 +44,14 @@ pub struct Metrics {
     /// Messages that a fallback action could not take.
     #[serde(rename = "fallback.failed")]
     pub fallback_failed: u64,
+    /// Messages in the dead-letter queue.
+    pub dead_letters: u64,
+    /// The size of the dead-letter queue.
+    #[serde(rename = "dead_letters.bytes")]
+    pub dead_letters_bytes: u64,
+    /// Messages dropped from the dead-letter queue because of its size or their age.
+    #[serde(rename = "dead_letters.dropped")]
+    pub dead_letters_dropped: u64,
     /// Messages that wait in the buffer.
     pub queuing: u64,
     /// The size of the buffer.

@@ -31,6 +31,8 @@ pub(super) struct Observed {
     seconds: f64,
     dropped: u64,
     is_down: bool,
+    /// What the alarm quotes.
+    reason: String,
     is_full: bool,
 }
 
@@ -59,10 +61,13 @@ impl Observed {
             Status::Connecting => self.is_down,
             Status::Disconnected => report.is_enabled,
         };
-        if is_down != self.is_down {
-            self.is_down = is_down;
+        if is_down != self.is_down || is_down && !reason.is_empty() && *reason != self.reason {
+            self.reason.clone_from(reason);
             let message = is_down.then(|| format!("The {role} {id} is disconnected: {reason}"));
             host.alarm(&format!("{role}:{id}"), message);
+        }
+        if is_down != self.is_down {
+            self.is_down = is_down;
             if is_down {
                 warn!(code = "bridge_down", role, %id, %reason, "A connector, action or source is disconnected");
             } else if report.is_enabled {

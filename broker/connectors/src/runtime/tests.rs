@@ -16,7 +16,7 @@ use crate::harness::with_output;
 use crate::limits::WINDOW_ENTRIES;
 use crate::plan::ActionPlan;
 use crate::setting::Templated;
-use crate::{Buffer, Depth, Entry, Error, Outcome, SourceMessage};
+use crate::{Buffer, Depth, Entry, Error, Outcome, Rejection, SourceMessage};
 
 type Script = Box<dyn FnMut(&[String]) -> Result<(), Failure> + Send>;
 
@@ -132,6 +132,15 @@ impl Host for Broker {
 
     async fn append(&self, _: &str, _: &Entry) -> Result<(), String> {
         Err("there is no other action".to_owned())
+    }
+
+    async fn dead_letter(&self, _: &str, _: &[Rejection]) -> Result<(), String> {
+        lock(&self.calls).push("dead letter".to_owned());
+        Ok(())
+    }
+
+    fn dead_letter_depth(&self, _: &str) -> Depth {
+        Depth::default()
     }
 
     fn finished(&self, _: &str, outcome: Outcome) {
@@ -287,7 +296,7 @@ fn a_rejected_or_unfit_entry_takes_no_other_along() {
 fn of_a_result_per_item_only_the_retries_are_sent_again() {
     let bench = Bench::of(&["a", "b", "c", "d"]);
     let rejected = Err(Failure::Rejected("no".to_owned()));
-    let mut first = Some(Failure::Each(vec![Ok(()), rejected, retry(), retry()]));
+    let mut first = Some(Failure::Each(vec![rejected, Ok(()), retry(), retry()]));
     let options = json!({"batch_size": 4, "batch_time": "1h"});
     bench.apply(options, move |_| first.take().map_or(Ok(()), Err));
     let metrics = bench.drained();
@@ -324,9 +333,13 @@ fn a_stuck_entry_bounds_the_window_and_a_change_repeats_nothing_finished() {
     let total = WINDOW_ENTRIES + 100;
     let others = (1..total).map(|_| (1, "other".to_owned()));
     let bench = Bench::new([(0, "stuck".to_owned())].into_iter().chain(others));
-    bench.apply(json!({"inflight_window": 2}), |items| {
-        if items[0] == "stuck" { retry() } else { Ok(()) }
-    });
+    let options = json!({"inflight_window": 2, "reject_after": "infinity"});
+    bench.apply(
+        options,
+        |items| {
+            if items[0] == "stuck" { retry() } else { Ok(()) }
+        },
+    );
     let alarmed = || lock(&bench.broker.calls).contains(&"action:mqtt:a true".to_owned());
     let report = bench.until(|it| it.metrics.success + 1 == WINDOW_ENTRIES as u64 && alarmed());
     assert_eq!(

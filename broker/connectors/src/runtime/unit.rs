@@ -133,6 +133,7 @@ struct Lasting {
     turn: Arc<tokio::sync::Mutex<()>>,
     /// The totals of the buffer when the metrics were reset.
     baseline: Depth,
+    dead_letter_baseline: Depth,
     observed: Observed,
 }
 
@@ -150,15 +151,10 @@ impl Unit {
             Task::Connector(_) => Worker::Connector,
             Task::Action(plan) => {
                 let open = || Arc::new(Window::new(host.buffer(&plan.header.id)));
-                Worker::Action(Arc::new(Producer {
-                    plan: Arc::clone(plan),
-                    line: Arc::clone(&line),
-                    host: Arc::clone(host),
-                    counters: Arc::clone(&lasting.counters),
-                    window: Arc::clone(lasting.window.get_or_insert_with(open)),
-                    health: Health::default(),
-                    problems: Mutex::default(),
-                }))
+                let window = Arc::clone(lasting.window.get_or_insert_with(open));
+                let (plan, counters) = (Arc::clone(plan), Arc::clone(&lasting.counters));
+                let producer = Producer::new(plan, Arc::clone(&line), host, counters, window);
+                Worker::Action(Arc::new(producer))
             }
             Task::Source(plan) => Worker::Source(Arc::new(Consumer {
                 plan: Arc::clone(plan),
@@ -235,6 +231,7 @@ impl Unit {
     }
 
     pub(super) fn reset_metrics(&mut self) {
+        self.lasting.dead_letter_baseline = self.dead_letters();
         let lasting = &mut self.lasting;
         lasting.observed.reset_rates();
         lasting.counters.update(|metrics| {
@@ -291,18 +288,30 @@ impl Unit {
         }
     }
 
+    fn dead_letters(&self) -> Depth {
+        match &self.task {
+            Task::Action(plan) => self.host.dead_letter_depth(&plan.header.id),
+            Task::Connector(_) | Task::Source(_) => Depth::default(),
+        }
+    }
+
     fn metrics(&self) -> Metrics {
         let Lasting {
             counters,
             window,
             baseline,
+            dead_letter_baseline,
             ..
         } = &self.lasting;
         // Entries are counted and finished under this lock, so the figures add up.
         let (counted, depth) = counters.update(|it| (*it, window.as_ref().map(|it| it.depth())));
         let depth = depth.unwrap_or_default();
         let queue_full = depth.dropped.saturating_sub(baseline.dropped);
+        let dead = self.dead_letters();
         Metrics {
+            dead_letters: dead.entries,
+            dead_letters_bytes: dead.bytes,
+            dead_letters_dropped: dead.dropped.saturating_sub(dead_letter_baseline.dropped),
             matched: depth.appended.saturating_sub(baseline.appended) + queue_full,
             dropped: queue_full + counted.dropped_expired,
             dropped_queue_full: queue_full,

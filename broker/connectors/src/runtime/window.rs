@@ -1,12 +1,18 @@
 //! Which entries of a buffer are in memory, and which of them are finished.
 
+use core::time::Duration;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
 
 use super::lock;
+use crate::limits::WINDOW_BYTES;
 use crate::{Buffer, Depth, Entry};
+
+/// How long [`Window::scout`] waits for the buffer.
+const SCOUT_WAIT: Duration = Duration::from_secs(1);
 
 /// The part of a buffer that has been read and not released.
 ///
@@ -16,6 +22,8 @@ pub(super) struct Window {
     buffer: Arc<dyn Buffer>,
     state: Mutex<State>,
     freed: Notify,
+    /// Where [`Window::scout`] goes on, and when it last read.
+    scouted: tokio::sync::Mutex<(u64, Option<Instant>)>,
 }
 
 #[derive(Default)]
@@ -26,6 +34,8 @@ struct State {
     /// Bytes of the unfinished entries that the current reader has admitted.
     bytes: usize,
     released: u64,
+    /// Whether the reader waits for room.
+    is_full: bool,
 }
 
 /// Reads the unfinished entries of a window once, in order.
@@ -42,6 +52,7 @@ impl Window {
             buffer,
             state: Mutex::default(),
             freed: Notify::new(),
+            scouted: tokio::sync::Mutex::default(),
         }
     }
 
@@ -79,6 +90,29 @@ impl Window {
         self.freed.notify_one();
     }
 
+    /// An entry behind a full window, further back each time, and at most one per `interval`.
+    ///
+    /// It stays in the buffer. Without it, a window of rejected entries would hide all good ones.
+    pub(super) async fn scout(&self, interval: Duration) -> Option<Entry> {
+        let mut scouted = self.scouted.try_lock().ok()?;
+        let end = {
+            let state = lock(&self.state);
+            state.entries.back().filter(|_| state.is_full)?.0 + 1
+        };
+        if scouted.1.is_some_and(|at| at.elapsed() < interval) {
+            return None;
+        }
+        let read = self.buffer.read(scouted.0.max(end), 4096, WINDOW_BYTES);
+        // At the end of the buffer the read would wait, and the next one starts over.
+        let read = timeout(SCOUT_WAIT, read).await.ok().and_then(Result::ok);
+        let entry = read.and_then(|mut entries| entries.pop());
+        *scouted = (
+            entry.as_ref().map_or(0, |it| it.position + 1),
+            Some(Instant::now()),
+        );
+        entry
+    }
+
     /// The depth of the buffer, without the entries that are finished.
     pub(super) fn depth(&self) -> Depth {
         let state = lock(&self.state);
@@ -101,6 +135,7 @@ impl Reader<'_> {
             buffer,
             state,
             freed,
+            ..
         } = self.window;
         let (count, bytes) = loop {
             if let Some(room) = self.room() {
@@ -126,10 +161,11 @@ impl Reader<'_> {
 
     /// How many entries and bytes to read. A backlog is not read in smaller parts than these.
     fn room(&self) -> Option<(usize, usize)> {
-        let state = lock(&self.window.state);
+        let mut state = lock(&self.window.state);
         let (Ok(read) | Err(read)) = state.find(self.next);
         let count = self.entries_max.saturating_sub(read).min(4096);
         let bytes = self.bytes_max.saturating_sub(state.bytes).min(1 << 20);
-        (count >= 1024 && bytes >= 1 << 18).then_some((count, bytes))
+        state.is_full = count < 1024 || bytes < 1 << 18;
+        (!state.is_full).then_some((count, bytes))
     }
 }

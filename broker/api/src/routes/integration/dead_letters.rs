@@ -1,0 +1,240 @@
+//! The dead-letter queues of actions.
+
+use core::fmt;
+use core::str::FromStr;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::FromRequestParts;
+use axum::http::header;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse as _, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use broker_control::BrokerHandle;
+use broker_integration::DeadLetters;
+use futures_util::stream;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use shard_rules::{Environment, Scratch};
+use store_model::UnixMillis;
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::request::{Named, PageMeta, Parameters, Problem, Span, time};
+use crate::routes::documents::Documents;
+
+/// A message that an action could not deliver
+#[derive(Serialize, ToSchema)]
+struct DeadLetter {
+    /// Unique on its node
+    id: u64,
+    node: String,
+    /// Empty if another action passed the message on as a fallback
+    rule: String,
+    /// When it entered the action's buffer
+    created_at: String,
+    rejected_at: String,
+    /// The target's answer, or why the message could not be rendered
+    reason: String,
+    /// Size of the rule's output
+    bytes: usize,
+}
+
+/// A page of dead letters
+#[derive(Serialize, ToSchema)]
+struct DeadLetterPage {
+    data: Vec<DeadLetter>,
+    meta: PageMeta,
+}
+
+/// The result of a replay or a purge
+#[derive(Serialize, ToSchema)]
+struct DeadLetterChange {
+    /// Messages that were replayed or deleted
+    count: u64,
+    /// Messages that are in the queue now
+    remaining: u64,
+}
+
+/// Pagination parameters
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct PageQuery {
+    /// `cursor` of the previous page
+    cursor: Option<String>,
+    /// Page number, from 1
+    page: Option<u32>,
+    /// Rows per page: 100 by default, at most 10000
+    limit: Option<usize>,
+}
+
+/// The ID at which a page begins.
+#[derive(Clone, Copy, Default)]
+struct Start(u64);
+
+impl FromStr for Start {
+    type Err = Problem;
+
+    fn from_str(text: &str) -> Result<Self, Problem> {
+        let id = text.parse().map(Self);
+        id.map_err(|_| Problem::bad_request("`cursor` is invalid"))
+    }
+}
+
+impl fmt::Display for Start {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// The queue that the path names.
+struct Queue {
+    letters: DeadLetters,
+    node: String,
+}
+
+impl FromRequestParts<BrokerHandle> for Queue {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, broker: &BrokerHandle) -> Result<Self, Problem> {
+        let Named::<String>(id) = Named::from_request_parts(parts, broker).await?;
+        let documents = Documents::from_request_parts(parts, broker).await?;
+        let letters = documents.integration.dead_letters(&id);
+        Ok(Self {
+            letters: letters
+                .ok_or_else(|| Problem::not_found(format!("there is no action `{id}`")))?,
+            node: broker.node().name,
+        })
+    }
+}
+
+impl Queue {
+    fn row(&self, letter: &broker_integration::DeadLetter) -> DeadLetter {
+        DeadLetter {
+            id: letter.id,
+            node: self.node.clone(),
+            rule: letter.rule.to_string(),
+            created_at: time::text(UnixMillis(letter.created_ms)),
+            rejected_at: time::text(UnixMillis(letter.rejected_ms)),
+            reason: letter.reason.clone(),
+            bytes: letter.output.len(),
+        }
+    }
+
+    /// A line of JSON for each letter, with its output.
+    fn lines(&self, letters: &[broker_integration::DeadLetter]) -> String {
+        let (mut scratch, environment) = (Scratch::new([1; 32]), Environment::default());
+        let mut lines = String::new();
+        for letter in letters {
+            let mut line = json!(self.row(letter));
+            let output = scratch.restore(&letter.output, &environment);
+            line["output"] = output.map_or(Value::Null, |output| to_json(output.value()));
+            lines += &line.to_string();
+            lines.push('\n');
+        }
+        lines
+    }
+
+    /// Runs `change` to its end, also if the caller disconnects.
+    async fn change(
+        &self,
+        change: impl Future<Output = Result<u64, String>> + Send + 'static,
+    ) -> Result<Json<DeadLetterChange>, Problem> {
+        let count = tokio::spawn(change).await.map_err(std::io::Error::other)?;
+        Ok(Json(DeadLetterChange {
+            count: count.map_err(Problem::unavailable)?,
+            remaining: self.letters.count(),
+        }))
+    }
+}
+
+/// A string that is not UTF-8 becomes `{"base64": ...}`, so that no byte is lost.
+fn to_json(value: shard_rules::Value<'_>) -> Value {
+    use shard_rules::Value as V;
+    match value {
+        V::Undefined | V::Null => Value::Null,
+        V::Bool(value) => value.into(),
+        V::Integer(value) => {
+            serde_json::to_value(value).unwrap_or_else(|_| value.to_string().into())
+        }
+        V::Float(value) => value.into(),
+        V::String(bytes) => str::from_utf8(bytes)
+            .map_or_else(|_| json!({"base64": STANDARD.encode(bytes)}), Value::from),
+        V::Array(items) => items.iter().copied().map(to_json).collect(),
+        V::Map(members) => members
+            .iter()
+            .map(|(key, value)| (String::from_utf8_lossy(key), to_json(*value)))
+            .collect(),
+    }
+}
+
+pub(crate) fn routes() -> OpenApiRouter<BrokerHandle> {
+    OpenApiRouter::new()
+        .routes(routes!(list_dead_letters, purge_dead_letters))
+        .routes(routes!(download_dead_letters))
+        .routes(routes!(replay_dead_letters))
+}
+
+/// List the dead letters of an action, the oldest first
+#[utoipa::path(get, path = "/actions/{id}/dead_letters", tag = "Bridges", params(("id" = String, Path, description = "`type:name`"), PageQuery), responses((status = 200, body = DeadLetterPage)))]
+async fn list_dead_letters(
+    queue: Queue,
+    Parameters(query): Parameters<PageQuery>,
+) -> Result<Json<DeadLetterPage>, Problem> {
+    let span = Span::<Start>::new(query.cursor.as_deref(), query.page, query.limit)?;
+    let (mut from, mut skip, mut data) = (span.from.0, span.skip as usize, Vec::new());
+    while data.len() <= span.limit {
+        let letters = queue.letters.read(from).await;
+        let letters = letters.map_err(Problem::unavailable)?;
+        let Some(last) = letters.last() else { break };
+        from = last.id + 1;
+        data.extend(letters.iter().skip(skip).map(|letter| queue.row(letter)));
+        skip = skip.saturating_sub(letters.len());
+    }
+    let mut meta = span.meta(data.get(span.limit).map(|next| Start(next.id)));
+    meta.count = Some(queue.letters.count());
+    data.truncate(span.limit);
+    Ok(Json(DeadLetterPage { data, meta }))
+}
+
+/// Download the dead letters of an action
+///
+/// Each line is a JSON object with the fields of the list and the rule's `output`. A string in it that is not UTF-8 is an object with the key `base64`.
+#[utoipa::path(get, path = "/actions/{id}/dead_letters/download", tag = "Bridges", params(("id" = String, Path, description = "`type:name`")), responses((status = 200, body = String, content_type = "application/x-ndjson")))]
+async fn download_dead_letters(queue: Queue) -> Response {
+    let lines = stream::try_unfold((queue, 0), |(queue, from)| async move {
+        let letters = queue.letters.read(from).await;
+        let letters = letters.map_err(std::io::Error::other)?;
+        let next = letters.last().map(|last| last.id + 1);
+        Ok::<_, std::io::Error>(next.map(|next| (queue.lines(&letters), (queue, next))))
+    });
+    let head = [
+        (header::CONTENT_TYPE, "application/x-ndjson"),
+        (
+            header::CONTENT_DISPOSITION,
+            "attachment; filename=\"dead-letters.jsonl\"",
+        ),
+    ];
+    (head, Body::from_stream(lines)).into_response()
+}
+
+/// Send the dead letters of an action again
+///
+/// They move to the end of its buffer, until that is half full.
+#[utoipa::path(post, path = "/actions/{id}/dead_letters/replay", tag = "Bridges", params(("id" = String, Path, description = "`type:name`")), responses((status = 200, body = DeadLetterChange)))]
+async fn replay_dead_letters(queue: Queue) -> Result<Json<DeadLetterChange>, Problem> {
+    let letters = queue.letters.clone();
+    if !letters.is_action_enabled() {
+        return Err(Problem::bad_request("the action is disabled"));
+    }
+    queue.change(async move { letters.replay().await }).await
+}
+
+/// Delete the dead letters of an action
+#[utoipa::path(delete, path = "/actions/{id}/dead_letters", tag = "Bridges", params(("id" = String, Path, description = "`type:name`")), responses((status = 200, body = DeadLetterChange)))]
+async fn purge_dead_letters(queue: Queue) -> Result<Json<DeadLetterChange>, Problem> {
+    let letters = queue.letters.clone();
+    queue.change(async move { letters.purge().await }).await
+}

@@ -1,0 +1,58 @@
+//! `skein actions dead-letters`.
+
+use std::io::{self, Write};
+
+use serde_json::Value;
+
+use crate::broker::{Broker, Query, Undone, encoded};
+use crate::cli::DeadLettersCommand;
+
+/// Lists, downloads, replays or purges the dead-letter queue of an action.
+pub(crate) fn run(
+    command: &DeadLettersCommand,
+    environment: Vec<(String, String)>,
+    out: &mut dyn Write,
+) -> Result<(), Undone> {
+    use DeadLettersCommand as C;
+    let (C::Download(target) | C::List { target, .. } | C::Purge(target) | C::Replay(target)) =
+        command;
+    let (broker, is_json) = (Broker::of(&target.broker, environment)?, target.broker.json);
+    let path = format!("/api/v5/actions/{}/dead_letters", encoded(&target.id));
+    let (answer, done) = match command {
+        C::List { limit, .. } => {
+            let mut header = (!is_json).then(|| line(["REJECTED", "RULE", "BYTES", "REASON"]));
+            return broker.rows(&path, &Query::default(), *limit, |row| {
+                if is_json {
+                    return writeln!(out, "{row}");
+                }
+                header.take().map_or(Ok(()), |it| writeln!(out, "{it}"))?;
+                let text = |name: &str| row[name].as_str().unwrap_or_default();
+                let bytes = row["bytes"].to_string();
+                let columns = [text("rejected_at"), text("rule"), &bytes, text("reason")];
+                writeln!(out, "{}", line(columns))
+            });
+        }
+        C::Download(_) => {
+            let mut lines = broker.follow(&format!("{path}/download"), &Query::default())?;
+            return Ok(io::copy(&mut lines, out).map(drop)?);
+        }
+        C::Purge(_) => (broker.ask("DELETE", &path, "")?, "Deleted"),
+        C::Replay(_) => (
+            broker.ask("POST", &format!("{path}/replay"), "")?,
+            "Replayed",
+        ),
+    };
+    if is_json {
+        return Ok(writeln!(out, "{answer}")?);
+    }
+    let answer: Value = serde_json::from_str(&answer).unwrap_or_default();
+    let (count, remaining) = (&answer["count"], &answer["remaining"]);
+    Ok(writeln!(out, "{done}: {count}. Remaining: {remaining}.")?)
+}
+
+fn line([time, rule, bytes, reason]: [&str; 4]) -> String {
+    format!(
+        "{time:<30} {rule:<16} {bytes:>7} {}",
+        reason.replace('\n', " ")
+    )
+}

@@ -1,0 +1,196 @@
+"""Dead-letter queues, and what an action does when its target rejects some messages or all."""
+
+import base64
+import json
+
+import pytest
+
+import test_bridge_http
+from bridges import QUICK, action, alarms, await_metrics, await_status, call, connector, ok, rule
+from broker import until
+from test_api import api, run
+from test_bridge_http import ACTION, SELECT, bridge
+from test_cluster import form
+from test_cluster_management import settle
+from test_persistence import end
+
+pytestmark = pytest.mark.skein
+target = test_bridge_http.target
+
+LETTERS = f"{ACTION}/dead_letters"
+ALARM = "dead_letters:http:a"
+REASON = "HTTP 400 Bad Request: my reason"
+
+
+def reject_bad(broker, target, options=None):
+    """Starts an action whose target rejects the payloads that begin with `bad`."""
+    broker.expect_log("action_failed|dead_letters|action:http:a")
+    target.status = lambda request: 400 if request.body.startswith(b"bad") else 200
+    target.start()
+    bridge(broker, target, options=options)
+
+
+def publish(broker, *payloads):
+    with broker.client("c") as client:
+        client.publish_many(("t/1", payload) for payload in payloads)
+
+
+def payloads(broker):
+    lines = broker.get(f"/api/v5{LETTERS}/download").splitlines()
+    return [json.loads(line)["output"]["payload"] for line in lines]
+
+
+def test_rejected_messages_survive_a_restart_and_are_replayed(broker, target):
+    reject_bad(broker, target)
+    publish(broker, b"bad1", b"good", b"bad\xff", b"bad3")
+    await_metrics(broker, ACTION, {"success": 1, "failed": 3, "dead_letters": 3})
+    await_status(broker, ACTION)
+    assert broker.metrics()['skein_action_dead_letters{id="http:a"}'] == 3
+    page = ok(broker, "GET", f"{LETTERS}?limit=2")
+    assert [(it["rule"], it["reason"]) for it in page["data"]] == [("r", REASON)] * 2
+    rest = ok(broker, "GET", f"{LETTERS}?limit=2&cursor={page['meta']['cursor']}")
+    assert (len(rest["data"]), rest["meta"]["hasnext"], rest["meta"]["count"]) == (1, False, 3)
+    assert ok(broker, "GET", f"{LETTERS}?limit=2&page=2")["data"] == rest["data"]
+    end(broker, False)
+    broker.start()
+    assert payloads(broker) == ["bad1", {"base64": base64.b64encode(b"bad\xff").decode()}, "bad3"]
+    target.status = lambda request: 400 if request.body == b"bad1" else 200
+    assert ok(broker, "POST", f"{LETTERS}/replay")["count"] == 3
+    assert target.bodies(3) == [b"good", b"bad\xff", b"bad3"]
+    await_metrics(broker, ACTION, {"success": 2, "failed": 1, "dead_letters": 1})
+    assert payloads(broker) == ["bad1"]
+
+
+def test_a_kill_loses_no_rejected_message(broker, target):
+    reject_bad(broker, target)
+    sent = [f"bad{number}" for number in range(200)]
+    publish(broker, *sent, "good")
+    until(lambda: payloads(broker), "the first is rejected", 40)
+    broker.kill()
+    broker.start()
+    await_metrics(broker, ACTION, {"queuing": 0, "inflight": 0})
+    assert set(payloads(broker)) == set(sent)
+
+
+def test_a_target_that_rejects_everything_loses_nothing_and_raises_an_alarm(broker, target):
+    reject_bad(broker, target)
+    sent = [b"bad%d" % number for number in range(50)]
+    publish(broker, *sent)
+    await_status(broker, ACTION, "disconnected", f"the target rejects every message: {REASON}")
+    until(lambda: REASON in broker.get("/api/v5/alarms?activated=true"), "the alarm quotes it", 40, pause=0.2)
+    target.status = lambda _: 200
+    await_metrics(broker, ACTION, {"success": 50, "failed": 0, "dead_letters": 0})
+    assert sorted(target.bodies(50)) == sorted(sent)
+    await_status(broker, ACTION)
+
+
+def test_a_message_that_keeps_failing_while_others_succeed_is_rejected(broker, target):
+    reject_bad(broker, target, {"reject_after": "300ms"})
+    target.status = lambda request: 503 if request.body == b"bad" else 200
+    good = [b"%d" % number for number in range(10)]
+    publish(broker, b"bad", *good)
+    await_metrics(broker, ACTION, {"success": 10, "failed": 1})
+    assert (target.bodies(10), payloads(broker)) == (good, ["bad"])
+
+
+def test_a_window_full_of_rejected_messages_does_not_stop_the_action(broker, target):
+    reject_bad(broker, target)
+    publish(broker, *[b"bad" + b"x" * 900_000] * 12, b"good")
+    await_metrics(broker, ACTION, {"success": 1, "failed": 12, "dead_letters": 12})
+    assert set(target.bodies(1)) == {b"good"}
+
+
+@pytest.mark.parametrize("bound", [{"max_dead_letter_bytes": "4KB"}, {"dead_letter_ttl": "100ms"}])
+def test_a_drop_at_a_bound_raises_an_alarm(broker, target, bound):
+    reject_bad(broker, target, bound)
+    sent = [f"bad{number:1000}" for number in range(10)]
+    publish(broker, *sent, "good")
+    kept = 3 if "max_dead_letter_bytes" in bound else 0
+    await_metrics(broker, ACTION, {"failed": 10, "dead_letters": kept, "dead_letters.dropped": 10 - kept})
+    assert payloads(broker) == sent[10 - kept :]
+    until(lambda: ALARM in alarms(broker), "the alarm is raised", 40, pause=0.2)
+    assert ok(broker, "DELETE", LETTERS) == {"count": kept, "remaining": 0}
+    until(lambda: ALARM not in alarms(broker), "the alarm is cleared", 40, pause=0.2)
+
+
+def test_what_no_fallback_action_takes_is_kept_until_the_action_is_deleted(broker, target):
+    broker.expect_log("action_failed")
+    target.status = lambda _: 400
+    target.start()
+    connector(broker, "http", {"url": target.url})
+    action(broker, "http", {}, name="off", enable=False)
+    action(broker, "http", {}, fallback_actions=[{"kind": "reference", "type": "http", "name": "off"}])
+    rule(broker, SELECT, "http:a")
+    publish(broker, "x")
+    await_metrics(broker, ACTION, {"fallback.failed": 1, "dead_letters": 1})
+    ok(broker, "PUT", f"{ACTION}/enable/false")
+    for method, path, status in [
+        ("POST", f"{LETTERS}/replay", 400),
+        ("GET", f"{LETTERS}?cursor=x", 400),
+        ("GET", "/actions/http:none/dead_letters", 404),
+    ]:
+        assert call(broker, method, path)[0] == status
+    assert payloads(broker) == ["x"]
+    ok(broker, "DELETE", "/rules/r")
+    ok(broker, "DELETE", ACTION)
+    action(broker, "http", {})
+    assert payloads(broker) == []
+
+
+def test_a_viewer_lists_but_neither_reads_nor_changes_messages(broker, target):
+    reject_bad(broker, target)
+    made = ok(broker, "POST", "/api_key", {"name": "vic", "role": "viewer"})
+    key = f"{made['api_key']}:{made['api_secret']}"
+    requests = [("GET", ""), ("GET", "/download"), ("POST", "/replay"), ("DELETE", "")]
+    assert [api(broker, method, LETTERS + path, key=key)[0] for method, path in requests] == [200, 403, 403, 403]
+
+
+def test_requests_cover_all_nodes_of_a_cluster(start, tmp_path, idle, target):
+    nodes = form(start, tmp_path, idle)
+    settle(*nodes)
+    reject_bad(nodes[0], target, {"hold_after_rejections": 0})
+    for number, node in enumerate(nodes):
+        node.expect_log("action_failed|bridge_down")
+        publish(node, f"bad{number}")
+    await_metrics(nodes[0], ACTION, {"failed": 3, "dead_letters": 3})
+    assert sorted(row["node"] for row in ok(nodes[1], "GET", LETTERS)["data"]) == ["n0", "n1", "n2"]
+    assert sorted(payloads(nodes[2])) == ["bad0", "bad1", "bad2"]
+    assert ok(nodes[0], "DELETE", f"{LETTERS}?node=n1") == {"count": 1, "remaining": 0}
+    target.status = lambda _: 200
+    assert ok(nodes[0], "POST", f"{LETTERS}/replay") == {"count": 2, "remaining": 0}
+    assert sorted(target.bodies(2)) == [b"bad0", b"bad2"]
+
+
+def test_a_replay_leaves_room_for_new_messages(broker, target):
+    reject_bad(broker, target)
+    publish(broker, *[f"bad{number:1000}" for number in range(10)], "good")
+    await_metrics(broker, ACTION, {"failed": 10})
+    ok(broker, "PUT", "/connectors/http:c/enable/false")
+    ok(broker, "PUT", ACTION, ok(broker, "GET", ACTION) | {"resource_opts": QUICK | {"max_buffer_bytes": "8KB"}})
+    assert ok(broker, "POST", f"{LETTERS}/replay") == {"count": 4, "remaining": 6}
+    assert broker.client("c").publish("t/1", "new", 1).code < 0x80
+
+
+def test_a_backup_has_the_queue_and_the_command_line_manages_it(start, target, tmp_path):
+    source, archive = start(), str(tmp_path / "backup.skein")
+    reject_bad(source, target)
+    publish(source, "bad1", "bad2", "good")
+    await_metrics(source, ACTION, {"success": 1, "failed": 2})
+    end(source, False)
+    assert source.cli("data", "export", "--data-dir", "data", "--to", archive).returncode == 0
+    broker = start()
+    broker.expect_log("action_failed")
+    end(broker, False)
+    assert broker.cli("data", "import", "--data-dir", "data", "--from", archive).returncode == 0
+    broker.start()
+
+    def letters(*arguments):
+        return run(broker, "actions", "dead-letters", *arguments, "http:a").splitlines()
+
+    header, row = letters("list", "--limit", "1")
+    assert header.split() == ["REJECTED", "RULE", "BYTES", "REASON"] and row.endswith(REASON)
+    assert [json.loads(line)["output"]["payload"] for line in letters("download")] == ["bad1", "bad2"]
+    assert letters("replay")[0].startswith("Replayed: 2.")
+    await_metrics(broker, ACTION, {"failed": 2, "dead_letters": 2})
+    assert letters("purge") == ["Deleted: 2. Remaining: 0."]
+    assert letters("list") == []
