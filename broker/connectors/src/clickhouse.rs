@@ -1,6 +1,9 @@
 //! `ClickHouse`, through its HTTP interface with the format `JSONEachRow`.
 
+use core::hash::{Hash as _, Hasher as _};
 use core::num::NonZeroU8;
+use core::sync::atomic::{AtomicBool, Ordering};
+use std::hash::DefaultHasher;
 
 use async_trait::async_trait;
 use reqwest::{Client, Url};
@@ -16,14 +19,21 @@ use crate::skeleton::{HOLE, Skeleton};
 use crate::sql::{find_word, mask};
 use crate::{Entry, Error};
 
-/// Error codes for a value that cannot be parsed, converted or stored, or that a constraint refuses.
-const REJECTED_CODES: [u32; 24] = [
-    6, 25, 26, 27, 38, 41, 53, 69, 70, 72, 117, 128, 130, 131, 190, 321, 349, 376, 407, 467, 469,
-    675, 676, 691,
+/// Error codes for a value that cannot be parsed, converted, computed or stored, or that a
+/// constraint refuses.
+const REJECTED_CODES: [u32; 26] = [
+    6, 25, 26, 27, 38, 41, 53, 69, 70, 72, 117, 128, 130, 131, 153, 190, 321, 349, 376, 395, 407,
+    467, 469, 675, 676, 691,
 ];
 
 /// Parts of messages whose codes have other causes too. A smaller batch has fewer partitions.
 const REJECTED_TEXTS: [&str; 2] = ["(at row ", "Too many partitions for single INSERT"];
+
+/// Without this setting, a replicated table skips an insert whose rows equal those of an earlier one.
+const TOKEN: &str = "insert_deduplication_token";
+
+/// How a server before 22.2 refuses it.
+const UNKNOWN_SETTING: &str = "Code: 115";
 
 const FORMS: &str = "expected `INSERT INTO table FORMAT JSONEachRow` and an optional JSON \
                      template, or `INSERT INTO table (columns) VALUES (values)`";
@@ -89,6 +99,9 @@ pub(crate) struct Session {
     url: Url,
     username: String,
     password: Secret,
+    node: String,
+    /// Cleared when the server turns out not to know [`TOKEN`].
+    takes_tokens: AtomicBool,
 }
 
 #[async_trait]
@@ -102,7 +115,7 @@ impl Connector for ClickHouse {
         Ok(Self { endpoint, settings })
     }
 
-    async fn connect(&self, _: &Identity) -> Result<Session, String> {
+    async fn connect(&self, identity: &Identity) -> Result<Session, String> {
         let mut url = self.endpoint.url().clone();
         url.query_pairs_mut()
             .append_pair("database", &self.settings.database)
@@ -112,18 +125,27 @@ impl Connector for ClickHouse {
             url,
             username: self.settings.username.clone(),
             password: self.settings.password.clone().unwrap_or_default(),
+            node: identity.node.clone(),
+            takes_tokens: AtomicBool::new(true),
         })
     }
 
     async fn check(&self, session: &Session) -> Result<(), String> {
-        session.post("SELECT 1", "\n".to_owned()).await
+        session.post("SELECT 1", &[], "\n".to_owned()).await
     }
 }
 
 impl Session {
-    async fn post(&self, query: &str, data: String) -> Result<(), String> {
+    async fn post(
+        &self,
+        query: &str,
+        settings: &[(&str, &str)],
+        data: String,
+    ) -> Result<(), String> {
         let mut url = self.url.clone();
-        url.query_pairs_mut().append_pair("query", query);
+        url.query_pairs_mut()
+            .extend_pairs(settings)
+            .append_pair("query", query);
         let request = self.client.post(url).body(data);
         let request = request.basic_auth(&self.username, Some(self.password.expose()));
         match exchange(request).await? {
@@ -141,13 +163,22 @@ pub(crate) struct ClickHouseAction {
     query: String,
     row: JsonTemplate,
     inflight: usize,
+    name: String,
+}
+
+/// A rendered output.
+#[derive(Debug)]
+pub(crate) struct Row {
+    line: String,
+    /// The position and the time of its entry. Positions alone repeat in a new buffer.
+    origin: (u64, u64),
 }
 
 #[async_trait]
 impl Action for ClickHouseAction {
     type Connector = ClickHouse;
     type Parameters = ClickHouseParameters;
-    type Item = String;
+    type Item = Row;
 
     fn new(parameters: ClickHouseParameters, connector: &ClickHouse) -> Result<Self, Error> {
         let (insert, row) = compile(&parameters.sql).map_err(|error| Error::new("sql", error))?;
@@ -159,7 +190,12 @@ impl Action for ClickHouseAction {
                 .pool_size
                 .map_or(1, NonZeroU8::get)
                 .into(),
+            name: String::new(),
         })
+    }
+
+    fn named(&mut self, name: &str) {
+        name.clone_into(&mut self.name);
     }
 
     /// Each insert creates a part on disk, so batches are large and not too frequent.
@@ -171,18 +207,42 @@ impl Action for ClickHouseAction {
         }
     }
 
-    fn render(&self, output: &Output<'_>, _: &Entry) -> Result<String, String> {
-        Ok(self.row.render(output)? + "\n")
+    fn render(&self, output: &Output<'_>, entry: &Entry) -> Result<Row, String> {
+        Ok(Row {
+            line: self.row.render(output)? + "\n",
+            origin: (entry.position, entry.created_ms),
+        })
     }
 
-    async fn send(&self, session: &Session, rows: &[String]) -> Result<(), Failure> {
-        let posted = session.post(&self.query, rows.concat()).await;
+    async fn send(&self, session: &Session, rows: &[Row]) -> Result<(), Failure> {
+        let data = || rows.iter().map(|row| row.line.as_str()).collect::<String>();
+        if session.takes_tokens.load(Ordering::Relaxed) {
+            let token = format!("{}:{}:{:016x}", session.node, self.name, fingerprint(rows));
+            match session.post(&self.query, &[(TOKEN, &token)], data()).await {
+                Err(error) if error.starts_with(UNKNOWN_SETTING) && error.contains(TOKEN) => {
+                    session.takes_tokens.store(false, Ordering::Relaxed);
+                }
+                posted => return posted.map_err(failure),
+            }
+        }
+        // A repeated batch is better than a lost one.
+        let settings = [("insert_deduplicate", "0")];
+        let posted = session.post(&self.query, &settings, data()).await;
         posted.map_err(failure)
     }
 
     async fn check(&self, session: &Session) -> Result<(), String> {
-        session.post(&self.query, "\n".to_owned()).await
+        session.post(&self.query, &[], "\n".to_owned()).await
     }
+}
+
+/// Equal for a batch that is sent again, and different for other messages with the same rows.
+fn fingerprint(rows: &[Row]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for row in rows {
+        row.origin.hash(&mut hasher);
+    }
+    hasher.finish()
 }
 
 /// The statement up to `FORMAT` or `VALUES`, and the template of a row.
@@ -302,7 +362,7 @@ mod tests {
             let action = insert(sql).unwrap();
             assert_eq!(action.query, format!("{query} FORMAT JSONEachRow"));
             let rendered = render(&action, &json!({"a": "'),\n", "n": 1}));
-            assert_eq!(rendered.unwrap(), format!("{row}\n"));
+            assert_eq!(rendered.unwrap().line, format!("{row}\n"));
         }
     }
 
@@ -332,6 +392,7 @@ mod tests {
                 "Code: 252. DB::Exception: Too many partitions for single INSERT block",
                 true,
             ),
+            ("Code: 153. DB::Exception: Division by zero", true),
             ("Code: 252. DB::Exception: Too many parts (300)", false),
             (
                 "Code: 60, e.displayText() = Table mqtt.t doesn't exist",

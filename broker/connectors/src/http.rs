@@ -83,7 +83,7 @@ pub(crate) struct WebhookParameters {
     headers: Headers,
     /// Request body. Empty: the rule's output as JSON.
     body: Templated,
-    /// Status codes that are retried. Any other status outside 2xx fails the message.
+    /// Status codes that are retried. Any other status outside 2xx rejects the message.
     retry_statuses: Vec<u16>,
     #[serde(rename = "max_retries", skip_serializing)]
     _max_retries: Value,
@@ -96,7 +96,7 @@ impl Default for WebhookParameters {
             path: Templated::literal(""),
             headers: Headers::default(),
             body: Templated::literal(""),
-            retry_statuses: vec![429, 503],
+            retry_statuses: vec![401, 408, 429, 500, 502, 503, 504],
             _max_retries: Value::Null,
         }
     }

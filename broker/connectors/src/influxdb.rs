@@ -21,6 +21,15 @@ use crate::{Entry, Error};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// How `InfluxDB` 3 answers the health check, in some versions as plain text.
+const EMPTY_WRITE: &str = "incoming write was empty";
+
+/// `InfluxDB` 3 reports every such error with the status 400, also a failure of its own log.
+const WRITE_BUFFER_ERROR: &str = "write buffer error";
+
+/// Parts of the messages that blame a point.
+const REJECTED_TEXTS: [&str; 4] = ["column type", "line protocol", "parsing", "partial write"];
+
 /// An `InfluxDB` server.
 #[derive(Debug, Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -126,7 +135,7 @@ impl Connector for InfluxDb {
     /// Writes no points, which checks the credentials and the database or bucket.
     async fn check(&self, session: &Session) -> Result<(), String> {
         match session.write("\n".to_owned()).await {
-            Err(Failure::Retry(message)) => Err(message),
+            Err(Failure::Retry(message)) if !message.contains(EMPTY_WRITE) => Err(message),
             _ => Ok(()),
         }
     }
@@ -177,10 +186,12 @@ impl Session {
 
 /// After a partial write the good points are sent again, and overwrite themselves.
 fn classify(status: StatusCode, body: &str) -> Result<(), Failure> {
+    // A proxy in front of a TLS port also answers 400, but not in JSON.
+    let is_about_point = (body.starts_with('{') && !body.contains(WRITE_BUFFER_ERROR))
+        || REJECTED_TEXTS.iter().any(|text| body.contains(text));
     match status.as_u16() {
         200..300 => Ok(()),
-        // A proxy in front of a TLS port also answers 400, but not in JSON.
-        400 if !body.starts_with('{') => Err(Failure::Retry(format!("HTTP {status}: {body}"))),
+        400 if !is_about_point => Err(Failure::Retry(format!("HTTP {status}: {body}"))),
         400 | 413 | 422 => Err(Failure::Rejected(format!("HTTP {status}: {body}"))),
         _ => Err(Failure::Retry(format!("HTTP {status}: {body}"))),
     }
@@ -259,5 +270,23 @@ mod tests {
         }
         let plain = result(400, "Client sent an HTTP request to an HTTPS server.");
         assert!(matches!(plain, Err(Failure::Retry(_))));
+    }
+
+    #[test]
+    fn a_write_buffer_error_rejects_a_point_only_if_it_names_one() {
+        for (cause, is_rejected) in [
+            ("parsing for line protocol failed", true),
+            ("column type mismatch for column v", true),
+            ("error from wal: wal is shutdown", false),
+            ("cannot write to a read-only server", false),
+        ] {
+            let body = format!(r#"{{"code":"invalid","message":"write buffer error: {cause}"}}"#);
+            let failure = classify(StatusCode::BAD_REQUEST, &body).unwrap_err();
+            assert_eq!(
+                matches!(failure, Failure::Rejected(_)),
+                is_rejected,
+                "{cause}"
+            );
+        }
     }
 }

@@ -18,9 +18,15 @@ use crate::{Entry, Error};
 const REJECTED_CLASSES: [&str; 5] = ["01", "22", "23", "44", "45"];
 
 /// Errors of other classes that a row causes: row or packet too large, an invalid string, an
-/// incorrect value (two), a view's check option, no partition, a check constraint, and a failed
+/// incorrect value (two), a view's check option, a check constraint, and a failed
 /// conversion between character sets (two).
-const REJECTED_CODES: [u16; 10] = [1118, 1153, 1300, 1366, 1411, 1369, 1526, 3819, 3854, 3988];
+const REJECTED_CODES: [u16; 9] = [1118, 1153, 1300, 1366, 1411, 1369, 3819, 3854, 3988];
+
+/// How `MariaDB` reports an exhausted `AUTO_INCREMENT`.
+const AUTO_INCREMENT_EXHAUSTED: u16 = 167;
+
+/// `MySQL` repeats the largest `INT` or `INT UNSIGNED` instead, and reports a duplicate key.
+const LAST_KEYS: [&str; 2] = ["entry '2147483647' for key", "entry '4294967295' for key"];
 
 /// How the driver describes a request that it does not send.
 const PACKET_TOO_LARGE: &str = "larger than max_allowed_packet";
@@ -195,10 +201,11 @@ fn message(error: &mysql_async::Error) -> String {
 fn failure(error: &mysql_async::Error) -> Failure {
     let message = message(error);
     let is_about_row = if let mysql_async::Error::Server(error) = error {
-        REJECTED_CODES.contains(&error.code)
-            || REJECTED_CLASSES
-                .iter()
-                .any(|it| error.state.starts_with(it))
+        let is_exhausted = error.code == AUTO_INCREMENT_EXHAUSTED
+            || LAST_KEYS.iter().any(|text| message.contains(text));
+        let mut classes = REJECTED_CLASSES.iter();
+        let is_in_class = classes.any(|it| error.state.starts_with(it));
+        !is_exhausted && (is_in_class || REJECTED_CODES.contains(&error.code))
     } else {
         message.contains(PACKET_TOO_LARGE)
     };
@@ -223,6 +230,8 @@ mod tests {
             (1265, "01000", true),
             (1366, "HY000", true),
             (1406, "22001", true),
+            (167, "22003", false),
+            (1526, "HY000", false),
             (1045, "28000", false),
             (1114, "HY000", false),
             (1136, "21S01", false),
@@ -245,6 +254,16 @@ mod tests {
                 "{code}"
             );
         }
+    }
+
+    #[test]
+    fn an_exhausted_auto_increment_is_not_a_duplicate() {
+        let error = ServerError {
+            code: 1062,
+            message: "Duplicate entry '2147483647' for key 'r.PRIMARY'".to_owned(),
+            state: "23000".to_owned(),
+        };
+        assert!(matches!(failure(&error.into()), Failure::Retry(_)));
     }
 
     #[test]

@@ -29,6 +29,20 @@ const REJECTED_CLASSES: [&str; 7] = ["21", "22", "23", "27", "44", "54", "P0"];
 /// Reports a row that violates a security policy, with the code of a missing privilege.
 const ROW_SECURITY_ROUTINE: &str = "ExecWithCheckOptions";
 
+/// Errors of those classes that describe the database: a missing partition, and the stops that
+/// prevent a wraparound of transaction IDs. Routine names, unlike messages, are not translated.
+const RETRIED_ROUTINES: [&str; 3] = [
+    "ExecFindPartition",
+    "GetNewMultiXactId",
+    "GetNewTransactionId",
+];
+
+const SEQUENCE_EXHAUSTED: &str = "2200H";
+
+/// A syntax error and a name that is too long. The statement has been prepared before, so they come
+/// from the parser of a type such as `ltree` or `tsquery`.
+const REJECTED_CODES: [&str; 2] = ["42601", "42622"];
+
 /// The connector.
 #[derive(Clone)]
 pub(crate) struct PostgreSql {
@@ -267,7 +281,11 @@ fn failure(error: &tokio_postgres::Error) -> Failure {
 }
 
 fn is_about_row(code: &str, routine: Option<&str>) -> bool {
+    if code == SEQUENCE_EXHAUSTED || routine.is_some_and(|it| RETRIED_ROUTINES.contains(&it)) {
+        return false;
+    }
     REJECTED_CLASSES.iter().any(|class| code.starts_with(class))
+        || REJECTED_CODES.contains(&code)
         || routine == Some(ROW_SECURITY_ROUTINE)
 }
 
@@ -277,14 +295,18 @@ mod tests {
 
     #[test]
     fn only_errors_that_a_row_causes_reject_it() {
-        for code in ["22P02", "22021", "23505", "54000", "P0001"] {
+        for code in [
+            "22P02", "22021", "23505", "23514", "42601", "54000", "P0001",
+        ] {
             assert!(is_about_row(code, None), "{code}");
         }
         for code in [
-            "08006", "25006", "28P01", "40P01", "42P01", "42501", "53100", "57P01",
+            "08006", "2200H", "25006", "28P01", "40P01", "42P01", "42501", "53100", "57P01",
         ] {
             assert!(!is_about_row(code, None), "{code}");
         }
         assert!(is_about_row("42501", Some(ROW_SECURITY_ROUTINE)));
+        assert!(!is_about_row("23514", Some("ExecFindPartition")));
+        assert!(!is_about_row("54000", Some("GetNewTransactionId")));
     }
 }

@@ -2,6 +2,7 @@
 
 mod command;
 mod link;
+mod sentinel;
 mod stream;
 
 use core::num::NonZeroU8;
@@ -73,6 +74,7 @@ impl Settings for RedisSettings {
 pub(crate) struct Redis {
     dialer: Dialer,
     inflight: usize,
+    is_cluster: bool,
 }
 
 #[async_trait]
@@ -83,7 +85,8 @@ impl Connector for Redis {
     fn new(settings: RedisSettings) -> Result<Self, Error> {
         Ok(Self {
             inflight: settings.parameters.pool_size.get().into(),
-            dialer: Dialer::new(settings.parameters, &settings.ssl)?,
+            is_cluster: settings.parameters.redis_type == Topology::Cluster,
+            dialer: Dialer::new(&settings.parameters, &settings.ssl)?,
         })
     }
 
@@ -92,6 +95,6 @@ impl Connector for Redis {
     }
 
     async fn check(&self, link: &Link) -> Result<(), String> {
-        self.dialer.check(link).await
+        link.check().await
     }
 }

@@ -7,11 +7,14 @@ mod upload;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use md5::{Digest as _, Md5};
 use object_store::aws::{AwsAuthorizer, AwsCredential};
 use object_store::client::HttpRequest;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use reqwest::header::HeaderMap;
+use reqwest::header::{HeaderMap, HeaderValue};
 use reqwest::{Client, Method, Url};
 use serde::{Deserialize, Serialize};
 pub(crate) use upload::S3Action;
@@ -195,7 +198,7 @@ impl Session {
         &self,
         method: Method,
         url: Url,
-        headers: HeaderMap,
+        mut headers: HeaderMap,
         body: Bytes,
     ) -> Result<(), Refusal> {
         let Self { client, s3, .. } = self;
@@ -203,6 +206,11 @@ impl Session {
             code: String::new(),
             message,
         };
+        if method == Method::PUT {
+            // A bucket with Object Lock refuses an upload without a checksum.
+            let checksum = HeaderValue::try_from(STANDARD.encode(Md5::digest(&body)));
+            headers.insert("content-md5", checksum.expect("Base64 is ASCII"));
+        }
         let mut signed = HttpRequest::new(body.clone().into());
         *signed.uri_mut() = url
             .as_str()

@@ -36,6 +36,9 @@ const PREFETCH_KB: &str = "16384";
 /// How long the partitions of a killed node wait for it.
 const SESSION_TIMEOUT_MS: &str = "10000";
 
+/// How long it takes to notice a new partition.
+const METADATA_REFRESH_MS: &str = "10000";
+
 /// Connection errors, from which librdkafka recovers. The connector's health check reports them.
 const TRANSIENT: [Code; 4] = [
     Code::AllBrokersDown,
@@ -71,7 +74,7 @@ pub(crate) struct KafkaSource {
     value_encoding_mode: Encoding,
 }
 
-/// Where to start in a partition for which the group has no valid offset.
+/// Where a new consumer group starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum Start {
@@ -166,14 +169,13 @@ impl KafkaSource {
     fn config(&self, kafka: &Kafka, name: &str) -> ClientConfig {
         let group = self.group_id.clone().filter(|group| !group.is_empty());
         let millis = |interval: Interval| interval.0.as_millis().to_string();
-        let start = match self.offset_reset_policy {
-            Start::Latest => "latest",
-            Start::Earliest => "earliest",
-        };
         let mut config = kafka.config.clone();
         config
             .set("group.id", group.unwrap_or_else(|| format!("skein-{name}")))
-            .set("auto.offset.reset", start)
+            // This applies to a new partition and to an offset that retention has removed, where
+            // `latest` would skip records. `commit_start` positions a new group.
+            .set("auto.offset.reset", "earliest")
+            .set("topic.metadata.refresh.interval.ms", METADATA_REFRESH_MS)
             .set("enable.auto.offset.store", "false")
             .set(
                 "auto.commit.interval.ms",
@@ -253,8 +255,7 @@ impl KafkaSource {
     }
 }
 
-/// Checks the topic. With `latest`, commits the end of each partition that has no offset yet:
-/// otherwise a restart would skip what arrives before that partition's first commit.
+/// Checks the topic. With `latest`, commits the end of each partition if the group has no offset yet.
 fn commit_start(
     consumer: &Consumer,
     topic: &str,
@@ -273,14 +274,14 @@ fn commit_start(
     if start == Start::Earliest {
         return Ok(());
     }
-    for partition in consumer.committed_offsets(partitions, timeout)?.elements() {
-        if partition.offset() == Offset::Invalid {
-            let (_, end) = consumer.fetch_watermarks(topic, partition.partition(), timeout)?;
-            ends.add_partition_offset(topic, partition.partition(), Offset::Offset(end))?;
-        }
-    }
-    if ends.count() == 0 {
+    let committed = consumer.committed_offsets(partitions, timeout)?;
+    let committed = committed.elements();
+    if committed.is_empty() || committed.iter().any(|it| it.offset() != Offset::Invalid) {
         return Ok(());
+    }
+    for partition in committed {
+        let (_, end) = consumer.fetch_watermarks(topic, partition.partition(), timeout)?;
+        ends.add_partition_offset(topic, partition.partition(), Offset::Offset(end))?;
     }
     match consumer.commit(&ends, CommitMode::Sync) {
         // The group already has members, and only they may commit.
@@ -293,7 +294,9 @@ fn commit_start(
 
 #[cfg(test)]
 mod tests {
+    use rdkafka::consumer::BaseConsumer;
     use rdkafka::mocking::MockCluster;
+    use rdkafka::producer::{FutureProducer, FutureRecord};
     use serde_json::json;
     use tokio::sync::{Mutex, Notify};
 
@@ -350,5 +353,41 @@ mod tests {
                 (&b"2"[..], &json!(1))
             );
         }
+    }
+
+    /// The first record that a group with `offset` in partition 0 reads, if only `filled` has one.
+    async fn first_record(offset: i64, filled: i32) -> SourceMessage {
+        let cluster = MockCluster::new(1).unwrap();
+        cluster.create_topic("t", 2, 1).unwrap();
+        let settings = json!({"bootstrap_hosts": cluster.bootstrap_servers()});
+        let kafka: Kafka = connector(&settings).unwrap();
+        let source: KafkaSource = serde_json::from_value(json!({"topic": "t"})).unwrap();
+        let producer: FutureProducer = kafka.config.create().unwrap();
+        let record = FutureRecord::<(), _>::to("t")
+            .partition(filled)
+            .payload("kept");
+        producer.send(record, Duration::ZERO).await.unwrap();
+        let mut offsets = TopicPartitionList::new();
+        offsets
+            .add_partition_offset("t", 0, Offset::Offset(offset))
+            .unwrap();
+        let former: BaseConsumer = source.config(&kafka, "test").create().unwrap();
+        former.commit(&offsets, CommitMode::Sync).unwrap();
+        let session = kafka.connect(&Identity::default()).await.unwrap();
+        let inlet = Failing::default();
+        let run = source.run(&kafka, &session, &inlet);
+        let ended = tokio::time::timeout(Duration::from_secs(40), run).await;
+        assert_eq!(ended.expect("a record arrives").unwrap_err(), "disk full");
+        inlet.1.into_inner().remove(0)
+    }
+
+    #[tokio::test]
+    async fn an_offset_out_of_range_skips_no_record() {
+        assert_eq!(first_record(100, 0).await.payload, "kept");
+    }
+
+    #[tokio::test]
+    async fn a_partition_without_an_offset_is_read_from_its_start() {
+        assert_eq!(first_record(0, 1).await.payload, "kept");
     }
 }

@@ -25,9 +25,11 @@ const NAME_BYTES_MAX: usize = 255;
 /// Error codes that a document or the name of its collection causes: a bad value, a type mismatch,
 /// too deep, invalid BSON, a `$` field, an invalid `_id`, an empty or a dotted field name, no shard
 /// key, an invalid namespace, a view, failed validation, parallel arrays, too large, a duplicate,
-/// an invalid geometry, an index key too long, and an unsupported text language.
-const REJECTED_CODES: [i32; 18] = [
+/// an invalid geometry, an index key too long, an unsupported text language, and values that a 2d,
+/// a hashed or a text index cannot take.
+const REJECTED_CODES: [i32; 22] = [
     2, 14, 15, 22, 52, 53, 56, 57, 61, 73, 166, 121, 171, 10_334, 11_000, 16_755, 17_280, 17_262,
+    13_027, 13_068, 16_766, 17_261,
 ];
 
 const DUPLICATE_KEY: i32 = 11_000;

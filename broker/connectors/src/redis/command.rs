@@ -1,7 +1,7 @@
 //! The Redis action: one command per message.
 
 use async_trait::async_trait;
-use redis::{Cmd, Pipeline, RedisError, Value};
+use redis::{Cmd, Pipeline, RedisError, Value, cmd};
 use serde::{Deserialize, Serialize};
 use shard_rules::Output;
 use utoipa::ToSchema;
@@ -30,12 +30,26 @@ const STATEFUL: [&str; 13] = [
     "SYNC",
 ];
 
-/// Replies that no message causes.
-const RETRIED_TEXTS: [&str; 3] = [
-    "ERR unknown command",
-    "ERR wrong number of arguments",
+/// Parts of `ERR` replies that no message causes. Scripts report other errors with that code too.
+const RETRIED_TEXTS: [&str; 11] = [
+    "ACL failure in script",
+    "ERR Error compiling script",
+    "ERR Function not found",
     "ERR max number of clients",
+    "ERR unknown command",
+    "ERR unknown subcommand",
+    "ERR wrong number of arguments",
+    "MISCONF ",
+    "OOM command not allowed",
+    READ_ONLY,
+    "The user executing the script can't",
 ];
+
+/// Part of a replica's reply to a write.
+const READ_ONLY: &str = "READONLY You can't write";
+
+/// How long `WAIT` waits for replicas, in milliseconds.
+const WAIT_MS: u32 = 2000;
 
 /// The command that runs for each message.
 #[derive(Debug, Deserialize, Serialize, ToSchema)]
@@ -44,6 +58,9 @@ pub(crate) struct RedisParameters {
     /// The command name and its arguments. Each element stays one argument, except for the result of
     /// `map_to_redis_hset_args` in `HSET` and `HMSET`.
     command_template: Vec<Templated>,
+    /// Replicas that must confirm a batch (`WAIT`), so that a failover keeps it. Not in a cluster.
+    #[serde(default)]
+    min_replicas: u8,
 }
 
 impl Settings for RedisParameters {
@@ -57,6 +74,7 @@ pub(crate) struct RedisAction {
     /// Whether it sets fields of a hash, and lacks a word unless an array gives fields and values.
     takes_pairs: bool,
     inflight: usize,
+    min_replicas: u8,
 }
 
 #[async_trait]
@@ -66,7 +84,10 @@ impl Action for RedisAction {
     type Item = Cmd;
 
     fn new(parameters: RedisParameters, connector: &Redis) -> Result<Self, Error> {
-        let words = parameters.command_template;
+        let (words, min_replicas) = (parameters.command_template, parameters.min_replicas);
+        if min_replicas > 0 && connector.is_cluster {
+            return Err(Error::new("min_replicas", "must be 0 in a cluster"));
+        }
         let name = words.first().map(|it| it.source().to_ascii_uppercase());
         let problem = match name.as_deref() {
             None | Some("") => "expected a command",
@@ -80,6 +101,7 @@ impl Action for RedisAction {
                     takes_pairs: matches!(name, "HSET" | "HMSET") && words.len() % 2 == 1,
                     words,
                     inflight: connector.inflight,
+                    min_replicas,
                 });
             }
         };
@@ -115,6 +137,8 @@ impl Action for RedisAction {
     async fn send(&self, link: &Link, commands: &[Cmd]) -> Result<(), Failure> {
         let mut results = Vec::with_capacity(commands.len());
         if let Link::Server { connection, .. } = link {
+            // Without this, each retry would run the commands again while a replica is missing.
+            self.check_replication(link).await.map_err(Failure::Retry)?;
             let mut pipeline = Pipeline::with_capacity(commands.len());
             for command in commands {
                 pipeline.add_command(command.clone());
@@ -124,6 +148,14 @@ impl Action for RedisAction {
             let replies: Vec<Value> = replies.map_err(|error| Failure::Retry(message(&error)))?;
             let result = |reply: Value| reply.extract_error().map(drop).map_err(|it| failure(&it));
             results.extend(replies.into_iter().map(result));
+            for result in &results {
+                if let Err(Failure::Retry(reply)) = result
+                    && reply.contains(READ_ONLY)
+                {
+                    link.demote(reply);
+                }
+            }
+            self.check_replication(link).await.map_err(Failure::Retry)?;
         } else {
             // A pipeline cannot span slots, and concurrent commands could be reordered.
             for command in commands {
@@ -138,6 +170,28 @@ impl Action for RedisAction {
         } else {
             Err(Failure::Each(results))
         }
+    }
+}
+
+impl RedisAction {
+    /// Checks that the server is still the master, and that enough replicas have all earlier writes.
+    async fn check_replication(&self, link: &Link) -> Result<(), String> {
+        link.check_master()?;
+        let needed = self.min_replicas;
+        if needed == 0 {
+            return Ok(());
+        }
+        let count = link
+            .query::<u32>(cmd("WAIT").arg(needed).arg(WAIT_MS))
+            .await;
+        // A replica refuses `WAIT`.
+        let count = count
+            .map_err(|it| message(&it))
+            .inspect_err(|it| link.demote(it))?;
+        if count < u32::from(needed) {
+            return Err(format!("only {count} of {needed} replicas have confirmed"));
+        }
+        Ok(())
     }
 }
 
@@ -160,7 +214,7 @@ fn failure(error: &RedisError) -> Failure {
     let message = message(error);
     match error.code() {
         Some("WRONGTYPE" | "CROSSSLOT") => Failure::Rejected(message),
-        Some("ERR") if !RETRIED_TEXTS.iter().any(|text| message.starts_with(text)) => {
+        Some("ERR") if !RETRIED_TEXTS.iter().any(|text| message.contains(text)) => {
             Failure::Rejected(message)
         }
         _ => Failure::Retry(message),
@@ -226,6 +280,8 @@ mod tests {
             ("WRONGTYPE Operation against a key", true),
             ("ERR value is not an integer or out of range", true),
             ("ERR unknown command 'PUSH'", false),
+            ("ERR The user executing the script can't run this", false),
+            ("ERR ACL failure in script: No permissions", false),
             ("LOADING Redis is loading the dataset in memory", false),
             ("NOPERM this user has no permissions", false),
             ("OOM command not allowed", false),

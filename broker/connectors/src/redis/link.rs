@@ -1,50 +1,64 @@
 //! Connections to Redis.
 
 use core::time::Duration;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use redis::aio::MultiplexedConnection;
 use redis::cluster::ClusterClient;
 use redis::cluster_async::ClusterConnection;
 use redis::{
     AsyncConnectionConfig, ClientTlsConfig, Cmd, ConnectionAddr, FromRedisValue,
-    RedisConnectionInfo, RedisError, RedisResult, TlsCertificates, cmd,
+    RedisConnectionInfo, RedisError, RedisResult, TlsCertificates, Value, cmd,
 };
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use super::sentinel::Sentinels;
 use super::{Deployment, Topology};
 use crate::Error;
-use crate::servers::{address, servers};
+use crate::servers::servers;
 use crate::setting::{Pem, Secret, Tls, Verify};
 
 /// How long one sentinel or cluster node may take before the next is asked.
-const NODE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Redirects and retries of one command in a cluster.
 const CLUSTER_RETRIES_MAX: u32 = 3;
 
-type Address = (String, u16);
+pub(super) type Address = (String, u16);
 
 /// Opens connections.
 pub(super) struct Dialer {
-    deployment: Deployment,
-    addresses: Vec<Address>,
+    target: Target,
+    login: Login,
+    database: u16,
+}
+
+enum Target {
+    Single(Address),
+    Sentinel(Sentinels),
+    Cluster(Box<ClusterClient>),
+}
+
+/// TLS settings and credentials.
+#[derive(Clone)]
+pub(super) struct Login {
     tls: Option<TlsConnector>,
-    cluster: Option<ClusterClient>,
+    name: Option<String>,
+    password: Option<Secret>,
 }
 
 /// A connection, which concurrent users share.
 pub(crate) enum Link {
     Server {
         connection: MultiplexedConnection,
-        address: Address,
-        /// Owns the socket, and ends when it is dropped.
-        _driver: JoinSet<()>,
+        /// Why the server is no longer the master.
+        demoted: Arc<OnceLock<String>>,
+        /// They own the socket and watch Sentinel, and end when they are dropped.
+        tasks: JoinSet<()>,
     },
     Cluster(ClusterConnection),
 }
@@ -56,10 +70,33 @@ impl Link {
             Self::Cluster(connection) => command.query_async(&mut connection.clone()).await,
         }
     }
+
+    /// Records the `reply` that shows the server to be a replica.
+    pub(super) fn demote(&self, reply: &str) {
+        if let Self::Server { demoted, .. } = self {
+            demoted.get_or_init(|| reply.to_owned());
+        }
+    }
+
+    /// Fails once a failover is known. A new connection may then reach the new master.
+    pub(super) fn check_master(&self) -> Result<(), String> {
+        match self {
+            Self::Server { demoted, .. } => demoted.get().cloned().map_or(Ok(()), Err),
+            Self::Cluster(_) => Ok(()),
+        }
+    }
+
+    pub(super) async fn check(&self) -> Result<(), String> {
+        self.check_master()?;
+        match self.query::<()>(&cmd("PING")).await {
+            Err(error) if error.code() != Some("NOPERM") => Err(message(&error)),
+            _ => Ok(()),
+        }
+    }
 }
 
 impl Dialer {
-    pub(super) fn new(deployment: Deployment, ssl: &Tls) -> Result<Self, Error> {
+    pub(super) fn new(deployment: &Deployment, ssl: &Tls) -> Result<Self, Error> {
         let missing = |key| Error::new(key, "required for this `redis_type`");
         let (key, list, port) = match deployment.redis_type {
             Topology::Single => ("parameters.server", &deployment.server, 6379),
@@ -73,99 +110,79 @@ impl Dialer {
         if deployment.redis_type == Topology::Single && addresses.len() > 1 {
             return Err(Error::new(key, "expected one address"));
         }
-        let tls = ssl.client_if_enabled()?.map(|it| Arc::new(it).into());
-        let is_cluster = deployment.redis_type == Topology::Cluster;
-        let cluster = is_cluster.then(|| cluster(&deployment, &addresses, ssl));
+        let tls: Option<TlsConnector> = ssl.client_if_enabled()?.map(|it| Arc::new(it).into());
+        let login = |name: &Option<String>, password: &Option<Secret>| Login {
+            tls: tls.clone(),
+            name: name.clone().filter(|name| !name.is_empty()),
+            password: password.clone(),
+        };
+        let target = match deployment.redis_type {
+            Topology::Single => Target::Single(addresses[0].clone()),
+            Topology::Sentinel => Target::Sentinel(Sentinels {
+                addresses,
+                login: login(&deployment.sentinel_username, &deployment.sentinel_password),
+                master_name: deployment.sentinel.clone().unwrap_or_default(),
+            }),
+            Topology::Cluster => Target::Cluster(Box::new(cluster(deployment, &addresses, ssl)?)),
+        };
         Ok(Self {
-            cluster: cluster.transpose()?,
-            deployment,
-            addresses,
-            tls,
+            target,
+            login: login(&deployment.username, &deployment.password),
+            database: deployment.database,
         })
     }
 
     pub(super) async fn open(&self) -> Result<Link, String> {
-        if let Some(cluster) = &self.cluster {
-            let connection = cluster.get_async_connection().await;
-            return connection.map(Link::Cluster).map_err(|it| message(&it));
-        }
-        let it = &self.deployment;
-        let address = match it.redis_type {
-            Topology::Sentinel => self.master().await?,
-            Topology::Single | Topology::Cluster => self.addresses[0].clone(),
-        };
-        let opened = async {
-            let link = self
-                .dial(address, it.username.as_deref(), it.password.as_ref())
-                .await?;
-            if it.database != 0 {
-                link.query::<()>(cmd("SELECT").arg(it.database)).await?;
+        match &self.target {
+            Target::Single(address) => self.open_server(address).await.map_err(|it| message(&it)),
+            Target::Sentinel(sentinels) => self.open_master(sentinels.clone()).await,
+            Target::Cluster(cluster) => {
+                let connection = cluster.get_async_connection().await;
+                connection.map(Link::Cluster).map_err(|it| message(&it))
             }
-            Ok(link)
-        };
-        opened.await.map_err(|error| message(&error))
+        }
     }
 
-    pub(super) async fn check(&self, link: &Link) -> Result<(), String> {
-        match link.query::<()>(&cmd("PING")).await {
-            Err(error) if error.code() != Some("NOPERM") => return Err(message(&error)),
-            _ => {}
+    async fn open_server(&self, address: &Address) -> RedisResult<Link> {
+        let link = self.login.dial(address).await?;
+        if self.database != 0 {
+            link.query::<()>(cmd("SELECT").arg(self.database)).await?;
         }
-        // While no sentinel answers, the known master stays in use.
-        if let Link::Server { address, .. } = link
-            && self.deployment.redis_type == Topology::Sentinel
-            && self.master().await.is_ok_and(|master| master != *address)
-        {
-            return Err("Sentinel names another master".to_owned());
-        }
-        Ok(())
+        Ok(link)
     }
 
-    async fn master(&self) -> Result<Address, String> {
-        let it = &self.deployment;
-        let mut question = cmd("SENTINEL");
-        question.arg("get-master-addr-by-name").arg(&it.sentinel);
-        let (name, password) = (
-            it.sentinel_username.as_deref(),
-            it.sentinel_password.as_ref(),
-        );
-        let mut problems = Vec::new();
-        for sentinel in &self.addresses {
-            let answer = timeout(NODE_TIMEOUT, async {
-                let link = self.dial(sentinel.clone(), name, password).await?;
-                link.query::<Option<Address>>(&question).await
+    async fn open_master(&self, sentinels: Sentinels) -> Result<Link, String> {
+        let (master, sentinel) = sentinels.master().await?;
+        let mut link = self.open_server(&master).await.map_err(|it| message(&it))?;
+        // A sentinel can be out of date. A user who may not ask for the role has to trust it.
+        let role = link.query::<Vec<Value>>(&cmd("ROLE")).await;
+        if matches!(role.as_deref(), Ok([Value::BulkString(role), ..]) if role != b"master") {
+            return Err("Sentinel names a READONLY replica as the master".to_owned());
+        }
+        if let Link::Server { demoted, tasks, .. } = &mut link {
+            let demoted = Arc::clone(demoted);
+            tasks.spawn(async move {
+                sentinels.failover(&master, sentinel).await;
+                _ = demoted.set("Sentinel names another master".to_owned());
             });
-            let problem = match answer.await {
-                Ok(Ok(Some(master))) => return Ok(master),
-                Ok(Ok(None)) => "no master has this name".to_owned(),
-                Ok(Err(error)) => message(&error),
-                Err(_) => "timed out".to_owned(),
-            };
-            problems.push(format!(
-                "sentinel {}: {problem}",
-                address(&sentinel.0, sentinel.1)
-            ));
         }
-        Err(problems.join("; "))
+        Ok(link)
     }
+}
 
+impl Login {
     /// The library's own login would hide the server's message, and its TLS has fewer settings.
-    async fn dial(
-        &self,
-        address: Address,
-        name: Option<&str>,
-        password: Option<&Secret>,
-    ) -> RedisResult<Link> {
+    pub(super) async fn dial(&self, address: &Address) -> RedisResult<Link> {
         let stream = TcpStream::connect((address.0.as_str(), address.1)).await?;
         stream.set_nodelay(true)?;
         let link = if let Some(tls) = &self.tls {
             let host = ServerName::try_from(address.0.clone()).map_err(std::io::Error::other)?;
-            multiplexed(Box::pin(tls.connect(host, stream)).await?, address).await?
+            multiplexed(Box::pin(tls.connect(host, stream)).await?).await?
         } else {
-            multiplexed(stream, address).await?
+            multiplexed(stream).await?
         };
-        let password = password.map_or("", Secret::expose);
-        let name = name.filter(|name| !name.is_empty());
+        let password = self.password.as_ref().map_or("", Secret::expose);
+        let name = self.name.as_deref();
         if name.is_some() || !password.is_empty() {
             link.query::<()>(cmd("AUTH").arg(name).arg(password))
                 .await?;
@@ -176,7 +193,6 @@ impl Dialer {
 
 async fn multiplexed(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    address: Address,
 ) -> RedisResult<Link> {
     let info = RedisConnectionInfo::default().set_skip_set_lib_name();
     let config = AsyncConnectionConfig::new().set_response_timeout(None);
@@ -184,12 +200,12 @@ async fn multiplexed(
         &info, stream, config,
     ));
     let (connection, socket) = opened.await?;
-    let mut driver = JoinSet::new();
-    driver.spawn(socket);
+    let mut tasks = JoinSet::new();
+    tasks.spawn(socket);
     Ok(Link::Server {
         connection,
-        address,
-        _driver: driver,
+        demoted: Arc::default(),
+        tasks,
     })
 }
 

@@ -111,6 +111,7 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     async fn query(&self, command: &Cmd) -> Result<Value, String> {
+        self.link.check_master()?;
         let reply = timeout(REPLY_TIMEOUT, self.link.query::<Value>(command)).await;
         let reply = reply.map_err(|_| "timed out while waiting for a reply")?;
         reply
