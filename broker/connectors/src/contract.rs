@@ -6,11 +6,14 @@
 
 use core::convert::Infallible;
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use shard_rules::Output;
+use tokio::sync::watch;
 use utoipa::ToSchema;
 
 use crate::{Entry, Error, SourceMessage};
@@ -55,13 +58,18 @@ pub trait Connector: Sized + Send + Sync + 'static {
 }
 
 /// Who connects: the parts of a client ID or an object name.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct Identity {
     /// The name of this node.
     pub node: String,
     /// The name of the connector, without its type.
     pub connector: String,
+    /// The sources of the connector, whether they run or not. `None` in a probe.
+    pub sources: Option<watch::Receiver<SourceSettings>>,
 }
+
+/// The settings of sources by name, as the API shows them.
+pub type SourceSettings = BTreeMap<String, Value>;
 
 /// The connection of the connector `C`.
 pub type Connection<C> = <C as Connector>::Connection;

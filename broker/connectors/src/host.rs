@@ -69,6 +69,8 @@ pub struct Rejection {
 pub struct SourceMessage {
     /// The column `payload`.
     pub payload: Bytes,
+    /// The properties of an MQTT 5.0 message, encoded as in a PUBLISH: the column `pub_props`.
+    pub properties: Bytes,
     /// The other columns, such as `topic` and `offset`. Rules see those that `shard_rules::EventKind::Source` lists.
     pub columns: Map<String, Value>,
 }

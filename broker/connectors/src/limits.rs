@@ -100,3 +100,8 @@ pub const MQTT_PACKET_BYTES_MAX: u32 = 16 << 20;
 ///
 /// Full: the connection takes no more messages until they have left.
 pub const MQTT_PENDING_BYTES_MAX: usize = 1 << 20;
+
+/// Bytes of unacknowledged messages on an MQTT connection that sources share with actions.
+///
+/// Full: further messages of QoS 0 are dropped. At twice as much, the connection stands still.
+pub const MQTT_INBOX_BYTES_MAX: usize = 8 << 20;

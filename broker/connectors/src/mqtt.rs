@@ -1,7 +1,10 @@
 //! The MQTT connector: a client of a remote broker, over TCP, TLS, WebSocket or QUIC.
 
+mod identity;
+mod inbox;
 mod link;
 mod publisher;
+mod session;
 mod subscriber;
 mod transport;
 
@@ -11,11 +14,12 @@ use std::hash::RandomState;
 
 use async_trait::async_trait;
 use futures_util::future::try_join_all;
+use identity::{NodeIds, WillSettings, check_id, check_ids};
 use link::Link;
 pub(crate) use publisher::Publisher;
-use publisher::Sender;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use session::{Session, Sharing};
 pub(crate) use subscriber::Subscriber;
 use transport::Transport;
 use utoipa::ToSchema;
@@ -42,8 +46,14 @@ pub(crate) struct MqttSettings {
     username: Option<String>,
     /// Password.
     password: Option<Secret>,
-    /// The start of all client IDs. Default: `skein`.
+    /// The exact client ID. Actions and sources then share one connection. Not for a cluster.
+    clientid: Option<String>,
+    /// Exact client IDs for each node of a cluster. Sources use the first connection.
+    #[serde(default)]
+    static_clientids: Vec<NodeIds>,
+    /// The start of generated client IDs. Default: `skein`.
     clientid_prefix: Option<String>,
+    will: Option<WillSettings>,
     /// Start sources with a clean session. If false, the remote broker queues during an outage.
     #[serde(default = "yes")]
     clean_start: bool,
@@ -56,7 +66,7 @@ pub(crate) struct MqttSettings {
     /// Time limit for opening a connection.
     #[serde(default = "seconds::<10>")]
     connect_timeout: Interval,
-    /// Number of connections that actions publish on. Each source has one more.
+    /// Number of connections that actions publish on, unless the client IDs are exact.
     #[serde(default = "count::<8>")]
     pool_size: u16,
     /// Maximum number of unacknowledged messages that each connection sends.
@@ -105,7 +115,24 @@ pub(crate) struct Mqtt {
 /// The connections that actions publish on.
 pub(crate) struct Pool {
     node: String,
-    senders: Vec<Sender>,
+    /// At least one. The first has the will, and the sources that share a connection.
+    sessions: Vec<Session>,
+}
+
+impl Pool {
+    /// The broker applies No Local only to what the subscribing connection has published.
+    fn publishers(&self) -> &[Session] {
+        let no_local = self.sessions[0]
+            .inbox
+            .borrow()
+            .subscriptions()
+            .any(|it| it.no_local);
+        if no_local {
+            &self.sessions[..1]
+        } else {
+            &self.sessions
+        }
+    }
 }
 
 #[async_trait]
@@ -113,7 +140,7 @@ impl Connector for Mqtt {
     type Settings = MqttSettings;
     type Connection = Pool;
 
-    fn new(settings: MqttSettings) -> Result<Self, Error> {
+    fn new(mut settings: MqttSettings) -> Result<Self, Error> {
         let require =
             |holds: bool, key, message| holds.then_some(()).ok_or(Error::new(key, message));
         let pool_size = usize::from(settings.pool_size);
@@ -133,6 +160,18 @@ impl Connector for Mqtt {
             "keepalive",
             "must be from 1s to 65535s",
         )?;
+        settings.clientid.take_if(|id| id.is_empty());
+        if let Some(id) = &settings.clientid {
+            let is_alone = settings.static_clientids.is_empty();
+            require(
+                is_alone,
+                "clientid",
+                "cannot be combined with `static_clientids`",
+            )?;
+            check_id(id).map_err(|why| Error::new("clientid", why))?;
+        }
+        check_ids(&settings.static_clientids).map_err(|why| Error::new("static_clientids", why))?;
+        settings.will.as_ref().map(WillSettings::will).transpose()?;
         let connector = Self {
             transport: Transport::new(&settings.server, &settings.ssl)?,
             settings,
@@ -146,30 +185,83 @@ impl Connector for Mqtt {
     }
 
     async fn connect(&self, identity: &Identity) -> Result<Pool, String> {
-        let open = async |_| {
-            let link = self.open(&identity.connector, None).await?;
-            Ok::<_, String>(Sender::spawn(link))
-        };
+        let client_ids = self.pool_ids(identity)?;
+        let open = |(index, id)| self.open_session(id, index == 0, identity);
         Ok(Pool {
             node: identity.node.clone(),
-            senders: try_join_all((0..self.settings.pool_size).map(open)).await?,
+            sessions: try_join_all(client_ids.into_iter().enumerate().map(open)).await?,
         })
     }
 
     /// Each connection watches itself with the keep alive.
     async fn check(&self, pool: &Pool) -> Result<(), String> {
-        pool.senders.iter().try_for_each(Sender::check)
+        pool.sessions.iter().try_for_each(Session::check)
     }
 }
 
 impl Mqtt {
-    /// Connects as `name`. With a `node`, it resumes that node's session; otherwise it starts clean.
-    async fn open(&self, name: &str, node: Option<&str>) -> Result<Link, String> {
-        let client_id = self.client_id(name, node);
-        let connect = self.connect_packet(&client_id, node.is_none());
+    const fn has_exact_ids(&self) -> bool {
+        self.settings.clientid.is_some() || !self.settings.static_clientids.is_empty()
+    }
+
+    /// The client IDs of the pool: at least one.
+    fn pool_ids(&self, identity: &Identity) -> Result<Vec<String>, String> {
+        let (settings, node) = (&self.settings, &identity.node);
+        if !self.has_exact_ids() {
+            let generate = |_| self.client_id(&identity.connector, None);
+            return Ok((0..settings.pool_size).map(generate).collect());
+        }
+        let own = settings
+            .static_clientids
+            .iter()
+            .filter(|it| it.node == *node);
+        let ids: Vec<_> = own
+            .flat_map(|it| &it.ids)
+            .chain(&settings.clientid)
+            .cloned()
+            .collect();
+        if ids.is_empty() {
+            return Err(format!(
+                "`static_clientids` has no ID for the node `{node}`"
+            ));
+        }
+        Ok(ids)
+    }
+
+    async fn open_session(
+        &self,
+        client_id: String,
+        is_first: bool,
+        identity: &Identity,
+    ) -> Result<Session, String> {
+        let takes_all = is_first && self.has_exact_ids();
+        let sharing = Sharing {
+            sources: identity.sources.clone().filter(|_| is_first),
+            takes_all,
+            is_persistent: takes_all && !self.settings.clean_start,
+        };
+        // The end of a probe is not the end of the bridge.
+        let will = self
+            .settings
+            .will
+            .as_ref()
+            .filter(|_| sharing.sources.is_some());
+        let connect = Connect {
+            will: will.and_then(|it| it.will().ok()),
+            ..self.connect_packet(&client_id, !sharing.is_persistent)
+        };
+        let mut link = self.open(&connect).await?;
+        if let Some(online) = will.and_then(WillSettings::online) {
+            let sent = link.write(|client, now, out| client.publish(&online, now, out));
+            sent.map_err(|error| format!("cannot publish `will.online_payload`: {error}"))?;
+        }
+        Ok(Session::spawn(link, sharing))
+    }
+
+    async fn open(&self, connect: &Connect<'_>) -> Result<Link, String> {
         let link = Box::pin(Link::open(
             &self.transport,
-            &connect,
+            connect,
             self.settings.max_inflight,
         ));
         let limit = self.settings.connect_timeout;
@@ -256,6 +348,15 @@ mod tests {
             (json!({"server": "mqtt://h/path"}), "server: "),
             (json!({"server": "ws://h/a b"}), "server: "),
             (json!({"server": "h", "keepalive": "0s"}), "keepalive: "),
+            (json!({"server": "h", "clientid": "a\0"}), "clientid: "),
+            (
+                json!({"server": "h", "will": {"topic": "#"}}),
+                "will.topic: ",
+            ),
+            (
+                json!({"server": "h", "static_clientids": [{"node": "n", "ids": ["a", "a"]}]}),
+                "static_clientids: ",
+            ),
             (
                 json!({"server": "h", "password": "p"}),
                 "invalid credentials",
@@ -264,5 +365,19 @@ mod tests {
             let error = connector::<Mqtt>(&settings).err().unwrap().to_string();
             assert!(error.starts_with(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn a_node_connects_only_with_its_own_static_client_ids() {
+        let ids = json!([{"node": "a", "ids": ["1", "2"]}, {"node": "b", "ids": ["3"]}]);
+        let mqtt: Mqtt = connector(&json!({"server": "h", "static_clientids": ids})).unwrap();
+        let of = |node: &str| {
+            mqtt.pool_ids(&Identity {
+                node: node.to_owned(),
+                ..Identity::default()
+            })
+        };
+        assert_eq!(of("a").unwrap(), ["1", "2"]);
+        assert!(of("c").unwrap_err().contains("no ID for the node `c`"));
     }
 }

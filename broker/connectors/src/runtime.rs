@@ -85,6 +85,9 @@ impl Bridges {
                     unit
                 }
             };
+            if key.0 == Role::Connector {
+                unit.line().set_sources(&plan);
+            }
             running.units.insert(key, unit);
         }
         running.plan = plan;
@@ -129,6 +132,7 @@ impl Bridges {
         let identity = Identity {
             node: self.node.clone(),
             connector: probe.connector.header.name().to_owned(),
+            sources: None,
         };
         let checks = async move {
             let connection = connector::open(&probe.connector, &identity).await?;

@@ -73,7 +73,14 @@ impl Input {
                     lineage,
                 )
             }
-            Self::Source(source, SourceMessage { payload, columns }) => {
+            Self::Source(
+                source,
+                SourceMessage {
+                    payload,
+                    properties,
+                    columns,
+                },
+            ) => {
                 let topic = columns.get("topic").and_then(Value::as_str);
                 let texts: Vec<_> = columns.values().map(Value::to_string).collect();
                 let named = columns.keys().zip(&texts);
@@ -83,6 +90,7 @@ impl Input {
                     source,
                     id: u128::from(now / 1_000_000) << 80 | u128::from(now % 1_000_000) << 60,
                     payload,
+                    properties,
                     columns: &columns,
                 };
                 act(&event, topic.unwrap_or_default(), Lineage::root(true))

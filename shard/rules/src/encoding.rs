@@ -7,16 +7,17 @@
 //! | number | LEB128 |
 //! | part | its length as a number, then its bytes |
 //! | value | a tag, then a zigzag number, 8 bytes of a float, a part, or a count and the content |
-//! | output | the version, the original's user properties as a part, a map |
-//! | event | the version, the kind, the columns and the user properties as parts, the payload |
+//! | output | the version, the original's properties as a part, a map |
+//! | event | the version, the kind, the columns and the properties as parts, the payload |
 //!
 //! The kind is its position in [`EventKind::ALL`]. Each column is its name and its value, both as
-//! parts. The payload of a message is not among them.
+//! parts. The payload of a message is not among them. Properties are encoded as in a PUBLISH; before
+//! 0.3.0, only user properties were written.
 
 use crate::buffer::Buffer;
 use crate::context::Context;
 use crate::error::Result;
-use crate::input::{Column, read, user_properties};
+use crate::input::{Column, original, read};
 use crate::limits::VALUE_DEPTH_MAX;
 use crate::value::Entry;
 use crate::{EvalError, EventKind, Value};
@@ -40,12 +41,12 @@ type Bytes<'c, 'a> = Buffer<'c, 'a, u8>;
 pub(crate) fn encode_output<'a>(cx: &Context<'a>, value: &Value<'_>) -> Result<&'a [u8]> {
     let mut out = Buffer::new(cx);
     out.push(VERSION)?;
-    write_part(&mut out, user_properties(cx)?)?;
+    write_part(&mut out, original(cx)?)?;
     write_value(&mut out, value, 0)?;
     Ok(out.finish())
 }
 
-/// The user properties and the encoded value of an output.
+/// The properties and the encoded value of an output.
 pub(crate) fn split_output(mut encoded: &[u8]) -> Result<(&[u8], &[u8])> {
     match encoded.split_off_first() {
         Some(&VERSION) => Ok((part(&mut encoded).ok_or(MALFORMED)?, encoded)),
@@ -78,7 +79,7 @@ pub(crate) fn encode_event<'a>(cx: &Context<'a>) -> Result<&'a [u8]> {
     let mut out = Buffer::new(cx);
     out.extend(&[VERSION, kind as u8])?;
     write_part(&mut out, columns.finish())?;
-    write_part(&mut out, user_properties(cx)?)?;
+    write_part(&mut out, original(cx)?)?;
     out.extend(payload.unwrap_or_default())?;
     Ok(out.finish())
 }

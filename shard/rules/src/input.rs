@@ -14,7 +14,7 @@ use std::sync::Arc;
 pub(crate) use column::Column;
 pub use event::{Alarm, Client, Connection, Delivery, Event, Message};
 pub use kind::{EventKind, EventSet};
-pub(crate) use properties::{Forwarded, forwarded, user_properties};
+pub(crate) use properties::{Forwarded, forwarded, interval, original};
 pub(crate) use read::read;
 pub(crate) use sample::with_properties;
 

@@ -6,13 +6,13 @@ use wire_message::{Qos, TopicRef, check_text};
 use crate::buffer::Buffer;
 use crate::error::Result;
 use crate::functions::boolean;
-use crate::input::{Forwarded, forwarded, user_properties};
+use crate::input::{Forwarded, forwarded, interval, original};
 use crate::path::Cursor;
 use crate::suggest::{hint, nearest};
 use crate::template::text_of;
-use crate::{EvalError, Output, Template, Value};
+use crate::{EvalError, EventKind, Output, Template, Value};
 
-const EXPIRY: &str = "Message-Expiry-Interval";
+const EXPIRY: &str = Forwarded::Expiry.name();
 
 /// The template for the user properties of the original message, whether selected or not.
 const ORIGINAL_USER_PROPERTIES: &str = "${pub_props.'User-Property'}";
@@ -69,6 +69,7 @@ pub struct Republish {
     user_properties: Option<Template>,
     expiry: Option<Template>,
     properties: Vec<(Forwarded, Template)>,
+    forwards: bool,
 }
 
 /// A message to publish.
@@ -116,6 +117,7 @@ impl Republish {
                 .transpose()?,
             expiry: None,
             properties: Vec::new(),
+            forwards: false,
         };
         for (at, &(name, source)) in settings.mqtt_properties.iter().enumerate() {
             let setting = "mqtt_properties";
@@ -144,6 +146,15 @@ impl Republish {
         Ok(action)
     }
 
+    /// Copies those properties of the original message that have no template.
+    ///
+    /// That is always done for the message of a source.
+    #[must_use]
+    pub const fn forwarding(mut self) -> Self {
+        self.forwards = true;
+        self
+    }
+
     /// The message for `output`.
     ///
     /// # Errors
@@ -157,35 +168,63 @@ impl Republish {
                 write_property(&mut properties, *property, &[text_of(output, value)?])?;
             }
         }
-        self.write_user_properties(&mut properties, output)?;
-        let interval = self.expiry.as_ref().map(|template| template.value(output));
+        let payload = self.payload.render(output)?;
+        let forwards = self.forwards || output.context.event.kind() == EventKind::Source;
+        let mut expiry_interval_s = None;
+        if forwards {
+            expiry_interval_s = self.forward(&mut properties, payload)?;
+        }
+        if let Some(template) = &self.expiry {
+            expiry_interval_s = expiry(template.value(output)?)?;
+        }
+        self.write_user_properties(&mut properties, output, forwards)?;
         Ok(Republished {
             topic: TopicRef::from_bytes(self.topic.render(output)?)?,
-            payload: self.payload.render(output)?,
+            payload,
             qos: qos(self.qos.value(output)?)?,
             retain: retain(self.retain.value(output)?)?,
             properties: properties.finish(),
-            expiry_interval_s: expiry(interval.transpose()?.unwrap_or_default())?,
+            expiry_interval_s,
         })
+    }
+
+    /// Copies the original's single properties that have no template, and returns its expiry interval.
+    fn forward(&self, out: &mut Buffer<'_, '_, u8>, payload: &[u8]) -> Result<Option<u32>> {
+        let mut expiry_interval_s = None;
+        for (property, _, value) in forwarded(original(out.context)?) {
+            match property {
+                Forwarded::User => {}
+                Forwarded::Expiry => expiry_interval_s = interval(value),
+                _ if self.properties.iter().any(|one| one.0 == property) => {}
+                // A template may have changed the payload, and a broker may check the indicator.
+                Forwarded::PayloadFormat if value == [1] && str::from_utf8(payload).is_err() => {}
+                Forwarded::PayloadFormat => out.extend(&[property as u8, value[0]])?,
+                _ => write_property(out, property, &[value])?,
+            }
+        }
+        Ok(expiry_interval_s)
     }
 
     fn write_user_properties<'a>(
         &'a self,
         out: &mut Buffer<'_, 'a, u8>,
         output: &Output<'a>,
+        forwards: bool,
     ) -> Result<()> {
         let cx = output.context;
         let mut write = |key: &[u8], value| {
             cx.step(1)?;
             write_property(out, Forwarded::User, &[key, text_of(output, value)?])
         };
-        let Some(template) = &self.user_properties else {
-            return forwarded(user_properties(cx)?)
+        let given = self.user_properties.as_ref().map(|it| it.value(output));
+        let Some(given) = given.transpose()?.filter(|it| it.is_defined() || !forwards) else {
+            return forwarded(original(cx)?)
+                .filter(|one| one.0 == Forwarded::User)
                 .try_for_each(|(_, key, value)| write(key, value.into()));
         };
         let problem = "expected a map, or an array of maps with `key` and `value`";
         let invalid = || EvalError::invalid("user_properties", problem);
-        match Cursor::Value(template.value(output)?).open(cx)?.value(cx)? {
+        match Cursor::Value(given).open(cx)?.value(cx)? {
             Value::Undefined | Value::Null | Value::String(b"") => Ok(()),
             Value::Map(entries) => entries
                 .iter()
@@ -254,7 +293,7 @@ fn check(property: Forwarded, bytes: &[u8]) -> Result<u16> {
         Forwarded::ContentType | Forwarded::User => {
             (check_text(bytes).is_ok(), "not a valid MQTT string")
         }
-        Forwarded::CorrelationData => return Ok(length),
+        Forwarded::CorrelationData | Forwarded::Expiry => return Ok(length),
     };
     is_valid.then_some(length).ok_or(invalid(problem))
 }

@@ -250,7 +250,7 @@ impl<'a> Output<'a> {
         self.context.to_json(&self.value)
     }
 
-    /// The output and the original's user properties in a stable binary encoding that keeps all
+    /// The output and the original's properties in a stable binary encoding that keeps all
     /// types, for [`Scratch::restore`]. The first byte is the version.
     ///
     /// # Errors

@@ -20,11 +20,42 @@ const VERSION_1: &[u8] = b"\x01\x07\x26\0\x01k\0\x01v\x08\x05\
     \xff\xff\xff\x03\
     \x03map\x08\x01\x01k\x06\x01v";
 
-/// A content type, then a user property.
+/// It has one user property.
 const ORIGINAL: Message<'_> = Message {
-    properties: b"\x03\0\x01c\x26\0\x01k\0\x01v",
+    properties: b"\x26\0\x01k\0\x01v",
     ..message(b"\xff\0")
 };
+
+/// A payload format, a content type, binary correlation data, a user property, and an expiry of 60 s.
+const PROPERTIES: &[u8] = b"\x01\x01\x03\0\x01c\x09\0\x02\xff\0\x26\0\x01k\0\x01v\x02\0\0\0\x3c";
+
+/// [`PROPERTIES`] without the expiry interval.
+const FORWARDED: &[u8] = PROPERTIES.split_at(PROPERTIES.len() - 5).0;
+
+/// [`VERSION_1`] with [`PROPERTIES`], as it is written since 0.3.0.
+fn with_all_properties() -> Vec<u8> {
+    [b"\x01\x17", PROPERTIES, &VERSION_1[9..]].concat()
+}
+
+const fn source(properties: &[u8]) -> Event<'_> {
+    Event::Source {
+        source: "mqtt:m",
+        id: 1,
+        payload: ORIGINAL.payload,
+        properties,
+        columns: &[],
+    }
+}
+
+fn republish(payload: &str, mqtt_properties: &[(&str, &str)]) -> Republish {
+    let settings = RepublishSettings {
+        topic: "t",
+        payload,
+        mqtt_properties,
+        ..RepublishSettings::default()
+    };
+    Republish::compile(&settings).unwrap()
+}
 
 fn recorded(event: &Event<'_>) -> Vec<u8> {
     let (mut scratch, environment) = (scratch(), Environment::default());
@@ -47,17 +78,58 @@ fn an_output_is_encoded_as_version_1() {
 }
 
 #[test]
-fn the_user_properties_of_a_source_are_kept() {
-    let pairs = r#"{"User-Property-Pairs": [{"key": "k", "value": "v"}]}"#;
-    let event = Event::Source {
-        source: "mqtt:m",
-        id: 1,
-        payload: ORIGINAL.payload,
-        columns: &[("pub_props", pairs)],
+fn all_properties_of_a_message_and_of_a_source_are_kept() {
+    let message = Message {
+        properties: FORWARDED,
+        expiry_interval_s: Some(60),
+        ..ORIGINAL
     };
-    assert_eq!(encoded(&event), VERSION_1);
-    let columns = &recorded(&event);
-    assert_eq!(encoded(&Event::Recorded { columns }), VERSION_1);
+    for event in [publish(&message), source(PROPERTIES)] {
+        assert_eq!(encoded(&event), with_all_properties());
+        let columns = &recorded(&event);
+        assert_eq!(encoded(&Event::Recorded { columns }), with_all_properties());
+    }
+}
+
+#[test]
+fn forwarding_copies_the_properties_that_have_no_template() {
+    let (mut scratch, environment) = (scratch(), Environment::default());
+    let stored = with_all_properties();
+    let output = scratch.restore(&stored, &environment).unwrap();
+    let properties = |action: Republish| {
+        let message = action
+            .render(&output)
+            .map(|it| (it.properties.to_vec(), it.expiry_interval_s));
+        message.unwrap()
+    };
+    assert_eq!(properties(republish("text", &[])), (Vec::new(), None));
+    assert_eq!(
+        properties(republish("text", &[]).forwarding()),
+        (FORWARDED.to_vec(), Some(60))
+    );
+    // The payload is not text, so the indicator goes too.
+    let templates = [
+        ("Content-Type", "${none}"),
+        ("Message-Expiry-Interval", "5"),
+    ];
+    let changed = properties(republish("${bytes}", &templates).forwarding());
+    assert_eq!(changed, (FORWARDED[6..].to_vec(), Some(5)));
+}
+
+#[test]
+fn the_message_of_a_source_is_republished_with_its_properties() {
+    let (mut scratch, environment, rule) = (scratch(), Environment::default(), rule(EVERY_TYPE));
+    let (event, action) = (source(PROPERTIES), republish("text", &[]));
+    let mut evaluation = scratch.begin(&event, &environment);
+    let output = evaluation.run(&rule).unwrap().next().unwrap();
+    let message = action.render(&output).unwrap();
+    assert_eq!(
+        (message.properties, message.expiry_interval_s),
+        (FORWARDED, Some(60))
+    );
+    let sql = "SELECT bin2hexstr(pub_props.'Correlation-Data') AS c, \
+        pub_props.'Message-Expiry-Interval' AS e FROM '$bridges/mqtt:m'";
+    assert_eq!(on_event(sql, &event).unwrap(), r#"{"c":"FF00","e":60}"#);
 }
 
 #[test]

@@ -107,6 +107,7 @@ fn a_source_has_the_columns_of_its_type() {
         source,
         id: 1,
         payload: b"\xff",
+        properties: &[],
         columns,
     };
     let expected = json!({

@@ -45,6 +45,7 @@ pub struct Client {
     pub(crate) version: Version,
     pub(crate) state: State,
     clean_start: bool,
+    pub(crate) tolerates_size_refusals: bool,
 }
 
 /// An idle client is at most this large; hundreds of thousands fit in a load generator.
@@ -91,7 +92,15 @@ impl Client {
             version: Version::V5,
             state: State::Closed,
             clean_start: true,
+            tolerates_size_refusals: false,
         }
+    }
+
+    /// Accepts the reason code "packet too large" in PUBACK and PUBREC.
+    ///
+    /// MQTT 5.0 does not allow it there, but Mosquitto sends it for `message_size_limit`.
+    pub const fn tolerate_size_refusals(&mut self) {
+        self.tolerates_size_refusals = true;
     }
 
     /// Where the connection is.

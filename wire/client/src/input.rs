@@ -1,7 +1,9 @@
 //! What comes from the broker.
 
 use wire_message::Instant;
-use wire_mqtt::{AckKind, Frame, Packet, PacketType, Side, frame};
+use wire_mqtt::{
+    Ack, AckKind, DecodeError, Frame, Packet, PacketId, PacketType, ReasonCode, Side, frame,
+};
 
 use crate::session::WaitsFor;
 use crate::{Client, ClientError, Event, State};
@@ -69,7 +71,13 @@ impl Client {
                 break;
             };
             bytes = rest;
-            let packet = Packet::decode(packet, self.version, Side::Client)?;
+            let packet = match Packet::decode(packet, self.version, Side::Client) {
+                Ok(packet) => packet,
+                Err(error @ DecodeError::ReasonCode { .. }) if self.tolerates_size_refusals => {
+                    size_refusal(packet).ok_or(error)?
+                }
+                Err(error) => return Err(error.into()),
+            };
             self.take(&packet, out, events)?;
         }
         Ok(bytes)
@@ -125,5 +133,20 @@ impl Client {
             | Packet::Pingreq => return Err(ClientError::OutOfTurn(packet.packet_type())),
         }
         Ok(())
+    }
+}
+
+/// `packet`, if it is a PUBACK or a PUBREC with the reason code "packet too large".
+#[cold]
+fn size_refusal(packet: &[u8]) -> Option<Packet<'static>> {
+    let (&first_byte, rest) = packet.split_first()?;
+    let length_bytes = rest.iter().position(|&byte| byte < 0x80)? + 1;
+    let &[high, low, code] = rest.get(length_bytes..)?.first_chunk::<3>()?;
+    let reason = ReasonCode::PacketTooLarge;
+    let ack = Ack::new(PacketId::new(u16::from_be_bytes([high, low]))?, reason);
+    match first_byte {
+        0x40 if code == reason.byte() => Some(Packet::Puback(ack)),
+        0x50 if code == reason.byte() => Some(Packet::Pubrec(ack)),
+        _ => None,
     }
 }

@@ -246,6 +246,7 @@ impl KafkaSource {
             (!is_payload).then(|| ("value", encode(record.payload(), self.value_encoding_mode)));
         SourceMessage {
             payload: Bytes::copy_from_slice(record.payload().unwrap_or_default()),
+            properties: Bytes::new(),
             columns: columns
                 .into_iter()
                 .chain(value)

@@ -4,12 +4,11 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use serde_json::{Map, Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use wire_client::{Acknowledge, Client, Delivery, Event, Settings, State, VerbError};
 use wire_framing::{Subprotocol, UpgradeRequest, WebSocketClient};
-use wire_message::Instant;
-use wire_mqtt::{Connect, PacketId, PayloadFormat, ReasonCode};
+use wire_message::{Instant, TopicFilter, TopicRef};
+use wire_mqtt::{Connect, PacketId, ReasonCode};
 
 use super::transport::{Reader, Transport, Writer};
 use crate::SourceMessage;
@@ -20,10 +19,16 @@ use crate::runtime::now_ms;
 /// Bytes of one read.
 const READ_BYTES: usize = 16 * 1024;
 
+/// The identifier of the property Message Expiry Interval.
+const EXPIRY_INTERVAL: u8 = 0x02;
+
+/// About the memory that the columns of a message take.
+const COLUMN_BYTES: usize = 1024;
+
 /// What the broker sent.
 pub(super) enum Incoming {
     Published(PacketId, ReasonCode),
-    Subscribed(ReasonCode),
+    Subscribed(PacketId, ReasonCode),
     Message(Option<PacketId>, SourceMessage),
 }
 
@@ -79,6 +84,7 @@ impl Link {
             needs_flush: false,
             epoch: tokio::time::Instant::now(),
         };
+        link.client.tolerate_size_refusals();
         let sent = link.write(|client, now, out| client.connect(connect, now, out));
         sent.map_err(|error| error.to_string())?;
         while link.client.state() != State::Connected {
@@ -186,7 +192,10 @@ fn take(event: &Event<'_>, incoming: &mut VecDeque<Incoming>) -> Option<String> 
             return Some(format!("the broker disconnected: {reason}"));
         }
         Event::Published(id, code) => incoming.push_back(Incoming::Published(*id, *code)),
-        Event::Subscribed(suback) => incoming.extend(suback.codes.iter().map(Incoming::Subscribed)),
+        Event::Subscribed(suback) => {
+            let codes = suback.codes.iter();
+            incoming.extend(codes.map(|code| Incoming::Subscribed(suback.packet_id, code)));
+        }
         Event::Delivered(delivery) => {
             incoming.push_back(Incoming::Message(
                 delivery.publish.packet_id,
@@ -212,40 +221,38 @@ pub(super) fn reason(code: ReasonCode, text: Option<&str>) -> String {
 }
 
 fn message(Delivery { topic, publish }: &Delivery<'_>) -> SourceMessage {
-    let properties = &publish.properties;
-    let pairs = || properties.user_properties.iter();
-    let user: Map<_, _> = pairs()
-        .map(|(key, value)| (key.to_owned(), value.into()))
-        .collect();
-    let listed: Vec<_> = pairs()
-        .map(|(key, value)| json!({"key": key, "value": value}))
-        .collect();
-    let mut pub_props = json!({
-        "User-Property": user,
-        "User-Property-Pairs": (!listed.is_empty()).then_some(listed),
-        "Content-Type": properties.content_type,
-        "Correlation-Data": properties.correlation_data.map(String::from_utf8_lossy),
-        "Message-Expiry-Interval": properties.expiry_interval_s,
-        "Payload-Format-Indicator":
-            properties.payload_format.map(|it| u8::from(it == PayloadFormat::Text)),
-        "Response-Topic": properties.response_topic.map(wire_message::TopicRef::as_str),
-    });
-    if let Value::Object(members) = &mut pub_props {
-        members.retain(|_, value| !value.is_null());
+    let mut properties = publish.properties.forward(&mut Vec::new()).to_vec();
+    if let Some(seconds) = publish.properties.expiry_interval_s {
+        properties.push(EXPIRY_INTERVAL);
+        properties.extend(seconds.to_be_bytes());
     }
     let columns = [
         ("topic", topic.as_str().into()),
         ("qos", publish.qos.bits().into()),
         ("retain", publish.retain.into()),
         ("dup", publish.dup.into()),
-        ("pub_props", pub_props),
         ("message_received_at", now_ms().into()),
     ];
     SourceMessage {
         payload: Bytes::copy_from_slice(publish.payload),
+        properties: properties.into(),
         columns: columns
             .into_iter()
             .map(|(key, value)| (key.to_owned(), value))
             .collect(),
     }
+}
+
+fn topic(message: &SourceMessage) -> &str {
+    message.columns["topic"].as_str().unwrap_or_default()
+}
+
+/// Whether the topic of a received `message` matches `filter`.
+pub(super) fn is_match(filter: &TopicFilter, message: &SourceMessage) -> bool {
+    TopicRef::new(topic(message)).is_ok_and(|topic| filter.as_ref().matches(topic))
+}
+
+/// About the memory that a received `message` takes.
+pub(super) fn size(message: &SourceMessage) -> usize {
+    COLUMN_BYTES + topic(message).len() + message.properties.len() + message.payload.len()
 }

@@ -1,24 +1,22 @@
-//! The MQTT action, and the task that publishes on one connection of the pool.
+//! The MQTT action.
 
-use core::convert::Infallible;
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use shard_rules::{Output, Republish, RepublishSettings, Republished};
-use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinSet;
 use utoipa::ToSchema;
-use wire_client::VerbError;
 use wire_message::Qos;
-use wire_mqtt::{Publish, ReasonCode, Side, VARINT_MAX, Version};
+use wire_mqtt::{ReasonCode, VARINT_MAX, Version};
 
-use super::link::{Incoming, Link, reason};
+use super::link::reason;
+use super::session::Request;
 use super::{Mqtt, Pool};
 use crate::contract::{Action, Batching, Failure, Settings};
 use crate::plan::republish;
 use crate::setting::Templated;
+use crate::skeleton::is_constant;
 use crate::{Entry, Error};
 
 /// The message that is published on the remote broker.
@@ -37,7 +35,8 @@ pub(crate) struct PublisherParameters {
     payload: Option<Templated>,
     /// User properties (MQTT 5.0). Default: those of the original message.
     user_properties: Option<Templated>,
-    /// Other MQTT 5.0 properties, such as `Content-Type`. Values are templates.
+    /// Other MQTT 5.0 properties, such as `Content-Type`. Values are templates. Default: those of
+    /// the original message.
     #[serde(default)]
     mqtt_properties: BTreeMap<String, Templated>,
 }
@@ -57,15 +56,16 @@ impl Settings for PublisherParameters {
 pub(crate) struct Publisher {
     republish: Republish,
     has_properties: bool,
+    has_constant_topic: bool,
     pool_size: usize,
 }
 
 pub(crate) struct Message {
     key: u64,
     /// An MQTT 5.0 PUBLISH of QoS 0 without an expiry interval.
-    packet: Vec<u8>,
-    qos: Qos,
-    expiry_interval_s: Option<u32>,
+    pub(super) packet: Vec<u8>,
+    pub(super) qos: Qos,
+    pub(super) expiry_interval_s: Option<u32>,
 }
 
 #[async_trait]
@@ -86,7 +86,8 @@ impl Action for Publisher {
             mqtt_properties: &[],
         };
         Ok(Self {
-            republish: republish(settings, &parameters.mqtt_properties)?,
+            republish: republish(settings, &parameters.mqtt_properties)?.forwarding(),
+            has_constant_topic: is_constant(&parameters.topic),
             has_properties: connector.version() == Version::V5,
             pool_size: connector.settings.pool_size.into(),
         })
@@ -110,24 +111,19 @@ impl Action for Publisher {
     }
 
     async fn send(&self, pool: &Pool, messages: &[Arc<Message>]) -> Result<(), Failure> {
+        let sessions = pool.publishers();
         let mut answers = Vec::with_capacity(messages.len());
         for message in messages {
             // One client's messages share a connection, which keeps them in order also at QoS 0.
-            let index = usize::try_from(message.key % pool.senders.len() as u64);
-            let sender = &pool.senders[index.unwrap_or_default()];
-            let (reply, answer) = oneshot::channel();
-            _ = sender.queue.send((Arc::clone(message), reply)).await;
-            answers.push((sender, answer));
+            let index = usize::try_from(message.key % sessions.len() as u64);
+            let session = &sessions[index.unwrap_or_default()];
+            let request = Request::Publish(Arc::clone(message));
+            answers.push((session, session.request(request).await));
         }
         let mut results = Vec::with_capacity(answers.len());
-        for (sender, answer) in answers {
-            let lost = || {
-                sender
-                    .check()
-                    .err()
-                    .unwrap_or_else(|| "connection lost".to_owned())
-            };
-            results.push(answer.await.unwrap_or_else(|_| Err(Failure::Retry(lost()))));
+        for (session, answer) in answers {
+            let code = session.answer(answer).await;
+            results.push(code.and_then(|code| self.classify(code)));
         }
         Err(Failure::Each(results))
     }
@@ -161,109 +157,32 @@ fn encode(message: &Republished<'_>) -> Option<Vec<u8>> {
     Some(packet)
 }
 
-type Reply = oneshot::Sender<Result<(), Failure>>;
-
-/// One connection of the pool. Dropping it closes the connection.
-pub(super) struct Sender {
-    queue: mpsc::Sender<(Arc<Message>, Reply)>,
-    ended: Arc<OnceLock<String>>,
-    _task: JoinSet<()>,
-}
-
-impl Sender {
-    pub(super) fn spawn(mut link: Link) -> Self {
-        let (queue, mut requests) = mpsc::channel(256);
-        let (ended, mut task) = (Arc::new(OnceLock::new()), JoinSet::new());
-        let end = Arc::clone(&ended);
-        task.spawn(async move {
-            // The reason is set before the replies are dropped.
-            let mut unconfirmed = BTreeMap::new();
-            let Err(reason) = publish_all(&mut link, &mut requests, &mut unconfirmed).await;
-            _ = end.set(reason);
-        });
-        Self {
-            queue,
-            ended,
-            _task: task,
+impl Publisher {
+    fn classify(&self, code: ReasonCode) -> Result<(), Failure> {
+        let message = || format!("the broker refused the message: {}", reason(code, None));
+        let is_permanent = matches!(
+            code,
+            ReasonCode::PacketTooLarge
+                | ReasonCode::PayloadFormatInvalid
+                | ReasonCode::TopicNameInvalid
+        );
+        // A missing permission is the message's fault only if the message has chosen the topic.
+        let is_forbidden = code == ReasonCode::NotAuthorized && !self.has_constant_topic;
+        // A PUBCOMP with this code follows a PUBREC, so the broker has the message.
+        if !code.is_error() || code == ReasonCode::PacketIdentifierNotFound {
+            Ok(())
+        } else if is_permanent || is_forbidden {
+            Err(Failure::Rejected(message()))
+        } else {
+            Err(Failure::Retry(message()))
         }
-    }
-
-    pub(super) fn check(&self) -> Result<(), String> {
-        self.ended.get().cloned().map_or(Ok(()), Err)
-    }
-}
-
-async fn publish_all(
-    link: &mut Link,
-    requests: &mut mpsc::Receiver<(Arc<Message>, Reply)>,
-    unconfirmed: &mut BTreeMap<wire_mqtt::PacketId, Reply>,
-) -> Result<Infallible, String> {
-    let mut next: Option<(Arc<Message>, Reply)> = None;
-    loop {
-        while link.has_room()
-            && let Some((message, reply)) = next.take().or_else(|| requests.try_recv().ok())
-        {
-            if reply.is_closed() {
-                continue;
-            }
-            let publish = Publish::decode(&message.packet, Version::V5, Side::Server);
-            let mut publish = match publish {
-                Ok(publish) => publish,
-                Err(error) => {
-                    _ = reply.send(Err(Failure::Rejected(error.to_string())));
-                    continue;
-                }
-            };
-            publish.qos = message.qos;
-            publish.properties.expiry_interval_s = message.expiry_interval_s;
-            match link.write(|client, now, out| client.publish(&publish, now, out)) {
-                Ok(Some(id)) => _ = unconfirmed.insert(id, reply),
-                Ok(None) => _ = reply.send(Ok(())),
-                Err(VerbError::WindowFull) => {
-                    next = Some((message, reply));
-                    break;
-                }
-                Err(error) => _ = reply.send(Err(Failure::Rejected(error.to_string()))),
-            }
-        }
-        let takes_more = next.is_none() && link.has_room();
-        let turn = tokio::select! {
-            turn = link.turn() => turn,
-            Some(request) = requests.recv(), if takes_more => {
-                next = Some(request);
-                Ok(())
-            }
-        };
-        for incoming in link.incoming.drain(..) {
-            if let Incoming::Published(id, code) = incoming
-                && let Some(reply) = unconfirmed.remove(&id)
-            {
-                _ = reply.send(classify(code));
-            }
-        }
-        turn?;
-    }
-}
-
-fn classify(code: ReasonCode) -> Result<(), Failure> {
-    let message = || format!("the broker refused the message: {}", reason(code, None));
-    let is_permanent = matches!(
-        code,
-        ReasonCode::NotAuthorized | ReasonCode::TopicNameInvalid | ReasonCode::PayloadFormatInvalid
-    );
-    // A PUBCOMP with this code follows a PUBREC, so the broker has the message.
-    if !code.is_error() || code == ReasonCode::PacketIdentifierNotFound {
-        Ok(())
-    } else if is_permanent {
-        Err(Failure::Rejected(message()))
-    } else {
-        Err(Failure::Retry(message()))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use wire_mqtt::{Publish, Side};
 
     use super::*;
     use crate::harness::{action, render};
@@ -287,5 +206,24 @@ mod tests {
         );
         assert_eq!(message.qos, Qos::AtLeastOnce);
         assert!(render(&publisher, &json!({"t": "#"})).is_err());
+    }
+
+    #[test]
+    fn only_refusals_that_a_message_causes_reject_it() {
+        for (topic, code, is_rejected) in [
+            ("up", ReasonCode::PacketTooLarge, true),
+            ("up", ReasonCode::QuotaExceeded, false),
+            ("up", ReasonCode::NotAuthorized, false),
+            ("up/${t}", ReasonCode::NotAuthorized, true),
+        ] {
+            let publisher: Publisher =
+                action(&json!({"server": "h"}), &json!({"topic": topic})).unwrap();
+            let failure = publisher.classify(code).unwrap_err();
+            assert_eq!(
+                matches!(failure, Failure::Rejected(_)),
+                is_rejected,
+                "{code:?}"
+            );
+        }
     }
 }

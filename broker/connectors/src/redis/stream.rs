@@ -215,6 +215,7 @@ impl RedisSource {
         ];
         SourceMessage {
             payload: payload.into(),
+            properties: bytes::Bytes::new(),
             columns: columns
                 .map(|(key, it)| (key.to_owned(), it))
                 .into_iter()

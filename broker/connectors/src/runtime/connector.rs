@@ -9,15 +9,16 @@ use tokio::time::{Instant, sleep};
 use super::Status;
 use super::backoff::{Backoff, within};
 use super::unit::Health;
-use crate::contract::Identity;
+use crate::contract::{Identity, SourceSettings};
 use crate::kind::AnyConnection;
 use crate::limits::{PAUSE_FIRST, PAUSE_MAX};
-use crate::plan::ConnectorPlan;
+use crate::plan::{ConnectorPlan, Plan};
 
 /// A running connector, as its actions and sources see it.
 pub(super) struct Line {
     pub(super) plan: Arc<ConnectorPlan>,
     pub(super) health: Health,
+    pub(super) sources: watch::Sender<SourceSettings>,
     connection: watch::Sender<Option<AnyConnection>>,
     suspect: Notify,
     failed_connects: AtomicU64,
@@ -28,10 +29,19 @@ impl Line {
         Self {
             plan,
             health: Health::default(),
+            sources: watch::Sender::default(),
             connection: watch::Sender::new(None),
             suspect: Notify::new(),
             failed_connects: AtomicU64::new(0),
         }
+    }
+
+    /// Tells the connection which sources of `plan` use it.
+    pub(super) fn set_sources(&self, plan: &Plan) {
+        let sources = plan.sources.values();
+        let own = sources.filter(|it| it.connector.header.id == self.plan.header.id);
+        let settings = own.map(|it| (it.header.name().to_owned(), it.header.shown.clone()));
+        self.sources.send_replace(settings.collect());
     }
 
     /// Waits until there is a connection.

@@ -194,6 +194,7 @@ impl Unit {
                 let identity = Identity {
                     node: node.to_owned(),
                     connector: self.task.header().name().to_owned(),
+                    sources: Some(self.line.sources.subscribe()),
                 };
                 self.spawned.spawn_on(self.line().run(identity), handle)
             }

@@ -194,11 +194,13 @@ pub enum Event<'a> {
     /// [`EventKind::Source`]; `source` is `<type>:<name>`.
     ///
     /// `columns` has the names and the JSON text of those columns that this type of source has.
-    /// For Kafka, `value` defaults to the payload.
+    /// For Kafka, `value` defaults to the payload. For MQTT, `pub_props` derives from `properties`,
+    /// which are encoded as in a PUBLISH and include the expiry interval.
     Source {
         source: &'a str,
         id: u128,
         payload: &'a [u8],
+        properties: &'a [u8],
         columns: &'a [(&'a str, &'a str)],
     },
     /// An event for testing a rule. `columns` is a JSON object; what it lacks gets sample values.
@@ -251,6 +253,7 @@ impl<'a> Event<'a> {
     pub(super) fn properties(&self) -> &'a [u8] {
         let properties = match *self {
             Self::Recorded { columns } => Record::split(columns).map(|record| record.properties),
+            Self::Source { properties, .. } => Some(properties),
             _ => self.message().map(|message| message.properties),
         };
         properties.unwrap_or_default()

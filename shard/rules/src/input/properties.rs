@@ -4,7 +4,6 @@ use core::num::NonZero;
 
 use wire_mqtt::{ConnectProperties, DisconnectProperties, ReasonProperties, SubscribeProperties};
 
-use super::{Column, Event, Message, read};
 use crate::Value;
 use crate::buffer::Buffer;
 use crate::context::Context;
@@ -14,6 +13,7 @@ use crate::error::Result;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Forwarded {
     PayloadFormat = 0x01,
+    Expiry = 0x02,
     ContentType = 0x03,
     ResponseTopic = 0x08,
     CorrelationData = 0x09,
@@ -21,7 +21,7 @@ pub(crate) enum Forwarded {
 }
 
 impl Forwarded {
-    /// Those that a message has at most once.
+    /// Those that a message has at most once, other than the expiry interval, which is a number.
     pub(crate) const SINGLE: [Self; 4] = [
         Self::PayloadFormat,
         Self::ContentType,
@@ -32,6 +32,7 @@ impl Forwarded {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::PayloadFormat => "Payload-Format-Indicator",
+            Self::Expiry => "Message-Expiry-Interval",
             Self::ContentType => "Content-Type",
             Self::ResponseTopic => "Response-Topic",
             Self::CorrelationData => "Correlation-Data",
@@ -51,10 +52,13 @@ pub(crate) fn forwarded(mut rest: &[u8]) -> impl Iterator<Item = (Forwarded, &[u
     }
     core::iter::from_fn(move || {
         let id = *rest.split_off_first()?;
-        let mut known = Forwarded::SINGLE.into_iter().chain([Forwarded::User]);
+        let mut known = Forwarded::SINGLE
+            .into_iter()
+            .chain([Forwarded::User, Forwarded::Expiry]);
         let property = known.find(|&property| property as u8 == id)?;
         let (key, value) = match property {
             Forwarded::PayloadFormat => (&[][..], rest.split_off(..1)?),
+            Forwarded::Expiry => (&[][..], rest.split_off(..4)?),
             Forwarded::User => (prefixed(&mut rest)?, prefixed(&mut rest)?),
             _ => (&[][..], prefixed(&mut rest)?),
         };
@@ -62,44 +66,38 @@ pub(crate) fn forwarded(mut rest: &[u8]) -> impl Iterator<Item = (Forwarded, &[u
     })
 }
 
-/// The user properties of the event's message, encoded as in a message.
-pub(crate) fn user_properties<'a>(cx: &Context<'a>) -> Result<&'a [u8]> {
-    let mut out = Buffer::new(cx);
-    let mut write = |key: &[u8], value: &[u8]| {
-        if let (Ok(first), Ok(second)) = (u16::try_from(key.len()), u16::try_from(value.len())) {
-            out.push(Forwarded::User as u8)?;
-            for part in [&first.to_be_bytes(), key, &second.to_be_bytes(), value] {
-                out.extend(part)?;
-            }
-        }
-        cx.step(1)
+/// The seconds of an encoded expiry interval.
+pub(crate) fn interval(value: &[u8]) -> Option<u32> {
+    value.try_into().ok().map(u32::from_be_bytes)
+}
+
+/// The properties of the event's message with its expiry interval, encoded as in a PUBLISH.
+pub(crate) fn original<'a>(cx: &Context<'a>) -> Result<&'a [u8]> {
+    let properties = cx.event.properties();
+    let Some(seconds) = cx.event.message().and_then(|it| it.expiry_interval_s) else {
+        return Ok(properties);
     };
-    for (property, key, value) in forwarded(cx.event.properties()) {
-        if property == Forwarded::User {
-            write(key, value)?;
-        }
-    }
-    if matches!(cx.event, Event::Source { .. })
-        && let Value::Array(pairs) = read(cx, Column::PubProps)?.member(b"User-Property-Pairs")
-    {
-        for pair in pairs {
-            if let (Value::String(key), Value::String(value)) =
-                (pair.member(b"key"), pair.member(b"value"))
-            {
-                write(key, value)?;
-            }
-        }
-    }
+    let mut out = Buffer::new(cx);
+    out.extend(properties)?;
+    out.push(Forwarded::Expiry as u8)?;
+    out.extend(&seconds.to_be_bytes())?;
     Ok(out.finish())
 }
 
-pub(super) fn publish<'a>(cx: &Context<'a>, message: &Message<'a>) -> Result<Value<'a>> {
-    cx.read(message.properties.len())?;
+pub(super) fn publish<'a>(
+    cx: &Context<'a>,
+    properties: &'a [u8],
+    expiry_interval_s: Option<u32>,
+) -> Result<Value<'a>> {
+    cx.read(properties.len())?;
     let mut named = Buffer::new(cx);
     let mut user = Buffer::new(cx);
-    named.push(("Message-Expiry-Interval", message.expiry_interval_s.into()))?;
-    for (property, key, value) in forwarded(message.properties) {
+    if let Some(seconds) = expiry_interval_s {
+        named.push((Forwarded::Expiry.name(), seconds.into()))?;
+    }
+    for (property, key, value) in forwarded(properties) {
         match (property, str::from_utf8(key)) {
+            (Forwarded::Expiry, _) => named.push((property.name(), interval(value).into())),
             (Forwarded::User, key) => user.push((key.unwrap_or_default(), value)),
             (Forwarded::PayloadFormat, _) => named.push((property.name(), value[0].into())),
             _ => named.push((property.name(), Value::String(value))),

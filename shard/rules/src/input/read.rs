@@ -42,6 +42,7 @@ fn of_event<'a>(cx: &Context<'a>, event: &Event<'a>, column: Column) -> Result<V
                 source,
                 id,
                 payload,
+                properties,
                 columns,
             },
         ) => match (column, columns.iter().find(|one| one.0 == column.name())) {
@@ -49,6 +50,9 @@ fn of_event<'a>(cx: &Context<'a>, event: &Event<'a>, column: Column) -> Result<V
             (C::Payload, _) => payload.into(),
             (_, Some((_, json))) => cx.parse_json(json.as_bytes())?,
             (C::Value, None) if source.starts_with("kafka") => payload.into(),
+            (C::PubProps, None) if source.starts_with("mqtt") => {
+                properties::publish(cx, properties, None)?
+            }
             (C::MessageReceivedAt, None) => (now_ns / 1_000_000).into(),
             _ => Value::Undefined,
         },
@@ -130,7 +134,7 @@ fn of_message<'a>(cx: &Context<'a>, message: &Message<'a>, column: Column) -> Re
             ("dup", message.dup.into()),
             ("retain", message.retain.into()),
         ])?,
-        C::PubProps => properties::publish(cx, message)?,
+        C::PubProps => properties::publish(cx, message.properties, message.expiry_interval_s)?,
         C::PublishReceivedAt => message.received_at_ms.into(),
         _ => Value::Undefined,
     })

@@ -150,12 +150,12 @@ pub(super) const fn sample(kind: EventKind) -> Event<'static> {
             source: "mqtt:cloud",
             id: MESSAGE.id,
             payload: MESSAGE.payload,
+            properties: &[],
             columns: &[
                 ("topic", r#""t/a""#),
                 ("qos", "1"),
                 ("retain", "false"),
                 ("dup", "false"),
-                ("pub_props", r#"{"User-Property":{}}"#),
                 ("server", r#""192.0.2.2:1883""#),
                 ("message_received_at", "1704067200000"),
             ],

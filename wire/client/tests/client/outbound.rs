@@ -235,3 +235,21 @@ fn v5_3_2_2_11_14_and_15_what_the_broker_does_not_take_is_not_sent() {
         .unwrap();
     assert_eq!(world.out.len(), 20);
 }
+
+#[test]
+fn packet_too_large_in_an_acknowledgement_is_an_error_unless_it_is_tolerated() {
+    for (qos, first_byte) in [(Qos::AtLeastOnce, 0x40), (Qos::ExactlyOnce, 0x50)] {
+        for (is_tolerant, code) in [(true, 0x95), (true, 0x96), (false, 0x95)] {
+            let mut world = World::connected(Version::V5, ConnackProperties::default());
+            if is_tolerant {
+                world.client.tolerate_size_refusals();
+            }
+            world.publish("t", b"m", qos);
+            let result = world.feed_bytes(&[first_byte, 3, 0, 1, code]);
+            assert_eq!(result.is_ok(), is_tolerant && code == 0x95);
+            if result.is_ok() {
+                assert_eq!(world.told()[1..], ["published 1 PacketTooLarge"]);
+            }
+        }
+    }
+}
