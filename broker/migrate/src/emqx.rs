@@ -2,6 +2,7 @@
 
 mod access;
 mod backend;
+mod early_bridge;
 pub(crate) mod expression;
 pub(crate) mod integration;
 mod listeners;
@@ -19,7 +20,8 @@ use crate::draft::Draft;
 use crate::section::{Section, text};
 use crate::table::Action::{Differs, Drop, Keep, KeepAs, Off, Try, TryMove};
 use crate::table::{
-    Action, Row, TUNING, UNSUPPORTED, apply, packet_size, refuse_rest, unchanged, unlimited,
+    Action, MISSING, Row, TUNING, UNSUPPORTED, apply, packet_size, refuse_rest, unchanged,
+    unlimited,
 };
 use crate::{Migration, MigrationError};
 
@@ -64,8 +66,10 @@ const ROOT: &[Row] = &[
     ("topic_metrics", Drop("add topic metrics through the API")),
     ("banned.bootstrap_file", Off("import this file with `skein bans import` before clients connect, and remove the setting")),
     ("license telemetry", Drop("not needed")),
-    ("alarm broker conn_congestion crl_cache overload_protection retainer rule_engine.jq_implementation_module \
-      stats sysmon trace plugins.install_dir plugins.check_interval", TUNING),
+    ("broker.perf broker.route_batch_clean broker.routing retainer.backend.index_specs \
+      rule_engine.jq_implementation_module", TUNING),
+    ("alarm broker conn_congestion crl_cache overload_protection retainer stats sysmon trace plugins.install_dir \
+      plugins.check_interval", MISSING),
     ("file_transfer statsd", UNSUPPORTED),
 ];
 
@@ -84,14 +88,14 @@ const MQTT: &[Row] = &[
     ("use_username_as_clientid clientid_override", Off("Skein does not derive the client ID from the user name or an expression")),
     ("strict_mode", Drop("Skein always validates packets")),
     ("shared_subscription_strategy", Drop("Skein has one strategy for all zones")),
-    ("keepalive_check_interval shared_subscription_initial_sticky_pick", TUNING),
+    ("keepalive_check_interval shared_subscription_initial_sticky_pick", MISSING),
 ];
 
 #[rustfmt::skip]
 const ZONE: &[Row] = &[
     ("flapping_detect", Keep),
     ("force_gc force_shutdown", ERLANG),
-    ("conn_congestion durable_sessions overload_protection stats", TUNING),
+    ("conn_congestion durable_sessions overload_protection stats", MISSING),
 ];
 
 /// Lists of extensions that can refuse clients or messages.

@@ -14,7 +14,7 @@ pub(crate) use self::read::is_option;
 use crate::draft::Draft;
 use crate::section::{Section, flag, text};
 use crate::table::Action::{Differs, Drop, Move, Off, TryMove};
-use crate::table::{Row, TUNING, apply, packet_size, seconds, unchanged, unlimited};
+use crate::table::{MISSING, Row, TUNING, apply, packet_size, seconds, unchanged, unlimited};
 use crate::{Migration, MigrationError};
 
 #[rustfmt::skip]
@@ -36,7 +36,8 @@ const GLOBAL: &[Row] = &[
     ("check_retain_source", Drop("Skein authorizes a retained message once, when it is published")),
     ("max_keepalive", Drop("see `mqtt.server_keepalive`")),
     ("connection_messages log_facility log_timestamp log_timestamp_format websockets_log_level", Drop("see `log`")),
-    ("max_inflight_bytes retry_interval set_tcp_nodelay store_clean_interval websockets_headers_size", TUNING),
+    ("set_tcp_nodelay store_clean_interval", TUNING),
+    ("max_inflight_bytes retry_interval websockets_headers_size", MISSING),
     ("clientid_prefixes", Off("use an authenticator with `mechanism = cinfo` instead, and remove this option")),
     ("global_max_clients global_max_connections", Off("set `max_connections` for each listener instead")),
     ("*", Off("Mosquitto's plugins can't be translated: configure Skein's authentication backends, and remove this option")),

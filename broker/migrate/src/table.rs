@@ -32,7 +32,13 @@ pub(crate) enum Action {
     Off(&'static str),
 }
 
-pub(crate) const TUNING: Action = Action::Drop("tuning that Skein does not have");
+/// The reason for a setting that affects only performance. Never use it for keys that are not listed.
+pub(crate) const ONLY_TUNING: &str = "tuning that Skein does not have";
+/// The reason for a setting that changes behaviour, or might.
+pub(crate) const NO_SETTING: &str = "Skein does not have this setting, and may behave differently";
+
+pub(crate) const TUNING: Action = Action::Drop(ONLY_TUNING);
+pub(crate) const MISSING: Action = Action::Drop(NO_SETTING);
 pub(crate) const UNSUPPORTED: Action = Action::Drop("Skein does not have this feature");
 
 const UNKNOWN: &str =

@@ -383,6 +383,53 @@ fn rules_and_bridges_are_translated() {
 }
 
 #[test]
+fn the_early_form_of_a_bridge_is_translated() {
+    let result = emqx(
+        r#"connectors.mqtt.named { server = "b:1883", replayq.offload = false }
+           bridges.mqtt.out { connector { server = "a:1883" }, direction = egress
+             local_topic = "l/#", remote_topic = r, remote_qos = 1, retain = false, payload = "" }
+           bridges.mqtt.in { connector = "mqtt:named", direction = ingress
+             remote_topic = "r/#", remote_qos = 2, local_topic = l, local_qos = 1, retain = true }
+           bridges.webhook.w { url = "http://a", direction = egress, request_timeout = 9s }"#,
+    );
+    result.assert_has(&json!({
+        "connectors.mqtt": {"named": {"server": "b:1883"}, "out": {"server": "a:1883"}},
+        "actions.mqtt.out": {"connector": "out", "parameters": {"topic": "r", "qos": 1, "retain": false, "payload": ""}},
+        "sources.mqtt.in": {"connector": "named", "parameters": {"topic": "r/#", "qos": 2}},
+        "rule_engine.rules.actions_mqtt_out.sql": "SELECT * FROM \"l/#\"",
+        "rule_engine.rules.sources_mqtt_in.actions.0.args": {"topic": "l", "qos": 1, "retain": true},
+        "actions.http.w.resource_opts.request_timeout": "9s",
+    }));
+    assert!(!result.notes.contains("tuning"), "{}", result.notes);
+    let sideways = "bridges.mqtt.m { connector.server = h, direction = both }";
+    assert_fails(try_emqx(sideways), "expected `ingress` or `egress`");
+}
+
+#[test]
+fn what_changes_behaviour_is_kept_or_is_not_called_tuning() {
+    let result = emqx(
+        r#"connectors.mqtt.hub { server = h, proto_ver = v5, ssl { enable = true, versions = ["tlsv1.3"] }
+             static_clientids = [{ node = n, ids = [a, { clientid = b, password = p }] }] }
+           connectors.mqtt.old { server = h }
+           sources.mqtt.s { connector = hub, parameters { topic = t, no_local = true } }
+           sources.mqtt.echo { connector = old, parameters { topic = t, no_local = true } }
+           retainer.delivery_rate = "10/s""#,
+    );
+    result.assert_has(&json!({
+        "connectors.mqtt.hub.static_clientids": [{"node": "n", "ids": ["a", "b"]}],
+        "sources.mqtt.s.parameters.no_local": true,
+        "sources.mqtt.echo.parameters.no_local": null,
+    }));
+    result.assert_notes(&[
+        "differs: connectors.mqtt.hub.static_clientids[0].ids:",
+        "dropped: connectors.mqtt.hub.ssl.versions:",
+        "dropped: sources.mqtt.echo.parameters.no_local:",
+        "dropped: retainer.delivery_rate:",
+    ]);
+    assert!(!result.notes.contains("tuning"), "{}", result.notes);
+}
+
+#[test]
 fn a_syntax_error_names_its_line_and_all_input_is_bounded() {
     let doubling =
         (0..40).map(|level| format!("a{} = [${{a{level}}}, ${{a{level}}}]\n", level + 1));

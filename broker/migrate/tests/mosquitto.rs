@@ -124,6 +124,16 @@ fn a_bridge_becomes_a_connector_with_rules() {
 }
 
 #[test]
+fn a_bridge_keeps_its_client_id_and_has_no_echo() {
+    mosquitto("connection c\naddress a\nremote_clientid plant-7\ntopic # both 1").assert_has(
+        &json!({
+            "connectors.mqtt.c.clientid": "plant-7",
+            "sources.mqtt.c_in_1.parameters": {"topic": "#", "qos": 1, "no_local": true},
+        }),
+    );
+}
+
+#[test]
 fn a_restriction_that_cannot_be_translated_is_an_error() {
     let (tls, bridge) = (
         "listener 1\ncertfile /c\nkeyfile /k\n",

@@ -10,6 +10,7 @@ use super::syntax::read;
 use crate::draft::Draft;
 use crate::section::{Section, flag, text};
 use crate::shape::{IGNORED, TLS_FILES, add_entry_defaults, nested_entry};
+use crate::table::NO_SETTING;
 
 /// Keys that select a variant, and so are not lost when they go.
 const SELECTORS: [&str; 4] = ["algorithm", "bootstrap_type", "mongo_type", "use_jwks"];
@@ -31,7 +32,7 @@ pub(super) fn translate(
     }
     entry.take("enable");
     for key in IGNORED.into_iter().filter(|key| !SELECTORS.contains(key)) {
-        draft.drop_keys(&mut entry, key, "tuning that Skein does not have");
+        draft.drop_keys(&mut entry, key, NO_SETTING);
     }
     tls(&mut entry, draft);
     secrets(&mut entry, paths);
@@ -70,7 +71,7 @@ fn tls(entry: &mut Section, draft: &mut Draft) {
             "Skein always verifies the server: set `cacertfile` if the system does not trust it";
         draft.differs(&ssl.key("verify"), how);
     }
-    draft.drop_rest(&ssl, "tuning that Skein does not have");
+    draft.drop_rest(&ssl, NO_SETTING);
     entry.insert("ssl", kept);
 }
 

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use super::early_bridge;
 use crate::draft::Draft;
-use crate::section::{Fields, Section, text};
-use crate::table::refuse_rest;
+use crate::section::{Fields, Section, flag, text};
+use crate::table::{NO_SETTING, ONLY_TUNING, refuse_rest};
 
 /// The types that Skein has, with the keys of an old bridge that are the `parameters` of its action.
 const TYPES: [(&str, &str); 12] = [
@@ -27,8 +28,9 @@ const TYPES: [(&str, &str); 12] = [
 /// In the order in which they depend on each other.
 pub(crate) const ROLES: [&str; 3] = ["connectors", "actions", "sources"];
 
+const NO_LOCAL: &str = "the source will receive what the actions publish: Skein needs `v5` or `bridge_mode`, \
+    an exact client ID unless `clean_start` is set, and a subscription that is not shared";
 const NO_TYPE: &str = "Skein does not have this type";
-const TUNING: &str = "tuning that Skein does not have";
 
 struct Integration<'a> {
     draft: &'a mut Draft,
@@ -88,11 +90,18 @@ impl Integration<'_> {
         part.take("created_at");
         part.take("last_modified_at");
         part.rename("kafka", "parameters");
+        draft.drop_keys(&mut part, "reconnect_interval", ONLY_TUNING);
         draft.drop_keys(
             &mut part,
-            "mode reconnect_interval static_clientids",
-            TUNING,
+            "mode",
+            "in Skein, every node has its own connections",
         );
+        draft.drop_keys(
+            &mut part,
+            "replayq",
+            "see the action's `resource_opts.max_buffer_bytes`",
+        );
+        static_client_ids(&mut part, draft);
         for key in ["database", "password", "username"] {
             if part.get(key).is_number() {
                 part.insert(key, text(part.get(key)));
@@ -105,7 +114,15 @@ impl Integration<'_> {
             part.insert("transport_options", transport.fields);
         }
         let mut parameters = part.take_section("parameters");
-        draft.drop_keys(&mut parameters, "no_local", "Skein does not detect loops");
+        if parameters.take_flag("no_local") == Some(true) {
+            let connector = &draft.tree()["connectors"][kind][text(part.get("connector"))];
+            if supports_no_local(connector) && !text(parameters.get("topic")).starts_with("$share/")
+            {
+                parameters.insert("no_local", true);
+            } else {
+                draft.dropped(&parameters.key("no_local"), NO_LOCAL);
+            }
+        }
         let mut local = parameters.take_section("local");
         let (id, from) = (format!("{kind}:{name}"), part.name());
         let topic = part
@@ -142,10 +159,19 @@ impl Integration<'_> {
             return self.draft.dropped(&bridge.name(), why);
         }
         bridge.rename("kafka", "parameters");
-        self.draft
-            .drop_keys(&mut bridge, "direction request_timeout", TUNING);
+        if kind == "mqtt" {
+            early_bridge::upgrade(&mut bridge, self.draft);
+        } else if bridge
+            .take_text("direction")
+            .is_some_and(|it| it != "egress")
+        {
+            self.draft
+                .error(&bridge.key("direction"), "expected `egress`");
+        }
+        let named = bridge.take_text("connector");
+        let connector = named.as_deref().map(|id| id.trim_start_matches("mqtt:"));
         let mut action = Section::new(&*bridge.prefix, Fields::new());
-        action.insert("connector", name);
+        action.insert("connector", connector.unwrap_or(name));
         action.fields.extend(
             bridge
                 .get("enable")
@@ -153,23 +179,15 @@ impl Integration<'_> {
                 .map(|it| ("enable".to_owned(), it.into())),
         );
         let source = action.clone();
-        action
+        let mut options = bridge.take_section("resource_opts");
+        options
             .fields
-            .extend(bridge.fields.remove_entry("resource_opts"));
+            .extend(bridge.fields.remove_entry("request_timeout"));
+        if !options.fields.is_empty() {
+            action.insert("resource_opts", options.fields);
+        }
         if kind == "mqtt" {
-            for (role, key, mut part) in [
-                ("actions", "egress", action),
-                ("sources", "ingress", source),
-            ] {
-                let mut direction = bridge.take_section(key);
-                let mut remote = direction.take_section("remote");
-                if remote.has("topic") {
-                    remote.fields.extend(direction.fields.remove_entry("local"));
-                    part.insert("parameters", remote.fields);
-                    self.part(role, (kind, name), part);
-                }
-                self.draft.drop_rest(&direction, TUNING);
-            }
+            self.directions(name, &mut bridge, action, source);
         } else {
             let mut parameters = bridge.take_section("parameters").fields;
             parameters.extend(
@@ -182,7 +200,35 @@ impl Integration<'_> {
                 .extend(bridge.fields.remove_entry("local_topic"));
             self.part("actions", (kind, name), action);
         }
-        self.part("connectors", (kind, name), bridge);
+        if connector.is_none() {
+            self.part("connectors", (kind, name), bridge);
+        } else {
+            bridge.take("enable");
+            self.draft.drop_rest(&bridge, NO_SETTING);
+        }
+    }
+
+    /// The `egress` of an old MQTT bridge completes `action`, and its `ingress` completes `source`.
+    fn directions(&mut self, name: &str, bridge: &mut Section, action: Section, source: Section) {
+        for (role, key, mut part) in [
+            ("actions", "egress", action),
+            ("sources", "ingress", source),
+        ] {
+            let mut direction = bridge.take_section(key);
+            let mut remote = direction.take_section("remote");
+            if remote.has("topic") {
+                remote.fields.extend(direction.fields.remove_entry("local"));
+                part.insert("parameters", remote.fields);
+                self.part(role, ("mqtt", name), part);
+            } else if !(remote.fields.is_empty() && direction.fields.is_empty()) {
+                self.draft
+                    .dropped(&direction.name(), "it has no remote topic");
+                continue;
+            }
+            self.draft
+                .drop_keys(&mut direction, "pool_size", ONLY_TUNING);
+            self.draft.drop_rest(&direction, NO_SETTING);
+        }
     }
 
     fn rule(&mut self, id: &str, mut rule: Section) {
@@ -228,6 +274,36 @@ impl Integration<'_> {
     }
 }
 
+/// Whether a source on an MQTT connector with these settings of Skein can have `no_local`.
+pub(crate) fn supports_no_local(connector: &Value) -> bool {
+    let listed = connector["static_clientids"].as_array();
+    let has_ids = !connector["clientid"].is_null() || listed.is_some_and(|it| !it.is_empty());
+    (connector["proto_ver"] == "v5" || flag(&connector["bridge_mode"]) == Some(true))
+        && (has_ids || flag(&connector["clean_start"]) != Some(false))
+}
+
+/// Later versions of EMQX write each ID as an object, which may have credentials.
+fn static_client_ids(connector: &mut Section, draft: &mut Draft) {
+    let mut nodes = connector.take_list("static_clientids");
+    for node in &mut nodes {
+        let key = node.key("ids");
+        let ids = node.fields.get_mut("ids").and_then(Value::as_array_mut);
+        for id in ids.into_iter().flatten().filter(|id| id.is_object()) {
+            if !(id["username"].is_null() && id["password"].is_null()) {
+                draft.differs(
+                    &key,
+                    "every ID uses the connector's `username` and `password`",
+                );
+            }
+            *id = id["clientid"].clone();
+        }
+    }
+    if !nodes.is_empty() {
+        let nodes: Vec<_> = nodes.into_iter().map(|node| node.fields).collect();
+        connector.insert("static_clientids", nodes);
+    }
+}
+
 /// Reduces `ssl` to the keys that Skein has.
 pub(super) fn tls(part: &mut Section, draft: &mut Draft) {
     let mut ssl = part.take_section("ssl");
@@ -254,6 +330,7 @@ pub(super) fn tls(part: &mut Section, draft: &mut Draft) {
         let how = "Skein verifies the server unless this is `verify_none`";
         draft.differs(&ssl.key("verify"), how);
     }
-    draft.drop_rest(&ssl, TUNING);
+    draft.drop_keys(&mut ssl, "hibernate_after", ONLY_TUNING);
+    draft.drop_rest(&ssl, NO_SETTING);
     part.insert("ssl", kept);
 }

@@ -9,7 +9,7 @@ use super::tls::{self, Psk};
 use crate::draft::Draft;
 use crate::section::{Section, flag, text, words};
 use crate::table::Action::{Differs, Drop, Keep, KeepAs, Off, Try, TryMove};
-use crate::table::{Row, TUNING, apply, refuse_rest, unchanged, unlimited};
+use crate::table::{MISSING, Row, TUNING, apply, refuse_rest, unchanged, unlimited};
 
 /// The kinds of MQTT listeners, with the port of each. All but the last have an implied listener `default`.
 const KINDS: [(&str, u16); 5] = [
@@ -42,9 +42,10 @@ const LISTENER: &[Row] = &[
     ("handshake_idle_timeout", TryMove("quic_options.handshake_timeout", unchanged)),
     ("idle_timeout", TryMove("quic_options.idle_timeout", unlimited)),
     ("keep_alive_interval", TryMove("quic_options.keep_alive_interval", unlimited)),
-    ("acceptors proxy_protocol_timeout tcp_options udp_options health_check parse_unit sslkeylogfile \
-      websocket.deflate_opts websocket.idle_timeout websocket.mqtt_piggyback websocket.piggyback \
-      websocket.validate_utf8", TUNING),
+    ("acceptors parse_unit tcp_options.active_n tcp_options.buffer udp_options.active_n udp_options.buffer \
+      websocket.deflate_opts", TUNING),
+    ("proxy_protocol_timeout tcp_options udp_options health_check sslkeylogfile websocket.idle_timeout \
+      websocket.mqtt_piggyback websocket.piggyback websocket.validate_utf8", MISSING),
 ];
 
 #[rustfmt::skip]

@@ -11,7 +11,7 @@ use super::tls::certificate;
 use crate::draft::Draft;
 use crate::section::{Fields, Section, flag, text, words};
 use crate::table::Action::{Drop, Keep, Move, Off, Try, TryMove};
-use crate::table::{Row, TUNING, apply, unchanged};
+use crate::table::{MISSING, Row, apply, unchanged};
 
 /// EMQX's levels from the most verbose on, with Skein's.
 const LEVELS: [(&str, &str); 9] = [
@@ -34,7 +34,7 @@ const LOG: &[Row] = &[
     ("console.enable file.enable file.path file.rotation_count file.rotation_size", Try),
     ("*.formatter", TryMove("format", unchanged)),
     ("audit", Drop("Skein always keeps an audit log: see `skein audit`")),
-    ("*", TUNING),
+    ("*", MISSING),
 ];
 
 #[rustfmt::skip]
@@ -44,7 +44,7 @@ const DASHBOARD: &[Row] = &[
         Drop("Skein has no default user: it prints a link for creating the first administrator")),
     ("cors", Drop("list the origins in `api.allowed_origins`")),
     ("default_mfa", Off("Skein has no multi-factor authentication")),
-    ("i18n_lang listeners sample_interval swagger_support", TUNING),
+    ("i18n_lang listeners sample_interval swagger_support", MISSING),
 ];
 
 #[rustfmt::skip]
@@ -52,7 +52,7 @@ const API: &[Row] = &[
     ("bind", Move("bind", address)),
     ("ssl_options.certfile ssl_options.keyfile ssl_options.password_file", Keep),
     ("ssl_options.verify", Off("Skein's API can't require client certificates")),
-    ("*", TUNING),
+    ("*", MISSING),
 ];
 
 /// Skein has one level and one file.

@@ -9,7 +9,7 @@ use crate::ciphers::{TLS12_SUITES, TLS13_SUITES, supported};
 use crate::draft::Draft;
 use crate::section::{Section, flag, text, words};
 use crate::table::Action::{Drop, Keep, Off};
-use crate::table::{Row, TUNING, apply};
+use crate::table::{MISSING, NO_SETTING, Row, TUNING, apply};
 
 #[rustfmt::skip]
 pub(super) const TLS: &[Row] = &[
@@ -17,8 +17,9 @@ pub(super) const TLS: &[Row] = &[
       password_file ocsp_responder psk_file psk_format session_tickets", Keep),
     ("partial_chain verify_peer_ext_key_usage", Off("Skein can't check client certificates in this way")),
     ("client_renegotiation secure_renegotiate", Drop("Skein never renegotiates")),
-    ("cacerts dhfile gc_after_handshake handshake_timeout hibernate_after honor_cipher_order log_level \
-      middlebox_comp_mode ocsp reuse_sessions user_lookup_fun", TUNING),
+    ("gc_after_handshake hibernate_after", TUNING),
+    ("cacerts dhfile handshake_timeout honor_cipher_order log_level middlebox_comp_mode ocsp reuse_sessions \
+      user_lookup_fun", MISSING),
 ];
 
 /// `psk_authentication`.
@@ -36,7 +37,7 @@ impl Psk {
             draft.error(&section.key("separator"), "Skein's key files have only `:`");
         }
         let why = if is_enabled {
-            "tuning that Skein does not have"
+            NO_SETTING
         } else {
             "pre-shared keys are disabled"
         };

@@ -3,9 +3,10 @@
 use serde_json::{Value, json};
 
 use crate::draft::Draft;
+use crate::emqx::integration::supports_no_local;
 use crate::section::{Fields, Section, text};
 use crate::table::Action::{Drop, Off};
-use crate::table::{Row, TUNING, apply};
+use crate::table::{MISSING, Row, apply};
 
 #[rustfmt::skip]
 const BRIDGE: &[Row] = &[
@@ -14,9 +15,9 @@ const BRIDGE: &[Row] = &[
     ("bridge_capath", Off("put the CA certificates into one file, and name it in `bridge_cafile`")),
     ("bridge_insecure", Drop("Skein always checks the host name: see `ssl.server_name_indication`")),
     ("bridge_alpn bridge_bind_address bridge_tls_version", Drop("Skein's bridges do not have this setting")),
-    ("notification_topic notifications notifications_local_only", Drop("Skein raises an alarm while a bridge is down")),
+    ("notification_topic notifications notifications_local_only", Drop("set the connector's `will`; Skein also raises an alarm while a bridge is down")),
     ("local_cleansession local_clientid local_password local_username", Drop("a bridge is not a local client in Skein")),
-    ("bridge_attempt_unsubscribe bridge_max_packet_size idle_timeout restart_timeout round_robin start_type threshold", TUNING),
+    ("bridge_attempt_unsubscribe bridge_max_packet_size idle_timeout restart_timeout round_robin start_type threshold", MISSING),
 ];
 
 /// A line `topic pattern [direction [qos [local-prefix remote-prefix]]]`.
@@ -86,6 +87,8 @@ pub(super) fn translate(mut bridge: Section, draft: &mut Draft) {
         );
     }
     let connector = connector(&mut bridge, draft);
+    let connector = Value::Object(connector);
+    let has_no_local = supports_no_local(&connector);
     draft.set(&key, connector, &from);
     let retains = bridge.take_flag("bridge_outgoing_retain") != Some(false);
     let lines = bridge.take("topic").unwrap_or_default();
@@ -96,10 +99,10 @@ pub(super) fn translate(mut bridge: Section, draft: &mut Draft) {
             draft.error(&from, "expected `pattern [in|out|both [qos [local-prefix remote-prefix]]]`, without quotes");
             continue;
         };
-        if topic.is_in && topic.is_out {
+        if topic.is_in && topic.is_out && !has_no_local {
             draft.differs(
                 &from,
-                "what is sent out comes back once, so local subscribers get it twice",
+                "what is sent out comes back once, so local subscribers get it twice: see the source's `no_local`",
             );
         }
         if topic.is_out && format!("{}{}", topic.local, topic.pattern).starts_with("$SYS") {
@@ -110,7 +113,7 @@ pub(super) fn translate(mut bridge: Section, draft: &mut Draft) {
         }
         topics.push((from, topic));
     }
-    rules(&name, &topics, retains, draft);
+    rules(&name, &topics, retains, has_no_local, draft);
     apply(BRIDGE, &bridge, "", draft);
 }
 
@@ -157,10 +160,6 @@ fn connector(bridge: &mut Section, draft: &mut Draft) -> Fields {
     if let Some(seconds) = bridge.take_text("keepalive_interval") {
         to.insert("keepalive", format!("{seconds}s"));
     }
-    if bridge.has("remote_clientid") {
-        let how = "it is the prefix of several client IDs: one for publishing, and one for each incoming topic";
-        draft.differs(&bridge.key("remote_clientid"), how);
-    }
     if bridge.get("start_type") == "manual" {
         to.insert("enable", false);
     }
@@ -169,7 +168,7 @@ fn connector(bridge: &mut Section, draft: &mut Draft) -> Fields {
         to.insert("ssl", ssl.fields);
     }
     for (option, name) in [
-        ("remote_clientid", "clientid_prefix"),
+        ("remote_clientid", "clientid"),
         ("remote_password", "password"),
         ("remote_username", "username"),
     ] {
@@ -203,7 +202,13 @@ fn tls(bridge: &mut Section) -> Section {
     ssl
 }
 
-fn rules(name: &str, topics: &[(String, Topic)], retains: bool, draft: &mut Draft) {
+fn rules(
+    name: &str,
+    topics: &[(String, Topic)],
+    retains: bool,
+    has_no_local: bool,
+    draft: &mut Draft,
+) {
     let numbered = || (1..).zip(topics);
     let incoming = numbered().filter(|(_, (_, topic))| topic.is_in);
     // A republished message has its rule's ID as `clientid`. Sending it back would make a loop.
@@ -225,7 +230,10 @@ fn rules(name: &str, topics: &[(String, Topic)], retains: bool, draft: &mut Draf
         } = topic;
         if topic.is_in {
             let id = format!("{name}_in_{number}");
-            let parameters = json!({"topic": format!("{remote}{pattern}"), "qos": qos});
+            let mut parameters = json!({"topic": format!("{remote}{pattern}"), "qos": qos});
+            if topic.is_out && has_no_local {
+                parameters["no_local"] = true.into();
+            }
             draft.set(
                 &format!("sources.mqtt.{id}"),
                 json!({"connector": name, "parameters": parameters}),

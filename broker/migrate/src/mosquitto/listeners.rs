@@ -7,7 +7,7 @@ use crate::ciphers::{TLS12_SUITES, TLS13_SUITES, supported};
 use crate::draft::Draft;
 use crate::section::{Section, words};
 use crate::table::Action::{Drop, KeepAs, Move, Off};
-use crate::table::{Row, TUNING, apply, unchanged, unlimited};
+use crate::table::{MISSING, Row, apply, unchanged, unlimited};
 
 #[rustfmt::skip]
 const LISTENER: &[Row] = &[
@@ -19,7 +19,7 @@ const LISTENER: &[Row] = &[
     ("use_username_as_clientid", Off("Skein does not derive the client ID from the user name")),
     ("tls_engine tls_engine_kpass_sha1", Off("Skein reads keys only from files")),
     ("http_dir", Drop("Skein does not serve files")),
-    ("dhparamfile tls_keyform", TUNING),
+    ("dhparamfile tls_keyform", MISSING),
 ];
 
 #[rustfmt::skip]
