@@ -180,11 +180,12 @@ class Minio(Server):
     def is_ready(self) -> bool:
         return super().is_ready() and answers(self.port, "/minio/health/cluster")
 
-    def signed(self, method: str, path: str) -> bytes:
+    def signed(self, method: str, path: str, *headers: str) -> bytes:
         """The body of the response to a request that curl signs."""
         command = ["curl", "--silent", "--fail-with-body", "--noproxy", "*", "--request", method]
         command += ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"skein:{SECRET}"]
         command += ["--header", f"x-amz-content-sha256: {hashlib.sha256().hexdigest()}"]
+        command += [word for header in headers for word in ("--header", header)]
         command.append(f"http://{HOST}:{self.port}{path}")
         ran = subprocess.run(command, capture_output=True, timeout=30, check=False)
         assert ran.returncode == 0, ran.stdout

@@ -1,8 +1,10 @@
 """Actions that write to databases, with the guide's examples and real servers."""
 
+import contextlib
 import http.server
 import queue
 import threading
+import urllib.parse
 
 import pytest
 
@@ -257,3 +259,60 @@ def test_influxdb_2_gets_its_token_organization_and_bucket(start):
         bridge.finishes(1)
         server.shutdown()
     assert requests.get_nowait() == ("/api/v2/write?org=my+org&bucket=b", "Token t0k3n", b"m temp=21i 5000000000\n")
+
+
+@contextlib.contextmanager
+def stand_in(answer):
+    """An HTTP server. `answer(query, body)` gives the status and the body. Yields its address."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            query = dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(self.path).query))
+            status, body = answer(query, self.rfile.read(int(self.headers["Content-Length"])).strip())
+            self.send_response(status)
+            self.end_headers()
+            self.wfile.write(body)
+
+    with http.server.ThreadingHTTPServer((HOST, 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        try:
+            yield f"{HOST}:{server.server_port}"
+        finally:
+            server.shutdown()
+
+
+def test_influxdb_3_connects_and_a_failure_of_its_log_loses_nothing(start):
+    answers = iter([(400, b'{"code":"invalid","message":"write buffer error: error from wal: closed"}'), (204, b"")])
+    with stand_in(lambda _, body: next(answers) if body else (400, b"incoming write was empty")) as address:
+        bridge = Bridge(start, example("InfluxDB"), "influxdb", {"server": address, "parameters.password": ""})
+        bridge.publish([1])
+        bridge.finishes(1)
+
+
+def test_clickhouse_gets_the_same_token_only_for_the_same_messages(start):
+    tokens = []
+
+    def answer(query, body):
+        if body:
+            tokens.append(query["insert_deduplication_token"])
+        return (503 if body and len(tokens) == 1 else 200), b""
+
+    with stand_in(answer) as address:
+        action = {"parameters.sql": "INSERT INTO readings (temp) VALUES (${temp})"}
+        bridge = Bridge(start, example("ClickHouse"), "clickhouse", {"url": address, "password": ""}, action)
+        for count in (1, 2):
+            bridge.publish([1])
+            bridge.finishes(count)
+    assert tokens[0] == tokens[1] != tokens[2]
+
+
+@each(PostgreSql)
+def test_a_missing_partition_is_a_status_and_loses_nothing(database, start):
+    database.drop()
+    database.server.sql(example(database.heading, "sql") + " PARTITION BY RANGE (temp)")
+    bridge = database.bridge(start)
+    bridge.publish([1, 2])
+    bridge.reports("no partition")
+    database.server.sql("CREATE TABLE all_readings PARTITION OF readings DEFAULT")
+    bridge.finishes(2)
+    assert database.temps() == [1, 2]

@@ -142,7 +142,7 @@ def test_nothing_is_lost_or_reordered_by_an_outage_and_kills(broker, target):
 
 
 def test_a_retried_request_is_one_success(broker, target):
-    statuses = iter([429, 503, 200])
+    statuses = iter([401, 408, 429, 500, 502, 503, 504, 200])
     target.status = lambda _: next(statuses)
     target.start()
     bridge(broker, target)

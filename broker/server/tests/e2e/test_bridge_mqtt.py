@@ -23,7 +23,8 @@ class Mosquitto(Server):
     def prepare(self):
         self.clients = []
         self.run("mosquitto_passwd", "-b", "-c", "passwords", "skein", SECRET)
-        lines = ["password_file passwords", f"listener {self.port} {HOST}", f"listener {self.tls_port} {HOST}"]
+        lines = ["password_file passwords", "message_size_limit 200000"]
+        lines += [f"listener {self.port} {HOST}", f"listener {self.tls_port} {HOST}"]
         self.write("mosquitto.conf", "\n".join([*lines, "certfile server.pem", "keyfile server.key", ""]))
 
     def command(self):
@@ -139,3 +140,76 @@ def test_a_source_with_a_session_receives_what_was_published_while_the_broker_wa
     mosquitto.client().publish_many(("down/1", payload) for payload in payloads)
     broker.start()
     assert broker.client("device", **session).payloads(50) == payloads
+
+
+def test_a_message_above_the_unannounced_size_limit_fails_alone(broker, mosquitto):
+    broker.expect_log("action_failed")
+    bridge(broker, {"server": f"{HOST}:{mosquitto.port}", "proto_ver": "v5"} | LOGIN)
+    remote = mosquitto.client()
+    remote.subscribe(("edge/#", 1))
+    broker.client("c").publish_many([("up/1", b"x" * 300_000), ("up/1", b"small")])
+    assert remote.message().payload == b"small"
+    await_metrics(broker, ACTION, {"success": 1, "failed": 1})
+
+
+def test_all_properties_cross_in_both_directions(broker, mosquitto):
+    bridge(broker, {"server": f"{HOST}:{mosquitto.port}", "proto_ver": "v5"} | LOGIN)
+    await_status(broker, SOURCE)
+    single = {"payload_format": 1, "content_type": "a/b", "response_topic": "r", "correlation_data": b"\x00\x9f\xff"}
+    user = [("user", ("hop", "b")), ("user", ("hop", "a"))]
+    local, remote = broker.client("local"), mosquitto.client()
+    for sender, topic, receiver in ((local, "up/1", remote), (remote, "down/1", local)):
+        receiver.subscribe((f"+/{topic}", 1))
+        sender.publish(topic, "ping", 1, props=[*single.items(), ("message_expiry", 600), *user])
+        props = receiver.message().props
+        assert [it for it in props if it[0] == "user"] == user
+        others = {name: value for name, value in props if name != "user"}
+        assert 0 < others.pop("message_expiry") <= 600
+        assert others == single
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [{"proto_ver": "v5"}, {"bridge_mode": True}, {"proto_ver": "v5", "clientid": "site", "clean_start": False}],
+)
+def test_both_directions_share_topics_without_an_echo(broker, mosquitto, settings):
+    connector(broker, "mqtt", {"server": f"{HOST}:{mosquitto.port}"} | LOGIN | settings)
+    action(broker, "mqtt", {"topic": "${topic}", "payload": "${payload}"})
+    source(broker, "mqtt", {"topic": "t/#", "no_local": True})
+    rule(broker, 'SELECT * FROM "t/#"', "mqtt:a", name="up")
+    rule(broker, 'SELECT * FROM "$bridges/mqtt:s"', republish("${topic}", direct_dispatch=True), name="down")
+    await_status(broker, SOURCE)
+    local, remote = broker.client("local"), mosquitto.client()
+    for client in (local, remote):
+        client.subscribe(("t/#", 1))
+    # An echo would arrive before the next message in its direction.
+    for number in range(8):
+        for sender in (broker.client(f"near{number}"), mosquitto.client()):
+            sender.publish("t/1", payload := b"%d %d" % (number, id(sender)), 1)
+            assert (local.message().payload, remote.message().payload) == (payload, payload)
+    await_metrics(broker, SOURCE, {"received": 8})
+
+
+def test_one_exact_client_id_has_a_will_and_a_session_for_both_directions(broker, mosquitto):
+    remote = mosquitto.client()
+    remote.subscribe(("state", 1))
+    will = {"topic": "state", "payload": "offline", "online_payload": "online", "qos": 1}
+    settings = {"server": f"{HOST}:{mosquitto.port}", "will": will} | LOGIN
+    ok(broker, "POST", "/connectors_probe", {"type": "mqtt", "name": "c"} | settings)
+    bridge(broker, settings | {"clientid": "plant-7", "clean_start": False})
+    assert remote.message().payload == b"online"
+    cross(broker, mosquitto.client())
+    session = {"clean": False, "props": {"session_expiry": 600}}
+    broker.client("device", **session).subscribe(("local/down/2", 1))
+    broker.kill()
+    assert remote.message().payload == b"offline"
+    payloads = [b"%d" % number for number in range(50)]
+    mosquitto.client().publish_many(("down/2", payload) for payload in payloads)
+    broker.start()
+    assert broker.client("device", **session).payloads(50) == payloads
+    assert remote.message().payload == b"online"
+
+    # Taking over this ID ends the bridge's connection.
+    with RawClient((HOST, mosquitto.port)) as other:
+        other.connect("plant-7", user="skein", password=SECRET)
+        assert remote.message().payload == b"offline"

@@ -93,3 +93,42 @@ def test_an_action_writes_to_all_nodes_of_a_cluster(servers, start):
     bridge.finishes(20, failed=1)
     sizes = [int(node.tell("DBSIZE")) for node in nodes]
     assert sum(sizes) == 20 and all(sizes)
+
+
+def test_an_action_leaves_a_writable_master_before_the_next_health_check(servers, start):
+    first, second = servers(Node(USER)), servers(Node(USER))
+    sentinel = servers(Node(f"sentinel monitor main {HOST} {first.port} 1", sentinel=True))
+    parameters = {"redis_type": "sentinel", "servers": f"{HOST}:{sentinel.port}", "sentinel": "main"}
+    connector = {"parameters": parameters | {"password": SECRET}, "resource_opts.health_check_interval": "1h"}
+    bridge = Bridge(start, example("Redis"), "redis", connector).connected()
+    assert sentinel.tell("SENTINEL", "REMOVE", "main") == "OK"
+    assert sentinel.tell("SENTINEL", "MONITOR", "main", HOST, second.port, 1) == "OK"
+    until(lambda: bridge.publish([1]) or second.tell("XLEN", "readings") != "0", "the new master is used", 30, 0.1)
+
+
+def test_min_replicas_holds_messages_until_there_is_a_replica(servers, start):
+    master = servers(Node(USER))
+    connector = {"parameters.server": f"{HOST}:{master.port}", "parameters.password": SECRET}
+    bridge = Bridge(start, example("Redis"), "redis", connector, {"parameters.min_replicas": 1})
+    bridge.publish([1])
+    bridge.reports("only 0 of 1 replicas")
+    assert master.tell("XLEN", "readings") == "0"
+    replica = servers(Node(USER, f"replicaof {HOST} {master.port}"))
+    bridge.finishes(1)
+    assert replica.tell("XLEN", "readings") != "0"
+
+
+def test_readonly_leads_to_a_new_connection(servers, start):
+    redis = servers(Node(USER))
+    connector = {"parameters.server": f"{HOST}:{redis.port}", "parameters.password": SECRET}
+    bridge = Bridge(start, example("Redis"), "redis", connector).connected()
+    assert redis.tell("REPLICAOF", HOST, free_port()) == "OK"
+
+    def connections() -> set[str]:
+        return {line.split()[0] for line in redis.tell("CLIENT", "LIST").splitlines() if "user=skein" in line}
+
+    before = connections()
+    bridge.publish([1])
+    until(lambda: connections() - before, "it reconnects", 30, 0.05)
+    assert redis.tell("REPLICAOF", "NO", "ONE") == "OK"
+    bridge.finishes(1)

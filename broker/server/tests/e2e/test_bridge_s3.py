@@ -92,3 +92,12 @@ def test_a_wrong_key_a_missing_bucket_and_an_outage_lose_nothing(minio, start):
     minio.start()
     bridge.finishes(4)
     assert lines(minio.objects("later")) == [[1, 2], [3, 4]]
+
+
+def test_an_upload_with_object_lock_has_its_checksum(minio, start):
+    minio.signed("PUT", "/locked", "x-amz-bucket-object-lock-enabled: true")
+    lock = {"x-amz-object-lock-legal-hold": "ON"}
+    bridge = uploader(start, settings(minio), mode="direct", bucket="locked", key="k", content="${temp}", headers=lock)
+    bridge.publish([1])
+    bridge.finishes(1)
+    assert minio.objects("locked") == {"k": b"1"}
