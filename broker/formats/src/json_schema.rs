@@ -1,6 +1,7 @@
 //! JSON Schema, validated by `boon`.
 
 mod cost;
+mod pattern;
 
 use boon::{Compiler, Draft, SchemaIndex, Schemas, SchemeUrlLoader};
 use serde_json::Value as Json;

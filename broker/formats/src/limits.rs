@@ -14,8 +14,41 @@ pub const SOURCE_DEPTH_MAX: usize = 48;
 
 /// Bytes of the stack on which a schema is compiled.
 ///
-/// Full: it cannot be, given [`SOURCE_DEPTH_MAX`].
+/// Full: the child process that tries it ends, and the schema is refused.
 pub const COMPILER_STACK_BYTES: usize = 32 * 1024 * 1024;
+
+/// The same for the trial of a changed schema. It is smaller, so that the broker has a margin.
+///
+/// Full: the process ends, and the schema is refused.
+pub const TRIAL_STACK_BYTES: usize = COMPILER_STACK_BYTES / 2;
+
+/// Bytes of memory that the process that tries a schema can allocate, including its stack.
+///
+/// Full: the process ends, and the schema is refused.
+pub const TRIAL_MEMORY_BYTES_MAX: u64 = 256 * 1024 * 1024;
+
+/// How long a trial may last on a machine that gives it little CPU time.
+pub const TRIAL_TIME_MAX: Duration = Duration::from_mins(1);
+
+/// CPU time for compiling a schema that is added through the schema registry's API.
+///
+/// Full: the schema is refused.
+pub const NEW_CPU_SECONDS_MAX: u64 = 3;
+
+/// CPU time for compiling a schema that comes with another change, or from another node.
+///
+/// Full: the change is refused.
+pub const CHANGE_CPU_SECONDS_MAX: u64 = 10;
+
+/// Bytes of resident memory that compiling a schema takes, which bounds its compiled size.
+///
+/// Full: the schema is refused.
+pub const COMPILED_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+/// The sum of that over all schemas.
+///
+/// Full: the schema registry's API refuses a further one.
+pub const REGISTRY_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 /// Levels of Protobuf messages, or of Avro records, arrays and maps.
 ///

@@ -198,13 +198,13 @@ impl Positions {
         };
         let oneof = field.field_descriptor_proto().oneof_index;
         let label = match (kind, oneof.and_then(|at| usize::try_from(at).ok())) {
-            (Type::Message(entry), _) if field.is_map() => Label::Map(entry),
+            (Type::Message(entry), _) if is_map(field) => Label::Map(entry),
             (_, Some(oneof)) => Label::Oneof(oneof),
             _ if field.is_list() && field.is_packed() => Label::Packed,
             _ if field.is_list() => Label::Repeated,
             _ if field.cardinality() == Cardinality::Required => Label::Required,
             (Type::Message(_), _) => Label::Optional,
-            _ if field.parent_message().is_map_entry() => Label::Implicit,
+            _ if is_entry(field.parent_message()) => Label::Implicit,
             _ if field.supports_presence() => Label::Optional,
             _ => Label::Implicit,
         };
@@ -215,4 +215,17 @@ impl Positions {
             label,
         })
     }
+}
+
+fn is_map(field: &FieldDescriptor) -> bool {
+    field.is_map() && field.kind().as_message().is_some_and(is_entry)
+}
+
+/// Whether `message` is the entry of a map. The library lets any message have the option `map_entry`.
+fn is_entry(message: &MessageDescriptor) -> bool {
+    let has = |number, name| {
+        let field = message.get_field(number);
+        field.is_some_and(|it| it.name() == name && it.cardinality() != Cardinality::Repeated)
+    };
+    message.is_map_entry() && message.fields().len() == 2 && has(1, "key") && has(2, "value")
 }

@@ -5,16 +5,16 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use shard_rules::{Context, EvalError, Formats, SchemaRef, Value};
 
-use crate::JqPool;
 use crate::avro::Avro;
 use crate::binary::abridged;
 use crate::json_schema::JsonSchema;
-use crate::limits::{COMPILER_STACK_BYTES, SOURCE_BYTES_MAX, SOURCE_DEPTH_MAX};
+use crate::limits::{SOURCE_BYTES_MAX, SOURCE_DEPTH_MAX};
 use crate::protobuf::Protobuf;
+use crate::{CompiledSchema, JqPool};
 
 /// Why a schema is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,12 +29,12 @@ pub struct Error {
 /// An immutable set of schemas, with Sparkplug B. Clones share the schemas.
 #[derive(Clone)]
 pub struct Registry {
-    schemas: BTreeMap<String, Arc<Schema>>,
+    schemas: BTreeMap<String, Arc<CompiledSchema>>,
     sparkplug: &'static Schema,
     jq: Option<Arc<JqPool>>,
 }
 
-enum Schema {
+pub(crate) enum Schema {
     Protobuf(Protobuf),
     Avro(Avro),
     Json(JsonSchema),
@@ -49,22 +49,44 @@ struct Document {
     _description: String,
 }
 
+/// What a compiled schema depends on.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+pub(crate) struct Source {
+    kind: String,
+    text: String,
+}
+
+impl Error {
+    pub(crate) fn new(schema: &str, message: &str) -> Self {
+        Self {
+            schema: schema.to_owned(),
+            message: abridged(message),
+        }
+    }
+}
+
 impl Registry {
-    /// Compiles the documents of `schema_registry.schemas`: `{type, source, description}` by name.
+    /// Like [`SchemaCompiler::registry`](crate::SchemaCompiler::registry) for trusted schemas: nothing bounds the time, memory
+    /// and stack that they take.
     ///
     /// # Errors
     ///
-    /// The first schema that is malformed or exceeds a [limit](crate::limits).
+    /// The first schema that is malformed.
     pub fn compile<'a>(
         documents: impl IntoIterator<Item = (&'a str, &'a Json)>,
     ) -> Result<Self, Error> {
+        Self::build(documents, |source| CompiledSchema::new(&source, 0))
+    }
+
+    pub(crate) fn build<'a>(
+        documents: impl IntoIterator<Item = (&'a str, &'a Json)>,
+        compile: impl Fn(Source) -> Result<Arc<CompiledSchema>, String>,
+    ) -> Result<Self, Error> {
         let mut registry = Self::default();
         for (name, document) in documents {
-            let schema = on_large_stack(|| Schema::compile(document)).map_err(|message| Error {
-                schema: name.to_owned(),
-                message: abridged(message),
-            })?;
-            registry.schemas.insert(name.to_owned(), Arc::new(schema));
+            let schema = Source::parse(document).and_then(&compile);
+            let schema = schema.map_err(|message| Error::new(name, &message))?;
+            registry.schemas.insert(name.to_owned(), schema);
         }
         Ok(registry)
     }
@@ -80,7 +102,7 @@ impl Registry {
         let Some(name) = wanted.name else {
             return Ok(self.sparkplug);
         };
-        let problem = match self.schemas.get(name).map(Arc::as_ref) {
+        let problem = match self.schemas.get(name).map(|compiled| &compiled.schema) {
             Some(Schema::Avro(_) | Schema::Json(_)) if wanted.message.is_some() => {
                 "is not a Protobuf schema, so it takes no message type"
             }
@@ -159,39 +181,40 @@ impl Formats for Registry {
     }
 }
 
-impl Schema {
-    fn compile(document: &Json) -> Result<Self, String> {
+impl Source {
+    pub(crate) fn parse(document: &Json) -> Result<Self, String> {
         let document = Document::deserialize(document).map_err(|error| error.to_string())?;
-        let source = document.source.as_str();
-        if source.len() > SOURCE_BYTES_MAX {
+        if document.source.len() > SOURCE_BYTES_MAX {
             return Err(format!("`source` is longer than {SOURCE_BYTES_MAX} bytes"));
         }
-        match document.r#type.as_str() {
-            "protobuf" => Protobuf::compile(source).map(Self::Protobuf),
-            "avro" => Avro::compile(&parse(source)?).map(Self::Avro),
-            "json" => JsonSchema::compile(&parse(source)?).map(Self::Json),
+        Ok(Self {
+            kind: document.r#type,
+            text: document.source,
+        })
+    }
+
+    /// Compiles on a thread of its own: the libraries recurse with large frames, so the caller's stack may not suffice.
+    pub(crate) fn compile(&self, stack_bytes: usize) -> Result<Schema, String> {
+        let compile = || match self.kind.as_str() {
+            "protobuf" => Protobuf::compile(&self.text).map(Schema::Protobuf),
+            "avro" => Avro::compile(&parse(&self.text)?).map(Schema::Avro),
+            "json" => JsonSchema::compile(&parse(&self.text)?).map(Schema::Json),
             other => Err(format!(
                 "`type` must be `protobuf`, `avro` or `json`, found `{other}`"
             )),
-        }
+        };
+        std::thread::scope(|scope| {
+            let builder = std::thread::Builder::new().stack_size(stack_bytes);
+            match builder
+                .spawn_scoped(scope, compile)
+                .map(std::thread::ScopedJoinHandle::join)
+            {
+                Ok(Ok(result)) => result,
+                Ok(Err(_)) => Err("the schema compiler failed".to_owned()),
+                Err(error) => Err(format!("cannot start a thread: {error}")),
+            }
+        })
     }
-}
-
-/// The libraries recurse with large frames, so the caller's stack may not suffice.
-fn on_large_stack(
-    compile: impl FnOnce() -> Result<Schema, String> + Send,
-) -> Result<Schema, String> {
-    std::thread::scope(|scope| {
-        let builder = std::thread::Builder::new().stack_size(COMPILER_STACK_BYTES);
-        match builder
-            .spawn_scoped(scope, compile)
-            .map(std::thread::ScopedJoinHandle::join)
-        {
-            Ok(Ok(result)) => result,
-            Ok(Err(_)) => Err("the schema compiler failed".to_owned()),
-            Err(error) => Err(format!("cannot start a thread: {error}")),
-        }
-    })
 }
 
 fn parse(source: &str) -> Result<Json, String> {

@@ -105,6 +105,60 @@ fn json_references_nest_up_to_the_limit() {
     assert_eq!(result, expected);
 }
 
+#[test]
+fn the_format_regex_is_charged_for_each_class_that_it_translates() {
+    let mut shard = shard("json", r#"{"format": "regex"}"#);
+    let mut check = |text: &str| shard.value("schema_check('s', payload)", json!(text).to_string());
+    assert_eq!([check(r"^\d+\s\w{2}$"), check("(")], ["true", "false"]);
+    assert_eq!(check(&r"\s".repeat(1200)), STEPS);
+}
+
+#[test]
+fn a_pattern_is_charged_for_the_positions_that_can_be_active() {
+    let (wide, text) = ("[ab]*a[ab]{2000}c", "ab".repeat(20_000));
+    for (source, payload, expected) in [
+        (json!({"pattern": wide}), json!("ab"), "false"),
+        (json!({"pattern": wide}), json!(text), STEPS),
+        (
+            json!({"patternProperties": {wide: {}}}),
+            json!({&text: 1}),
+            STEPS,
+        ),
+        (json!({"pattern": "^[ab]{1,2000}$"}), json!(text), "false"),
+        (json!({"pattern": r"^(ab|\cJ)+$"}), json!(text), "true"),
+    ] {
+        let mut shard = shard("json", &source.to_string());
+        let found = shard.value("schema_check('s', payload)", payload.to_string());
+        assert_eq!(found, expected, "{source}");
+    }
+}
+
+#[test]
+fn a_message_that_only_claims_to_be_a_map_entry_is_an_ordinary_one() {
+    for (fields, entry) in [
+        ("", "{}"),
+        ("string key = 1;", r#"{"key":""}"#),
+        ("int32 value = 2;", r#"{"value":0}"#),
+        ("bool a = 1; bool b = 2;", r#"{"a":false,"b":false}"#),
+    ] {
+        let source = format!(
+            "syntax = 'proto3'; message E {{ option map_entry = true; {fields} }} \
+            message A {{ repeated E e = 1; }}"
+        );
+        let (mut shard, decode) = (
+            shard("protobuf", &source),
+            "schema_decode('s', payload, 'A')",
+        );
+        assert_eq!(shard.value(decode, ""), r#"{"e":[]}"#);
+        assert_eq!(
+            shard.value(decode, b"\x0a\0"),
+            format!(r#"{{"e":[{entry}]}}"#)
+        );
+        let encode = format!("bin2hexstr(schema_encode('s', {decode}, 'A'))");
+        assert_eq!(shard.value(&encode, b"\x0a\0"), r#""0A00""#);
+    }
+}
+
 proptest! {
     #[test]
     fn what_is_decoded_can_be_encoded_and_decoded_again(

@@ -4,6 +4,7 @@
 
 mod bounds;
 mod cases;
+mod compiler;
 mod fixture;
 mod jq;
 mod reference;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker_config::value::ListenAddress;
 use broker_config::{Config, Document};
 use broker_connectors::Plan;
-use broker_formats::{JqPool, Registry};
+use broker_formats::{JqPool, Registry, SchemaCompiler, SchemaOrigin};
 use broker_plugins::{Extensions, Plugins};
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -65,6 +65,7 @@ pub(crate) struct Compiler {
     pub(crate) shards: usize,
     pub(crate) variables: Variables,
     pub(crate) jq: Arc<JqPool>,
+    pub(crate) schemas: SchemaCompiler,
     pub(crate) plugins: Plugins,
 }
 
@@ -75,21 +76,26 @@ fn values(documents: &BTreeMap<String, Document>) -> BTreeMap<String, Value> {
         .collect()
 }
 
+pub(crate) fn schema_error(error: &broker_formats::Error) -> String {
+    let (name, message) = (&error.schema, &error.message);
+    format!("`schema_registry.schemas.{name}`: {message}")
+}
+
 impl Compiler {
-    /// Compiles what differs from `former`. It may block for some milliseconds per rule.
-    pub(crate) fn compile(&self, config: &Config, former: &Catalog) -> Result<Catalog, String> {
+    /// Compiles what differs from `former`. It may block for some milliseconds per rule, and seconds per schema.
+    pub(crate) fn compile(
+        &self,
+        config: &Config,
+        former: &Catalog,
+        origin: SchemaOrigin,
+    ) -> Result<Catalog, String> {
         let schemas = values(&config.schema_registry.schemas.0);
         let registry = if schemas == former.schemas {
             former.registry.clone()
         } else {
             let documents = schemas.iter().map(|(name, value)| (name.as_str(), value));
-            let named = |error: broker_formats::Error| {
-                format!(
-                    "`schema_registry.schemas.{}`: {}",
-                    error.schema, error.message
-                )
-            };
-            Registry::compile(documents).map_err(named)?
+            let compiled = self.schemas.registry(documents, origin);
+            compiled.map_err(|error| schema_error(&error))?
         };
         let bridges = [&config.connectors, &config.actions, &config.sources]
             .map(|documents| values(&documents.0));
@@ -244,8 +250,9 @@ mod tests {
             shards: 1,
             variables: Variables::default(),
             jq: Arc::new(JqPool::new(Duration::from_secs(1))),
+            schemas: SchemaCompiler::default(),
         };
-        compiler.compile(&config, former)
+        compiler.compile(&config, former, SchemaOrigin::Change)
     }
 
     #[test]

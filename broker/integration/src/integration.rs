@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use broker_config::Config;
 use broker_connectors::{Bridges, BufferFull};
 use broker_control::BrokerHandle;
-use broker_formats::JqPool;
+use broker_formats::{CompiledSchema, JqPool, SchemaCompiler, SchemaOrigin};
 use broker_plugins::Plugins;
 use shard_engine::{
     BufferTarget, RuleAction, RuleCounters, RuleEffects, RuleEntry, RuleMode, RuleOptions, RuleSet,
@@ -18,7 +18,7 @@ use tokio::task::AbortHandle;
 use wire_message::{Seed, ShardId};
 
 use crate::buffer::{Buffers, blocking};
-use crate::catalog::{Compiler, utc_offset_s};
+use crate::catalog::{Compiler, schema_error, utc_offset_s};
 use crate::dead_letters::{self, Removals};
 use crate::definition::Action;
 use crate::host::BridgeHost;
@@ -48,6 +48,8 @@ pub(crate) struct Shared {
     /// The tasks of deferred rules by the name of their buffer. Locked while shards are told, so that the last set holds.
     deferred: tokio::sync::Mutex<BTreeMap<String, AbortHandle>>,
     editing: tokio::sync::Mutex<()>,
+    /// Held while a schema is compiled ahead of its change, so that there is one such process at a time.
+    precompiling: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// The enabled rules.
@@ -80,12 +82,13 @@ impl Integration {
             node: config.node.name.as_str().into(),
             shards,
             variables: Variables::new(environment),
+            schemas: SchemaCompiler::default(),
             plugins: Plugins::new(config, shards),
             jq: Arc::new(JqPool::new(
                 config.rule_engine.jq_function_default_timeout.0,
             )),
         };
-        let catalog = compiler.compile(config, &Catalog::default())?;
+        let catalog = compiler.compile(config, &Catalog::default(), SchemaOrigin::Start)?;
         compiler.plugins.select(&catalog.extensions);
         let buffers = Arc::new(Buffers::default());
         Ok(Self(Arc::new_cyclic(|shared| {
@@ -105,6 +108,7 @@ impl Integration {
                 broker: OnceLock::new(),
                 deferred: tokio::sync::Mutex::default(),
                 editing: tokio::sync::Mutex::default(),
+                precompiling: Arc::default(),
             }
         })))
     }
@@ -155,7 +159,34 @@ impl Integration {
     pub async fn prepare(&self, config: &Config) -> Result<Catalog, String> {
         self.plugins().fetch_missing(config).await?;
         let (shared, config) = (Arc::clone(&self.0), config.clone());
-        blocking(move || shared.compiler.compile(&config, &shared.catalog())).await
+        blocking(move || {
+            shared
+                .compiler
+                .compile(&config, &shared.catalog(), SchemaOrigin::Change)
+        })
+        .await
+    }
+
+    /// Compiles the document of a schema while other changes go on. Keep the result until the change that adds the schema is
+    /// answered: that then compiles nothing on this node.
+    ///
+    /// # Errors
+    ///
+    /// Why the schema is refused.
+    pub async fn precompile_schema(
+        &self,
+        name: &str,
+        document: &serde_json::Value,
+    ) -> Result<Arc<CompiledSchema>, String> {
+        let turn = Arc::clone(&self.0.precompiling).lock_owned().await;
+        let (shared, name, document) = (Arc::clone(&self.0), name.to_owned(), document.clone());
+        blocking(move || {
+            // The work outlasts a request that is cancelled.
+            let _turn = turn;
+            let compiled = shared.compiler.schemas.precompile(&name, &document);
+            compiled.map_err(|error| schema_error(&error))
+        })
+        .await
     }
 
     /// Puts `catalog` into force. It holds for every message that arrives after this returns.

@@ -47,10 +47,13 @@ use clap::Parser as _;
 fn main() -> ExitCode {
     allocator::use_small_pages();
     abort_on_panic();
-    // The broker starts this command itself, so help and completions do not list it.
+    // The broker starts these commands itself, so help and completions do not list them.
     let result = if std::env::args_os().skip(1).eq(["jq-worker"]) {
         let served = broker_formats::run_jq_worker().map(|()| Outcome::Done);
         served.context("jq-worker is only for a running broker")
+    } else if std::env::args_os().skip(1).eq(["schema-worker"]) {
+        let served = broker_formats::run_schema_worker().map(|()| Outcome::Done);
+        served.context("schema-worker is only for a running broker")
     } else {
         command(Cli::parse().into_command())
     };

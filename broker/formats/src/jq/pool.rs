@@ -2,15 +2,14 @@
 
 use core::time::Duration;
 use std::io::{self, ErrorKind};
-use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
+use std::process::Child;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use shard_rules::limits::JSON_BYTES_MAX;
 
 use super::{INPUT, PROGRAM, SUCCESS, read_frame, write_frame};
+use crate::child;
 use crate::limits::{JQ_IDLE_MAX, JQ_MEMORY_BYTES_MAX, JQ_START_MAX, JQ_TIMEOUT_MAX};
 
 /// The processes that run jq programs. A call takes an idle one or starts one, and never waits
@@ -108,25 +107,14 @@ struct Process {
 
 impl Process {
     fn start(arguments: &[&str]) -> io::Result<Self> {
-        let (socket, remote) = UnixStream::pair()?;
-        socket.set_write_timeout(Some(JQ_START_MAX))?;
-        // This path stays valid when an upgrade replaces the file.
-        let child = Command::new("/proc/self/exe")
-            .arg0("skein")
-            .args(arguments)
-            .env_clear()
-            // By default the allocator starts with 1 GiB, which the memory limit would not cover.
-            .env("MIMALLOC_ARENA_RESERVE", "32MiB")
-            .current_dir("/")
-            .stdin(OwnedFd::from(remote))
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()?;
-        Ok(Self {
+        let (child, socket) = child::spawn(arguments)?;
+        let process = Self {
             child,
             socket,
             program: None,
-        })
+        };
+        process.socket.set_write_timeout(Some(JQ_START_MAX))?;
+        Ok(process)
     }
 
     fn select(&mut self, program: &str) -> Reply<()> {

@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::sync::mpsc::{Receiver, sync_channel};
 
-use nix::sys::prctl;
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::sys::resource::Resource;
 
 use super::program::Program;
 use super::{FAILURE, PROGRAM, SUCCESS, read_frame, write_frame};
 use crate::binary::abridged;
+use crate::child;
 use crate::limits::{JQ_MEMORY_BYTES_MAX, JQ_PROGRAMS_MAX, JQ_STACK_BYTES_MAX};
 
 /// Serves a [`JqPool`](crate::JqPool) until the standard input closes, even while a program runs.
@@ -21,16 +20,8 @@ use crate::limits::{JQ_MEMORY_BYTES_MAX, JQ_PROGRAMS_MAX, JQ_STACK_BYTES_MAX};
 ///
 /// The standard input is not a socket, or the limits cannot be set.
 pub fn run_jq_worker() -> io::Result<()> {
-    let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
-    socket.local_addr()?;
-    // Where this is allowed, the kernel's OOM killer takes this process instead of the broker.
-    _ = std::fs::write("/proc/self/oom_score_adj", "1000");
-    prctl::set_name(c"skein-jq")?;
-    prctl::set_dumpable(false)?;
-    setrlimit(Resource::RLIMIT_CORE, 0, 0)?;
-    let memory = JQ_MEMORY_BYTES_MAX.min(getrlimit(Resource::RLIMIT_DATA)?.1);
-    setrlimit(Resource::RLIMIT_DATA, memory, memory)?;
-    std::panic::set_hook(Box::new(|_| std::process::abort()));
+    let mut socket = child::enter(c"skein-jq")?;
+    child::limit(Resource::RLIMIT_DATA, JQ_MEMORY_BYTES_MAX)?;
 
     let (sender, requests) = sync_channel(1);
     let replies = socket.try_clone()?;

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::Value as Json;
 use shard_rules::{Context, Value};
 
+use super::pattern::{MATCH_COST, match_cost, syntax_steps};
 use crate::binary::{Result, invalid};
 use crate::limits::APPLICATION_DEPTH_MAX;
 
@@ -17,9 +18,6 @@ const APPLICATION_COST: usize = 4;
 /// Bytes of the first node of a map of the validator's JSON type.
 const MAP_BYTES: usize = 640;
 
-/// Matching a byte with a pattern or a format costs about as much as reading this many.
-const MATCH_COST: usize = 8;
-
 /// The subschemas, which refer to each other by position. The first is the root.
 pub(super) struct Costs(Vec<Node>);
 
@@ -27,9 +25,14 @@ pub(super) struct Costs(Vec<Node>);
 struct Node {
     /// Bytes of the constants and names that it compares with.
     constants: usize,
-    matches: bool,
+    /// The cost of its pattern and format for each byte of a string, in bytes read.
+    match_cost: usize,
+    /// The same for its `patternProperties` and each byte of a key.
+    key_cost: usize,
     /// It has a format whose check is quadratic.
     is_slow: bool,
+    /// Its format is `regex`.
+    is_regex: bool,
     is_unique: bool,
     /// The subschemas for the same value.
     same: Vec<usize>,
@@ -81,9 +84,12 @@ impl Costs {
             apply(&node.same, value)?;
             match value {
                 Value::String(text) => {
-                    let matched = if node.matches { MATCH_COST } else { 0 };
                     let repeated = if node.is_slow { text.len() } else { 0 };
-                    cx.read(text.len().saturating_mul(1 + matched + repeated))?;
+                    let cost = node.match_cost.saturating_add(1 + repeated);
+                    cx.read(text.len().saturating_mul(cost))?;
+                    if node.is_regex {
+                        cx.step(syntax_steps(text))?;
+                    }
                 }
                 Value::Array(items) => {
                     cx.step(items.len())?;
@@ -98,7 +104,7 @@ impl Costs {
                 Value::Map(entries) => {
                     for &(key, member) in entries {
                         cx.step(1)?;
-                        cx.read(key.len() * (1 + MATCH_COST * node.members.len()))?;
+                        cx.read(key.len().saturating_mul(node.key_cost.saturating_add(1)))?;
                         let named = node.properties.get(key).map(core::slice::from_ref);
                         apply(named.unwrap_or(&node.additional), member)?;
                         apply(&node.members, member)?;
@@ -187,8 +193,10 @@ impl<'s> Builder<'s> {
                 }
                 ("additionalProperties", _) => node.additional.push(self.position(value)),
                 ("patternProperties", _) => {
-                    let members = named.map(|(_, one)| self.position(one));
-                    node.members.extend(members);
+                    for (pattern, one) in named {
+                        node.key_cost = node.key_cost.saturating_add(match_cost(pattern));
+                        node.members.push(self.position(one));
+                    }
                 }
                 ("unevaluatedProperties", _) => node.members.push(self.position(value)),
                 ("propertyNames", _) => node.keys.push(self.position(value)),
@@ -205,10 +213,13 @@ impl<'s> Builder<'s> {
                     node.constants += value.to_string().len();
                 }
                 ("uniqueItems", Json::Bool(true)) => node.is_unique = true,
-                ("pattern", _) => node.matches = true,
+                ("pattern", Json::String(pattern)) => {
+                    node.match_cost = node.match_cost.max(match_cost(pattern));
+                }
                 ("format", Json::String(format)) => {
-                    node.matches = true;
-                    node.is_slow = format == "regex" || format.starts_with("idn-");
+                    node.match_cost = node.match_cost.max(MATCH_COST);
+                    node.is_regex = format == "regex";
+                    node.is_slow = node.is_regex || format.starts_with("idn-");
                 }
                 _ => {}
             }

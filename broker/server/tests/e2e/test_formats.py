@@ -6,6 +6,7 @@ import os
 import re
 import signal
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import fastavro
@@ -154,6 +155,33 @@ def test_a_bad_schema_is_refused_with_the_cause(broker):
         status, error = api(broker, method, "/schema_registry" + path, good | change)
         assert status == 400 and cause in error["message"], error
     assert api(broker, "GET", "/schema_registry/s") == (200, good)
+
+
+def test_other_changes_do_not_wait_for_a_schema_that_takes_too_long(broker):
+    slow = {"name": "s", "type": "json", "source": json.dumps({"pattern": r"\d" * 20_000})}
+    with ThreadPoolExecutor(1) as pool:
+        posted = pool.submit(api, broker, "POST", "/schema_registry", slow)
+        (worker,) = until(lambda: children(broker), "the schema is being compiled")
+        until(lambda: "schema" in Path(f"/proc/{worker}/comm").read_text(), "the process has started")
+        os.kill(worker, signal.SIGSTOP)
+        try:
+            create(broker, "/rules", {"id": "r"} | rule("SELECT 1 AS v FROM 't'"))
+            assert not posted.done()
+        finally:
+            os.kill(worker, signal.SIGKILL)
+        assert posted.result()[0] == 400
+    assert (api(broker, "GET", "/schema_registry"), children(broker)) == ((200, []), [])
+
+
+def test_a_schema_that_would_overflow_the_stack_is_refused_by_the_api_and_the_check(broker, idle):
+    source = "import 'google/protobuf/descriptor.proto'; message R { optional R a = 1; }"
+    source += "extend google.protobuf.FileOptions { optional R r = 5000; } option (r) = {"
+    source += "a{" * 80_000 + "}" * 80_000 + "};"
+    status, error = api(broker, "POST", "/schema_registry", {"name": "s", "type": "protobuf", "source": source})
+    assert (status, "nested too deeply" in error["message"]) == (400, True), error
+    idle.text = f'schema_registry.schemas.s {{ type = protobuf, source = "{source}" }}'
+    checked = idle.cli("config", "check", str(idle.config_file()))
+    assert (checked.returncode, "nested too deeply" in checked.stdout + checked.stderr) == (1, True)
 
 
 def test_a_bad_schema_in_the_file_is_reported_by_the_check(idle):

@@ -54,10 +54,23 @@ impl PayloadSchema {
         }
     }
 
+    fn document(&self) -> Value {
+        json!({"type": self.r#type, "source": self.source, "description": self.description})
+    }
+
+    /// Compiles it before any lock is taken, so that other changes do not wait. Keep the result until it is put.
+    async fn precompile(
+        &self,
+        documents: &Documents,
+        name: &str,
+    ) -> Result<impl Send + use<>, Problem> {
+        let (integration, document) = (&documents.integration, self.document());
+        let compiled = integration.precompile_schema(name, &document).await;
+        compiled.map_err(Problem::bad_request)
+    }
+
     async fn put(&self, documents: &Documents, name: &str) -> Result<Json<Self>, Problem> {
-        let document =
-            json!({"type": self.r#type, "source": self.source, "description": self.description});
-        documents.put(SECTION, name, &document).await?;
+        documents.put(SECTION, name, &self.document()).await?;
         find(&documents.integration, name).map(Json)
     }
 }
@@ -91,6 +104,7 @@ pub(crate) async fn create_schema(
 ) -> Result<(StatusCode, Json<PayloadSchema>), Problem> {
     let name = schema.name.as_deref();
     let name = name.ok_or_else(|| Problem::bad_request("a new schema needs a `name`"))?;
+    let _compiled = schema.precompile(&documents, name).await?;
     let _editing = documents.integration.edit().await;
     if find(&documents.integration, name).is_ok() {
         return Err(Problem::name_taken(format!(
@@ -118,13 +132,16 @@ pub(crate) async fn change_schema(
     Named(name): Named,
     Body(schema): Body<PayloadSchema>,
 ) -> Result<Json<PayloadSchema>, Problem> {
-    let _editing = documents.integration.edit().await;
     find(&documents.integration, &name)?;
     if schema.name.as_ref().is_some_and(|other| *other != name) {
         return Err(Problem::bad_request(
             "the name of a schema can't be changed",
         ));
     }
+    let _compiled = schema.precompile(&documents, &name).await?;
+    let _editing = documents.integration.edit().await;
+    // It may have been deleted meanwhile.
+    find(&documents.integration, &name)?;
     schema.put(&documents, &name).await
 }
 
