@@ -5,6 +5,7 @@
 mod bounds;
 mod cases;
 mod compiler;
+mod corpus;
 mod fixture;
 mod jq;
 mod reference;

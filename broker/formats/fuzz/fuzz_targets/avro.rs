@@ -1,0 +1,5 @@
+//! Any bytes as Avro data.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| _ = broker_formats_fuzz::avro(bytes));

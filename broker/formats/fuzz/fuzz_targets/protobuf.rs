@@ -1,0 +1,5 @@
+//! Any bytes as Protobuf data.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| _ = broker_formats_fuzz::protobuf(bytes));
