@@ -10,6 +10,7 @@ use crate::Plugin;
 use crate::abi::{Host, Input, checked_topic, field, text};
 use crate::instance::Export;
 use crate::limits::ARGUMENTS_MAX;
+use crate::suspensions::Requester;
 
 /// The results of hooks.
 const CONTINUE: i32 = 0;
@@ -85,7 +86,11 @@ impl Plugin {
             SUPERUSER => Ok(Access::Superuser),
             _ => access(code),
         };
-        let called = self.invoke(cx, Export::Authenticate, fill, finish);
+        let who = Requester {
+            client: &login.client,
+            password: login.password.unwrap_or_default(),
+        };
+        let called = self.invoke(cx, (Export::Authenticate, Some(who)), fill, finish);
         called.unwrap_or(Access::Failed)
     }
 
@@ -96,7 +101,11 @@ impl Plugin {
             input.set(field::KIND, request.action.as_bytes());
             input.set_topic(request.topic, request.qos, request.retain);
         };
-        let called = self.invoke(cx, Export::Authorize, fill, |code, _| access(code));
+        let call = (
+            Export::Authorize,
+            Some(Requester::connected(&request.client)),
+        );
+        let called = self.invoke(cx, call, fill, |code, _| access(code));
         called.unwrap_or(Access::Failed)
     }
 
@@ -153,7 +162,7 @@ impl Plugin {
             now_ms: environment.now_ns / 1_000_000,
             ..HookContext::default()
         };
-        let called = self.invoke(&mut hook_cx, Export::Function(place), fill, finish);
+        let called = self.invoke(&mut hook_cx, (Export::Function(place), None), fill, finish);
         called.unwrap_or_else(|why| Err(failed(&why)))
     }
 }
@@ -179,7 +188,8 @@ impl Hook for Plugin {
             DENY => Ok(Verdict::Drop),
             _ => Err(unknown(code)),
         };
-        Reply::Now(match self.invoke(cx, Export::Publish, fill, finish) {
+        let call = (Export::Publish, Some(Requester::connected(client)));
+        Reply::Now(match self.invoke(cx, call, fill, finish) {
             Ok(verdict) => verdict,
             Err(_) if self.settings.passes_on_failure => Verdict::Pass,
             Err(_) => Verdict::Refuse,
@@ -212,7 +222,7 @@ impl Hook for Plugin {
                 .ok_or_else(|| unknown(code))
         };
         // The failure is counted and reported, and there is nothing to undo.
-        _ = self.invoke(cx, Export::Event, fill, finish);
+        _ = self.invoke(cx, (Export::Event, None), fill, finish);
     }
 
     fn subscribe(&self, cx: &mut HookContext, client: &Client<'_>, wanted: (&str, Qos)) -> bool {
@@ -220,7 +230,8 @@ impl Hook for Plugin {
             input.set_client(client);
             input.set_topic(wanted.0, wanted.1, false);
         };
-        let called = self.invoke(cx, Export::Subscribe, fill, |code, _| access(code));
+        let call = (Export::Subscribe, Some(Requester::connected(client)));
+        let called = self.invoke(cx, call, fill, |code, _| access(code));
         called.is_ok_and(|access| access != Access::Deny)
     }
 

@@ -10,7 +10,8 @@ use wasmi::{
 
 use crate::abi::{self, Host, Input};
 use crate::counts::Counters;
-use crate::limits::{EXHAUSTIONS_MAX, START_FUEL_FACTOR, SUSPENSION_MS, TABLE_ELEMENTS_MAX};
+use crate::limits::{START_FUEL_FACTOR, TABLE_ELEMENTS_MAX};
+use crate::suspensions::{Requester, Suspensions};
 use crate::{LoadError, LogLine, PluginSettings};
 
 /// A function that a module exports.
@@ -34,7 +35,7 @@ impl Export {
         Self::Event,
     ];
 
-    const fn place(self) -> usize {
+    pub(crate) const fn place(self) -> usize {
         match self {
             Self::Authenticate => 0,
             Self::Authorize => 1,
@@ -85,8 +86,7 @@ pub(crate) struct Instance {
     log: SyncSender<LogLine>,
     /// `None` after a trap.
     running: Option<Running>,
-    /// Calls in a row that ran out of fuel, and the time of the last.
-    exhaustions: (u32, i64),
+    suspensions: Suspensions,
 }
 
 #[derive(Debug)]
@@ -132,7 +132,7 @@ impl Instance {
             counters,
             log,
             running: None,
-            exhaustions: (0, 0),
+            suspensions: Suspensions::default(),
         })
     }
 
@@ -188,28 +188,33 @@ impl Instance {
     }
 
     /// Calls `export` with the fields that `fill` sets. Returns its result and what it has left in the host.
+    ///
+    /// A call without a `requester` is never suspended: its input may come from any client.
     #[inline]
     pub(crate) fn call(
         &mut self,
-        export: Export,
+        (export, requester): (Export, Option<Requester<'_>>),
         now_ms: i64,
         fill: impl FnOnce(&mut Input),
     ) -> Result<(i32, &mut Host), String> {
-        let (exhaustions, last_ms) = self.exhaustions;
-        if exhaustions >= EXHAUSTIONS_MAX && (0..SUSPENSION_MS).contains(&(now_ms - last_ms)) {
-            return Err("it is suspended, because it keeps running out of fuel".to_owned());
+        if requester.is_some_and(|who| self.suspensions.holds(export, who, now_ms)) {
+            return Err(
+                "it is suspended for a client that keeps running it out of fuel".to_owned(),
+            );
         }
         match self.run(export, fill) {
             Ok(code) => {
-                self.exhaustions.0 = 0;
+                if let Some(who) = requester {
+                    self.suspensions.clear(export, who);
+                }
                 let running = self.running.as_mut().ok_or("it is not running")?;
                 Ok((code, running.store.data_mut()))
             }
             Err(error) => {
                 // Its stack pointer and its allocator may be in any state.
                 self.running = None;
-                if error.as_trap_code() == Some(TrapCode::OutOfFuel) {
-                    self.exhaustions = (exhaustions.saturating_add(1), now_ms);
+                if let (Some(TrapCode::OutOfFuel), Some(who)) = (error.as_trap_code(), requester) {
+                    self.suspensions.strike(export, who, now_ms);
                 }
                 Err(self.explain(&error))
             }

@@ -17,6 +17,7 @@ mod counts;
 mod hooks;
 mod instance;
 mod plugin;
+mod suspensions;
 
 pub use abi::{ABI_VERSION, LogLevel, LogLine};
 pub use counts::Counts;

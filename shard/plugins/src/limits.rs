@@ -21,8 +21,14 @@ pub const TABLE_ELEMENTS_MAX: usize = 100_000;
 /// How many times the fuel of a call an instance has for its start. Full: the start fails.
 pub const START_FUEL_FACTOR: u64 = 10;
 
-/// Calls in a row that run out of fuel on one instance. Full: its calls fail at once for [`SUSPENSION_MS`].
+/// Calls of one hook for one client that run out of fuel in a row. Full: they fail at once for [`SUSPENSION_MS`].
 pub const EXHAUSTIONS_MAX: u32 = 8;
 
-/// Milliseconds for which an instance is suspended. Full: one call is tried.
+/// Clients for which an instance counts such calls. Full: those of further clients are not counted.
+pub const SUSPECTS_MAX: usize = 1024;
+
+/// Milliseconds since a client's last such call. Full: its count is forgotten.
+pub const STRIKE_MS: i64 = 10_000;
+
+/// Milliseconds for which a client's calls are suspended. Full: one call is tried.
 pub const SUSPENSION_MS: i64 = 1000;

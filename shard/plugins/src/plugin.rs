@@ -11,6 +11,7 @@ use crate::abi::{Host, Input};
 use crate::counts::Counters;
 use crate::instance::{Export, Instance};
 use crate::limits::LOG_LINES_MAX;
+use crate::suspensions::Requester;
 use crate::{Counts, LogLine};
 
 /// What a plugin's manifest and the operator say about it.
@@ -141,14 +142,14 @@ impl Plugin {
     pub(crate) fn invoke<T>(
         &self,
         cx: &mut HookContext,
-        export: Export,
+        call @ (export, _): (Export, Option<Requester<'_>>),
         fill: impl FnOnce(&mut Input),
         finish: impl FnOnce(i32, &mut Host) -> Result<T, String>,
     ) -> Result<T, String> {
         let slot = &self.slots[cx.thread.min(self.slots.len() - 1)];
         let mut instance = lock(&slot.instance);
         slot.counters.calls.add(1);
-        let called = instance.call(export, cx.now_ms, fill);
+        let called = instance.call(call, cx.now_ms, fill);
         let result = called.and_then(|(code, host)| {
             let result = finish(code, host)?;
             if !host.publications.is_empty() {

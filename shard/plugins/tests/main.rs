@@ -7,7 +7,9 @@
 
 use std::sync::Arc;
 
-use shard_plugins::limits::{EXHAUSTIONS_MAX, PUBLICATIONS_MAX, SUSPENSION_MS};
+use shard_plugins::limits::{
+    EXHAUSTIONS_MAX, PUBLICATIONS_MAX, STRIKE_MS, SUSPECTS_MAX, SUSPENSION_MS,
+};
 use shard_plugins::{Access, LoadError, LogLevel, Login, Plugin, PluginSettings};
 use shard_rules::{
     Client, Environment, Event, EventKind, Hook, HookContext, HookInterest, Message, Reply, Rule,
@@ -42,8 +44,12 @@ fn guest(settings: PluginSettings) -> Plugin {
 }
 
 fn publish(plugin: &Plugin, cx: &mut HookContext, payload: &str) -> Verdict {
+    publish_as("c", plugin, cx, payload)
+}
+
+fn publish_as(id: &str, plugin: &Plugin, cx: &mut HookContext, payload: &str) -> Verdict {
     let client = Client {
-        id: "c",
+        id,
         peer: Some("[::ffff:127.0.0.2]:5".parse().unwrap()),
         ..Client::default()
     };
@@ -170,19 +176,51 @@ fn each_shard_has_its_own_state_and_a_trap_resets_it() {
 }
 
 #[test]
-fn an_instance_that_keeps_running_out_of_fuel_is_suspended_for_a_while() {
+fn a_client_that_keeps_running_out_of_fuel_is_suspended_alone_and_for_a_while() {
     let (plugin, cx) = (guest(settings()), &mut HookContext::default());
     for _ in 0..EXHAUSTIONS_MAX {
         publish(&plugin, cx, "Loop");
     }
     assert!(plugin.take_failure().is_some());
     cx.now_ms = SUSPENSION_MS - 1;
+    assert_eq!(publish_as("other", &plugin, cx, "x"), Verdict::Pass);
     assert_eq!(publish(&plugin, cx, "x"), Verdict::Refuse);
     assert!(plugin.take_failure().unwrap().contains("suspended"));
     cx.now_ms = SUSPENSION_MS;
     assert_eq!(publish(&plugin, cx, "x"), Verdict::Pass);
     assert_eq!(publish(&plugin, cx, "Loop"), Verdict::Refuse);
     assert_eq!(publish(&plugin, cx, "x"), Verdict::Pass);
+}
+
+#[test]
+fn logins_that_run_out_of_fuel_do_not_lock_out_the_client_whose_names_they_claim() {
+    let plugin = guest(settings());
+    for _ in 0..EXHAUSTIONS_MAX {
+        assert_eq!(login(&plugin, "Loop"), Access::Failed);
+    }
+    assert!(plugin.take_failure().unwrap().contains("ran out of fuel"));
+    assert_eq!(login(&plugin, "Yes"), Access::Allow);
+    assert_eq!(login(&plugin, "Loop"), Access::Failed);
+    assert!(plugin.take_failure().unwrap().contains("suspended"));
+}
+
+#[test]
+fn the_counts_of_clients_are_bounded_and_expire() {
+    let fuel = 1000;
+    let (plugin, cx) = (
+        guest(PluginSettings { fuel, ..settings() }),
+        &mut HookContext::default(),
+    );
+    for number in 0..SUSPECTS_MAX {
+        publish_as(&number.to_string(), &plugin, cx, "Loop");
+    }
+    for (now_ms, expected) in [(0, Verdict::Pass), (STRIKE_MS, Verdict::Refuse)] {
+        cx.now_ms = now_ms;
+        for _ in 0..EXHAUSTIONS_MAX {
+            publish(&plugin, cx, "Loop");
+        }
+        assert_eq!(publish(&plugin, cx, "x"), expected);
+    }
 }
 
 #[test]

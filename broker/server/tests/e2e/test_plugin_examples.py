@@ -70,6 +70,8 @@ def test_the_authenticator_confines_devices(broker):
     run(broker, "plugins", "configure", "authenticator", "secret=12345678")
     run(broker, "plugins", "start", "authenticator")
     broker.dial().connect("d1", 0x87, user="device", password="wrong")
+    broker.dial().connect("d" * 65_000, 0x87, user="device", password="12345678")
+    assert ok(broker, "GET", "/plugins/authenticator")["metrics"]["failures"] == 0
     device = broker.client("d1", user="device", password="12345678")
     assert device.subscribe("devices/d1/#", "devices/d2/#").codes == [0, 0x87]
 

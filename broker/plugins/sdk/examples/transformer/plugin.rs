@@ -3,7 +3,8 @@
 use skein_plugin::{Message, Publish, count, hooks, setting};
 
 fn on_publish(message: &Message) -> Publish {
-    let text = String::from_utf8(message.payload()).unwrap_or_default();
+    let payload = Some(message.payload()).filter(|it| it.len() <= 64);
+    let text = String::from_utf8(payload.unwrap_or_default()).unwrap_or_default();
     let Some(value) = text.trim().parse::<f64>().ok().filter(|it| it.is_finite()) else {
         count("dropped", 1);
         return Publish::Drop;

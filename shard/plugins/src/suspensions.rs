@@ -1,0 +1,91 @@
+//! The clients whose calls keep running out of fuel. Only their own calls are suspended.
+
+use core::net::IpAddr;
+use std::collections::BTreeMap;
+
+use shard_rules::Client;
+use wire_message::Seed;
+
+use crate::instance::Export;
+use crate::limits::{EXHAUSTIONS_MAX, STRIKE_MS, SUSPECTS_MAX, SUSPENSION_MS};
+
+/// The client on whose behalf a hook is called.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Requester<'a> {
+    pub(crate) client: &'a Client<'a>,
+    /// That of a login. Until it is accepted, anybody can claim the client's names.
+    pub(crate) password: &'a [u8],
+}
+
+/// The hook, the address, and a hash of the credentials. A collision can only affect a client at the same address.
+type Key = (usize, Option<IpAddr>, [u64; 3]);
+
+/// Calls in a row that ran out of fuel.
+#[derive(Clone, Copy, Debug)]
+struct Strikes {
+    count: u32,
+    last_ms: i64,
+}
+
+/// The strikes of one instance. Calls cost nothing here while there are none.
+#[derive(Debug, Default)]
+pub(crate) struct Suspensions {
+    strikes: BTreeMap<Key, Strikes>,
+    swept_ms: i64,
+}
+
+impl<'a> Requester<'a> {
+    /// A client that is connected.
+    pub(crate) const fn connected(client: &'a Client<'a>) -> Self {
+        let password = &[];
+        Self { client, password }
+    }
+
+    fn key(self, export: Export) -> Key {
+        let Self { client, password } = self;
+        let username = client.username.unwrap_or_default();
+        let names = [client.id.as_bytes(), username.as_bytes(), password];
+        let address = client.peer.map(|peer| peer.ip());
+        (export.place(), address, names.map(|it| Seed(0).hash(it)))
+    }
+}
+
+impl Suspensions {
+    /// Whether this call is to fail without running.
+    #[inline]
+    pub(crate) fn holds(&mut self, export: Export, who: Requester<'_>, now_ms: i64) -> bool {
+        !self.strikes.is_empty() && self.look_up(export, who, now_ms)
+    }
+
+    #[cold]
+    fn look_up(&mut self, export: Export, who: Requester<'_>, now_ms: i64) -> bool {
+        let is_within = |span_ms, since_ms| (0..span_ms).contains(&(now_ms - since_ms));
+        if !is_within(SUSPENSION_MS, self.swept_ms) {
+            self.swept_ms = now_ms;
+            self.strikes
+                .retain(|_, it| is_within(STRIKE_MS, it.last_ms));
+        }
+        let strikes = self.strikes.get(&who.key(export));
+        strikes
+            .is_some_and(|it| it.count >= EXHAUSTIONS_MAX && is_within(SUSPENSION_MS, it.last_ms))
+    }
+
+    /// Notes a call that has ended within its fuel.
+    #[inline]
+    pub(crate) fn clear(&mut self, export: Export, who: Requester<'_>) {
+        if !self.strikes.is_empty() {
+            self.strikes.remove(&who.key(export));
+        }
+    }
+
+    /// Notes a call that has run out of fuel.
+    #[cold]
+    pub(crate) fn strike(&mut self, export: Export, who: Requester<'_>, last_ms: i64) {
+        let key = who.key(export);
+        let before = self.strikes.remove(&key).map_or(0, |it| it.count);
+        if self.strikes.len() < SUSPECTS_MAX {
+            let count = before.saturating_add(1);
+            self.strikes.insert(key, Strikes { count, last_ms });
+        }
+    }
+}
