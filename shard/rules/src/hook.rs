@@ -91,7 +91,7 @@ pub enum Verdict {
     Change(Box<HookMessage>),
     /// It is acknowledged, and reaches nobody.
     Drop,
-    /// The hook failed. The message reaches nobody, and an MQTT 5 publisher is told so.
+    /// The hook failed. The message reaches nobody, and its publisher gets an error or is disconnected.
     Refuse,
 }
 

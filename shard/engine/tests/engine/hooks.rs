@@ -5,8 +5,8 @@ use std::sync::Arc;
 use shard_engine::{ControlInput, ControlOutput, RuleOptions, RuleSet, Settings};
 use shard_plugins::{Plugin, PluginSettings};
 use shard_rules::{
-    Evaluation, EventKind, EventSet, Hook, HookContext, HookInterest, Message, PendingVerdict,
-    Reply, Verdict,
+    Evaluation, EventKind, EventSet, Hook, HookContext, HookInterest, HookMessage, Message,
+    PendingVerdict, Reply, Verdict,
 };
 use wire_message::Qos;
 use wire_mqtt::{ReasonCode, Version};
@@ -123,6 +123,52 @@ fn a_publisher_is_told_what_hooks_have_made_of_its_message() {
         broker.messages(reader),
         expected.map(|(topic, payload)| (topic.to_owned(), payload.to_owned()))
     );
+}
+
+#[test]
+fn an_mqtt_3_publisher_gets_no_acknowledgement_when_a_hook_fails() {
+    let to_the_broker = Verdict::Change(Box::new(HookMessage {
+        topic: "$SYS/x".try_into().expect("it is valid"),
+        payload: Box::default(),
+        qos: Qos::AtLeastOnce,
+        retain: false,
+    }));
+    for qos in [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce] {
+        for (payload, later, has_failed) in [
+            ("No", None, false),
+            ("Trap", None, true),
+            ("x", Some(Verdict::Drop), false),
+            ("x", Some(Verdict::Refuse), true),
+            ("x", Some(to_the_broker.clone()), true),
+        ] {
+            let mut broker = Broker::new();
+            let remote = Arc::new(Remote(interest("t")));
+            install(&mut broker, vec![plugin(interest("t"), ""), remote]);
+            let reader = subscriber(&mut broker, "reader", "#");
+            let publisher = broker.client(Version::V311, "p");
+            let (shard, connection) = broker.place_of(publisher);
+            broker.publish(publisher, "t", payload, qos);
+            if let Some(verdict) = later {
+                broker.control_input(
+                    shard,
+                    ControlInput::Hooked {
+                        connection,
+                        verdict,
+                    },
+                );
+            }
+            let awaits = qos != Qos::AtMostOnce;
+            assert_eq!(
+                (
+                    acks(&mut broker, publisher).len(),
+                    broker.is_closed(publisher)
+                ),
+                (usize::from(awaits && !has_failed), awaits && has_failed),
+                "{payload} {qos:?}"
+            );
+            assert_eq!(broker.messages(reader), []);
+        }
+    }
 }
 
 #[test]

@@ -38,7 +38,7 @@ impl Engine {
             message.received_at = hooked.received_at;
             let change = match self.checked_change(&hooked.verdict, message.topic) {
                 Ok(change) => change,
-                Err(reason) => return self.refuse_publish(key, publish, reason, out),
+                Err(reason) => return self.end_hooked(key, publish, reason, now, out),
             };
             if let Some((change, named)) = change {
                 let retain = change.retain && self.clients.mqtt_at(key).connect.retain_available;
@@ -133,6 +133,24 @@ impl Engine {
             Ok(topic) if is_allowed => Ok(Some((change, topic))),
             Ok(_) | Err(_) => Err(ReasonCode::TopicNameInvalid),
         }
+    }
+
+    /// Answers a PUBLISH that a hook has dropped, or has failed on. A 3.x client would take an acknowledgement of the latter for
+    /// success, so it is disconnected instead.
+    #[cold]
+    fn end_hooked(
+        &mut self,
+        key: ConnectionKey,
+        publish: &Publish<'_>,
+        reason: ReasonCode,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        if !reason.is_error() || publish.qos == Qos::AtMostOnce || self.is_v5(key) {
+            return self.refuse_publish(key, publish, reason, out);
+        }
+        self.clients.counters.messages_dropped += 1;
+        self.disconnect(key, reason, now, out)
     }
 
     /// The answer to [`ControlOutput::Hook`].
