@@ -111,7 +111,7 @@ impl Manifest {
                 publish: filters(publish).map_err(|why| format!("hooks.publish: {why}"))?,
                 events: events.iter().try_fold(EventSet::default(), add)?,
                 subscribe: *subscribe,
-                signals: false,
+                ..HookInterest::default()
             },
             authenticates: *authenticate,
             authorizes: *authorize,

@@ -48,6 +48,9 @@ pub trait Hook: Debug + Send + Sync {
 pub struct HookInterest {
     /// The topics for [`Hook::publish`].
     pub publish: Vec<TopicFilter>,
+    /// Adds all topics that begin with `$`, except those below `$SYS/`, which no filter can express. It needs a filter in
+    /// `publish`.
+    pub dollar_topics: bool,
     /// The kinds for [`Hook::event`].
     pub events: EventSet,
     /// Enables [`Hook::subscribe`].

@@ -9,11 +9,17 @@ const SEED: Seed = Seed(0x7275_6c65);
 
 /// Filters, each with the numbers of its owners. A lookup's cost does not grow with their number.
 #[derive(Debug)]
-pub struct FilterSet(Index);
+pub struct FilterSet {
+    index: Index,
+    has_dollar_topics: bool,
+}
 
 impl Default for FilterSet {
     fn default() -> Self {
-        Self(Index::new(SEED))
+        Self {
+            index: Index::new(SEED),
+            has_dollar_topics: false,
+        }
     }
 }
 
@@ -21,31 +27,36 @@ impl FilterSet {
     /// Adds a filter for `owner`.
     pub fn insert(&mut self, filter: FilterRef<'_>, owner: u32) {
         let target = FilterTarget::Plain(filter);
-        self.0
+        self.index
             .subscribe(target, SessionIndex(owner), Subscription::default());
+    }
+
+    /// Has [`Self::matches`] hold for every topic that begins with `$`. They have no owner.
+    pub const fn insert_dollar_topics(&mut self) {
+        self.has_dollar_topics = true;
     }
 
     /// Whether it has no filter.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.filters() == 0
+        self.index.filters() == 0
     }
 
     /// Whether a filter matches `topic`.
     #[must_use]
     pub fn matches(&self, topic: TopicRef<'_>) -> bool {
         let mut filters = Vec::new();
-        self.0.lookup(TopicKey::new(topic, SEED), &mut filters);
-        !filters.is_empty()
+        self.index.lookup(TopicKey::new(topic, SEED), &mut filters);
+        !filters.is_empty() || self.has_dollar_topics && topic.is_dollar()
     }
 
     /// Replaces `owners` by those with a filter that matches `topic`, each once and in ascending order.
     pub fn owners(&self, topic: TopicRef<'_>, scratch: &mut Vec<FilterId>, owners: &mut Vec<u32>) {
         scratch.clear();
         owners.clear();
-        self.0.lookup(TopicKey::new(topic, SEED), scratch);
+        self.index.lookup(TopicKey::new(topic, SEED), scratch);
         for filter in &*scratch {
-            self.0
+            self.index
                 .filter(*filter)
                 .for_each_subscriber(|owner| owners.push(owner.session.0));
         }

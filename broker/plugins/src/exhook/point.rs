@@ -54,7 +54,7 @@ points! {
 /// The names of hooks, each with its topic filters.
 pub(super) type HookSpecs = BTreeMap<String, Vec<String>>;
 
-/// The hooks that a server wants, each with its topic filters. No filter means all topics.
+/// The hooks that a server wants, each with its topic filters. No filter means all topics outside `$SYS/`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Registration(pub(super) BTreeMap<Point, Vec<TopicFilter>>);
 
@@ -79,8 +79,10 @@ impl Registration {
     /// Whether it wants a call about this topic, or about no message at all.
     pub(super) fn wants(&self, point: Point, topic: Option<TopicRef<'_>>) -> bool {
         self.0.get(&point).is_some_and(|filters| {
-            let matches = |topic| filters.iter().any(|it| it.as_ref().matches(topic));
-            filters.is_empty() || topic.is_none_or(matches)
+            topic.is_none_or(|topic| match filters[..] {
+                [] => !topic.as_str().starts_with("$SYS/"),
+                _ => filters.iter().any(|it| it.as_ref().matches(topic)),
+            })
         })
     }
 }

@@ -50,6 +50,7 @@ impl Servers {
                 interest.events = interest.events.with(*kind);
             } else if *point == Point::Publish && filters.is_empty() {
                 interest.publish.extend(TopicFilter::try_from("#"));
+                interest.dollar_topics = true;
             } else if *point == Point::Publish {
                 interest.publish.extend_from_slice(filters);
             } else if ![Point::Authenticate, Point::Authorize].contains(point) {

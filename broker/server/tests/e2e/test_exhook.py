@@ -155,6 +155,17 @@ def test_servers_change_messages_after_plugins_in_their_order_and_by_their_filte
     assert call(broker, "POST", "/exhooks", server.settings("b"))[1]["code"] == "ALREADY_EXISTS"
 
 
+def test_a_hook_without_topics_is_called_for_all_but_those_of_the_broker(broker, provider):
+    server = provider(["message.publish"], OnMessagePublish=append(b"!"))
+    ok(broker, "POST", "/exhooks", server.settings())
+    reader, publisher = subscriber(broker, "$thing/#"), broker.client("p")
+    publisher.publish("$SYS/x", "x", 1)
+    for payload in ["drop", "x", "drop", "y"]:
+        publisher.publish("$thing/up", payload)
+    assert reader.payloads(2) == [b"x!", b"y!"]
+    assert {it.message.topic for it in server.got("OnMessagePublish")} == {"$thing/up"}
+
+
 def test_a_dead_server_denies_also_after_a_restart_until_it_is_back(start, provider):
     server = provider(
         ["client.authenticate", "client.authorize"],

@@ -213,6 +213,9 @@ impl RuleSet {
             for filter in of_rules.chain(interests().flat_map(|it| &it.publish)) {
                 tapped.insert(filter.as_ref(), 0);
             }
+            if interests().any(|interest| interest.dollar_topics) {
+                tapped.insert_dollar_topics();
+            }
             Arc::new(tapped)
         };
         let names_publishers = DELIVERY_EVENTS.iter().any(|kind| events.contains(*kind));

@@ -172,6 +172,25 @@ fn an_mqtt_3_publisher_gets_no_acknowledgement_when_a_hook_fails() {
 }
 
 #[test]
+fn a_hook_for_all_topics_sees_those_that_begin_with_a_dollar() {
+    let mut broker = Broker::new();
+    let reader = subscriber(&mut broker, "reader", "$thing/#");
+    let publisher = broker.client(Version::V311, "p");
+    for (dollar_topics, expected) in [(false, "C"), (true, "Ca")] {
+        let all = HookInterest {
+            dollar_topics,
+            ..interest("#")
+        };
+        install(&mut broker, vec![plugin(all, "a")]);
+        // The second takes the fast path, if it may.
+        for qos in [Qos::AtMostOnce, Qos::AtMostOnce, Qos::AtLeastOnce] {
+            broker.publish(publisher, "$thing/up", "C", qos);
+        }
+        assert_eq!(payloads(&mut broker, reader), [expected; 3]);
+    }
+}
+
+#[test]
 fn a_delay_does_not_lead_around_a_hook() {
     let mut broker = Broker::new();
     install(&mut broker, vec![plugin(interest("t"), "")]);

@@ -117,8 +117,10 @@ pub(crate) struct Hooked {
 }
 
 fn wants(hook: &dyn Hook, topic: TopicRef<'_>) -> bool {
-    let mut filters = hook.interest().publish.iter();
+    let interest = hook.interest();
+    let mut filters = interest.publish.iter();
     filters.any(|filter| filter.as_ref().matches(topic))
+        || interest.dollar_topics && topic.is_dollar() && !topic.as_str().starts_with("$SYS/")
 }
 
 impl Clients {
