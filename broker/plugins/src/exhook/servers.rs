@@ -234,9 +234,8 @@ async fn ask(servers: Registered, mut message: proto::Message, retain: bool) -> 
         let asked = server.ask(Point::Publish, first(message.encode_to_vec()), read);
         let (answer, is_last) = match asked.await {
             Ok(Some(answer)) => answer,
-            Err(_) if server.settings.failed_action == FailedAction::Deny => {
-                return Verdict::Refuse;
-            }
+            Err(_) if server.settings.refuse_publish_on_failure => return Verdict::Refuse,
+            Err(_) if server.settings.failed_action == FailedAction::Deny => break,
             Ok(None) | Err(_) => continue,
         };
         match answer {

@@ -192,6 +192,23 @@ def test_a_dead_server_denies_also_after_a_restart_until_it_is_back(start, provi
     broker.dial().connect("c", 0x87, user="u", password="wrong")
 
 
+def test_a_message_is_delivered_or_not_acknowledged_while_its_server_is_down(broker, provider):
+    servers = {name: provider(["message.publish"], OnMessagePublish=append(name.encode())) for name in "abc"}
+    for name, server in servers.items():
+        ok(broker, "POST", "/exhooks", server.settings(name))
+    reader, publisher = subscriber(broker), broker.client("p", wire.V311)
+    servers["b"].stop()
+    publisher.publish("t", "x", 1)
+    assert reader.message().payload == b"xa"
+    ok(broker, "PUT", "/exhooks/b", servers["b"].settings("b", failed_action="ignore"))
+    publisher.publish("t", "x", 1)
+    assert reader.message().payload == b"xac"
+    ok(broker, "PUT", "/exhooks/b", servers["b"].settings("b", refuse_publish_on_failure=True))
+    publisher.send(wire.publish("t", "x", 1, 9, version=wire.V311))
+    publisher.expect_closed()
+    reader.quiet()
+
+
 def test_a_silent_server_delays_only_the_packets_that_wait_for_it(broker, provider):
     release = threading.Event()
 
@@ -202,7 +219,7 @@ def test_a_silent_server_delays_only_the_packets_that_wait_for_it(broker, provid
         return proto.Valued(type="IGNORE")
 
     server = provider({"message.publish": ["slow"]}, OnMessagePublish=answer)
-    ok(broker, "POST", "/exhooks", server.settings(request_timeout="1m"))
+    ok(broker, "POST", "/exhooks", server.settings(request_timeout="1m", refuse_publish_on_failure=True))
     reader, waiting, other = subscriber(broker), broker.client("waiting"), broker.client("other")
     assert other.publish("slow", "error", 1).code == 0x83
     waiting.publish("slow", "first")
@@ -213,8 +230,8 @@ def test_a_silent_server_delays_only_the_packets_that_wait_for_it(broker, provid
     release.set()
     assert reader.payloads(2) == [b"first", b"second"]
     release.clear()
-    for action, code in [("deny", 0x83), ("ignore", 0)]:
-        ok(broker, "PUT", "/exhooks/s", server.settings(request_timeout="300ms", failed_action=action))
+    for refuses, code in [(True, 0x83), (False, 0)]:
+        ok(broker, "PUT", "/exhooks/s", server.settings(request_timeout="300ms", refuse_publish_on_failure=refuses))
         assert other.publish("slow", "late", 1).code == code
     assert ok(broker, "GET", "/exhooks/s")["metrics"]["failed"] == 1
     release.set()
