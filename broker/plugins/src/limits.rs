@@ -37,3 +37,6 @@ pub const EVENT_BYTES_MAX: usize = 32 << 20;
 
 /// Bytes of an ExHook server's response. Full: the call fails.
 pub const RESPONSE_BYTES_MAX: usize = 32 << 20;
+
+/// Attempts at an ExHook call that the server has not processed. Full: the call fails.
+pub const ATTEMPTS_MAX: u32 = 4;

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use broker_connectors::setting::{Tls, host_and_port};
 use bytes::{BufMut as _, Bytes};
 use h2::client::{Builder, SendRequest};
-use http::{HeaderMap, Request, StatusCode};
+use h2::{Reason, RecvStream};
+use http::{HeaderMap, Request, Response, StatusCode};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use socket2::{SockRef, TcpKeepalive};
@@ -40,6 +41,32 @@ pub(super) struct Endpoint {
 pub(super) struct Channel {
     sender: SendRequest<Bytes>,
     origin: Arc<str>,
+}
+
+/// Why a call has failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CallError {
+    /// The connection takes no more calls, and the server has not processed this one.
+    #[error("HTTP/2: {0}")]
+    Closing(h2::Error),
+    /// The server has refused the stream without processing it.
+    #[error("HTTP/2: {0}")]
+    Refused(h2::Error),
+    /// The server may have processed it.
+    #[error("{0}")]
+    Other(String),
+}
+
+impl CallError {
+    /// For an error in place of the response's headers, RFC 9113, 8.7.
+    fn unanswered(error: h2::Error) -> Self {
+        match error.reason().filter(|_| error.is_remote()) {
+            // Only the streams above its last stream ID get the error of a GOAWAY.
+            Some(_) if error.is_go_away() => Self::Closing(error),
+            Some(Reason::REFUSED_STREAM) => Self::Refused(error),
+            _ => Self::Other(failed(&error)),
+        }
+    }
 }
 
 impl Endpoint {
@@ -108,50 +135,58 @@ impl Endpoint {
 }
 
 impl Channel {
+    /// Whether both are the same connection.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.origin, &other.origin)
+    }
+
     /// Sends an encoded request, and returns the encoded response.
-    pub(super) async fn call(self, method: &str, message: &[u8]) -> Result<Bytes, String> {
+    pub(super) async fn call(&self, method: &str, message: &[u8]) -> Result<Bytes, CallError> {
         let request = Request::post(format!("{}/{SERVICE}/{method}", self.origin))
             .header("content-type", "application/grpc")
             .header("te", "trailers")
             .body(());
-        let request = request.map_err(|error| error.to_string())?;
+        let request = request.map_err(|error| CallError::Other(error.to_string()))?;
+        let length = u32::try_from(message.len());
         let mut frame = Vec::with_capacity(5 + message.len());
         frame.put_u8(0);
-        frame.put_u32(u32::try_from(message.len()).map_err(|error| error.to_string())?);
+        frame.put_u32(length.map_err(|error| CallError::Other(error.to_string()))?);
         frame.put_slice(message);
-        let exchange = async {
-            let (response, mut stream) = self.sender.ready().await?.send_request(request, false)?;
-            // A server may answer with an error before it has read the request.
-            _ = stream.send_data(frame.into(), true);
-            let (head, mut body) = response.await?.into_parts();
-            let mut bytes = Vec::new();
-            while let Some(chunk) = body.data().await.transpose()? {
-                body.flow_control().release_capacity(chunk.len())?;
-                bytes.extend_from_slice(&chunk);
-                if bytes.len() > RESPONSE_BYTES_MAX {
-                    return Ok((head, bytes, None));
-                }
-            }
-            Ok((head, bytes, body.trailers().await?))
-        };
-        let (head, bytes, trailers) = exchange.await.map_err(|error| failed(&error))?;
-        if head.status != StatusCode::OK {
-            return Err(format!("HTTP status {}", head.status));
-        }
+        let sender = self.sender.clone().ready().await;
+        let started = sender.and_then(|mut sender| sender.send_request(request, false));
+        let (response, mut stream) = started.map_err(CallError::Closing)?;
+        // A server may answer with an error before it has read the request.
+        _ = stream.send_data(frame.into(), true);
+        let response = response.await.map_err(CallError::unanswered)?;
+        read(response).await.map_err(CallError::Other)
+    }
+}
+
+/// The one message of a response.
+async fn read(response: Response<RecvStream>) -> Result<Bytes, String> {
+    let (head, mut body) = response.into_parts();
+    if head.status != StatusCode::OK {
+        return Err(format!("HTTP status {}", head.status));
+    }
+    let mut bytes = Vec::new();
+    while let Some(chunk) = body.data().await {
+        let chunk = chunk.map_err(|error| failed(&error))?;
+        let released = body.flow_control().release_capacity(chunk.len());
+        released.map_err(|error| failed(&error))?;
+        bytes.extend_from_slice(&chunk);
         if bytes.len() > RESPONSE_BYTES_MAX {
             return Err(format!(
                 "the response has more than {RESPONSE_BYTES_MAX} bytes"
             ));
         }
-        check_status(trailers.as_ref().unwrap_or(&head.headers))?;
-        match bytes.split_first_chunk::<5>() {
-            Some(([0, length @ ..], rest))
-                if u32::from_be_bytes(*length) as usize == rest.len() =>
-            {
-                Ok(Bytes::from(bytes).slice(5..))
-            }
-            _ => Err("the response is not one uncompressed message".to_owned()),
+    }
+    let trailers = body.trailers().await.map_err(|error| failed(&error))?;
+    check_status(trailers.as_ref().unwrap_or(&head.headers))?;
+    match bytes.split_first_chunk::<5>() {
+        Some(([0, length @ ..], rest)) if u32::from_be_bytes(*length) as usize == rest.len() => {
+            Ok(Bytes::from(bytes).slice(5..))
         }
+        _ => Err("the response is not one uncompressed message".to_owned()),
     }
 }
 

@@ -15,12 +15,12 @@ use tracing::{debug, info};
 use wire_message::Seed;
 
 use super::counts::Counters;
-use super::grpc::{Channel, Endpoint};
+use super::grpc::{CallError, Channel, Endpoint};
 use super::point::{HookSpecs, Registration};
 use super::proto::{DESCRIPTION, Fields, LoadedResponse, VERSION, ValuedResponse, first};
 use super::{CallCounts, Point, ServerSettings};
 use crate::executor::lock;
-use crate::limits::EVENT_BYTES_MAX;
+use crate::limits::{ATTEMPTS_MAX, EVENT_BYTES_MAX};
 use crate::plugins::Node;
 
 /// The first pause between attempts to connect, and the longest once the server has been loaded.
@@ -201,7 +201,13 @@ impl Server {
                         server, "An ExHook server is connected"
                     );
                     self.link.send_replace(Some(Ok(channel)));
-                    _ = connection.await;
+                    let mut link = self.link.subscribe();
+                    let retired = async { _ = link.wait_for(Option::is_none).await };
+                    // A retired connection goes on until its last call ends.
+                    tokio::select! {
+                        _ = connection => {}
+                        () = retired => {}
+                    }
                     self.link.send_replace(None);
                     (pause, longest) = (PAUSES.0, Some(PAUSES.1));
                     sleep(pause.saturating_sub(attempted_at.elapsed())).await;
@@ -225,7 +231,8 @@ impl Server {
             .integer(3, u64::try_from(uptime.as_millis()).unwrap_or(0))
             .bytes(4, jiff::Timestamp::now().to_string());
         let request = first(broker).meta(2, &self.node);
-        let response = channel.clone().call("OnProviderLoaded", &request.0).await?;
+        let response = channel.call("OnProviderLoaded", &request.0).await;
+        let response = response.map_err(|error| error.to_string())?;
         let hooks = LoadedResponse::decode(response)
             .map_err(|error| error.to_string())?
             .hooks;
@@ -249,6 +256,38 @@ impl Server {
         link.unwrap_or_else(|| Err("it is stopped".to_owned()))
     }
 
+    /// Has later calls wait for a new connection, if `channel` is still the current one.
+    fn retire(&self, channel: &Channel) {
+        self.link.send_if_modified(|link| {
+            let is_current = matches!(link, Some(Ok(current)) if current.is_same(channel));
+            // A server that is stopped does not reconnect.
+            let is_retired = is_current && lock(&self.connector).is_some();
+            if is_retired {
+                *link = None;
+            }
+            is_retired
+        });
+    }
+
+    /// Sends a request, and sends it again as long as the server is known not to have processed it.
+    async fn send(&self, method: &str, request: &Fields) -> Result<Bytes, String> {
+        let mut attempts = 0;
+        loop {
+            let channel = self.channel().await?;
+            let error = match channel.call(method, &request.0).await {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            };
+            if matches!(error, CallError::Closing(_)) {
+                self.retire(&channel);
+            }
+            attempts += 1;
+            if attempts == ATTEMPTS_MAX || matches!(error, CallError::Other(_)) {
+                return Err(error.to_string());
+            }
+        }
+    }
+
     async fn within_timeout<T>(
         &self,
         work: impl Future<Output = Result<T, String>>,
@@ -267,7 +306,7 @@ impl Server {
     ) -> Result<T, String> {
         let (method, meta) = point.method();
         let request = request.meta(meta, &self.node);
-        let call = async { self.channel().await?.call(method, &request.0).await };
+        let call = self.send(method, &request);
         let result = self.within_timeout(call).await.and_then(read);
         self.count(point, result.is_ok());
         if let Err(reason) = &result {

@@ -31,7 +31,8 @@ VALUED = ["OnClientAuthenticate", "OnClientAuthorize", "OnMessagePublish"]
 class Provider:
     """Records every call. `answers` has a function for each method that does more."""
 
-    def __init__(self, hooks, credentials=None, **answers):
+    def __init__(self, hooks, credentials=None, options=(), **answers):
+        self.options = options
         self.hooks = hooks if isinstance(hooks, dict) else dict.fromkeys(hooks)
         self.answers, self.credentials, self.calls, self.port = answers, credentials, [], free_port()
         self.start()
@@ -48,7 +49,7 @@ class Provider:
         return answer
 
     def start(self):
-        self.server = grpc.server(ThreadPoolExecutor(8))
+        self.server = grpc.server(ThreadPoolExecutor(8), options=self.options)
         services.add_HookProviderServicer_to_server(self, self.server)
         if self.credentials:
             self.server.add_secure_port(f"{HOST}:{self.port}", self.credentials)
@@ -235,6 +236,33 @@ def test_a_silent_server_delays_only_the_packets_that_wait_for_it(broker, provid
         assert other.publish("slow", "late", 1).code == code
     assert ok(broker, "GET", "/exhooks/s")["metrics"]["failed"] == 1
     release.set()
+
+
+def test_calls_go_on_and_are_not_repeated_while_a_server_rotates_its_connections(broker, provider):
+    release = threading.Event()
+
+    def answer(request, context):
+        if request.message.topic == "slow":
+            release.wait(60)
+        return append(b"!")(request, context)
+
+    server = provider(["message.publish"], options=[("grpc.max_connection_age_ms", 700)], OnMessagePublish=answer)
+    ok(broker, "POST", "/exhooks", server.settings(request_timeout="1m", refuse_publish_on_failure=True))
+    reader, waiting, other = subscriber(broker, "slow"), broker.client("waiting"), broker.client("other")
+    waiting.publish("slow", "x")
+    until(lambda: server.got("OnMessagePublish"), "a call keeps its connection open")
+    codes, loads = [], len(server.got("OnProviderLoaded"))
+
+    def has_rotated():
+        codes.append(other.publish("t", "x", 1).code)
+        assert codes[-1] == 0x10
+        return len(server.got("OnProviderLoaded")) >= loads + 3
+
+    try:
+        until(has_rotated, "the server has had three more connections", 60)
+    finally:
+        release.set()
+    assert (reader.message().payload, len(server.got("OnMessagePublish"))) == (b"x!", 1 + len(codes))
 
 
 def test_both_sides_are_verified_over_tls(broker, provider):
