@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write};
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use broker_plugins::limits::UNPACKED_BYTES_MAX;
 use broker_plugins::{FILES, Folder, Package, template};
@@ -12,6 +13,10 @@ use crate::broker::{Broker, Undone, encoded, installed, outcome, report};
 use crate::{BrokerArguments, OnePlugin, Outcome, PluginsCommand};
 
 const BASE: &str = "/api/v5/plugins";
+
+/// The files that `pack` compares a module's age with, and the levels of folders in which it looks for them.
+const SOURCE_EXTENSIONS: [&str; 9] = ["c", "cpp", "go", "h", "rs", "toml", "ts", "wat", "zig"];
+const SOURCE_DEPTH_MAX: usize = 8;
 
 type Environment = Vec<(String, String)>;
 
@@ -50,7 +55,7 @@ pub fn plugins(
         }
         PluginsCommand::List(broker) => list(broker, environment.clone(), out),
         PluginsCommand::New { name } => create(name, out),
-        PluginsCommand::Pack { folder, module } => pack(folder, module.as_deref(), out),
+        PluginsCommand::Pack { folder, module } => pack(folder, module.as_deref(), out, errors),
         PluginsCommand::Start(plugin) => change(plugin, ("PUT", "/start"), "Started", out),
         PluginsCommand::Stop(plugin) => change(plugin, ("PUT", "/stop"), "Stopped", out),
         PluginsCommand::Uninstall(plugin) => change(plugin, ("DELETE", ""), "Uninstalled", out),
@@ -92,7 +97,12 @@ fn create(name: &str, out: &mut dyn Write) -> Result<(), Undone> {
     )?)
 }
 
-fn pack(folder: &Path, module: Option<&Path>, out: &mut dyn Write) -> Result<(), Undone> {
+fn pack(
+    folder: &Path,
+    module: Option<&Path>,
+    out: &mut dyn Write,
+    errors: &mut dyn Write,
+) -> Result<(), Undone> {
     let [manifest, own_module, readme, schema] = FILES.map(|name| folder.join(name));
     let manifest = read(&manifest)?;
     let built = || {
@@ -108,7 +118,34 @@ fn pack(folder: &Path, module: Option<&Path>, out: &mut dyn Write) -> Result<(),
         Package::pack(&contents).map_err(|it| Undone::Refused(it.to_string()))?;
     let name = format!("{}.tar.gz", package.manifest.id());
     fs::write(&name, archive).map_err(unable("write", Path::new(&name)))?;
+    let built_at = fs::metadata(&module).and_then(|it| it.modified());
+    if let Some(source) = built_at
+        .ok()
+        .and_then(|at| newer_source(folder, at, SOURCE_DEPTH_MAX))
+    {
+        let (module, source) = (module.display(), source.display());
+        writeln!(
+            errors,
+            "warning: {module} is older than {source}; build it again"
+        )?;
+    }
     Ok(writeln!(out, "Packed {name}, SHA-256 {}", package.sha256)?)
+}
+
+/// A source file below `folder` that was changed after `built_at`. Links and what can't be read are skipped.
+fn newer_source(folder: &Path, built_at: SystemTime, depth: usize) -> Option<PathBuf> {
+    fs::read_dir(folder).ok()?.flatten().find_map(|entry| {
+        let (path, metadata) = (entry.path(), entry.metadata().ok()?);
+        let name = path.file_name()?.to_str()?;
+        if name.starts_with('.') || ["target", "node_modules"].contains(&name) {
+            return None;
+        }
+        if metadata.is_dir() {
+            return newer_source(&path, built_at, depth.checked_sub(1)?);
+        }
+        let is_source = SOURCE_EXTENSIONS.contains(&path.extension()?.to_str()?);
+        (is_source && metadata.modified().ok()? > built_at).then_some(path)
+    })
 }
 
 fn allow(sha256: &str, config: Option<&Path>, environment: Environment) -> Result<(), Undone> {

@@ -1,6 +1,7 @@
 """WebAssembly plugins with real clients: hooks, failures, packages, and the cluster."""
 
 import json
+import os
 import shutil
 import subprocess
 import threading
@@ -11,7 +12,7 @@ import pytest
 import wire
 from bridges import alarms, call, ok, republish, rule
 from broker import until
-from plugins import allowed_upload, node_program, package, running, subscriber, upload
+from plugins import allowed_upload, guest, node_program, package, running, subscriber, upload
 from test_api import run
 from test_cluster import form
 from test_cluster_management import join, settle
@@ -69,6 +70,16 @@ def test_an_example_is_built_packed_installed_under_load_and_removed(broker):
             done.set()
         loading.result()
     assert (units, stored(broker)) == ([None, "C", "K", None], [])
+
+
+def test_packing_a_module_that_is_older_than_its_source_warns(idle):
+    assert idle.cli("plugins", "new", "p").returncode == 0
+    module, source = idle.folder / "p/plugin.wasm", idle.folder / "p/src/lib.rs"
+    module.write_bytes(guest())
+    assert idle.cli("plugins", "pack", "p").stderr == ""
+    os.utime(source, (module.stat().st_mtime + 1,) * 2)
+    packed = idle.cli("plugins", "pack", "p")
+    assert (packed.returncode, packed.stderr) == (0, "warning: p/plugin.wasm is older than p/src/lib.rs; build it again\n")
 
 
 def test_a_package_is_refused_with_the_reason(broker):
