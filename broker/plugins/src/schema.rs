@@ -1,6 +1,6 @@
 //! The JSON Schema of a plugin's configuration.
 
-use boon::{Compiler, Draft, SchemaIndex, Schemas, SchemeUrlLoader};
+use boon::{Compiler, Draft, ErrorKind, SchemaIndex, Schemas, SchemeUrlLoader};
 use serde_json::Value;
 
 const LOCATION: &str = "schema:///config";
@@ -50,7 +50,15 @@ impl ConfigSchema {
                 cause = first;
             }
             let path = cause.instance_location.to_string().replace('/', ".");
-            return Err(format!("config{path}: {}", cause.kind));
+            // The library's texts for these quote the value, which may be a secret.
+            let problem = if let ErrorKind::Pattern { want, .. } = cause.kind {
+                format!("does not match the pattern `{want}`")
+            } else if let ErrorKind::Format { want, .. } = cause.kind {
+                format!("is not a valid {want}")
+            } else {
+                cause.kind.to_string()
+            };
+            return Err(format!("config{path}: {problem}"));
         }
         Ok(config)
     }

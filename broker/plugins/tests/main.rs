@@ -80,6 +80,23 @@ fn packing_is_reproducible_and_reads_back() {
 }
 
 #[test]
+fn a_refused_setting_is_not_quoted() {
+    let properties = json!({"token": {"pattern": "^a$"}, "secret": {"format": "uuid"}});
+    let mut files = contents(&json!({}));
+    files[3] = json!({"type": "object", "properties": properties})
+        .to_string()
+        .into();
+    let package = Package::pack(&files).unwrap().0;
+    for (name, problem) in [
+        ("token", "does not match the pattern `^a$`"),
+        ("secret", "is not a valid uuid"),
+    ] {
+        let error = package.complete(&json!({name: "s3cret"})).unwrap_err();
+        assert_eq!(error, format!("config.{name}: {problem}"));
+    }
+}
+
+#[test]
 fn an_entry_outside_the_folder_is_refused() {
     use EntryType::{Directory, Fifo, Link, Regular, Symlink};
     assert!(

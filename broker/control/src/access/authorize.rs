@@ -6,7 +6,8 @@ use std::time::Instant;
 use broker_access::{AuthzStep, Progress};
 use broker_backends::Question;
 use shard_engine::{
-    AclRequest, AclRules as _, AclTrigger, ConnectionKey, ControlInput, OwnedPrincipal, Permission,
+    Access as _, AclRequest, AclRules as _, AclTrigger, ConnectionKey, ControlInput,
+    OwnedPrincipal, Permission,
 };
 use shard_rules::PendingVerdict;
 use tokio::sync::{mpsc, oneshot};
@@ -168,11 +169,12 @@ async fn ask_hooks(
     let Some(hooks) = access.hooks.as_ref().filter(|hooks| hooks.authorizes()) else {
         return (permission, is_sure);
     };
-    let decision = hooks.authorize(
-        asker.clone(),
-        acl_request.clone(),
-        permission == Permission::Allow,
-    );
+    let mut asker = asker.clone();
+    // Where clients prove their names, one that is only claimed must not earn the rights of its user.
+    if !asker.is_user && (hooks.authenticates() || access.policy.proves_names()) {
+        asker.username = None;
+    }
+    let decision = hooks.authorize(asker, acl_request.clone(), permission == Permission::Allow);
     match decision.await.map(|decision| decision.outcome) {
         None => (permission, is_sure),
         Some(HookOutcome::Allow | HookOutcome::Superuser) => (Permission::Allow, is_sure),

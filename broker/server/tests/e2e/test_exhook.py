@@ -167,6 +167,21 @@ def test_a_hook_without_topics_is_called_for_all_but_those_of_the_broker(broker,
     assert {it.message.topic for it in server.got("OnMessagePublish")} == {"$thing/up"}
 
 
+def test_a_user_name_that_is_only_claimed_earns_no_rights(broker, provider):
+    def authenticate(request, _context):
+        return proto.Valued(type=2, bool_result=True) if request.clientinfo.password == "pw" else proto.Valued(type=1)
+
+    server = provider(
+        ["client.authenticate", "client.authorize"],
+        OnClientAuthenticate=authenticate,
+        OnClientAuthorize=lambda it, _: proto.Valued(bool_result=it.clientinfo.username == "admin"),
+    )
+    ok(broker, "POST", "/exhooks", server.settings())
+    assert broker.client("a", user="admin", password="pw").subscribe("t").codes == [0]
+    assert broker.client("b", user="admin").subscribe("t").codes == [0x87]
+    assert [it.clientinfo.anonymous for it in server.got("OnClientAuthorize")] == [False, True]
+
+
 def test_a_dead_server_denies_also_after_a_restart_until_it_is_back(start, provider):
     server = provider(
         ["client.authenticate", "client.authorize"],
