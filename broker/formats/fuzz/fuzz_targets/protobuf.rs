@@ -2,4 +2,6 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| _ = broker_formats_fuzz::protobuf(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
+    broker_formats_fuzz::protobuf(bytes);
+});
