@@ -159,8 +159,7 @@ impl Clients {
             let listed = self.sessions.at(*index);
             listed.is_some_and(|(_, session)| session.client.as_str() == client)
         };
-        let hash = self.seed.hash(client.as_bytes());
-        let index = self.by_id.find(hash, same)?;
+        let index = self.by_id.find(self.hash_of(client), same)?;
         self.sessions.at(*index).map(|(key, _)| key)
     }
 
@@ -176,20 +175,20 @@ impl Clients {
 
     /// Names a client among nodes, and finds its session.
     pub(crate) fn hash_of(&self, client: &str) -> u64 {
-        self.seed.hash(client.as_bytes())
+        self.settings.placement().hash(client, self.seed)
     }
 
     /// Takes a session in whose client has none.
     pub(crate) fn insert(&mut self, session: Session) -> SessionKey {
-        let hash = self.seed.hash(session.client.as_str().as_bytes());
+        let hash = self.hash_of(session.client.as_str());
         let key = self.sessions.insert(session);
-        let (sessions, seed) = (&self.sessions, self.seed);
+        let (sessions, seed, placement) = (&self.sessions, self.seed, self.settings.placement());
         if let Some(session) = sessions.get(key) {
             self.of_tenants.insert(&session.client, key, seed);
         }
         let rehash = |index: &u32| {
             let (_, session) = sessions.at(*index).expect("a listed session exists");
-            seed.hash(session.client.as_str().as_bytes())
+            placement.hash(session.client.as_str(), seed)
         };
         self.by_id.insert_unique(hash, key.index(), rehash);
         key
@@ -201,7 +200,7 @@ impl Clients {
         self.cluster.dedup_mut().end(key);
         self.backpressure.recheck(key);
         self.of_tenants.remove(&session.client, key, self.seed);
-        let hash = self.seed.hash(session.client.as_str().as_bytes());
+        let hash = self.hash_of(session.client.as_str());
         let entry = self.by_id.find_entry(hash, |index| *index == key.index());
         entry.expect("every session is listed").remove();
         if self.sessions.is_empty() {

@@ -104,7 +104,7 @@ impl Engine {
             rng: Rng::new(info.chance),
             grace_until: Instant::ZERO,
             stopping: Stopping::No,
-            cluster: Cluster::new(&info),
+            cluster: Cluster::new(&info, settings.placement()),
             tracer: None,
             refused: Vec::new(),
             receivers: Vec::new(),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use shard_topics::Epochs;
 use store_model::{Number, WallClock};
-use wire_message::{Seed, ShardId};
+use wire_message::{Placement, Seed, ShardId};
 
 use crate::access::{Access, Open};
 use crate::admission::OverloadSettings;
@@ -81,6 +81,16 @@ impl Settings {
         match usize::from(zone).checked_sub(1) {
             Some(place) => &self.zones[place],
             None => &self.mqtt,
+        }
+    }
+
+    /// What decides about a session's shard.
+    #[must_use]
+    pub const fn placement(&self) -> Placement {
+        if self.tenant_attribute.is_some() {
+            Placement::ByOwnId
+        } else {
+            Placement::ById
         }
     }
 

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::{Seed, ShardId};
+use crate::{Placement, Seed, ShardId};
 
 /// How the ID of a tenant's client begins: `tenant:<name>:<its own ID>`.
 const TENANT: &str = "tenant:";
@@ -44,20 +44,14 @@ impl ClientId {
         Some(id.strip_prefix(TENANT)?.split_once(':')?.1)
     }
 
-    /// The shard where the session of client `id` lives. It is the same in every tenant, so a connection can go there before
-    /// authentication has found its tenant.
+    /// The shard where the session of client `id` lives under [`Placement::ById`].
     ///
     /// # Panics
     ///
     /// If `shards` is zero.
     #[must_use]
-    pub fn home(mut id: &str, shards: usize, seed: Seed) -> ShardId {
-        // A client's own ID may have that form too.
-        while let Some(own) = Self::within_tenant(id) {
-            id = own;
-        }
-        let shard = seed.hash(id.as_bytes()) % (shards as u64);
-        ShardId(u8::try_from(shard).expect("a process has at most SHARDS_MAX shards"))
+    pub fn home(id: &str, shards: usize, seed: Seed) -> ShardId {
+        Placement::ById.home(id, shards, seed)
     }
 }
 
@@ -70,16 +64,6 @@ impl fmt::Display for ClientId {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_tenant_changes_the_id_and_not_the_home() {
-        for own in ["", "a", "a:b", "tenant:", "tenant:globex:a"] {
-            let id = ClientId::of_tenant("acme", own).expect("valid");
-            assert_eq!(ClientId::within_tenant(id.as_str()), Some(own));
-            let home = |id| ClientId::home(id, 64, Seed(7));
-            assert_eq!(home(id.as_str()), home(own), "{own}");
-        }
-    }
 
     #[test]
     fn an_ambiguous_or_overlong_id_is_not_made() {

@@ -179,19 +179,21 @@ def test_scram_and_reauthentication_keep_the_tenant(isolated, tmp_path):
 
 def test_in_a_cluster(isolated, tmp_path, idle):
     nodes = form(isolated, tmp_path, idle)
-    victim = nodes[0].client("dev", **of("acme"), **kept())
-    victim.subscribe(("t", 1))
-    other = nodes[1].client("dev", **of("globex"), **kept())
-    assert not other.connack.session_present
-    other.subscribe(("#", 1))
-    publisher = nodes[2].client("p", **of("acme"))
-    reach(publisher, victim, "t")
-    victim.disconnect()
-    publisher.publish("t", "queued", 1)
-    moved = nodes[1].client("dev", **of("acme"), **kept())
-    assert moved.connack.session_present
-    assert received(moved) == ("t", "queued")
-    other.quiet()
+    publisher = nodes[0].client("p", **of("acme"))
+    # Several names, so that sessions move between different shards of the nodes.
+    for name in "abcdefgh":
+        victim = nodes[1].client(name, **of("acme"), **kept())
+        victim.subscribe((name, 1))
+        other = nodes[2].client(name, **of("globex"), **kept())
+        assert not other.connack.session_present
+        other.subscribe(("#", 1))
+        reach(publisher, victim, name)
+        victim.disconnect()
+        publisher.publish(name, "queued", 1)
+        moved = nodes[2].client(name, **of("acme"), **kept())
+        assert moved.connack.session_present
+        assert received(moved) == (name, "queued")
+        other.quiet()
 
 
 def test_stomp(isolated):
@@ -293,7 +295,7 @@ def test_without_the_switch_client_ids_stay_shared_and_the_broker_warns(start):
     first, _ = (broker.client("dev", props={"user": [("tenant", name)]}) for name in TENANTS)
     first.expect_disconnect(TAKEN_OVER)
     assert "Tenants share client IDs" in broker.log()
-    checked = broker.cli("config", "check", "--config", str(broker.config_file()))
+    checked = broker.cli("config", "check", str(broker.config_file()))
     assert (checked.returncode, "`tenants.isolate` is not set" in checked.stdout + checked.stderr) == (0, True)
 
 

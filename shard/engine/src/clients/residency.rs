@@ -193,7 +193,8 @@ impl Clients {
             let home = Home::new(ShardId(witness.shard), witness.shards.into());
             // A part of a node is known by its disk alone.
             let home = home.filter(|home| session.is_stored() || *home == Home::ALL);
-            home.is_some_and(|home| home.is_of(session.client.as_str(), self.seed))
+            let (id, placement) = (session.client.as_str(), self.settings.placement());
+            home.is_some_and(|home| placement.home(id, home.shards(), self.seed) == home.shard())
                 && self.cluster.residencies().was_with(key, witness)
         })
     }

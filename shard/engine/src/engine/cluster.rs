@@ -38,7 +38,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_link::{Peer, PeerSet};
 use shard_topics::node_shard;
 use store_model::Number;
-use wire_message::{ShardId, ShardSet};
+use wire_message::{Placement, ShardId, ShardSet};
 
 use self::barrier::Barriers;
 use self::evacuation::Evacuator;
@@ -95,9 +95,9 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn new(place: &ShardInfo) -> Self {
+    pub(crate) fn new(place: &ShardInfo, placement: Placement) -> Self {
         Self {
-            members: Members::new(place),
+            members: Members::new(place, placement),
             is_ticking: false,
             asked: BTreeSet::new(),
             scans: InterestScans::default(),

@@ -63,7 +63,7 @@ impl Engine {
             }
         };
         let mut client = self.client_id(key, transport_info, &terms);
-        let home = ClientId::home(client.as_str(), self.info.shards, self.info.seed);
+        let home = self.home_of_client(client.as_str());
         if home != self.info.shard && !self.is_held(key) {
             return self.send_home(key, home, out);
         }

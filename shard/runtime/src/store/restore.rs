@@ -16,7 +16,7 @@ use store_model::{
     StoredRetained, StoredSession, WallClock,
 };
 use store_rocks::Database;
-use wire_message::{ClientId, Instant, Seed, ShardId};
+use wire_message::{Instant, Placement, Seed, ShardId};
 
 use super::ahead::Ahead;
 use super::restored::Found;
@@ -72,6 +72,7 @@ pub(crate) fn restore(
     now: Instant,
 ) -> Result<Found, StartError> {
     let count = engines.len();
+    let placement = engines.first().map(Engine::placement).unwrap_or_default();
     let questions = source.questions()?;
     let (deals, shares): (Vec<_>, Vec<_>) = engines
         .iter()
@@ -91,6 +92,7 @@ pub(crate) fn restore(
         let mut dealer = Dealer {
             called_off: source.called_off,
             seed: source.seed,
+            placement,
             deals,
             round: (0..count).map(|_| Share::default()).collect(),
             records: 0,
@@ -192,6 +194,7 @@ fn take_in(engine: &mut Engine, shares: &Receiver<Share>, peers: &Peers, now: In
 struct Dealer<'a> {
     called_off: &'a AtomicBool,
     seed: Seed,
+    placement: Placement,
     deals: Vec<SyncSender<Share>>,
     /// What the shards get next.
     round: Vec<Share>,
@@ -225,7 +228,9 @@ impl Dealer<'_> {
             self.found.sessions += 1;
             self.found.subscriptions += session.subscriptions.len() as u64;
             self.records += 1 + session.subscriptions.len();
-            let home = ClientId::home(session.client.as_str(), self.round.len(), self.seed);
+            let home = self
+                .placement
+                .home(session.client.as_str(), self.round.len(), self.seed);
             self.round[home.index()].sessions.push(session);
         }
     }

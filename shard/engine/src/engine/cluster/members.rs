@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use cluster_link::arbiter::{Electorate, OWN};
 use cluster_link::{NodeId, Peer, PeerSet};
-use wire_message::{Instant, Seed, ShardId};
+use wire_message::{Instant, Placement, SHARDS_MAX, Seed, ShardId};
 
 use crate::interface::{Address, PeerIncarnation};
 use crate::key::ConnectionKey;
@@ -121,6 +121,7 @@ impl MemberSet {
 pub(super) struct Members {
     /// This shard, and the number of shards of this node.
     own: (u8, usize),
+    placement: Placement,
     /// What the gossip says; `None`: this process is no node, or has not joined yet.
     set: Option<Arc<MemberSet>>,
     /// Connections that wait for the first member set; `None`: none has to.
@@ -141,9 +142,10 @@ pub(super) struct Members {
 }
 
 impl Members {
-    pub(super) fn new(place: &ShardInfo) -> Self {
+    pub(super) fn new(place: &ShardInfo, placement: Placement) -> Self {
         Self {
             own: (place.shard.0, place.shards),
+            placement,
             ..Self::default()
         }
     }
@@ -326,10 +328,10 @@ impl Members {
             return Some(self.own_address());
         }
         let peer = self.peer(node)?;
-        let shard = client % u64::from(self.linked.get(&peer)?.shards.max(1));
+        let shards = usize::from(self.linked.get(&peer)?.shards).clamp(1, SHARDS_MAX);
         Some(Address {
             node: Some(peer),
-            shard: ShardId(u8::try_from(shard).ok()?),
+            shard: self.placement.shard(client, shards),
         })
     }
 }

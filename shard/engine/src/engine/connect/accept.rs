@@ -172,7 +172,7 @@ impl Engine {
         now: Instant,
     ) -> SessionKey {
         self.clients.counters.session_created += 1;
-        let publisher = PublisherId(self.info.seed.hash(client.as_str().as_bytes()) | 1);
+        let publisher = PublisherId(self.clients.hash_of(client.as_str()) | 1);
         let persistent = terms.session_expiry.outlives_connection();
         let is_stored = persistent && self.stores(connection);
         let (number, outbound) = self.begin_outbound(connection, is_stored, terms.window);

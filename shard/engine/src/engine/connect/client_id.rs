@@ -27,13 +27,14 @@ impl Engine {
 
     /// An id for a client that brought none, [v5 3.1.3-6]: one that hashes to this shard.
     fn assigned_client_id(&mut self, key: ConnectionKey) -> ClientId {
+        let placement = self.placement();
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return ClientId::new("");
         };
         let (place, random) = (&self.info, &mut self.rng);
         let assign = || loop {
             let id = format!("auto-{:016x}{:016x}", random.next(), random.next());
-            if ClientId::home(&id, place.shards, place.seed) == place.shard {
+            if placement.home(&id, place.shards, place.seed) == place.shard {
                 return ClientId::new(&id);
             }
         };

@@ -75,7 +75,7 @@ impl Engine {
     ) -> (SessionKey, Vec<(ShardId, Restored)>) {
         let is_stored = stored.number != Number(0);
         let clock = self.clients.store.clock();
-        let publisher = PublisherId(self.info.seed.hash(stored.client.as_str().as_bytes()) | 1);
+        let publisher = PublisherId(self.clients.hash_of(stored.client.as_str()) | 1);
         let mut session = Session {
             client: stored.client.clone(),
             connection: None,

@@ -1,6 +1,6 @@
 //! Sessions and their clients, as operators see them.
 
-use wire_message::{ClientId, ShardId};
+use wire_message::{Placement, ShardId};
 
 use super::{FAR, NEAR, Search};
 use crate::clients::{Connection, Session};
@@ -30,7 +30,14 @@ impl Engine {
     /// The shard that has the session of a client ID.
     #[must_use]
     pub fn home_of_client(&self, client: &str) -> ShardId {
-        ClientId::home(client, self.info.shards, self.info.seed)
+        self.placement()
+            .home(client, self.info.shards, self.info.seed)
+    }
+
+    /// What decides about a session's shard.
+    #[must_use]
+    pub fn placement(&self) -> Placement {
+        self.clients.settings.placement()
     }
 
     pub(super) fn list_clients(&self, wanted: &PageRequest<ClientFilter>) -> ListPage<ClientView> {

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use cluster_link::{NodeId, Peer};
 use store_model::{Answer, Number, Operation, Read, StoredSession};
-use wire_message::{ClientId, Instant, Message};
+use wire_message::{ClientId, Instant, Message, Placement};
 
 use self::frame::{message_of, of_earlier_run};
 use self::queue::{Queue, Unwritten, Waiting};
@@ -147,6 +147,7 @@ impl Engine {
 
     /// The queue for what comes now.
     fn growing(&mut self, node: NodeId, now: Instant) -> Number {
+        let placement = self.placement();
         let waiting = self.cluster.spool.nodes.entry(node);
         let waiting = waiting.or_insert_with(|| Waiting::new(now));
         let last = waiting.queues.back();
@@ -155,7 +156,7 @@ impl Engine {
         }
         let session = self
             .clients
-            .begin_queue(name_of_queue(node, &self.info), false);
+            .begin_queue(name_of_queue(node, &self.info, placement), false);
         waiting.queues.push_back(Queue::new(session, Some(0)));
         session
     }
@@ -346,11 +347,11 @@ impl Engine {
 }
 
 /// A name by which a start gives the queue for a node back to this shard, if there are as many as now.
-fn name_of_queue(node: NodeId, place: &ShardInfo) -> ClientId {
+fn name_of_queue(node: NodeId, place: &ShardInfo, placement: Placement) -> ClientId {
     let mut salt = 0_u32;
     loop {
         let name = format!("{NAME}{node}/{salt}");
-        if ClientId::home(&name, place.shards, place.seed) == place.shard {
+        if placement.home(&name, place.shards, place.seed) == place.shard {
             return ClientId::new(&name);
         }
         salt += 1;

@@ -36,7 +36,7 @@ impl Engine {
         let Some(session) = self.clients.sessions.get(key) else {
             return;
         };
-        let client = self.clients.seed.hash(session.client.as_str().as_bytes());
+        let client = self.clients.hash_of(session.client.as_str());
         let connection = session.connection;
         self.clients.discard_will(key);
         if let Some(connection) = connection {
