@@ -29,7 +29,7 @@ pub enum SchemaOrigin {
 /// A compiled schema. While it exists, its [`SchemaCompiler`] does not compile the same source again.
 pub struct CompiledSchema {
     pub(crate) schema: Schema,
-    /// The memory that compiling it took in the child process.
+    /// An estimate of its memory.
     bytes: u64,
 }
 
@@ -41,9 +41,14 @@ pub struct SchemaCompiler {
 }
 
 impl CompiledSchema {
-    /// Compiles `source` in this process, without limits.
-    pub(crate) fn new(source: &Source, bytes: u64) -> Result<Arc<Self>, String> {
+    /// Compiles `source` in this process, without limits. `peak_bytes` is what its trial took.
+    pub(crate) fn new(source: &Source, peak_bytes: u64) -> Result<Arc<Self>, String> {
         let schema = source.compile(crate::limits::COMPILER_STACK_BYTES)?;
+        let bytes = match &schema {
+            // Its tables are far smaller than the descriptors that they are made from.
+            Schema::Protobuf(protobuf) => protobuf.bytes() as u64,
+            Schema::Avro(_) | Schema::Json(_) => peak_bytes,
+        };
         Ok(Arc::new(Self { schema, bytes }))
     }
 }
@@ -114,14 +119,14 @@ impl SchemaCompiler {
         if let Some(known) = self.compiled().get(&source).and_then(Weak::upgrade) {
             return Ok(known);
         }
-        let bytes = trial::run(self.arguments, &source, cpu_seconds)?;
-        if bytes > room {
+        let peak_bytes = trial::run(self.arguments, &source, cpu_seconds)?;
+        let schema = CompiledSchema::new(&source, peak_bytes)?;
+        if schema.bytes > room {
             return Err(format!(
                 "all schemas together would need more than {} MiB",
                 REGISTRY_BYTES_MAX >> 20
             ));
         }
-        let schema = CompiledSchema::new(&source, bytes)?;
         let mut compiled = self.compiled();
         compiled.retain(|_, schema| schema.strong_count() > 0);
         compiled.insert(source, Arc::downgrade(&schema));

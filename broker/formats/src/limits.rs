@@ -45,7 +45,7 @@ pub const CHANGE_CPU_SECONDS_MAX: u64 = 10;
 /// Full: the schema is refused.
 pub const COMPILED_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// The sum of that over all schemas.
+/// Bytes of all compiled schemas, as far as they can be estimated.
 ///
 /// Full: the schema registry's API refuses a further one.
 pub const REGISTRY_BYTES_MAX: u64 = 256 * 1024 * 1024;

@@ -144,6 +144,15 @@ impl Protobuf {
         })
     }
 
+    /// An estimate of its memory. Only the full names can be much longer than the source.
+    pub(crate) fn bytes(&self) -> usize {
+        const ITEM_BYTES: usize = 256;
+        let fields = self.messages.iter().map(|it| 2 + it.fields.len());
+        let values = self.enums.iter().map(|it| 2 + it.numbers.len());
+        let names: usize = self.names.keys().map(String::len).sum();
+        names + ITEM_BYTES * fields.chain(values).sum::<usize>()
+    }
+
     fn position(&self, name: Option<&str>) -> Result<usize> {
         let problem = match name.map(|name| (name, self.names.get(name))) {
             Some((_, Some(&at))) => return Ok(at),

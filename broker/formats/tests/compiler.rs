@@ -92,7 +92,7 @@ fn a_schema_that_takes_too_much_memory_is_refused_except_at_the_start() {
 #[test]
 fn all_schemas_together_have_a_memory_limit() {
     let (compiler, mut kept) = (SchemaCompiler::with_arguments(WORKER), Vec::new());
-    let compile = |mark| compiler.precompile("s", &document("protobuf", &long_names(70, mark)));
+    let compile = |mark| compiler.precompile("s", &document("protobuf", &long_names(90, mark)));
     let error = (0..40).find_map(|mark| compile(mark).map(|schema| kept.push(schema)).err());
     let expected = "all schemas together would need more than 256 MiB";
     assert_eq!(error.unwrap().message, expected);

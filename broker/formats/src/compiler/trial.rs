@@ -96,10 +96,14 @@ pub fn run_schema_worker() -> io::Result<()> {
     socket.write_all(&serde_json::to_vec(&reply)?)
 }
 
-/// The peak resident memory of this process. `getrusage` would include the parent's.
+/// The peak resident memory of this process, without its code. `getrusage` would include the parent's.
 fn peak_bytes() -> io::Result<u64> {
     let status = fs::read_to_string("/proc/self/status")?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let kibibytes = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
-    Ok(kibibytes.unwrap_or(0) << 10)
+    let kibibytes = |name: &str| {
+        let line = status.lines().find_map(|line| line.strip_prefix(name));
+        let number = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
+        number.unwrap_or(0)
+    };
+    let code = kibibytes("RssFile:") + kibibytes("RssShmem:");
+    Ok(kibibytes("VmHWM:").saturating_sub(code) << 10)
 }

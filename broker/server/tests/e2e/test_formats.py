@@ -184,6 +184,12 @@ def test_a_schema_that_would_overflow_the_stack_is_refused_by_the_api_and_the_ch
     assert (checked.returncode, "nested too deeply" in checked.stdout + checked.stderr) == (1, True)
 
 
+def test_many_small_schemas_fit_into_the_registry(broker):
+    for number in range(150):
+        source = json.dumps({"pattern": "^[a-z]+$", "maxLength": number})
+        create(broker, "/schema_registry", {"name": f"s{number}", "type": "json", "source": source})
+
+
 def test_a_bad_schema_in_the_file_is_reported_by_the_check(idle):
     idle.text = 'schema_registry.schemas.s { type = avro, source = "{" }'
     checked = idle.cli("config", "check", str(idle.config_file()))
