@@ -114,20 +114,20 @@ def test_refused_messages_of_qos_minus_one_are_counted(start):
 
 @contextlib.contextmanager
 def one_address(port):
-    """Yields a port whose clients all reach `port` from one address, and all get every answer."""
-    back, front, done, clients = Udp(port).socket, socket.socket(type=socket.SOCK_DGRAM), threading.Event(), set()
+    """Yields a port whose clients all reach `port` from one address. Answers go to the one that sent last."""
+    back, front, done = Udp(port).socket, socket.socket(type=socket.SOCK_DGRAM), threading.Event()
     front.bind((HOST, 0))
 
     def relay():
+        client = None
         while not done.is_set():
             for ready in select.select([front, back], [], [], 0.05)[0]:
                 datagram, sender = ready.recvfrom(65536)
                 if ready is front:
-                    clients.add(sender)
+                    client = sender
                     back.send(datagram)
                 else:
-                    for client in clients:
-                        front.sendto(datagram, client)
+                    front.sendto(datagram, client)
 
     thread = threading.Thread(target=relay)
     thread.start()
