@@ -171,7 +171,8 @@ async fn ask_hooks(
     };
     let mut asker = asker.clone();
     // Where clients prove their names, one that is only claimed must not earn the rights of its user.
-    if !asker.is_user && (hooks.authenticates() || access.policy.proves_names()) {
+    let has_chain = access.policy.proves_names() || access.policy.has_own_chain(&asker.listener);
+    if !asker.is_user && (hooks.authenticates() || has_chain) {
         asker.username = None;
     }
     let decision = hooks.authorize(asker, acl_request.clone(), permission == Permission::Allow);
