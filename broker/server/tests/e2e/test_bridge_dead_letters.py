@@ -2,6 +2,7 @@
 
 import base64
 import json
+import shutil
 
 import pytest
 
@@ -12,7 +13,7 @@ from test_api import api, run
 from test_bridge_http import ACTION, SELECT, bridge
 from test_cluster import form
 from test_cluster_management import settle
-from test_persistence import end
+from test_persistence import again
 
 pytestmark = pytest.mark.skein
 target = test_bridge_http.target
@@ -51,14 +52,26 @@ def test_rejected_messages_survive_a_restart_and_are_replayed(broker, target):
     rest = ok(broker, "GET", f"{LETTERS}?limit=2&cursor={page['meta']['cursor']}")
     assert (len(rest["data"]), rest["meta"]["hasnext"], rest["meta"]["count"]) == (1, False, 3)
     assert ok(broker, "GET", f"{LETTERS}?limit=2&page=2")["data"] == rest["data"]
-    end(broker, False)
-    broker.start()
+    again(broker, False)
     assert payloads(broker) == ["bad1", {"base64": base64.b64encode(b"bad\xff").decode()}, "bad3"]
     target.status = lambda request: 400 if request.body == b"bad1" else 200
     assert ok(broker, "POST", f"{LETTERS}/replay")["count"] == 3
     assert target.bodies(3) == [b"good", b"bad\xff", b"bad3"]
     await_metrics(broker, ACTION, {"success": 2, "failed": 1, "dead_letters": 1})
     assert payloads(broker) == ["bad1"]
+
+
+def test_bytes_that_cannot_be_rendered_are_kept_and_replayed_with_a_corrected_template(broker, target):
+    broker.expect_log("action_failed")
+    target.start()
+    bridge(broker, target, "${.}")
+    publish(broker, b"\x00\xff")
+    await_metrics(broker, ACTION, {"failed": 1, "dead_letters": 1})
+    assert "UTF-8" in ok(broker, "GET", LETTERS)["data"][0]["reason"]
+    assert payloads(broker) == [{"base64": "AP8="}]
+    ok(broker, "PUT", ACTION, ok(broker, "GET", ACTION) | {"parameters": {"body": "${payload}"}})
+    assert ok(broker, "POST", f"{LETTERS}/replay") == {"count": 1, "remaining": 0}
+    assert target.bodies(1) == [b"\x00\xff"]
 
 
 def test_a_kill_loses_no_rejected_message(broker, target):
@@ -171,18 +184,19 @@ def test_a_replay_leaves_room_for_new_messages(broker, target):
     assert broker.client("c").publish("t/1", "new", 1).code < 0x80
 
 
-def test_a_backup_has_the_queue_and_the_command_line_manages_it(start, target, tmp_path):
-    source, archive = start(), str(tmp_path / "backup.skein")
+def test_a_backup_has_the_queue_and_the_command_line_manages_it(start, target):
+    source = start()
     reject_bad(source, target)
     publish(source, "bad1", "bad2", "good")
     await_metrics(source, ACTION, {"success": 1, "failed": 2})
-    end(source, False)
-    assert source.cli("data", "export", "--data-dir", "data", "--to", archive).returncode == 0
+    # A restart leaves the rejected messages in the queue only.
+    again(source, False)
+    name = json.loads(run(source, "data", "backup", "make", "--json"))["filename"]
     broker = start()
     broker.expect_log("action_failed")
-    end(broker, False)
-    assert broker.cli("data", "import", "--data-dir", "data", "--from", archive).returncode == 0
-    broker.start()
+    shutil.copytree(source.folder / "data/archives", broker.folder / "data/archives")
+    run(broker, "data", "backup", "restore", name)
+    again(broker, False)
 
     def letters(*arguments):
         return run(broker, "actions", "dead-letters", *arguments, "http:a").splitlines()
