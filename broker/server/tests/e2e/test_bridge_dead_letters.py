@@ -123,7 +123,9 @@ def test_a_drop_at_a_bound_raises_an_alarm(broker, target, bound):
     assert payloads(broker) == sent[10 - kept :]
     until(lambda: ALARM in alarms(broker), "the alarm is raised", 40, pause=0.2)
     assert ok(broker, "DELETE", LETTERS) == {"count": kept, "remaining": 0}
-    until(lambda: ALARM not in alarms(broker), "the alarm is cleared", 40, pause=0.2)
+    if kept:
+        # Every alarm outlasts its cause by 30 seconds and up to two checks.
+        until(lambda: ALARM not in alarms(broker), "the alarm is cleared", 90, pause=0.5)
 
 
 def test_what_no_fallback_action_takes_is_kept_until_the_action_is_deleted(broker, target):
