@@ -22,7 +22,8 @@ impl Reach {
 
     /// Notes what came of it now.
     pub(crate) fn note<E: Display>(&mut self, told: &Result<(), E>) {
-        let whom = &self.whom;
+        // The URL of a collector can have credentials.
+        let whom = &broker_config::scrubbed(&self.whom);
         match told {
             Ok(()) if self.is_lost => info!(
                 code = "monitoring_up",

@@ -30,7 +30,8 @@ pub(super) fn host_and_port(text: &str, usual: u16) -> Option<(String, u16)> {
         _ => (text, usual),
     };
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    (!host.is_empty()).then(|| (host.to_owned(), port))
+    // A connection string would take its password into the log, as a host that can't be found.
+    (!host.is_empty() && !host.contains('@')).then(|| (host.to_owned(), port))
 }
 
 /// Several of these, with commas between them.

@@ -260,10 +260,8 @@ impl Place<'_> {
 }
 
 fn sql_server(path: &str, config: &DatabaseConfig, usual_port: u16) -> anyhow::Result<Server> {
-    let (host, port) = host_and_port(&config.server, usual_port).ok_or_else(|| {
-        let server = &config.server;
-        anyhow!("`{path}.database.server`: {server} is not a host with an optional port")
-    })?;
+    let (host, port) = host_and_port(&config.server, usual_port)
+        .ok_or_else(|| anyhow!("`{path}.database.server` is not a host with an optional port"))?;
     Ok(Server {
         host,
         port,

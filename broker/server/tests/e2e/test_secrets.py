@@ -158,7 +158,7 @@ def test_no_route_and_no_log_line_shows_a_secret(broker, closed):
         if (role, status) == ("viewer", 200):
             answered.add(path.removeprefix("/api/v5"))
     assert {"/configs/actions", "/connectors/s3:c", "/authentication/jwt", "/gateways/stomp", "/exhooks/s"} <= answered
-    assert [secret for secret in not_for_viewers if secret in broker.log()] == []
+    assert [line for line in broker.log().splitlines() if any(each in line for each in not_for_viewers)] == []
 
 
 def test_no_error_repeats_a_misplaced_secret(broker, closed):
@@ -178,7 +178,7 @@ def test_no_error_repeats_a_misplaced_secret(broker, closed):
         {"authentication": [{"backend": "mysql", "database": {"server": f"mysql://u:{SECRET}@{closed}/d"}}]},
         {"connectors.http.c": {"url": f"http://{closed}", "headers": f"Authorization: {SECRET}"}},
         {"connectors.http.c": {"url": f"http://{closed}", "headers": {"token": f"${{{SECRET} ("}}},
-        {"connectors.mqtt.c": {"server": closed, "password": f"file://{key}"}},
+        {"connectors.mqtt.c": {"server": closed, "username": "u", "password": f"file://{key}"}},
     ]
     for change in changes:
         status, problem = call(broker, "PUT", "/configs", change)
@@ -220,7 +220,7 @@ def test_a_stored_secret_does_not_follow_a_new_server(broker, server, closed):
     made = ok(
         broker, "POST", "/connectors", {"type": "http", "name": "c", "url": f"http://{closed}", "headers": headers}
     )
-    source = ok(broker, "POST", "/authentication", {"backend": "http", "url": f"http://{closed}", "headers": headers})
+    source = ok(broker, "POST", "/authentication", {"backend": "http", "url": f"http://{closed}/", "headers": headers})
     for method, path, body in [
         ("POST", "/connectors_probe", made),
         ("PUT", "/connectors/http:c", made),
@@ -275,7 +275,7 @@ def test_a_setting_that_names_a_fifo_is_refused(broker, closed, tmp_path):
         {"authentication": [{"backend": "built_in_database", "bootstrap_file": fifo}]},
         {"authentication": [{"mechanism": "jwt", "public_key_file": fifo, "verify_claims": {"aud": "a"}}]},
         {"authorization.sources": [{"path": fifo}]},
-        {"connectors.mqtt.c": {"server": closed, "password": f"file://{fifo}"}},
+        {"connectors.mqtt.c": {"server": closed, "username": "u", "password": f"file://{fifo}"}},
         {"gateway.lwm2m": {"xml_dir": str(tmp_path), "listeners": {"udp": {"a": {"bind": f"{HOST}:0"}}}}},
         {"log.file.enable": True, "log.file.path": fifo},
     ]
@@ -323,7 +323,12 @@ def test_a_revocation_reaches_nodes_that_cannot_apply_another_change(start, tmp_
     token = login(nodes[1], "vic")
     assert call_with_token(nodes[1], token, "POST", "/users/vic/change_pwd?node=n1", change)[0] == 204
     (nodes[0].folder / "password").write_text("x")
-    ok(nodes[0], "POST", "/connectors", {"type": "mqtt", "name": "c", "server": closed, "password": "file://password"})
+    ok(
+        nodes[0],
+        "POST",
+        "/connectors",
+        {"type": "mqtt", "name": "c", "server": closed, "username": "u", "password": "file://password"},
+    )
     ok(nodes[0], "DELETE", "/api_key/first")
     ok(nodes[1], "DELETE", "/api_key/second")
     ok(nodes[0], "DELETE", "/users/vic")
@@ -350,7 +355,7 @@ def test_a_missing_file_delays_no_revocation(start, tmp_path, closed):
     keys, password = tmp_path / "keys", tmp_path / "password"
     keys.write_text("listed:secret\n")
     password.write_text("x")
-    connector = {"enable": False, "server": closed, "password": f"file://{password}"}
+    connector = {"enable": False, "server": closed, "username": "u", "password": f"file://{password}"}
     broker = start({"api.key_file": str(keys), "connectors.mqtt.c": connector})
     broker.expect_log("config_refused")
     stored = make_key(broker, "stored")

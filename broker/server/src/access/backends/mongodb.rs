@@ -38,8 +38,7 @@ impl Place<'_> {
         let question = MongoTemplate::new(collection, &config.filter.0, purpose, hash);
         let question = question.map_err(|error| anyhow!("`{path}.database.filter`: {error}"))?;
         let places = hosts_and_ports(&config.server, 27017).ok_or_else(|| {
-            let server = &config.server;
-            anyhow!("`{path}.database.server`: {server} is not a list of hosts with optional ports")
+            anyhow!("`{path}.database.server` is not a list of hosts with optional ports")
         })?;
         let servers = MongoServers {
             places,
