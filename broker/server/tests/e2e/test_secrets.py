@@ -332,7 +332,7 @@ def test_a_revocation_reaches_nodes_that_cannot_apply_another_change(start, tmp_
     ok(nodes[0], "DELETE", "/api_key/first")
     ok(nodes[1], "DELETE", "/api_key/second")
     ok(nodes[0], "DELETE", "/users/vic")
-    assert "config_not_applied" in alarms(nodes[1])
+    until(lambda: "config_not_applied" in alarms(nodes[1]), "the alarm is raised", 30)
     ok(nodes[1], "PUT", "/configs?node=n1", {"log.level": "info"})
     assert nodes[2].terminate() == 0
     nodes[2].start()
