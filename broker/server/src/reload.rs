@@ -21,7 +21,7 @@ use broker_access::PolicyDiff;
 use broker_api::{Accounts, Keys};
 use broker_config::{Changes, Config, Effective, Loaded, NodeConfig, Written};
 use broker_control::{ConfigAction, Control, ReloadRequest};
-use broker_integration::Integration;
+use broker_integration::{Catalog, Integration};
 use shard_runtime::{BoundListener, ListenerPlan, Listeners};
 use tokio::signal::unix::Signal;
 use tokio::sync::mpsc;
@@ -209,13 +209,14 @@ impl Reload {
         let changes = changes::former(self.former_changes()?.as_deref())?;
         let loaded = broker_config::load_changed(self.file.as_deref(), &changes, environment());
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
-        self.follow(loaded, Named::Read, control).await
+        self.follow(loaded, None, Named::Read, control).await
     }
 
-    /// Has everything follow a configuration, or nothing if a part can't.
+    /// Has everything follow a configuration, or nothing if a part can't. Its catalog may be `prepared` already.
     async fn follow(
         &mut self,
         loaded: Loaded,
+        prepared: Option<Catalog>,
         named: Named,
         control: &Control,
     ) -> anyhow::Result<Report> {
@@ -227,11 +228,11 @@ impl Reload {
         } = loaded;
         let (config, report) = self.compared(config, &values)?;
         let api_keys = self.read_keys(&config, named)?;
-        let catalog = self
-            .integration
-            .prepare(&config)
-            .await
-            .map_err(anyhow::Error::msg)?;
+        let catalog = match prepared {
+            Some(catalog) => Ok(catalog),
+            None => self.integration.prepare(&config).await,
+        };
+        let catalog = catalog.map_err(anyhow::Error::msg)?;
         let accounts = Accounts::read(&config)?;
         telemetry::check(&config)?;
         let (transports, certificates) = transports(&config, Some(&self.certificates))?;

@@ -16,6 +16,15 @@ pub(super) fn with_accounts(base: &Changes, other: &Changes) -> Changes {
     Changes(all.map(|it| (it.0.clone(), it.1.clone())).collect())
 }
 
+/// Whether all keys that are not the same in both are about users or API keys.
+pub(super) fn differ_only_in_accounts(one: &Changes, other: &Changes) -> bool {
+    let is_within = |one: &Changes, other: &Changes| {
+        let mut changes = one.0.iter();
+        changes.all(|(key, change)| other.0.get(key) == Some(change) || is_account_key(key))
+    };
+    is_within(one, other) && is_within(other, one)
+}
+
 impl Reload {
     /// Validates `changes`, which differ from those in force only in their accounts. No file that a setting names is read.
     pub(super) fn read_accounts(

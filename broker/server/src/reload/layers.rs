@@ -56,6 +56,9 @@ impl Layers {
 
     /// What is stored and put in force.
     pub(super) fn merged(&self) -> Changes {
+        if self.shared.0.is_empty() {
+            return self.own.clone();
+        }
         let mut merged = self.shared.clone();
         for (key, change) in &self.own.0 {
             merged.set(key.clone(), change.clone());

@@ -10,7 +10,7 @@ use broker_config::{CHANGES_FILE, Changes, LoadError, Loaded, Scope, Written};
 use broker_control::{ConfigChange, Control, NodeHistory, changes_of, write_private};
 use tracing::warn;
 
-use super::accounts::with_accounts;
+use super::accounts::{differ_only_in_accounts, with_accounts};
 use super::layers::{Layers, STANDALONE};
 use super::{Named, Reload, Report, changes, let_go};
 use crate::listeners::plans;
@@ -89,23 +89,23 @@ impl Reload {
     ) -> anyhow::Result<Report> {
         let (file, former) = (self.changes_file(), self.former_changes()?);
         let before = changes::former(former.as_deref())?;
-        if before != changes && with_accounts(&before, &changes) == changes {
+        if before != changes && differ_only_in_accounts(&before, &changes) {
             self.put_accounts_in_force(&changes, wanted, control)?;
             return Ok(Report::default());
         }
         let possible = self.validate(&before, changes, wanted)?;
         // Before it is written: the broker could not start again with a mistake in it.
-        self.integration
-            .prepare(&possible.loaded.config)
-            .await
-            .map_err(anyhow::Error::msg)?;
+        let catalog = self.integration.prepare(&possible.loaded.config).await;
+        let catalog = Some(catalog.map_err(anyhow::Error::msg)?);
         write_private(&file, possible.changes.to_string().as_bytes())?;
         let log_level = self.log_level.clone();
         if changes::names(wanted, "log.level") {
             // Somebody may have changed it until the next start: this change holds over that.
             self.log_level = control.broker().log_level();
         }
-        let outcome = self.follow(possible.loaded, Named::Stay, control).await;
+        let outcome = self
+            .follow(possible.loaded, catalog, Named::Stay, control)
+            .await;
         if outcome.is_err() {
             self.log_level = log_level;
             let restored = match former {
