@@ -157,9 +157,11 @@ impl Worker {
     /// Takes inputs until the effects should be submitted, or until one needs a full buffer.
     fn run_some(&mut self, sets: &RuleSets) -> (RuleEffects, bool) {
         let (mut effects, started) = (RuleEffects::default(), Instant::now());
-        // An action can have the name of a source.
-        let is_rule = matches!(self.stream, Stream::Rule(_));
-        let own = is_rule.then(|| self.stream.name()).unwrap_or_default();
+        // A rule that republishes to itself must not wait for the buffer that it empties.
+        let own = match &self.stream {
+            Stream::Rule(id) => deferred_buffer(id),
+            Stream::Alarms | Stream::Source(_) => String::new(),
+        };
         let set = &*sets.workers;
         for _ in 0..WORKER_BATCH_MAX {
             let Some(input) = self.inputs.front() else {
