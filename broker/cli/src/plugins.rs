@@ -132,7 +132,7 @@ fn pack(
     Ok(writeln!(out, "Packed {name}, SHA-256 {}", package.sha256)?)
 }
 
-/// A source file below `folder` that was changed after `built_at`. Links and what can't be read are skipped.
+/// A source file below `folder` that is newer than `built_at`. Links and what can't be read are skipped.
 fn newer_source(folder: &Path, built_at: SystemTime, depth: usize) -> Option<PathBuf> {
     fs::read_dir(folder).ok()?.flatten().find_map(|entry| {
         let (path, metadata) = (entry.path(), entry.metadata().ok()?);

@@ -209,7 +209,8 @@ impl Session {
         if method == Method::PUT {
             // A bucket with Object Lock refuses an upload without a checksum.
             let checksum = HeaderValue::try_from(STANDARD.encode(Md5::digest(&body)));
-            headers.insert("content-md5", checksum.expect("Base64 is ASCII"));
+            let checksum = checksum.expect("Base64 is ASCII");
+            headers.insert("content-md5", checksum);
         }
         let mut signed = HttpRequest::new(body.clone().into());
         *signed.uri_mut() = url

@@ -79,7 +79,10 @@ def test_packing_a_module_that_is_older_than_its_source_warns(idle):
     assert idle.cli("plugins", "pack", "p").stderr == ""
     os.utime(source, (module.stat().st_mtime + 1,) * 2)
     packed = idle.cli("plugins", "pack", "p")
-    assert (packed.returncode, packed.stderr) == (0, "warning: p/plugin.wasm is older than p/src/lib.rs; build it again\n")
+    assert (packed.returncode, packed.stderr) == (
+        0,
+        "warning: p/plugin.wasm is older than p/src/lib.rs; build it again\n",
+    )
 
 
 def test_a_package_is_refused_with_the_reason(broker):

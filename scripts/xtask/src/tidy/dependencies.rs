@@ -1,6 +1,7 @@
 //! Every declared dependency is used: an unused one costs compile time.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use crate::finding::Finding;
 use crate::manifest::Manifest;
@@ -55,11 +56,13 @@ fn crates_named_by<'a>(tree: &'a Tree, manifest: &Manifest) -> BTreeSet<&'a str>
     let literals = own.iter().flat_map(|(_, source)| &source.literals);
     let included: Vec<_> = literals
         .filter_map(|literal| literal.text.trim_matches('"').rsplit_once("../"))
-        .map(|(_, path)| format!("/{path}"))
+        .map(|(_, path)| path)
         .collect();
-    let included = tree
-        .rust()
-        .filter(|(file, _)| included.iter().any(|path| file.path.ends_with(path)));
+    let included = tree.rust().filter(|(file, _)| {
+        included
+            .iter()
+            .any(|path| Path::new(&file.path).ends_with(path))
+    });
     let sources = own.iter().copied().chain(included);
     sources
         .flat_map(|(_, source)| path_roots(&source.code))
