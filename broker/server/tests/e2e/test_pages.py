@@ -44,8 +44,8 @@ def test_each_transport_has_a_client_that_works_as_pasted(idle, page):
         else:
             assert str(USUAL[kind]) in command, line
             command = command.replace(str(USUAL[kind]), str(ports[kind]))
-        # Built already, beside the broker.
-        loadgen = Path(binary()).with_name("loadgen")
+        # Built already; by default beside the broker.
+        loadgen = os.environ.get("LOADGEN_BIN") or Path(binary()).with_name("loadgen")
         command = re.sub(r"^(cargo run .* --|loadgen) ", f"{loadgen} ", command)
         packages = Path(os.environ["NODE_PATH"]).parent
         ran = subprocess.run(["bash", "-c", command], cwd=packages, timeout=60, capture_output=True, text=True)

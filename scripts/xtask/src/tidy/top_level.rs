@@ -25,9 +25,10 @@ const ALLOWED: [&str; 13] = [
 /// Bytes a file may have; source above that is generated, and data belongs elsewhere.
 const FILE_BYTES_MAX: u64 = 100_000;
 
-/// Lock files and the description of the API, which is made from the code, are as long as they are.
-const BLOBS_ALLOWED: [&str; 4] = [
+/// Lock files, and the API and configuration references that are generated from the code, are as long as they are.
+const BLOBS_ALLOWED: [&str; 5] = [
     "Cargo.lock",
+    "configuration.md",
     "openapi.json",
     "package-lock.json",
     "schema.d.ts",
