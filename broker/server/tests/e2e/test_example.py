@@ -36,10 +36,10 @@ def here(idle, text) -> str:
 
 KEY = "5e" * 32
 FILES = {
-    "users": "alice:$plain$open sesame\n",
+    "users": "acme-7:$plain$open sesame\n",
     "users.csv": "user_id,password,is_superuser\n00:1a:2b,x,false\n",
     "jwt.secret": "x" * 32,
-    "acl": "allow user alice,device-1 publish a/b\n",
+    "acl": "allow user acme-7,device-1 publish a/b\n",
     "bans": "user mallory\n",
     "db.secret": "x\n",
     "keys": f"device-7:{KEY}\n",
@@ -49,7 +49,7 @@ FILES = {
 def connect(listener):
     """A client that a listener of the examples takes, as what it is for."""
     name, address = listener["name"], (HOST, listener["port"])
-    known = {"user": "alice", "password": b"open sesame"}
+    known = {"user": "acme-7", "password": b"open sesame"}
     if name == "tcp:local":
         client = Unix(listener["address"])
     elif name == "tcp:proxied":
