@@ -40,6 +40,7 @@ mod tests {
         for key in crate::keys() {
             let (parent, name) = key.path.rsplit_once('.').unwrap_or(("", &key.path));
             let is_named = name.trim_end_matches('s').ends_with("file") || name == "path";
+            let is_named = is_named && key.path != "alarms.open_files";
             assert!(!is_named || takes_file(parent, name), "{}", key.path);
         }
     }

@@ -114,7 +114,7 @@ impl Round<'_> {
             steps.push(format!("{operation:?} with {} nodes", self.nodes.len()));
             match operation {
                 Operation::Wipe | Operation::Replace | Operation::RestoreOne => {
-                    self.replace(operation)?
+                    self.replace(operation)?;
                 }
                 Operation::RestoreAll => self.restore_all()?,
                 Operation::ScaleUp => self.scale_up()?,

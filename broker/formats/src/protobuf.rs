@@ -210,7 +210,7 @@ impl Positions {
             (Type::Message(entry), _) if is_map(field) => Label::Map(entry),
             (_, Some(oneof)) => Label::Oneof(oneof),
             _ if field.is_list() && field.is_packed() => Label::Packed,
-            _ if field.is_list() => Label::Repeated,
+            _ if field.cardinality() == Cardinality::Repeated => Label::Repeated,
             _ if field.cardinality() == Cardinality::Required => Label::Required,
             (Type::Message(_), _) => Label::Optional,
             _ if is_entry(field.parent_message()) => Label::Implicit,

@@ -149,7 +149,13 @@ fn a_copy_made_under_load_is_sound_and_serves_its_sessions() {
     let (before, copied, after) = thread::scope(|scope| {
         scope.spawn(|| load(&mut stream, &stop, &sent, &acked));
         let start = Instant::now();
-        while acked.load(Ordering::SeqCst) < 1_000 {
+        // The broker writes these after its listeners open.
+        let has_api = || {
+            ["data/api.key", "data/api.address"]
+                .iter()
+                .all(|it| folder.path().join(it).exists())
+        };
+        while acked.load(Ordering::SeqCst) < 1_000 || !has_api() {
             assert!(start.elapsed() < DEADLINE, "messages are acknowledged");
             thread::sleep(Duration::from_millis(1));
         }

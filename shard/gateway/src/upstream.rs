@@ -158,8 +158,8 @@ impl Upstream {
 }
 
 /// Asks for the verdict on `connect` while the current connection goes on; false if it is invalid.
-pub(crate) fn authenticate(connect: Connect<'_>, context: &mut Context<'_>) -> bool {
-    has_valid_names(&connect) && context.authenticate(connect)
+pub(crate) fn authenticate(connect: &Connect<'_>, context: &mut Context<'_>) -> bool {
+    has_valid_names(connect) && context.authenticate(*connect)
 }
 
 fn has_valid_names(connect: &Connect<'_>) -> bool {

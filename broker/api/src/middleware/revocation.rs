@@ -37,6 +37,9 @@ impl ApiAuth {
 
     /// Ends a streamed response when its caller is revoked.
     pub(super) fn until_revoked(self, caller: Caller, response: Response) -> Response {
+        if !response.status().is_success() {
+            return response;
+        }
         let revoked = async move {
             while self.confirm(&caller).is_ok() {
                 sleep(STREAM_CHECK).await;

@@ -53,7 +53,8 @@ mod tests {
             (
                 r#"{"a": "${v}", "b": ${v}}"#,
                 JSON,
-                r#"{"a": "\",\"", "b": "\",\""}"#,
+                // Outside of quotes, text that is JSON is inserted as that one value.
+                r#"{"a": "\",\"", "b": ","}"#,
             ),
             (
                 r#"[${none}, "${none}", ${n}000]"#,

@@ -142,7 +142,7 @@ impl Engine {
             received_at = publish.message.arrived_at();
             self.forwarded(publish, now, out);
             if self.budget.is_spent() {
-                let rest = Vec::from_iter(publishes).into_iter();
+                let rest = publishes.collect::<Vec<_>>().into_iter();
                 self.budget
                     .defer_entry(from, EntryRest::Publishes(rest, written));
                 return self.crossed(received_at, sent, now);

@@ -10,6 +10,7 @@ use wire_mqtt::{Connect, FilterRequest, Packet, Publish, ReasonCode, Version};
 use super::clients::{payloads, publish_packet, subscribe_packet};
 use super::harness::{Broker, Client};
 use super::stored::{persistent, restarted, resume, stored};
+use super::window::packet_ids;
 
 fn waiting() -> Settings {
     Settings {
@@ -140,7 +141,14 @@ fn a_shard_that_has_too_much_to_write_holds_publishers_on_others() {
     }
     broker.resume_store();
     assert!(!broker.is_paused(publisher));
-    assert_eq!(payloads(&mut broker, subscriber).len(), messages);
+    // The in-flight window holds only some of them.
+    let (mut unacknowledged, mut received) = (packet_ids(&mut broker, subscriber), 0);
+    while let Some(id) = unacknowledged.pop() {
+        received += 1;
+        broker.puback(subscriber, id);
+        unacknowledged.extend(packet_ids(&mut broker, subscriber));
+    }
+    assert_eq!(received, messages);
 }
 
 #[test]

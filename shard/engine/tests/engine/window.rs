@@ -6,10 +6,10 @@ use wire_mqtt::Version;
 
 use super::harness::{Broker, Client};
 
-fn packet_ids(broker: &mut Broker, client: Client) -> Vec<u16> {
+pub(crate) fn packet_ids(broker: &mut Broker, client: Client) -> Vec<u16> {
     let mut ids = Vec::new();
     broker.take_publishes(client, |it| {
-        ids.extend(it.packet_id.map(wire_mqtt::PacketId::value))
+        ids.extend(it.packet_id.map(wire_mqtt::PacketId::value));
     });
     ids
 }

@@ -75,12 +75,12 @@ impl Download {
 }
 
 impl Transfer {
-    pub(super) fn new(filter: &str, first: Notification<Arc<[u8]>>, now: Instant) -> Box<Self> {
+    pub(super) fn new(filter: &str, first: Notification<Arc<[u8]>>, now: Instant) -> Self {
         let pause_max = match first.qos {
             Qos::AtMostOnce => QOS_0_BLOCK_WAIT,
             Qos::AtLeastOnce | Qos::ExactlyOnce => BLOCK_WAIT,
         };
-        Box::new(Self {
+        Self {
             id: first.id,
             download: Download::new(filter, first.body, now),
             receipt: first.receipt,
@@ -88,7 +88,7 @@ impl Transfer {
             waiting: VecDeque::new(),
             pause_max,
             ends_at: now + pause_max,
-        })
+        }
     }
 
     pub(super) fn block(&mut self, block: Block, now: Instant) -> Message {

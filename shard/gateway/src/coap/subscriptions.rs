@@ -183,7 +183,10 @@ impl Subscriptions {
             };
             let transfer = Transfer::new(&observation.filter, first, context.now);
             let block = Block::at(0, observation.block_size);
-            let message = self.transfer.insert(transfer).block(block, context.now);
+            let message = self
+                .transfer
+                .insert(Box::new(transfer))
+                .block(block, context.now);
             (message, Receipt::default())
         };
         let is_confirmed = settings

@@ -73,12 +73,13 @@ impl Translator for Client {
         if context.is_new_address {
             // A new port is a NAT's doing. Any other sender needs a connection of its own.
             let is_own = |id| self.is_connected_as(id) && self.host == Some(context.peer.ip());
-            match packet {
-                Packet::Connect { client_id: id, .. } | Packet::Pingreq(id) if is_own(id) => {
-                    context.rebind();
-                }
-                Packet::Connect { .. } => return context.decline(),
-                _ => return send(Packet::Disconnect(None), context),
+            if matches!(packet, Packet::Connect { client_id: id, .. } | Packet::Pingreq(id) if is_own(id))
+            {
+                context.rebind();
+            } else if matches!(packet, Packet::Connect { .. }) {
+                return context.decline();
+            } else {
+                return send(Packet::Disconnect(None), context);
             }
         }
         self.heard_at = context.now;

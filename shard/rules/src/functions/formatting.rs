@@ -108,7 +108,7 @@ fn map_to_redis_hset_args<'a>(call: &Call<'a>) -> Result<Value<'a>> {
         let mut text = call.buffer();
         match value {
             Value::Bool(_) | Value::Integer(_) | Value::Float(_) | Value::String(_) => {
-                write_text(&mut text, value)?
+                write_text(&mut text, value)?;
             }
             _ => continue,
         }

@@ -16,13 +16,13 @@ pub(crate) struct Candidate {
 }
 
 impl Candidate {
-    pub(crate) fn new(connection: Option<ConnectionKey>, connect: &[u8]) -> Box<Self> {
-        Box::new(Self {
+    pub(crate) fn new(connection: Option<ConnectionKey>, connect: &[u8]) -> Self {
+        Self {
             connection,
             staged: Vec::new(),
             connect: connect.to_vec(),
             verdict: None,
-        })
+        }
     }
 
     /// The verdict in the staged bytes, once. A connection that closes without one was put off.

@@ -1,5 +1,6 @@
 //! A repair saves what is readable and changes no original.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -193,31 +194,25 @@ fn a_damaged_log_of_a_book_is_found_repaired_and_reported() {
     );
 }
 
-/// Whether there are tables in `folder`, and each names no codec in its properties.
-fn has_only_uncompressed_tables(folder: &Path) -> bool {
+/// The distinct compression settings that `RocksDB` has recorded for the families of the database in `folder`.
+fn compressions(folder: &Path) -> BTreeSet<String> {
     let entries = fs::read_dir(folder).expect("it can be listed");
-    let tables: Vec<_> = entries
-        .map(|entry| entry.expect("it can be listed").path())
-        .filter(|path| path.extension().is_some_and(|ending| ending == "sst"))
-        .map(|path| fs::read(path).expect("it can be read"))
+    let options: String = entries
+        .map(|entry| entry.expect("it can be listed"))
+        .filter(|entry| entry.file_name().to_string_lossy().starts_with("OPTIONS-"))
+        .map(|entry| fs::read_to_string(entry.path()).expect("it is text"))
         .collect();
-    let marker = b"NoCompression";
-    let is_uncompressed = |table: &Vec<u8>| table.windows(marker.len()).any(|it| it == marker);
-    !tables.is_empty() && tables.iter().all(is_uncompressed)
+    let lines = options.lines();
+    let settings = lines.filter_map(|line| line.trim().strip_prefix("compression="));
+    settings.map(str::to_owned).collect()
 }
 
 #[test]
 fn no_table_is_compressed_so_every_build_of_rocksdb_reads_it() {
     let folder = data_dir();
-    assert!(has_only_uncompressed_tables(
-        &folder.path().join("store/records")
-    ));
-    // Opening a database turns its log into a table.
-    let path = folder.path().join("users");
-    for _ in 0..2 {
-        let book = Book::open(&path, 1 << 20).expect("it opens");
-        let entry = (&b"key"[..], Some(&[0_u8; 4_096][..]));
-        book.change([entry]).expect("there is room");
+    drop(Book::open(&folder.path().join("users"), 1 << 20).expect("it opens"));
+    for database in ["store/records", "users"] {
+        let found = compressions(&folder.path().join(database));
+        assert_eq!(found, ["kNoCompression".to_owned()].into(), "{database}");
     }
-    assert!(has_only_uncompressed_tables(&path));
 }

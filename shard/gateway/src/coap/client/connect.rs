@@ -30,7 +30,7 @@ impl Client {
         if !is_open {
             return self.connect(identity, context).map(Some);
         }
-        let is_valid = upstream::authenticate(identity.connect(), context);
+        let is_valid = upstream::authenticate(&identity.connect(), context);
         is_valid
             .then_some(Some(Awaited::Authentication))
             .ok_or(INVALID)

@@ -33,7 +33,7 @@ impl Device {
             return self.serve(request, context);
         }
         let asked = endpoint_name(&request, context.identity, &self.settings).and_then(|name| {
-            let is_valid = upstream::authenticate(connect(name, &request), context);
+            let is_valid = upstream::authenticate(&connect(name, &request), context);
             is_valid.then_some(()).ok_or_else(invalid_username)
         });
         if let Err((code, cause)) = asked {

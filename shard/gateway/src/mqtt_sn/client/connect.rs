@@ -27,7 +27,7 @@ impl Client {
             clean_start: request.clean_session,
             ..Connect::new(Version::V5, &request.id)
         };
-        if upstream::authenticate(connect, context) {
+        if upstream::authenticate(&connect, context) {
             self.dialog = Some(Box::new(request));
         } else {
             send(Packet::Connack(ReturnCode::NOT_SUPPORTED), context);

@@ -11,7 +11,7 @@ impl Shard {
         self.close_candidate(key);
         let connection = self.open_connection(key);
         if let Some(peer) = self.state.gateways.peers.get_mut(key) {
-            peer.candidate = Some(Candidate::new(connection, connect));
+            peer.candidate = Some(Box::new(Candidate::new(connection, connect)));
         }
         if let Some(connection) = connection {
             self.engine.set_held(connection, true);
