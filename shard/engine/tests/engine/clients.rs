@@ -119,6 +119,15 @@ pub(crate) fn payloads(broker: &mut Broker, client: Client) -> Vec<String> {
     messages.into_iter().map(|(_, payload)| payload).collect()
 }
 
+/// The packet identifiers of the deliveries that a client has got since it last looked.
+pub(crate) fn packet_ids(broker: &mut Broker, client: Client) -> Vec<u16> {
+    let mut ids = Vec::new();
+    broker.take_publishes(client, |it| {
+        ids.extend(it.packet_id.map(wire_mqtt::PacketId::value));
+    });
+    ids
+}
+
 impl Broker {
     /// Gives a shard an input of the control plane.
     pub(crate) fn control_input(&mut self, shard: usize, input: ControlInput) {

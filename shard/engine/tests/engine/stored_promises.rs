@@ -7,10 +7,9 @@ use store_model::{Event, StoreState};
 use wire_message::Qos;
 use wire_mqtt::{Connect, FilterRequest, Packet, Publish, ReasonCode, Version};
 
-use super::clients::{payloads, publish_packet, subscribe_packet};
+use super::clients::{packet_ids, payloads, publish_packet, subscribe_packet};
 use super::harness::{Broker, Client};
 use super::stored::{persistent, restarted, resume, stored};
-use super::window::packet_ids;
 
 fn waiting() -> Settings {
     Settings {

@@ -4,15 +4,8 @@ use shard_session::limits::WINDOW_BYTES_MAX;
 use wire_message::Qos;
 use wire_mqtt::Version;
 
-use super::harness::{Broker, Client};
-
-pub(crate) fn packet_ids(broker: &mut Broker, client: Client) -> Vec<u16> {
-    let mut ids = Vec::new();
-    broker.take_publishes(client, |it| {
-        ids.extend(it.packet_id.map(wire_mqtt::PacketId::value));
-    });
-    ids
-}
+use super::clients::packet_ids;
+use super::harness::Broker;
 
 #[test]
 fn large_messages_wait_until_earlier_ones_are_acknowledged() {
