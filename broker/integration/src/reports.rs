@@ -64,7 +64,7 @@ async fn raise_alarm_events(shared: Arc<Shared>, mut changes: broadcast::Receive
             Ok(alarm) => {
                 _ = Worker::new(Stream::Alarms)
                     .run(&shared, [Input::Alarm(alarm)])
-                    .await
+                    .await;
             }
             Err(RecvError::Lagged(_)) => {}
             Err(RecvError::Closed) => return,

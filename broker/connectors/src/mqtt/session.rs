@@ -223,7 +223,7 @@ impl Driver {
         // would then discard the new message as a duplicate.
         publish.qos = match message.qos {
             Qos::ExactlyOnce if self.sharing.is_persistent => Qos::AtLeastOnce,
-            qos => qos,
+            qos @ (Qos::AtMostOnce | Qos::AtLeastOnce | Qos::ExactlyOnce) => qos,
         };
         publish.properties.expiry_interval_s = message.expiry_interval_s;
         self.link
