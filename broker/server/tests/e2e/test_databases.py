@@ -139,7 +139,10 @@ def strict(kind):
 def test_a_server_can_want_to_know_who_asks(strict, start, tls):
     own = {name: str(transports.certificates() / file) for name, file in (("certfile", "client.pem"), ("keyfile", "client.key"))}
     assert code(start({"authentication": [strict.authenticator(tls, **own)]}), "alice") == 0
-    assert code(start({"authentication": [strict.authenticator(tls)]}), "alice") == SERVER_UNAVAILABLE
+    without_certificate = start({"authentication": [strict.authenticator(tls)]})
+    # Its circuit breaker opens if it runs for long enough.
+    without_certificate.expect_log("A backend does not answer")
+    assert code(without_certificate, "alice") == SERVER_UNAVAILABLE
 
 
 def test_one_that_goes_and_comes_back(start, server, tmp_path):
