@@ -123,7 +123,7 @@ pub(crate) fn payloads(broker: &mut Broker, client: Client) -> Vec<String> {
 pub(crate) fn packet_ids(broker: &mut Broker, client: Client) -> Vec<u16> {
     let mut ids = Vec::new();
     broker.take_publishes(client, |it| {
-        ids.extend(it.packet_id.map(wire_mqtt::PacketId::value));
+        ids.extend(it.packet_id.map(PacketId::value));
     });
     ids
 }
