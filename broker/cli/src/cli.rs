@@ -99,7 +99,8 @@ pub enum Command {
     /// List, create, delete and test the SQL rules of a running broker
     #[command(subcommand)]
     RuleEngine(RuleEngineCommand),
-    /// Manage the ACL rules of a running broker, or translate those of other brokers
+    /// Manage the ACL rules of a running broker, or translate those of other brokers. Same as `skein acl`;
+    /// for SQL rules, see `skein rule-engine`
     #[command(subcommand, visible_alias = "acl")]
     Rules(RulesCommand),
     /// Run the broker until SIGTERM or SIGINT
@@ -310,6 +311,17 @@ mod tests {
     #[test]
     fn the_grammar_is_sound() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn the_help_of_rules_points_to_acl_and_rule_engine() {
+        let cli = Cli::command();
+        let rules = cli.find_subcommand("rules").unwrap();
+        let about = rules.get_about().unwrap().to_string();
+        for name in ["acl", "rule-engine"] {
+            assert!(about.contains(&format!("`skein {name}`")), "{about}");
+            assert!(cli.find_subcommand(name).is_some(), "{name}");
+        }
     }
 
     #[test]
