@@ -279,3 +279,16 @@ pub(crate) async fn enforce_bounds(shared: Arc<Shared>) {
 fn now_ms() -> u64 {
     now_ns().cast_unsigned() / 1_000_000
 }
+
+#[cfg(test)]
+mod tests {
+    use super::buffer_name;
+    use crate::integration::deferred_buffer;
+
+    /// These names are part of the keys in stores and archives.
+    #[test]
+    fn reserved_buffers_keep_their_stored_names() {
+        assert_eq!(buffer_name("http:a"), "$dead:http:a");
+        assert_eq!(deferred_buffer("r"), "$rule:r");
+    }
+}

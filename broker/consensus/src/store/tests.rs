@@ -75,3 +75,11 @@ fn a_backup_of_format_1_is_read_with_its_lineage_and_history() {
     assert_eq!(read_backup(&sample.join("missing")).unwrap(), None);
     assert!(read_backup(&sample.join(LOG)).is_err());
 }
+
+#[test]
+fn a_restored_state_of_format_1_keeps_its_origin() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats/1/restored-state.json");
+    let state = read_backup(&sample).unwrap().unwrap();
+    assert_eq!(state.origin, Some(7));
+    assert_eq!(state.restored_ms, Some(1_798_347_870_000));
+}
