@@ -88,7 +88,10 @@ def test_a_kill_loses_no_rejected_message(broker, target):
 def test_a_target_that_rejects_everything_loses_nothing_and_raises_an_alarm(broker, target):
     reject_bad(broker, target)
     sent = [b"bad%d" % number for number in range(50)]
+    # A rejection is final if no other message follows within a second, so all are buffered first.
+    ok(broker, "PUT", "/connectors/http:c/enable/false")
     publish(broker, *sent)
+    ok(broker, "PUT", "/connectors/http:c/enable/true")
     await_status(broker, ACTION, "disconnected", f"the target rejects every message: {REASON}")
     until(lambda: REASON in broker.get("/api/v5/alarms?activated=true"), "the alarm quotes it", 40, pause=0.2)
     target.status = lambda _: 200
