@@ -1,9 +1,8 @@
-//! How long a start takes with many dormant sessions, beside a plain scan of the same records, and how long an operator's search
-//! among them, which clients are not to notice.
+//! Measures startup with many offline sessions against a plain scan of the same records, and whether an admin search
+//! among them delays clients.
 //!
-//! `cargo bench -p shard-runtime --bench start -- [SESSIONS [FOLDER]]`: a store of a million sessions with
-//! one subscription each unless told otherwise, in a folder of its own that is removed, or in FOLDER,
-//! which is kept and may be a broker's `store`.
+//! Run `cargo bench -p shard-runtime --bench start -- [SESSIONS [FOLDER]]`. The default is a million sessions with one
+//! subscription each, in a temporary folder. FOLDER is kept, and can serve as a broker's `store`.
 #![expect(
     clippy::disallowed_methods,
     clippy::print_stdout,
@@ -38,7 +37,7 @@ use wire_message::{ClientId, Qos, Seed, ShardId};
 
 const SESSIONS: u64 = 1_000_000;
 
-/// Long enough ago for anybody, and expired for nobody.
+/// A disconnect time in the past, with which no session has expired.
 const DETACHED_AT: UnixMillis = UnixMillis(1_700_000_000_000);
 
 /// Wakes the thread that made it.
@@ -51,7 +50,7 @@ impl Wake for Unpark {
 }
 
 fn main() {
-    // Cargo adds one of its own.
+    // Cargo appends `--bench`.
     let mut arguments = std::env::args().skip(1).filter(|text| text != "--bench");
     let sessions = arguments
         .next()
@@ -59,7 +58,7 @@ fn main() {
     let kept = arguments.next().map(PathBuf::from);
     let folder = tempfile::tempdir().unwrap();
     let folder = kept.unwrap_or_else(|| folder.path().join("store"));
-    let made = time("make the store", || make(&folder, sessions));
+    let made = time("make the store", || populate(&folder, sessions));
     println!("{:>10.0} sessions/s", per_second(sessions, made));
     let scan = time("scan it", || assert_eq!(scan(&folder), 2 * sessions));
     let mut shards = None;
@@ -75,7 +74,7 @@ fn main() {
     );
 }
 
-/// Time that `work` takes, on the wall and of processors.
+/// Prints the elapsed and CPU time of `work`, and returns the elapsed time.
 fn time(what: &str, work: impl FnOnce()) -> Duration {
     let (start, cpu_start) = (Instant::now(), cpu());
     work();
@@ -85,32 +84,32 @@ fn time(what: &str, work: impl FnOnce()) -> Duration {
     took
 }
 
-/// Looks for somebody who is not there, as the control side does, and says whether clients would have waited for that.
+/// Searches for a client ID that does not exist, as the control plane would, and prints the number of slow turns.
 fn search(shards: &mut Shards) {
-    let bell = shards.bell();
+    let notifier = shards.notifier();
     let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC).unwrap();
     let readable = EpollEvent::new(EpollFlags::EPOLLIN, 0);
-    epoll.add(&bell, readable).unwrap();
+    epoll.add(&notifier, readable).unwrap();
     let (mut parts, mut long) = (0, 0);
     let searched = time("search all sessions", || {
         for mut mailbox in shards.take_mailboxes() {
             let before = mailbox.turns().times();
             let mut from = Some(ListCursor::default());
-            while let Some(place) = from {
-                mailbox.send(Box::new(question(place))).unwrap();
+            while let Some(cursor) = from {
+                mailbox.send(Box::new(search_request(cursor))).unwrap();
                 parts += 1;
                 from = loop {
-                    let told = mailbox.receive().map(|told| *told);
-                    if let Some(ControlOutput::Found { finding, .. }) = told {
-                        let AdminReply::Clients(part) = finding else {
+                    let output = mailbox.receive().map(|output| *output);
+                    if let Some(ControlOutput::Found { finding, .. }) = output {
+                        let AdminReply::Clients(page) = finding else {
                             unreachable!("clients were asked for")
                         };
-                        break part.next;
+                        break page.next;
                     }
                     epoll
                         .wait(&mut [EpollEvent::empty()], EpollTimeout::NONE)
                         .unwrap();
-                    bell.silence();
+                    notifier.reset();
                 };
             }
             let after = mailbox.turns().times();
@@ -121,7 +120,7 @@ fn search(shards: &mut Shards) {
     println!("{searched:.1?} in {parts} parts; {long} turns took longer than 1 ms");
 }
 
-fn question(from: ListCursor) -> ControlInput {
+fn search_request(from: ListCursor) -> ControlInput {
     let filter = ClientFilter {
         client_part: Some("nobody has this".into()),
         ..ClientFilter::default()
@@ -137,7 +136,7 @@ fn question(from: ListCursor) -> ControlInput {
     }
 }
 
-/// What this process has used of all processors.
+/// The CPU time of this process.
 fn cpu() -> Duration {
     clock_gettime(ClockId::CLOCK_PROCESS_CPUTIME_ID)
         .unwrap()
@@ -150,7 +149,7 @@ fn per_second(count: u64, took: Duration) -> f64 {
 }
 
 /// Writes the sessions as shards do.
-fn make(folder: &Path, sessions: u64) {
+fn populate(folder: &Path, sessions: u64) {
     let (database, opened) = Database::open(folder, Options::default(), Seed(1)).unwrap();
     let clock = WallClock::new(DETACHED_AT);
     let wake: Arc<dyn Wake> = Arc::new(Unpark(thread::current()));
@@ -181,7 +180,7 @@ fn submit(port: &mut Port, mut batch: Batch) {
     }
 }
 
-/// A session without a connection that wants its own commands.
+/// An offline session that subscribes to its command topic.
 fn session(index: u64, number: Number) -> [Operation; 2] {
     let client = ClientId::new(&format!("device-{index:08}"));
     let filter = format!("devices/{index:08}/commands/#");
@@ -217,7 +216,7 @@ fn session(index: u64, number: Number) -> [Operation; 2] {
     ]
 }
 
-/// Records of sessions, each looked at as the database gives it.
+/// Counts the session records without decoding them.
 fn scan(folder: &Path) -> u64 {
     let (database, _) = Database::open(folder, Options::default(), Seed(1)).unwrap();
     let mut records = 0;
@@ -229,7 +228,7 @@ fn scan(folder: &Path) -> u64 {
     records
 }
 
-/// Starts as many shards as a broker has by default here; they listen when this returns.
+/// Starts the broker's default number of shards, and returns when they are listening.
 fn start(folder: &Path) -> Shards {
     let cores = available_cores();
     let settings = ShardsSettings {

@@ -1,19 +1,19 @@
-//! Who may connect, by address.
+//! Allow and deny rules for client IP addresses.
 
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-/// Rules in their order: the first that fits an address decides. Whom none fits is let in.
+/// An ordered list of rules. The first match decides, and an address without a match is allowed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccessRules(pub Vec<AccessRule>);
 
-/// One rule.
+/// Allows or denies one network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AccessRule {
-    /// Whether those whom it fits are let in.
+    /// Whether matching addresses are allowed.
     pub allows: bool,
-    /// Whom it fits; none: everybody.
+    /// The network to match. `None` matches every address.
     pub network: Option<IpNet>,
 }
 
@@ -22,8 +22,8 @@ impl AccessRules {
     #[must_use]
     pub fn admit(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
-        let fits = |rule: &&AccessRule| rule.network.is_none_or(|net| net.contains(&address));
-        self.0.iter().find(fits).is_none_or(|rule| rule.allows)
+        let matches = |rule: &&AccessRule| rule.network.is_none_or(|net| net.contains(&address));
+        self.0.iter().find(matches).is_none_or(|rule| rule.allows)
     }
 }
 
@@ -37,7 +37,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_rule_that_fits_decides() {
+    fn the_first_matching_rule_decides() {
         let rules = AccessRules(vec![
             rule(false, Some("10.1.0.0/16")),
             rule(true, Some("10.0.0.0/8")),

@@ -1,3 +1,3 @@
-//! The atomics of `sleep_flag.rs`, at one place so that a model checker can put its own there.
+//! The atomics that `sleep_flag.rs` uses, re-exported so that its test can substitute those of loom.
 
 pub(crate) use core::sync::atomic::{AtomicBool, Ordering, fence};

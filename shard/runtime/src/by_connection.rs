@@ -1,4 +1,4 @@
-//! What only some connections have, by connection.
+//! A sparse map from connections to optional state.
 
 use shard_engine::ConnectionKey;
 
@@ -6,7 +6,7 @@ const CHUNK: usize = 256;
 
 type Chunk<T> = Box<[Option<Box<T>>; CHUNK]>;
 
-/// Keeps something for those connections that have it. Others cost nothing here unless their neighbours do.
+/// Values indexed by connection key. Slots are allocated in chunks, when the first value of a chunk is inserted.
 pub(crate) struct ByConnection<T>(Vec<Option<Chunk<T>>>);
 
 impl<T> Default for ByConnection<T> {
@@ -16,7 +16,7 @@ impl<T> Default for ByConnection<T> {
 }
 
 impl<T> ByConnection<T> {
-    /// Keeps what belongs to a connection that has none yet.
+    /// Inserts the value for a connection that has none yet.
     pub(crate) fn insert(&mut self, key: ConnectionKey, value: Box<T>) {
         let index = key.index() as usize;
         if self.0.len() <= index / CHUNK {
@@ -26,7 +26,7 @@ impl<T> ByConnection<T> {
         chunk[index % CHUNK] = Some(value);
     }
 
-    /// What a connection has that is known to exist.
+    /// Returns a connection's value. The key's generation is not checked, so the connection must still exist.
     pub(crate) fn get_mut(&mut self, key: ConnectionKey) -> Option<&mut T> {
         let index = key.index() as usize;
         self.0.get_mut(index / CHUNK)?.as_mut()?[index % CHUNK].as_deref_mut()

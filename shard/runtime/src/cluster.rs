@@ -1,37 +1,37 @@
-//! A shard's links with other nodes: one on which it sends to each, and those of their shards that send to it.
+//! A shard's cluster links: one outbound link per node, and one inbound link per remote shard that sends to it.
 //!
-//! Connections are made and accepted by the control side, which knows who is who; a shard is handed sealed
-//! streams and has nothing to do with addresses, time-outs and attempts. It says when it has lost one.
+//! The control plane dials, accepts and authenticates connections, and handles addresses, timeouts and retries. A shard
+//! receives established, encrypted streams and reports when it loses one.
 
-mod figures;
-mod inlet;
+mod channel;
+mod inbound;
 mod mailbox;
-mod outlet;
+mod metrics;
+mod outbound;
 mod stream;
-mod wire;
 
 use cluster_link::{NodeId, Peer};
 use shard_engine::{InboundLinkKey, Origin};
 use wire_message::{Instant, Seed, ShardId};
 
-pub use self::figures::ClusterFigures;
-pub(crate) use self::inlet::Inlet;
-pub(crate) use self::mailbox::{ClusterInlet, ClusterMesh};
-pub use self::mailbox::{ClusterOrder, ClusterPort, ClusterPorts, NodeConnection};
-pub(crate) use self::outlet::Outlet;
+pub(crate) use self::channel::SecureChannel;
+pub(crate) use self::inbound::InboundLink;
+pub use self::mailbox::{ClusterCommand, ClusterPort, ClusterPorts, NodeConnection};
+pub(crate) use self::mailbox::{ClusterMailbox, ClusterPortsBuilder};
+pub use self::metrics::ClusterMetrics;
+pub(crate) use self::outbound::OutboundLink;
 pub use self::stream::{NodeStream, Unreadable};
-pub(crate) use self::wire::Wire;
 
-/// What makes a process a node of a cluster.
+/// This node's identity and link settings.
 #[derive(Clone, Copy, Debug)]
 pub struct ClusterSettings {
-    /// Its id.
+    /// The node ID.
     pub node: NodeId,
-    /// The number of this start.
+    /// The incarnation, which identifies this run of the process.
     pub run: u64,
-    /// Keys the hashes of filters and topics on all nodes.
+    /// The cluster-wide hash seed for filters and topics.
     pub seed: Seed,
-    /// Whether what it sends to others is compressed.
+    /// Whether outbound links use compression.
     pub compresses: bool,
 }
 
@@ -41,77 +41,76 @@ pub(crate) struct Cluster {
     settings: ClusterSettings,
     shard: ShardId,
     shards: u16,
-    pub(crate) mailbox: ClusterInlet,
-    /// By the number of the node.
-    pub(crate) outlets: Vec<Option<Box<Outlet>>>,
-    pub(crate) inlets: Vec<Inlet>,
-    /// Memory that all links use in turn; empty in between.
+    pub(crate) mailbox: ClusterMailbox,
+    /// Indexed by peer number.
+    pub(crate) outbound_links: Vec<Option<Box<OutboundLink>>>,
+    pub(crate) inbound_links: Vec<InboundLink>,
+    /// A buffer shared by all links. Empty between uses.
     pub(crate) scratch: Vec<u8>,
 }
 
 /// Which link a socket belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wiring {
+pub(crate) enum LinkId {
     /// From a shard of another node.
-    Inlet(InboundLinkKey),
+    Inbound(InboundLinkKey),
     /// To another node.
-    Outlet(Peer),
+    Outbound(Peer),
 }
 
-impl Wiring {
-    /// The link as a number below 2^24.
+impl LinkId {
+    /// Encodes the ID in 24 bits.
     pub(crate) fn to_bits(self) -> u64 {
         match self {
-            Self::Inlet(InboundLinkKey { peer, shard }) => {
+            Self::Inbound(InboundLinkKey { peer, shard }) => {
                 1 << 16 | u64::from(peer.0) << 8 | u64::from(shard.0)
             }
-            Self::Outlet(peer) => u64::from(peer.0) << 8,
+            Self::Outbound(peer) => u64::from(peer.0) << 8,
         }
     }
 
-    /// The link from what [`Self::to_bits`] gave.
+    /// The inverse of [`Self::to_bits`].
     pub(crate) fn from_bits(bits: u64) -> Self {
-        let [shard, peer, is_inlet, ..] = bits.to_le_bytes();
+        let [shard, peer, is_inbound, ..] = bits.to_le_bytes();
         let (peer, shard) = (Peer(peer), ShardId(shard));
-        if is_inlet == 0 {
-            Self::Outlet(peer)
+        if is_inbound == 0 {
+            Self::Outbound(peer)
         } else {
-            Self::Inlet(InboundLinkKey { peer, shard })
+            Self::Inbound(InboundLinkKey { peer, shard })
         }
     }
 }
 
 impl Cluster {
-    /// No link yet.
     pub(crate) fn new(
         settings: ClusterSettings,
         shard: ShardId,
         shards: u16,
-        mailbox: ClusterInlet,
+        mailbox: ClusterMailbox,
     ) -> Self {
         Self {
             settings,
             shard,
             shards,
             mailbox,
-            outlets: Vec::new(),
-            inlets: Vec::new(),
+            outbound_links: Vec::new(),
+            inbound_links: Vec::new(),
             scratch: Vec::new(),
         }
     }
 
-    pub(crate) fn has_orders(&self) -> bool {
+    pub(crate) fn has_commands(&self) -> bool {
         !self.mailbox.is_empty()
     }
 
-    /// The link to a node; made if this is the first that is heard of it, which is told too.
-    pub(crate) fn outlet(&mut self, peer: Peer, now: Instant) -> (&mut Outlet, bool) {
-        let place = usize::from(peer.0);
-        if self.outlets.len() <= place {
-            self.outlets.resize_with(place + 1, || None);
+    /// Returns the link to `peer`, creating it if necessary, and whether it was created.
+    pub(crate) fn outbound(&mut self, peer: Peer, now: Instant) -> (&mut OutboundLink, bool) {
+        let index = usize::from(peer.0);
+        if self.outbound_links.len() <= index {
+            self.outbound_links.resize_with(index + 1, || None);
         }
-        let outlet = &mut self.outlets[place];
-        let is_new = outlet.is_none();
+        let outbound = &mut self.outbound_links[index];
+        let is_new = outbound.is_none();
         let origin = Origin {
             node: self.settings.node,
             run: self.settings.run,
@@ -124,23 +123,24 @@ impl Cluster {
             if compresses {
                 link.compress();
             }
-            Box::new(Outlet::new(link))
+            Box::new(OutboundLink::new(link))
         };
-        (outlet.get_or_insert_with(new), is_new)
+        (outbound.get_or_insert_with(new), is_new)
     }
 
-    /// The link from a shard of a node.
-    pub(crate) fn inlet(&mut self, key: InboundLinkKey) -> Option<&mut Inlet> {
-        self.inlets.iter_mut().find(|inlet| inlet.key == key)
+    pub(crate) fn inbound(&mut self, key: InboundLinkKey) -> Option<&mut InboundLink> {
+        self.inbound_links
+            .iter_mut()
+            .find(|inbound| inbound.key == key)
     }
 
-    /// What a socket belongs to.
-    pub(crate) fn wire(&mut self, wiring: Wiring) -> Option<&mut Wire> {
-        match wiring {
-            Wiring::Inlet(key) => self.inlet(key)?.wire.as_deref_mut(),
-            Wiring::Outlet(peer) => {
-                let outlet = self.outlets.get_mut(usize::from(peer.0))?;
-                outlet.as_mut()?.wire.as_mut()
+    /// The link's channel, if it is connected.
+    pub(crate) fn channel(&mut self, link_id: LinkId) -> Option<&mut SecureChannel> {
+        match link_id {
+            LinkId::Inbound(key) => self.inbound(key)?.channel.as_deref_mut(),
+            LinkId::Outbound(peer) => {
+                let outbound = self.outbound_links.get_mut(usize::from(peer.0))?;
+                outbound.as_mut()?.channel.as_mut()
             }
         }
     }
@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_is_found_by_its_number() {
+    fn a_link_id_round_trips_through_its_bits() {
         let key = InboundLinkKey {
             peer: Peer(127),
             shard: ShardId(255),
@@ -160,13 +160,13 @@ mod tests {
             peer: Peer(0),
             shard: ShardId(0),
         };
-        for wiring in [
-            Wiring::Inlet(key),
-            Wiring::Inlet(first),
-            Wiring::Outlet(Peer(127)),
+        for link_id in [
+            LinkId::Inbound(key),
+            LinkId::Inbound(first),
+            LinkId::Outbound(Peer(127)),
         ] {
-            assert!(wiring.to_bits() < 1 << 24);
-            assert_eq!(Wiring::from_bits(wiring.to_bits()), wiring);
+            assert!(link_id.to_bits() < 1 << 24);
+            assert_eq!(LinkId::from_bits(link_id.to_bits()), link_id);
         }
     }
 }

@@ -1,38 +1,35 @@
-//! What the runtime knows about each connection of its engine.
+//! Per-connection I/O state.
 
 use shard_engine::ConnectionKey;
 use shard_uring::SocketKey;
 
 use crate::unread::Unread;
 
-/// The transport of one connection. This is all that an idle one costs here.
+/// The I/O state of one connection. An idle plain TCP connection needs no other memory in this crate.
 #[derive(Debug)]
-#[allow(
-    clippy::struct_excessive_bools,
-    reason = "facts that vary independently"
-)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Io {
     pub(crate) socket: SocketKey,
-    /// Bytes not consumed, while there are any.
+    /// Received bytes that the engine has not consumed.
     pub(crate) unread: Option<Box<Unread>>,
-    /// Length of the packet at the front of `unread`, as far as is known; without `unread`, a guess at the next one.
+    /// The known minimum length of the first packet in `unread`. Without `unread`, an estimate for the next packet.
     pub(crate) wanted: u32,
     generation: u32,
-    /// The engine does not want bytes.
+    /// Reading is paused.
     pub(crate) paused: bool,
     /// There may be more to receive.
     pub(crate) readable: bool,
-    /// The end of the stream waits behind what there is to receive.
+    /// The stream ends after the bytes that the socket still holds.
     pub(crate) ended: bool,
-    /// All that the peer will ever send is received.
+    /// All bytes up to the end of the stream have been read.
     pub(crate) finished: bool,
-    /// Sending failed: once what has arrived is received, the connection is over.
+    /// A send failed. The connection closes once the remaining input has been read.
     pub(crate) broken: bool,
-    /// The engine can take from `unread` without more bytes.
+    /// The engine can make progress on `unread` without further input.
     pub(crate) refeed: bool,
-    /// Stands in the list of connections to feed in the next turn.
+    /// The connection is queued to be served.
     pub(crate) queued: bool,
-    /// Something stands between the socket and MQTT: see [`crate::transport::Transports`].
+    /// The socket does not carry plain MQTT: see [`crate::transport::Transports`].
     pub(crate) layered: bool,
 }
 
@@ -43,7 +40,7 @@ const _: () = assert!(
 
 const CHUNK: usize = 256;
 
-/// Transports by the engine's key, in chunks that never move.
+/// I/O state by connection key, in chunks that are never reallocated.
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
     chunks: Vec<Box<[Option<Io>; CHUNK]>>,
@@ -55,19 +52,16 @@ impl Connections {
         self.len
     }
 
-    /// Adds the transport of a connection that the engine has just made.
+    /// Adds the state for a connection that the engine has just created.
     pub(crate) fn insert(&mut self, key: ConnectionKey, socket: SocketKey) -> &mut Io {
         let index = key.index() as usize;
         while self.chunks.len() <= index / CHUNK {
             self.chunks.push(Box::new([const { None }; CHUNK]));
         }
-        let place = &mut self.chunks[index / CHUNK][index % CHUNK];
-        assert!(
-            place.is_none(),
-            "the engine gives an index away once it is free"
-        );
+        let slot = &mut self.chunks[index / CHUNK][index % CHUNK];
+        assert!(slot.is_none(), "the engine reuses only free indices");
         self.len += 1;
-        place.insert(Io {
+        slot.insert(Io {
             socket,
             unread: None,
             wanted: 0,
@@ -84,22 +78,22 @@ impl Connections {
     }
 
     pub(crate) fn get_mut(&mut self, key: ConnectionKey) -> Option<&mut Io> {
-        self.place(key)?.as_mut()
+        self.slot(key)?.as_mut()
     }
 
     pub(crate) fn remove(&mut self, key: ConnectionKey) -> Option<Io> {
-        let io = self.place(key)?.take();
+        let io = self.slot(key)?.take();
         self.len -= usize::from(io.is_some());
         io
     }
 
-    /// The place of `key` if it is the key's own or free.
-    fn place(&mut self, key: ConnectionKey) -> Option<&mut Option<Io>> {
+    /// The slot of `key`, unless another generation occupies it.
+    fn slot(&mut self, key: ConnectionKey) -> Option<&mut Option<Io>> {
         let index = key.index() as usize;
-        let place = &mut self.chunks.get_mut(index / CHUNK)?[index % CHUNK];
-        let current = place
+        let slot = &mut self.chunks.get_mut(index / CHUNK)?[index % CHUNK];
+        let current = slot
             .as_ref()
             .is_none_or(|io| io.generation == key.generation());
-        current.then_some(place)
+        current.then_some(slot)
     }
 }

@@ -3,20 +3,20 @@
 use std::fs::File;
 use std::io::{self, Read};
 
-/// A number that nobody can guess.
+/// Returns a cryptographically random number.
 ///
 /// # Errors
 ///
-/// Those of reading `/dev/urandom`.
+/// Fails if `/dev/urandom` cannot be read.
 pub(crate) fn seed() -> io::Result<u64> {
     Ok(u64::from_ne_bytes(random()?))
 }
 
-/// Bytes that nobody can guess.
+/// Returns 32 cryptographically random bytes.
 ///
 /// # Errors
 ///
-/// As with [`seed`].
+/// Same as [`seed`].
 pub(crate) fn secret() -> io::Result<[u8; 32]> {
     random()
 }

@@ -1,7 +1,7 @@
-//! TLS handshakes on a thread of their own, which runs while nobody else wants the processor.
+//! A worker thread that runs TLS handshakes at idle priority.
 //!
-//! A step of a handshake takes 0.1 ms and more, and those who are connected would wait for it. Where all processors are busy the
-//! thread gets no time; then the shard answers, one client in a turn.
+//! A handshake step takes 0.1 ms or more, which would delay connected clients if the shard ran it. When all CPUs are
+//! busy the worker starves, and the shard falls back to one handshake per turn.
 
 use core::time::Duration;
 use std::io;
@@ -16,111 +16,111 @@ use wire_message::Instant;
 
 use crate::store::ShardWake;
 
-/// Handshakes that are with the thread at the same time. Full: the next ones wait in line at the shard.
-const UNDER_WAY_MAX: usize = 16;
+/// Handshakes that the worker holds at once. Full: further ones queue on the shard.
+const IN_FLIGHT_MAX: usize = 16;
 
-/// For how long the thread may answer nobody before the shard does.
-const PATIENCE: Duration = Duration::from_millis(10);
+/// How long the worker may make no progress before the shard runs handshakes itself.
+const STALL_TIMEOUT: Duration = Duration::from_millis(10);
 
-/// A client's TLS with a step that takes time.
+/// A TLS connection whose next handshake step is expensive.
 struct Task {
     connection: ConnectionKey,
     tls: Box<TlsConnection>,
 }
 
-/// The same with what came of it.
-pub(crate) struct Answered {
+/// A TLS connection with the outcome of its handshake step.
+pub(crate) struct HandshakeResult {
     pub(crate) connection: ConnectionKey,
     pub(crate) tls: Box<TlsConnection>,
     pub(crate) progress: Result<Progress, TlsError>,
-    /// What the client has sent behind its handshake.
+    /// Application data that followed the handshake.
     pub(crate) plain: Vec<u8>,
-    /// What the client is to be sent.
+    /// Bytes to send to the client.
     pub(crate) wire: Vec<u8>,
 }
 
-/// A shard's end.
-pub(crate) struct Handshakes {
-    /// `None`: the thread is to end.
+/// A shard's handle to its handshake thread.
+pub(crate) struct HandshakeWorker {
+    /// Set to `None` to stop the thread.
     tasks: Option<Producer<Task>>,
-    answered: Consumer<Answered>,
+    results: Consumer<HandshakeResult>,
     thread: Thread,
-    under_way: usize,
-    /// When the thread was last seen to work, or begun to be waited for.
-    seen_at: Instant,
+    in_flight: usize,
+    /// When the worker last returned a result, or received a task while idle.
+    last_progress: Instant,
 }
 
-impl Handshakes {
-    /// Starts the thread for one shard, on the processors that the calling thread may use.
+impl HandshakeWorker {
+    /// Spawns the worker, which inherits the calling thread's CPU affinity.
     ///
     /// # Errors
     ///
-    /// If there can't be another thread.
+    /// Fails if the thread cannot be spawned.
     pub(crate) fn start(name: String, shard: ShardWake) -> io::Result<Self> {
-        let (tasks, waiting) = RingBuffer::new(UNDER_WAY_MAX);
-        let (done, answered) = RingBuffer::new(UNDER_WAY_MAX);
-        let work = move || work(waiting, done, &shard);
+        let (tasks, task_queue) = RingBuffer::new(IN_FLIGHT_MAX);
+        let (done, results) = RingBuffer::new(IN_FLIGHT_MAX);
+        let work = move || work(task_queue, done, &shard);
         let thread = thread::Builder::new().name(name).spawn(work)?;
         Ok(Self {
             tasks: Some(tasks),
-            answered,
+            results,
             thread: thread.thread().clone(),
-            under_way: 0,
-            seen_at: Instant::ZERO,
+            in_flight: 0,
+            last_progress: Instant::ZERO,
         })
     }
 
-    /// Whether the thread takes another one.
+    /// Whether another task may be submitted.
     pub(crate) const fn has_room(&self) -> bool {
-        self.under_way < UNDER_WAY_MAX
+        self.in_flight < IN_FLIGHT_MAX
     }
 
-    /// Has the thread do the next step of a client's handshake.
-    pub(crate) fn give(
+    /// Queues the next handshake step of a connection.
+    pub(crate) fn submit(
         &mut self,
         connection: ConnectionKey,
         tls: Box<TlsConnection>,
         now: Instant,
     ) {
-        if self.under_way == 0 {
-            self.seen_at = now;
+        if self.in_flight == 0 {
+            self.last_progress = now;
         }
         if let Some(tasks) = &mut self.tasks {
-            let given = tasks.push(Task { connection, tls });
-            assert!(given.is_ok(), "there is room for as many as are under way");
-            self.under_way += 1;
+            let pushed = tasks.push(Task { connection, tls });
+            assert!(pushed.is_ok(), "the queue holds all tasks in flight");
+            self.in_flight += 1;
             self.thread.unpark();
         }
     }
 
-    /// The next one that is answered.
-    pub(crate) fn take(&mut self, now: Instant) -> Option<Answered> {
-        let answered = self.answered.pop().ok()?;
-        self.under_way -= 1;
-        self.seen_at = now;
-        Some(answered)
+    /// Returns the next completed step.
+    pub(crate) fn poll(&mut self, now: Instant) -> Option<HandshakeResult> {
+        let result = self.results.pop().ok()?;
+        self.in_flight -= 1;
+        self.last_progress = now;
+        Some(result)
     }
 
-    /// Whether none is answered.
+    /// Whether no result is ready.
     pub(crate) fn is_empty(&self) -> bool {
-        self.answered.is_empty()
+        self.results.is_empty()
     }
 
-    /// From when on the shard has to do it: the thread gets no time. `None`: nobody waits for it.
-    pub(crate) fn patient_until(&self) -> Option<Instant> {
-        (self.under_way > 0).then(|| self.seen_at + PATIENCE)
+    /// When the worker counts as starved and the shard takes over. `None` if nothing is in flight.
+    pub(crate) fn fallback_deadline(&self) -> Option<Instant> {
+        (self.in_flight > 0).then(|| self.last_progress + STALL_TIMEOUT)
     }
 }
 
-impl Drop for Handshakes {
+impl Drop for HandshakeWorker {
     fn drop(&mut self) {
         self.tasks = None;
         self.thread.unpark();
     }
 }
 
-fn work(mut tasks: Consumer<Task>, mut answered: Producer<Answered>, shard: &ShardWake) {
-    // Without, it takes time from others, and does the same.
+fn work(mut tasks: Consumer<Task>, mut results: Producer<HandshakeResult>, shard: &ShardWake) {
+    // On failure the worker still functions, but competes for CPU time.
     _ = run_when_idle();
     loop {
         let Ok(Task {
@@ -136,7 +136,7 @@ fn work(mut tasks: Consumer<Task>, mut answered: Producer<Answered>, shard: &Sha
         };
         let (mut plain, mut wire) = (Vec::new(), Vec::new());
         let progress = tls.answer_hello(&mut plain, &mut wire);
-        let done = answered.push(Answered {
+        let done = results.push(HandshakeResult {
             connection,
             tls,
             progress,

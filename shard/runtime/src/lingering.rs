@@ -1,4 +1,4 @@
-//! Connections that are over for the engine but not yet for the peer.
+//! Connections that the engine has closed and that are still shutting down.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -7,79 +7,79 @@ use shard_table::{Key, Slab};
 use shard_uring::SocketKey;
 use wire_message::Instant;
 
-use crate::limits::{LEAVE, LINGER};
+use crate::limits::{LINGER, SHUTDOWN_LINGER};
 
-/// Marks keys of lingering sockets.
+/// Marker type for [`LingeringKey`].
 #[derive(Debug)]
-pub(crate) enum OfLingering {}
+pub(crate) enum LingeringMarker {}
 
-pub(crate) type LingeringKey = Key<OfLingering>;
+pub(crate) type LingeringKey = Key<LingeringMarker>;
 
-/// A socket that has last bytes to send, or waits for the peer to finish.
+/// A socket that is flushing its output or waiting for the peer to close.
 #[derive(Debug)]
 pub(crate) struct Lingering {
     pub(crate) socket: SocketKey,
-    /// The peer was told that no more follows.
+    /// The write side has been shut down.
     pub(crate) shut: bool,
-    /// The peer will send no more.
+    /// The peer has closed its write side.
     pub(crate) finished: bool,
 }
 
 /// All lingering sockets of a shard.
-pub(crate) type LingeringSockets = InLeave<Lingering>;
+pub(crate) type LingeringSockets = LingerSet<Lingering>;
 
-/// Whatever leaves, each until its time is up.
+/// Closing connections, each with a deadline.
 #[derive(Debug)]
-pub(crate) struct InLeave<T> {
-    leaving: Slab<T, OfLingering>,
-    /// In the order of their deadlines, because all get the same time.
+pub(crate) struct LingerSet<T> {
+    entries: Slab<T, LingeringMarker>,
+    /// Sorted, because all entries get the same timeout.
     deadlines: VecDeque<(Instant, LingeringKey)>,
-    time: Duration,
+    timeout: Duration,
 }
 
-impl<T> InLeave<T> {
+impl<T> LingerSet<T> {
     pub(crate) fn new() -> Self {
         Self {
-            leaving: Slab::default(),
+            entries: Slab::default(),
             deadlines: VecDeque::new(),
-            time: LINGER,
+            timeout: LINGER,
         }
     }
 
-    pub(crate) fn insert(&mut self, leaving: T, now: Instant) -> LingeringKey {
-        let key = self.leaving.insert(leaving);
-        self.deadlines.push_back((now + self.time, key));
+    pub(crate) fn insert(&mut self, entry: T, now: Instant) -> LingeringKey {
+        let key = self.entries.insert(entry);
+        self.deadlines.push_back((now + self.timeout, key));
         key
     }
 
     pub(crate) fn get_mut(&mut self, key: LingeringKey) -> Option<&mut T> {
-        self.leaving.get_mut(key)
+        self.entries.get_mut(key)
     }
 
     pub(crate) fn remove(&mut self, key: LingeringKey) -> Option<T> {
-        self.leaving.remove(key)
+        self.entries.remove(key)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.leaving.is_empty()
+        self.entries.is_empty()
     }
 
-    /// Gives all of them no more than [`LEAVE`] from now on.
-    pub(crate) fn hurry(&mut self, now: Instant) {
-        self.time = LEAVE;
+    /// Limits current and future entries to [`SHUTDOWN_LINGER`].
+    pub(crate) fn shorten_deadlines(&mut self, now: Instant) {
+        self.timeout = SHUTDOWN_LINGER;
         for (deadline, _) in &mut self.deadlines {
-            *deadline = (*deadline).min(now + LEAVE);
+            *deadline = (*deadline).min(now + SHUTDOWN_LINGER);
         }
     }
 
-    /// Takes out one whose time is up at `now`.
+    /// Removes and returns an entry whose deadline has passed.
     pub(crate) fn expired(&mut self, now: Instant) -> Option<T> {
         while let Some((deadline, key)) = self.deadlines.front().copied() {
-            if !self.leaving.contains(key) {
+            if !self.entries.contains(key) {
                 self.deadlines.pop_front();
             } else if deadline <= now {
                 self.deadlines.pop_front();
-                return self.leaving.remove(key);
+                return self.entries.remove(key);
             } else {
                 return None;
             }
@@ -87,7 +87,7 @@ impl<T> InLeave<T> {
         None
     }
 
-    /// When to ask [`Self::expired`] again.
+    /// When to call [`Self::expired`] next.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.deadlines.front().map(|(deadline, _)| *deadline)
     }

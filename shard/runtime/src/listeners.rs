@@ -1,6 +1,6 @@
-//! The listeners of running shards, as the control side sees and changes them.
+//! The control plane's view of the listeners, and their reconfiguration at run time.
 
-mod former;
+mod draining;
 
 use std::sync::Arc;
 use std::thread;
@@ -9,29 +9,29 @@ use std::time::{Duration, Instant};
 use shard_engine::{ConnectionLimiter, ListenerId, ListenerSettings};
 
 use crate::clock::Clock;
-use crate::listening::{ListenAddress, Opened, Site, SocketSettings};
-use crate::orders::{Known, Order, OrderOutlet};
-use crate::quic::{QuicGroup, QuicOrder};
+use crate::listener_commands::{CommandSender, ListenerCommand, ListenerUpdate};
+use crate::listening::{ListenAddress, OpenContext, Opened, SocketSettings};
+use crate::quic::{QuicCommand, QuicGroup};
 use crate::start_error::StartError;
 use crate::transport::TransportSettings;
 use crate::unix_socket::SocketFile;
 
-use former::Former;
+use draining::DrainingListener;
 
-/// How long shards may take to follow an order; they look once in a turn.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long to wait for the shards to apply a command. They poll once per turn.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// When to look whether they have.
-const LOOK: Duration = Duration::from_millis(1);
+/// How often to check whether a command has been applied.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// A listener as it is to be.
+/// The desired state of a listener.
 #[derive(Clone, Debug)]
 pub struct ListenerPlan {
-    /// What holds for its clients, and its name, by which it is known for as long as the process runs.
+    /// The settings for its clients, and the name that identifies it for the life of the process.
     pub limits: ListenerSettings,
-    /// Where it listens; none: nowhere.
+    /// Its socket, or `None` if it is disabled.
     pub socket: Option<SocketSettings>,
-    /// What its clients speak below MQTT.
+    /// Its transport layers.
     pub transport: TransportSettings,
 }
 
@@ -40,49 +40,49 @@ pub struct ListenerPlan {
 pub struct BoundListener {
     /// Its name.
     pub name: Box<str>,
-    /// Where it listens, with the port that it got.
+    /// Its address, with the port that was actually bound.
     pub address: ListenAddress,
-    /// What counts its connections.
-    pub door: Arc<ConnectionLimiter>,
+    /// Counts and limits its connections.
+    pub limiter: Arc<ConnectionLimiter>,
 }
 
 /// Why a change was refused.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeError {
-    /// A listener has no socket. Nothing has changed.
+    /// A listener's socket could not be opened. Nothing has changed.
     #[error("listener {name}: {reason}")]
     Listen {
-        /// Its name.
+        /// The listener's name.
         name: Box<str>,
-        /// Why.
+        /// The cause.
         reason: StartError,
     },
-    /// There were 65,536 listeners of different names. Nothing has changed.
+    /// All 65,536 listener IDs have been used. Nothing has changed.
     #[error("too many distinct listener names have been used; restart the broker")]
     Names,
-    /// A shard does not answer; which listeners are open is not known.
+    /// A shard did not respond, so the state of the listeners is unknown.
     #[error("a shard is not responding")]
-    Silent,
+    Unresponsive,
 }
 
-/// All listeners that the process has or had.
+/// All listeners of the process, including closed ones.
 #[derive(Debug)]
 pub struct Listeners {
-    shards: Vec<OrderOutlet>,
+    shards: Vec<CommandSender>,
     /// By [`ListenerId`].
-    places: Vec<Place>,
-    /// QUIC listeners that were closed or moved, as long as they have clients.
-    former: Vec<Former>,
-    /// Groups of QUIC sockets that there have been, which is the number of the next.
+    slots: Vec<Slot>,
+    /// QUIC listeners that were closed or rebound and still have clients.
+    draining: Vec<DrainingListener>,
+    /// The number of the next QUIC socket group.
     groups: usize,
     clock: Clock,
 }
 
 #[derive(Debug)]
-struct Place {
+struct Slot {
     name: Box<str>,
-    door: Arc<ConnectionLimiter>,
+    limiter: Arc<ConnectionLimiter>,
     open: Option<Open>,
 }
 
@@ -91,51 +91,51 @@ struct Place {
 struct Open {
     address: ListenAddress,
     socket: SocketSettings,
-    /// Is there as long as somebody listens.
+    /// For a Unix socket, the guard that removes its file.
     file: Option<SocketFile>,
-    /// If it is for QUIC.
+    /// For QUIC, the socket group.
     group: Option<QuicGroup>,
 }
 
-impl Place {
+impl Slot {
     fn new(limits: &ListenerSettings) -> Self {
         Self {
             name: limits.name.clone(),
-            door: Arc::clone(&limits.limiter),
+            limiter: Arc::clone(&limits.limiter),
             open: None,
         }
     }
 
-    /// Whether `socket` asks for what is open, whatever its options are.
-    fn has(&self, socket: &SocketSettings) -> bool {
+    /// Whether the listener is open on the address of `socket`. Other options are ignored.
+    fn is_bound_to(&self, socket: &SocketSettings) -> bool {
         let open = self.open.as_ref();
         open.is_some_and(|open| open.socket.address() == socket.address())
     }
 }
 
 impl Listeners {
-    /// Those that the shards were started with.
+    /// Takes over the listeners that were opened at startup.
     pub(crate) fn new(
-        shards: Vec<OrderOutlet>,
+        shards: Vec<CommandSender>,
         started: impl Iterator<Item = (ListenerSettings, SocketSettings, Opened)>,
         clock: Clock,
     ) -> Self {
-        let place = |(limits, socket, opened): (ListenerSettings, _, Opened)| Place {
+        let slot = |(limits, socket, opened): (ListenerSettings, _, Opened)| Slot {
             open: Some(Open {
                 address: opened.address,
                 socket,
                 file: opened.file,
                 group: opened.group,
             }),
-            ..Place::new(&limits)
+            ..Slot::new(&limits)
         };
-        let places: Vec<_> = started.map(place).collect();
+        let slots: Vec<_> = started.map(slot).collect();
         Self {
             shards,
-            // Groups at the start have the numbers of their listeners.
-            groups: places.len(),
-            places,
-            former: Vec::new(),
+            // At startup, a group's number is its listener's ID.
+            groups: slots.len(),
+            slots,
+            draining: Vec::new(),
             clock,
         }
     }
@@ -143,83 +143,86 @@ impl Listeners {
     /// The open listeners.
     #[must_use]
     pub fn bound(&self) -> Vec<BoundListener> {
-        let bound = |place: &Place| {
+        let bound = |slot: &Slot| {
             Some(BoundListener {
-                name: place.name.clone(),
-                address: place.open.as_ref()?.address.clone(),
-                door: Arc::clone(&place.door),
+                name: slot.name.clone(),
+                address: slot.open.as_ref()?.address.clone(),
+                limiter: Arc::clone(&slot.limiter),
             })
         };
-        self.places.iter().filter_map(bound).collect()
+        self.slots.iter().filter_map(bound).collect()
     }
 
-    /// Has exactly the listeners of `plans` from now on, all or nothing. One that is open where its plan wants it
-    /// stays open and follows the plan; others are opened, or closed. Connections stay, unless a listener that
-    /// is closed does not keep its clients.
+    /// Replaces the set of listeners with `plans`, all or nothing. A listener whose address is unchanged stays open and
+    /// gets the new settings; others are opened or closed. Connections survive, unless a closed listener is configured
+    /// to disconnect its clients.
     ///
-    /// The sockets of a QUIC listener stay open until its last client has gone; until then no other listener can
-    /// have their address.
+    /// A closed QUIC listener keeps its sockets, and so its address, until its last client disconnects.
     ///
-    /// Blocks until all shards have followed, a turn of theirs at the most.
+    /// Blocks until all shards have applied the change, which they do in their next turn.
     ///
     /// # Errors
     ///
-    /// [`ChangeError`].
+    /// See [`ChangeError`].
     pub fn change(&mut self, plans: Vec<ListenerPlan>) -> Result<(), ChangeError> {
-        self.forget(|_| true)?;
-        let known = self.places.len();
-        let planned = self.number(plans);
+        self.close_drained_if(|_| true)?;
+        let count = self.slots.len();
+        let planned = self.assign_ids(plans);
         let opened = planned.and_then(|planned| Ok((self.open(&planned)?, planned)));
-        let (mut opened, planned) = opened.inspect_err(|_| self.places.truncate(known))?;
-        self.tell(&planned, &mut opened)?;
-        let mut orders: Vec<_> = self.shards.iter().map(|_| Order::default()).collect();
+        let (mut opened, planned) = opened.inspect_err(|_| self.slots.truncate(count))?;
+        self.announce(&planned, &mut opened)?;
+        let mut commands: Vec<_> = self
+            .shards
+            .iter()
+            .map(|_| ListenerCommand::default())
+            .collect();
         for (id, opened) in &mut opened {
             if opened.group.is_some() {
                 continue;
             }
             let mut sockets = opened.sockets.drain(..).peekable();
-            for (shard, order) in orders.iter_mut().enumerate() {
+            for (shard, command) in commands.iter_mut().enumerate() {
                 let socket = sockets.next_if(|(owner, _)| *owner == shard);
-                order.open.push((*id, socket.map(|(_, socket)| socket)));
+                command.open.push((*id, socket.map(|(_, socket)| socket)));
             }
         }
         let closing = self.closing(&planned);
-        for order in &mut orders {
-            order.close.clone_from(&closing);
-            order.quic = self.accepting(&opened, &closing);
+        for command in &mut commands {
+            command.close.clone_from(&closing);
+            command.quic = self.accept_commands(&opened, &closing);
         }
-        // From here on the new sockets are in the shards' hands.
-        let followed = self.order(orders);
-        self.note(planned, opened, &closing);
-        followed
+        // The shards own the new sockets from here on, so commit even on failure.
+        let result = self.execute(commands);
+        self.commit(planned, opened, &closing);
+        result
     }
 
-    /// Gives each plan its listener's number, a new one to those whose name is new. One that is not to be open and never
-    /// was needs none.
-    fn number(
+    /// Looks up each plan's listener ID by name, and allocates IDs for new names. Skips new listeners that are
+    /// disabled.
+    fn assign_ids(
         &mut self,
         plans: Vec<ListenerPlan>,
     ) -> Result<Vec<(ListenerId, ListenerPlan)>, ChangeError> {
         let mut numbered = Vec::new();
         for mut plan in plans {
-            let same = |place: &Place| place.name == plan.limits.name;
-            let number = match self.places.iter().position(same) {
+            let same = |slot: &Slot| slot.name == plan.limits.name;
+            let number = match self.slots.iter().position(same) {
                 Some(number) => number,
                 None if plan.socket.is_none() => continue,
                 None => {
-                    self.places.push(Place::new(&plan.limits));
-                    self.places.len() - 1
+                    self.slots.push(Slot::new(&plan.limits));
+                    self.slots.len() - 1
                 }
             };
             let id = u16::try_from(number).map_err(|_| ChangeError::Names)?;
-            // Whoever is inside stays counted.
-            plan.limits.limiter = Arc::clone(&self.places[number].door);
+            // Reuse the limiter, so that existing connections stay counted.
+            plan.limits.limiter = Arc::clone(&self.slots[number].limiter);
             numbered.push((ListenerId(id), plan));
         }
         Ok(numbered)
     }
 
-    /// Opens what is not open where it is wanted.
+    /// Opens sockets for the listeners that are new or have a new address.
     fn open(
         &mut self,
         planned: &[(ListenerId, ListenerPlan)],
@@ -227,12 +230,12 @@ impl Listeners {
         let stays = |number: usize| {
             let plan = planned.iter().find(|(id, _)| usize::from(id.0) == number);
             let socket = plan.and_then(|(_, plan)| plan.socket.as_ref());
-            socket.is_some_and(|socket| self.places[number].has(socket))
+            socket.is_some_and(|socket| self.slots[number].is_bound_to(socket))
         };
-        let places = self.places.iter().enumerate();
-        let leaving = places.filter(|(number, _)| !stays(*number));
-        let leaving = leaving.filter_map(|(_, place)| place.open.as_ref());
-        let leaving: Vec<_> = leaving
+        let slots = self.slots.iter().enumerate();
+        let released = slots.filter(|(number, _)| !stays(*number));
+        let released = released.filter_map(|(_, slot)| slot.open.as_ref());
+        let released: Vec<_> = released
             .filter(|open| open.group.is_none())
             .filter_map(|open| open.address.internet())
             .collect();
@@ -244,19 +247,19 @@ impl Listeners {
             };
             let Some(socket) = &plan.socket else { continue };
             if stays(usize::from(id.0)) {
-                socket.permit(&plan.transport).map_err(refused)?;
-            } else if let Some(former) = self.former(*id, socket) {
-                socket.permit(&plan.transport).map_err(refused)?;
-                opened.push((*id, former));
+                socket.reconfigure(&plan.transport).map_err(refused)?;
+            } else if let Some(draining) = self.reuse_draining(*id, socket) {
+                socket.reconfigure(&plan.transport).map_err(refused)?;
+                opened.push((*id, draining));
             } else {
-                let site = Site {
+                let context = OpenContext {
                     id: *id,
                     shards: self.shards.len(),
                     transport: &Arc::new(plan.transport.clone()),
                     clock: self.clock,
                     group: groups,
                 };
-                let sockets = socket.open(&site, &leaving).map_err(refused)?;
+                let sockets = socket.open(&context, &released).map_err(refused)?;
                 groups += usize::from(sockets.group.is_some());
                 opened.push((*id, sockets));
             }
@@ -265,81 +268,79 @@ impl Listeners {
         Ok(opened)
     }
 
-    /// Lets all shards know the listeners before any of them accepts for one: a connection may go to any
-    /// other shard at once.
-    fn tell(
+    /// Sends the settings to all shards. This must precede accepting, because a new connection may be handed over to
+    /// any shard immediately.
+    fn announce(
         &mut self,
         planned: &[(ListenerId, ListenerPlan)],
         opened: &mut [(ListenerId, Opened)],
     ) -> Result<(), ChangeError> {
-        let mut known: Vec<_> = planned
+        let mut updates: Vec<_> = planned
             .iter()
-            .map(|(id, plan)| Known {
+            .map(|(id, plan)| ListenerUpdate {
                 id: *id,
                 limits: plan.limits.clone(),
                 transport: Arc::new(plan.transport.clone()),
                 socket: plan.socket.clone(),
             })
             .collect();
-        known.sort_by_key(|known| known.id);
+        updates.sort_by_key(|update| update.id);
         let mut parts: Vec<_> = opened
             .iter_mut()
             .map(|(_, opened)| opened.parts.drain(..))
             .collect();
-        let order = |_: &OrderOutlet| Order {
-            known: known.clone(),
+        let command = |_: &CommandSender| ListenerCommand {
+            updates: updates.clone(),
             quic: parts
                 .iter_mut()
-                .filter_map(|parts| Some(QuicOrder::Learn(Box::new(parts.next()?))))
+                .filter_map(|parts| Some(QuicCommand::Add(Box::new(parts.next()?))))
                 .collect(),
-            ..Order::default()
+            ..ListenerCommand::default()
         };
-        let orders = self.shards.iter().map(order).collect();
+        let commands = self.shards.iter().map(command).collect();
         drop(parts);
-        self.order(orders)
+        self.execute(commands)
     }
 
-    /// Open listeners that no plan wants open.
+    /// The open listeners that the plans omit or disable.
     fn closing(&self, planned: &[(ListenerId, ListenerPlan)]) -> Vec<ListenerId> {
         let is_wanted = |id: ListenerId| {
             let plan = planned.iter().find(|(planned, _)| *planned == id);
             plan.is_some_and(|(_, plan)| plan.socket.is_some())
         };
         let ids = (0..=u16::MAX).map(ListenerId);
-        let open = ids
-            .zip(&self.places)
-            .filter(|(_, place)| place.open.is_some());
+        let open = ids.zip(&self.slots).filter(|(_, slot)| slot.open.is_some());
         open.map(|(id, _)| id)
             .filter(|id| !is_wanted(*id))
             .collect()
     }
 
-    fn note(
+    fn commit(
         &mut self,
         planned: Vec<(ListenerId, ListenerPlan)>,
         opened: Vec<(ListenerId, Opened)>,
         closing: &[ListenerId],
     ) {
         for id in closing {
-            self.leave(*id);
+            self.retire(*id);
         }
         let mut opened = opened.into_iter().peekable();
         for (id, plan) in planned {
             let new = opened.next_if(|(opened, _)| *opened == id);
             if new.is_some() {
-                self.leave(id);
+                self.retire(id);
             }
-            let place = &mut self.places[usize::from(id.0)];
-            let (address, file, group) = match (new, place.open.take()) {
+            let slot = &mut self.slots[usize::from(id.0)];
+            let (address, file, group) = match (new, slot.open.take()) {
                 (Some((_, opened)), _) => (opened.address, opened.file, opened.group),
                 (None, Some(open)) => (open.address, open.file, open.group),
                 (None, None) => continue,
             };
             if let Some(group) = &group {
-                self.former
-                    .retain(|former| former.group.number != group.number);
+                self.draining
+                    .retain(|draining| draining.group.number != group.number);
             }
-            place.open = plan.socket.map(|socket| Open {
+            slot.open = plan.socket.map(|socket| Open {
                 address,
                 socket,
                 file,
@@ -348,23 +349,23 @@ impl Listeners {
         }
     }
 
-    /// Has each shard follow its order, and waits until all have.
-    fn order(&mut self, orders: Vec<Order>) -> Result<(), ChangeError> {
+    /// Sends each shard its command, and waits until all have applied theirs.
+    fn execute(&mut self, commands: Vec<ListenerCommand>) -> Result<(), ChangeError> {
         let mut all_sent = true;
-        for (shard, order) in self.shards.iter_mut().zip(orders) {
-            all_sent &= shard.send(Box::new(order));
+        for (shard, command) in self.shards.iter_mut().zip(commands) {
+            all_sent &= shard.send(Box::new(command));
         }
-        let begun = Instant::now();
-        while !self.shards.iter().all(OrderOutlet::is_done) {
-            if begun.elapsed() > PATIENCE {
-                return Err(ChangeError::Silent);
+        let started = Instant::now();
+        while !self.shards.iter().all(CommandSender::is_done) {
+            if started.elapsed() > COMMAND_TIMEOUT {
+                return Err(ChangeError::Unresponsive);
             }
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
         if all_sent {
             Ok(())
         } else {
-            Err(ChangeError::Silent)
+            Err(ChangeError::Unresponsive)
         }
     }
 }

@@ -18,56 +18,54 @@ use crate::start_error::StartError;
 use crate::transport::TransportSettings;
 use crate::unix_socket::{SocketFile, UnixSocketSettings};
 
-/// How long a port may be taken: the kernel ends the ring of a process that was killed, and with it
-/// its listening sockets, a moment after the process.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// How long to retry an address that is in use. The kernel releases the `io_uring` of a killed process, and with it the
+/// listening sockets, shortly after the process exits.
+const BIND_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// When to look again.
-const AGAIN: Duration = Duration::from_millis(20);
+const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Where a listener listens, and how.
+/// A listener's socket type, address and options.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SocketSettings {
-    /// On a UDP address for a gateway, with a socket for each shard.
+    /// UDP for a gateway, with one socket per shard.
     Datagram(DatagramSettings),
-    /// On an address, with a socket for each shard.
+    /// TCP, with one socket per shard.
     Internet(ListenerSettings),
-    /// On an address for QUIC, with a socket for each shard that all its clients share.
+    /// QUIC, with one UDP socket per shard that its clients share.
     Quic(Box<QuicListenerSettings>),
-    /// On a Unix socket. One shard accepts; connections then live where their sessions do.
+    /// A Unix socket. One shard accepts, and hands connections over to their home shards.
     Unix(UnixSocketSettings),
 }
 
-/// A place to listen.
+/// The address of a listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ListenAddress {
-    /// An address with a port.
+    /// An IP address and port.
     Internet(SocketAddr),
     /// The path of a Unix socket.
     Unix(PathBuf),
 }
 
-/// For whom sockets are opened.
+/// The inputs for opening a listener, besides its socket settings.
 #[derive(Clone, Copy)]
-pub(crate) struct Site<'a> {
+pub(crate) struct OpenContext<'a> {
     pub(crate) id: ListenerId,
     pub(crate) shards: usize,
-    /// What the listener's clients speak below MQTT.
     pub(crate) transport: &'a Arc<TransportSettings>,
     pub(crate) clock: Clock,
-    /// The number of its group, if it is for QUIC.
+    /// The group number to use for a QUIC listener.
     pub(crate) group: usize,
 }
 
-/// A listener's sockets, and with which shard each is to go.
+/// A listener's open sockets, each with the index of its shard.
 #[derive(Debug)]
 pub(crate) struct Opened {
     pub(crate) address: ListenAddress,
     pub(crate) sockets: Vec<(usize, OwnedFd)>,
     pub(crate) file: Option<SocketFile>,
-    /// The group of a listener for QUIC.
+    /// For QUIC, the socket group.
     pub(crate) group: Option<QuicGroup>,
-    /// Its parts for the shards, in their order, with their sockets.
+    /// For QUIC, each shard's endpoint and socket, in shard order.
     pub(crate) parts: Vec<QuicListener>,
 }
 
@@ -87,7 +85,7 @@ impl fmt::Display for ListenAddress {
 }
 
 impl ListenAddress {
-    /// The address, if it is one of the internet.
+    /// The IP address and port, or `None` for a Unix socket.
     #[must_use]
     pub const fn internet(&self) -> Option<SocketAddr> {
         match self {
@@ -98,7 +96,7 @@ impl ListenAddress {
 }
 
 impl SocketSettings {
-    /// The place that is asked for; port 0 is any.
+    /// The configured address. Port 0 lets the kernel choose.
     #[must_use]
     pub fn address(&self) -> ListenAddress {
         match self {
@@ -109,79 +107,81 @@ impl SocketSettings {
         }
     }
 
-    /// Sees whether the listener could be opened, without letting anybody in.
+    /// Checks that the address can be bound, without accepting connections.
     pub(crate) fn check(&self) -> Result<(), StartError> {
-        let checked = patiently(|| match self {
+        let checked = retry_while_in_use(|| match self {
             Self::Datagram(settings) => settings.open().map(drop),
             Self::Internet(settings) => settings.check(),
             Self::Quic(settings) => settings.socket.open().map(drop),
             Self::Unix(settings) => settings.check(),
         });
-        checked.map_err(|source| self.refused(source))
+        checked.map_err(|source| self.listen_error(source))
     }
 
-    /// Sees whether a listener that is open can follow changed settings, and has its file follow them.
-    pub(crate) fn permit(&self, transport: &TransportSettings) -> Result<(), StartError> {
-        let permitted = match self {
+    /// Validates new settings for an open listener, and updates the permissions of a Unix socket.
+    pub(crate) fn reconfigure(&self, transport: &TransportSettings) -> Result<(), StartError> {
+        let result = match self {
             Self::Datagram(_) | Self::Internet(_) => Ok(()),
             Self::Quic(settings) => {
                 let address = settings.socket.address;
                 return quic_tls(transport, address).map(drop);
             }
-            Self::Unix(settings) => settings.permit(),
+            Self::Unix(settings) => settings.set_permissions(),
         };
-        permitted.map_err(|source| self.refused(source))
+        result.map_err(|source| self.listen_error(source))
     }
 
-    /// Opens the sockets of a listener. Addresses in `leaving` are those of sockets of this
-    /// process that are about to be closed: what they overlap with can be had already.
+    /// Opens a listener's sockets. `released` lists addresses that this process is about to close; overlapping with
+    /// them is not a conflict.
     pub(crate) fn open(
         &self,
-        site: &Site<'_>,
-        leaving: &[SocketAddr],
+        context: &OpenContext<'_>,
+        released: &[SocketAddr],
     ) -> Result<Opened, StartError> {
         let opened = match self {
             Self::Datagram(settings) => {
-                let group = patiently(|| settings.open_group(site.shards, &[]));
+                let group = retry_while_in_use(|| settings.open_group(context.shards, &[]));
                 group.map(|(sockets, address)| Opened {
                     sockets: sockets.into_iter().enumerate().collect(),
                     ..Opened::new(ListenAddress::Internet(address))
                 })
             }
-            Self::Internet(settings) => open_all(settings, site.shards, leaving),
+            Self::Internet(settings) => open_all(settings, context.shards, released),
             Self::Quic(settings) => {
-                let (group, address, parts) = QuicGroup::open(settings, site)?;
+                let (group, address, parts) = QuicGroup::open(settings, context)?;
                 return Ok(Opened {
                     group: Some(group),
                     parts,
                     ..Opened::new(ListenAddress::Internet(address))
                 });
             }
-            Self::Unix(settings) => patiently(|| settings.open()).map(|(socket, file)| Opened {
-                sockets: vec![(usize::from(site.id.0) % site.shards, socket)],
-                file: Some(file),
-                ..Opened::new(self.address())
-            }),
+            Self::Unix(settings) => {
+                retry_while_in_use(|| settings.open()).map(|(socket, file)| Opened {
+                    sockets: vec![(usize::from(context.id.0) % context.shards, socket)],
+                    file: Some(file),
+                    ..Opened::new(self.address())
+                })
+            }
         };
-        opened.map_err(|source| self.refused(source))
+        opened.map_err(|source| self.listen_error(source))
     }
 
-    fn refused(&self, source: io::Error) -> StartError {
+    fn listen_error(&self, source: io::Error) -> StartError {
         let address = self.address();
         StartError::Listen { address, source }
     }
 }
 
-/// What one shard listens with at the start.
+/// One shard's listening sockets at startup.
 #[derive(Debug, Default)]
-pub(crate) struct Share {
+pub(crate) struct ShardSockets {
     /// Sockets to accept from.
     pub(crate) sockets: Vec<(ListenerId, OwnedFd)>,
-    /// Its parts of QUIC listeners, and where those listen.
+    /// The shard's QUIC listeners and their addresses.
     pub(crate) quic: Vec<(ListenAddress, QuicListener)>,
 }
 
-/// Opens all listeners for so many shards.
+/// Opens the sockets of all listeners at startup.
 pub(crate) fn open_listeners(
     listeners: &[SocketSettings],
     transports: &[Arc<TransportSettings>],
@@ -190,34 +190,34 @@ pub(crate) fn open_listeners(
 ) -> Result<Vec<Opened>, StartError> {
     let listeners = listeners.iter().zip(transports).enumerate();
     let open = |(group, (listener, transport)): (usize, (&SocketSettings, _))| {
-        let site = Site {
-            id: ListenerId(u16::try_from(group).expect("listeners are few")),
+        let context = OpenContext {
+            id: ListenerId(u16::try_from(group).expect("listener IDs fit in 16 bits")),
             shards,
             transport,
             clock,
             group,
         };
-        listener.open(&site, &[])
+        listener.open(&context, &[])
     };
     listeners.map(open).collect()
 }
 
-/// For each shard what it is to listen with.
-pub(crate) fn share(opened: &mut [Opened], shards: usize) -> Vec<Share> {
-    let mut parts: Vec<_> = (0..shards).map(|_| Share::default()).collect();
+/// Moves the sockets out of `opened` and groups them by shard.
+pub(crate) fn distribute(opened: &mut [Opened], shards: usize) -> Vec<ShardSockets> {
+    let mut parts: Vec<_> = (0..shards).map(|_| ShardSockets::default()).collect();
     for (id, opened) in (0..=u16::MAX).map(ListenerId).zip(opened) {
         for (shard, socket) in opened.sockets.drain(..) {
             parts[shard].sockets.push((id, socket));
         }
-        for (share, part) in parts.iter_mut().zip(opened.parts.drain(..)) {
-            share.quic.push((opened.address.clone(), part));
+        for (target, part) in parts.iter_mut().zip(opened.parts.drain(..)) {
+            target.quic.push((opened.address.clone(), part));
         }
     }
     parts
 }
 
 impl Opened {
-    /// Nothing yet.
+    /// Creates a value without sockets.
     pub(crate) const fn new(address: ListenAddress) -> Self {
         Self {
             address,
@@ -233,11 +233,11 @@ impl Opened {
 fn open_all(
     settings: &ListenerSettings,
     shards: usize,
-    leaving: &[SocketAddr],
+    released: &[SocketAddr],
 ) -> io::Result<Opened> {
-    let is_ours = leaving
+    let is_ours = released
         .iter()
-        .any(|leaving| overlap(*leaving, settings.address));
+        .any(|released| overlap(*released, settings.address));
     let address = if is_ours {
         settings.address
     } else {
@@ -255,33 +255,35 @@ fn open_all(
     })
 }
 
-/// Whether the kernel gives two addresses only to sockets that share.
+/// Whether binding both addresses requires `SO_REUSEPORT`.
 fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
     let any = one.ip().is_unspecified() || other.ip().is_unspecified();
     one.port() == other.port() && (any || one.ip() == other.ip())
 }
 
-/// The address of a listener that nobody has. A shared port can be taken twice by the same user without
-/// anybody noticing; an unshared one can't.
+/// Binds without `SO_REUSEPORT` to verify that the address is free, and returns the bound address. With that option, a
+/// conflict with another process of the same user would go unnoticed.
 fn probe(settings: &ListenerSettings) -> io::Result<SocketAddr> {
-    let alone = ListenerSettings {
+    let exclusive = ListenerSettings {
         reuse_port: false,
         ..settings.clone()
     };
-    patiently(|| alone.open()).map(|(_socket, address)| address)
+    retry_while_in_use(|| exclusive.open()).map(|(_socket, address)| address)
 }
 
-/// Tries again while the address is taken, for a while.
-pub(crate) fn patiently<T>(mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    let begun = Instant::now();
+/// Retries `attempt` for up to [`BIND_TIMEOUT`] while it fails with `EADDRINUSE`.
+pub(crate) fn retry_while_in_use<T>(mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    let started = Instant::now();
     loop {
         match attempt() {
-            Err(error) if is_taken(&error) && begun.elapsed() < PATIENCE => thread::sleep(AGAIN),
+            Err(error) if is_in_use(&error) && started.elapsed() < BIND_TIMEOUT => {
+                thread::sleep(BIND_RETRY_INTERVAL);
+            }
             outcome => return outcome,
         }
     }
 }
 
-fn is_taken(error: &io::Error) -> bool {
+fn is_in_use(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::AddrInUse
 }

@@ -1,8 +1,7 @@
-//! Between a shard and the control side.
+//! Message queues between a shard and the control plane.
 //!
-//! The control side runs on another executor. It meets the shards here and nowhere else: it puts
-//! messages into a [`Mailbox`], and waits for what shards say by polling the [`Bell`]'s descriptor for
-//! readability in whatever way its executor has.
+//! The control plane runs on another executor. It sends through a [`Mailbox`], and waits for output from the shards by
+//! polling the [`Notifier`]'s file descriptor for readability.
 
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
@@ -16,36 +15,36 @@ use crate::limits::MAILBOX_MESSAGES;
 use crate::sleep_flag::SleepFlag;
 use crate::turns::Turns;
 
-/// Readable while a shard may have said something: wait for that, [`Bell::silence`] it, then empty
-/// every mailbox.
+/// An eventfd that becomes readable when a shard has output. Wait for it, call [`Notifier::reset`], then drain every
+/// mailbox.
 #[derive(Clone, Debug)]
-pub struct Bell(Arc<EventFd>);
+pub struct Notifier(Arc<EventFd>);
 
-impl Bell {
+impl Notifier {
     pub(crate) fn new() -> nix::Result<Self> {
         let flags = EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK;
         Ok(Self(Arc::new(EventFd::from_value_and_flags(0, flags)?)))
     }
 
-    /// Makes the descriptor unreadable until a shard says something again.
-    pub fn silence(&self) {
-        // Fails if it is silent already.
+    /// Clears readability until the next notification.
+    pub fn reset(&self) {
+        // Fails if no notification is pending.
         _ = self.0.read();
     }
 
-    pub(crate) fn ring(&self) {
-        // Fails only at 2^64 unread rings.
+    pub(crate) fn notify(&self) {
+        // Fails only if the 64-bit counter would overflow.
         _ = self.0.write(1);
     }
 }
 
-impl AsFd for Bell {
+impl AsFd for Notifier {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
     }
 }
 
-/// The control side's end: messages to and from one shard.
+/// The control plane's end of one shard's message queues.
 #[derive(Debug)]
 pub struct Mailbox {
     to_shard: Producer<Box<ControlInput>>,
@@ -56,11 +55,11 @@ pub struct Mailbox {
 }
 
 impl Mailbox {
-    /// Sends to the shard.
+    /// Queues a message and wakes the shard.
     ///
     /// # Errors
     ///
-    /// Gives the message back while 1,024 wait, or once the shard has ended.
+    /// Returns the message if 1,024 are queued or the shard has stopped.
     pub fn send(&mut self, input: Box<ControlInput>) -> Result<(), Box<ControlInput>> {
         if self.to_shard.is_abandoned() {
             return Err(input);
@@ -77,12 +76,12 @@ impl Mailbox {
         Err(input)
     }
 
-    /// Takes what the shard said next, if anything.
+    /// Returns the next message from the shard, if any.
     pub fn receive(&mut self) -> Option<Box<ControlOutput>> {
         self.from_shard.pop().ok()
     }
 
-    /// What the shard's loop counts.
+    /// The shard's event loop metrics.
     #[must_use]
     pub fn turns(&self) -> Arc<Turns> {
         Arc::clone(&self.turns)
@@ -100,23 +99,27 @@ impl Mailbox {
 pub(crate) struct ShardMailbox {
     from_control: Consumer<Box<ControlInput>>,
     to_control: Producer<Box<ControlOutput>>,
-    /// What found no room, in order.
-    #[allow(clippy::vec_box, reason = "boxed is how they come and go")]
-    waiting: Vec<Box<ControlOutput>>,
-    bell: Bell,
+    /// Output that did not fit into the ring, oldest first.
+    #[allow(clippy::vec_box, reason = "messages arrive and leave boxed")]
+    overflow: Vec<Box<ControlOutput>>,
+    notifier: Notifier,
     turns: Arc<Turns>,
 }
 
-/// The two ends of a mailbox; the control side's wants the shard's flag and waker to become whole.
-pub(crate) fn pair(bell: &Bell, sleeping: Arc<SleepFlag>, waker: Waker) -> (Mailbox, ShardMailbox) {
+/// Creates both ends of a mailbox. `sleeping` and `waker` belong to the shard.
+pub(crate) fn pair(
+    notifier: &Notifier,
+    sleeping: Arc<SleepFlag>,
+    waker: Waker,
+) -> (Mailbox, ShardMailbox) {
     let (to_shard, from_control) = RingBuffer::new(MAILBOX_MESSAGES);
     let turns = Arc::<Turns>::default();
     let (to_control, from_shard) = RingBuffer::new(MAILBOX_MESSAGES);
     let shard = ShardMailbox {
         from_control,
         to_control,
-        waiting: Vec::new(),
-        bell: bell.clone(),
+        overflow: Vec::new(),
+        notifier: notifier.clone(),
         turns: Arc::clone(&turns),
     };
     (
@@ -144,25 +147,25 @@ impl ShardMailbox {
         self.from_control.is_empty()
     }
 
-    /// Says something to the control side; kept until there is room.
+    /// Sends to the control plane, buffering the message if the ring is full.
     pub(crate) fn send(&mut self, output: Box<ControlOutput>) {
-        self.waiting.push(output);
-        self.publish();
+        self.overflow.push(output);
+        self.flush();
     }
 
-    /// Moves what waits into the ring.
-    pub(crate) fn publish(&mut self) {
-        if self.waiting.is_empty() {
+    /// Moves buffered messages into the ring and notifies the control plane.
+    pub(crate) fn flush(&mut self) {
+        if self.overflow.is_empty() {
             return;
         }
-        let room = self.to_control.slots().min(self.waiting.len());
-        for output in self.waiting.drain(..room) {
-            // There is room, and nobody else pushes.
+        let room = self.to_control.slots().min(self.overflow.len());
+        for output in self.overflow.drain(..room) {
+            // Cannot fail: a slot is free, and this is the only producer.
             _ = self.to_control.push(output);
         }
         if self.to_control.is_abandoned() {
-            self.waiting.clear();
+            self.overflow.clear();
         }
-        self.bell.ring();
+        self.notifier.notify();
     }
 }

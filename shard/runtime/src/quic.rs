@@ -1,67 +1,67 @@
-//! QUIC listeners: what they are made from, their parts on the shards, and their clients.
+//! QUIC listeners: their settings, per-shard endpoints and clients.
 
 mod client;
-mod crossings;
 mod first_packet;
 mod group;
-mod lanes;
 mod listener;
+mod multi_stream;
 mod outgoing;
+mod rings;
 
 use shard_quic::EndpointSettings;
 use shard_uring::DatagramSettings;
 
-pub(crate) use client::{Ending, QuicClient};
-pub(crate) use crossings::{Crossing, Crossings, QuicTransfer};
-pub(crate) use group::{Guests, QuicGroup, quic_tls};
-pub(crate) use lanes::{Lanes, Taken};
+pub(crate) use client::{EndReason, QuicClient};
+pub(crate) use group::{GroupRef, QuicGroup, quic_tls};
 pub(crate) use listener::{QuicListener, QuicListeners};
-pub(crate) use outgoing::{NotListening, keep_spare};
+pub(crate) use multi_stream::{MultiStream, ReadOutcome};
+pub(crate) use outgoing::{StreamStopped, recycle_buffer};
+pub(crate) use rings::{QuicRingMessage, QuicRings, QuicTransfer};
 
-/// Codes with which the broker closes QUIC connections.
+/// Application error codes with which the broker closes QUIC connections and streams.
 pub(crate) mod code {
-    /// The MQTT connection has ended, and the client has all that it was told.
+    /// The MQTT connection has ended and all output was delivered.
     pub(crate) const DONE: u32 = 0;
-    /// The client gave up the stream that carries MQTT.
+    /// The client aborted the control stream.
     pub(crate) const STREAM_LOST: u32 = 1;
-    /// The broker takes no more clients now.
+    /// The broker is not accepting more clients.
     pub(crate) const OVERLOADED: u32 = 2;
-    /// For a stream other than the first: the client broke a rule on it, or reset it.
+    /// The client reset a data stream or violated the protocol on it.
     pub(crate) const STREAM_FAULT: u32 = 3;
-    /// The client has an address that may not connect, or came back with a certificate that is not good any more.
+    /// The client's address is denied, or it resumed a TLS session whose certificate has become invalid.
     pub(crate) const DENIED: u32 = 4;
 }
 
-/// The sockets and endpoints of a QUIC listener; its certificates and names are among the transports.
+/// Socket and endpoint settings of a QUIC listener. Its TLS configuration is in the transport settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuicListenerSettings {
-    /// One socket for each shard.
+    /// Settings of each shard's socket.
     pub socket: DatagramSettings,
-    /// What connections may use.
+    /// Connection limits and transport parameters.
     pub endpoint: EndpointSettings,
-    /// The same after a restart.
+    /// The stateless reset key, which must be stable across restarts.
     pub reset_secret: ResetSecret,
 }
 
-/// By this the broker can tell clients of a process that is no more that they are lost (stateless reset, RFC 9000
-/// section 10.3). Who knows it can end their connections.
+/// The key for stateless resets (RFC 9000 section 10.3), which notify the clients of a previous process that their
+/// connections are gone. Anyone who knows it can terminate connections.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct ResetSecret(pub [u8; 32]);
 
-/// It stays out of logs.
+/// Redacts the secret.
 impl core::fmt::Debug for ResetSecret {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.write_str("ResetSecret")
     }
 }
 
-/// What the control side has a shard do about its part of a QUIC listener, named by the group's number.
+/// A command for one of a shard's QUIC listeners, identified by its group number.
 #[derive(Debug)]
-pub(crate) enum QuicOrder {
-    /// Take new clients, or no more. Those that are there stay.
+pub(crate) enum QuicCommand {
+    /// Start or stop accepting. Existing clients are unaffected.
     Accept(usize, bool),
-    /// Close the socket: all clients have gone.
-    Forget(usize),
-    /// Know a new one, which accepts nobody yet: a client may go to any other shard at once.
-    Learn(Box<QuicListener>),
+    /// Close the socket of a drained listener.
+    Remove(usize),
+    /// Register a listener without accepting yet. All shards must have it before a client can be handed over.
+    Add(Box<QuicListener>),
 }

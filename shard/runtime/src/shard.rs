@@ -3,12 +3,12 @@
 mod cluster;
 mod feed;
 mod gateway;
-mod lanes;
 mod layers;
-mod leave;
+mod linger;
 mod listen;
 mod load;
-mod newcomers;
+mod multi_stream;
+mod pending_connections;
 mod perform;
 mod quic;
 mod read;
@@ -32,99 +32,97 @@ use crate::by_connection::ByConnection;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::connections::Connections;
+use crate::cpu_placement::CpuPlacement;
 use crate::gateway::Gateways;
-use crate::handshakes::Handshakes;
+use crate::handshakes::HandshakeWorker;
 use crate::limits::{CONTROL_PER_TURN_MAX, HEARTBEAT, LARGE_READ_BYTES};
-use crate::lingering::{InLeave, LingeringSockets};
-use crate::links::Link;
+use crate::lingering::{LingerSet, LingeringSockets};
+use crate::listener_commands::CommandReceiver;
 use crate::mailbox::ShardMailbox;
-use crate::orders::OrderInlet;
 use crate::quic::{QuicClient, QuicListeners};
+use crate::rings::PeerRings;
 use crate::sleep_flag::SleepFlag;
-use crate::stop::Ending;
-use crate::store::PortEnd;
+use crate::stop::Shutdown;
+use crate::store::StorePort;
 use crate::transport::{Scratch, Transports};
-use crate::whereabouts::Whereabouts;
 
 pub(crate) use listen::Listening;
-use newcomers::Newcomers;
-use stop::Leaving;
+use pending_connections::PendingConnections;
+use stop::Stopping;
 
 /// Everything that a shard's thread owns.
 pub(crate) struct Shard {
     pub(crate) id: ShardId,
     pub(crate) engine: Engine,
     pub(crate) driver: Driver,
-    pub(crate) links: Vec<Link>,
+    pub(crate) rings: Vec<PeerRings>,
     pub(crate) mailbox: ShardMailbox,
-    /// Its end of the store, if there is one.
-    pub(crate) port: Option<PortEnd>,
+    /// The port to the store, if persistence is enabled.
+    pub(crate) port: Option<StorePort>,
     pub(crate) sleeping: Arc<SleepFlag>,
-    pub(crate) ending: Arc<Ending>,
+    pub(crate) shutdown: Arc<Shutdown>,
     pub(crate) clock: Clock,
     pub(crate) listening: Listening,
-    pub(crate) orders: OrderInlet,
+    pub(crate) commands: CommandReceiver,
     pub(crate) quic: QuicListeners,
-    /// Who answers clients that begin TLS.
-    pub(crate) handshakes: Handshakes,
-    /// The other nodes, if this process is one of a cluster.
+    pub(crate) handshakes: HandshakeWorker,
+    /// The cluster links, if clustering is enabled.
     pub(crate) cluster: Option<Box<Cluster>>,
-    /// Time for the clients' leave.
+    /// The grace period for shutdown.
     pub(crate) grace: Duration,
-    /// If it may run elsewhere than on its own processor.
-    pub(crate) whereabouts: Option<Whereabouts>,
+    /// Present if the thread may move to a free CPU.
+    pub(crate) cpu_placement: Option<CpuPlacement>,
     pub(crate) state: State,
 }
 
-/// What a turn works with; empty at start.
+/// The event loop's tables, queues and buffers, all empty at startup.
 pub(crate) struct State {
     connections: Connections,
     transports: Transports,
-    /// Those connections that are QUIC's.
+    /// The state of QUIC connections.
     clients: ByConnection<QuicClient>,
     /// Datagram peers, and the timers of all translators.
     gateways: Gateways,
-    /// QUIC clients that are over for the engine.
-    leaving_clients: InLeave<Box<QuicClient>>,
-    /// What an endpoint tells, kept for its memory.
-    told: Vec<shard_quic::Output>,
-    /// Connections whose handshake waits for its signature, in the order in which they came.
+    /// QUIC clients that the engine has closed and that are flushing their output.
+    lingering_clients: LingerSet<Box<QuicClient>>,
+    /// Reusable buffer for the outputs of QUIC endpoints.
+    quic_outputs: Vec<shard_quic::Output>,
+    /// Connections that wait for an expensive TLS handshake step, oldest first.
     hellos: VecDeque<ConnectionKey>,
-    /// Connections whose transport has something to seal, each once.
+    /// Connections with staged output, without duplicates.
     staged: Vec<ConnectionKey>,
-    /// QUIC clients with a stream that took nothing, each once, and when to look at them again.
-    watched: VecDeque<(Instant, ConnectionKey)>,
-    /// Buffers for what is to be sealed.
+    /// QUIC clients with a stalled stream and their retry times, without duplicates.
+    stalled: VecDeque<(Instant, ConnectionKey)>,
+    /// Pool of buffers for staged output.
     spare: Vec<Vec<u8>>,
     scratch: Scratch,
     lingering: LingeringSockets,
     out: Outputs,
-    /// The actions being performed, kept for its memory.
+    /// Reusable buffer for the engine outputs being performed.
     performing: Vec<Output>,
-    /// Sockets that those have given large payloads.
+    /// Sockets on which those outputs have queued large payloads.
     large_sends: Vec<SocketKey>,
     events: Vec<Event>,
-    /// New connections that wait for their turn.
-    newcomers: Newcomers,
-    /// Connections to serve in the next turn, each once.
+    pending_connections: PendingConnections,
+    /// Connections to serve in the next turn, without duplicates.
     ready: Vec<ConnectionKey>,
     serving: Vec<ConnectionKey>,
     /// All reads go here; most use only its first [`READ_BYTES`](crate::limits::READ_BYTES).
     buffer: Box<[u8]>,
     now: Instant,
-    /// What the engine was told of wall time, and when to look next.
+    /// The wall clock last reported to the engine, and the time of the next check.
     wall: (Option<WallClock>, Instant),
-    /// When the last turn was over, if the shard slept after it.
-    rested_from: Option<Instant>,
-    /// A ring or the store had more than a turn's share, or there was no room in a ring for what is to
-    /// be told.
+    /// When the previous turn ended, if the shard then slept.
+    slept_at: Option<Instant>,
+    /// Work remains, so the shard must not sleep: for example, a per-turn limit was reached or an outgoing ring was
+    /// full.
     unfinished: bool,
-    /// A socket was flushed before the end of the turn, and the engine has not heard what it took.
+    /// A socket was flushed in mid-turn, and the result has not been reported to the engine.
     has_sent_early: bool,
-    /// When listeners that were out of descriptors try again.
+    /// When to resume accepting after running out of file descriptors.
     accept_again: Option<Instant>,
     accept_fails: bool,
-    leaving: Option<Leaving>,
+    stopping: Option<Stopping>,
 }
 
 impl State {
@@ -134,11 +132,11 @@ impl State {
             transports: Transports::default(),
             clients: ByConnection::default(),
             gateways: Gateways::default(),
-            leaving_clients: InLeave::new(),
-            told: Vec::new(),
+            lingering_clients: LingerSet::new(),
+            quic_outputs: Vec::new(),
             hellos: VecDeque::new(),
             staged: Vec::new(),
-            watched: VecDeque::new(),
+            stalled: VecDeque::new(),
             spare: Vec::new(),
             scratch: Scratch::default(),
             lingering: LingeringSockets::new(),
@@ -146,29 +144,29 @@ impl State {
             performing: Vec::new(),
             large_sends: Vec::new(),
             events: Vec::new(),
-            newcomers: Newcomers::default(),
+            pending_connections: PendingConnections::default(),
             ready: Vec::new(),
             serving: Vec::new(),
             buffer: vec![0; LARGE_READ_BYTES].into_boxed_slice(),
             now,
             wall: (None, now),
-            rested_from: None,
+            slept_at: None,
             unfinished: false,
             has_sent_early: false,
             accept_again: None,
             accept_fails: false,
-            leaving: None,
+            stopping: None,
         }
     }
 }
 
 impl Shard {
-    /// Turns until the process ends. Glommio's other tasks get their share once per turn.
+    /// Runs the event loop until shutdown, yielding to the executor once per turn.
     pub(crate) async fn run(mut self) {
         loop {
             self.turn();
-            if self.left() {
-                // What was said since then.
+            if self.should_exit() {
+                // Flush the output produced late in the last turn.
                 self.end_turn();
                 self.send_datagrams();
                 self.send_gateway_datagrams();
@@ -178,32 +176,32 @@ impl Shard {
             futures_lite::future::yield_now().await;
             if let Err(error) = self.wait() {
                 error!(code = "ring_broken", shard = self.id.0, %error, "A shard's io_uring has failed");
-                self.ending.break_off();
+                self.shutdown.abort();
                 return;
             }
         }
     }
 
-    /// One turn: what arrived goes in, what follows goes out.
+    /// Runs one turn: handles all input, then flushes the output.
     fn turn(&mut self) {
         self.begin_turn();
-        self.look_at_wall_clock();
-        self.take_events();
-        self.take_datagrams();
+        self.check_wall_clock();
+        self.poll_driver();
+        self.receive_quic_datagrams();
         if !self.listening.datagrams.is_empty() {
-            self.take_gateway_datagrams();
+            self.receive_gateway_datagrams();
         }
-        self.take_store_events();
+        self.poll_store();
         self.serve_ready();
-        self.take_entries();
+        self.poll_rings();
         self.serve_nodes();
-        self.take_orders();
-        self.take_control();
+        self.poll_listener_commands();
+        self.poll_control();
         self.run_timers();
-        if let Some(whereabouts) = &mut self.whereabouts {
-            whereabouts.look(self.state.now);
+        if let Some(cpu_placement) = &mut self.cpu_placement {
+            cpu_placement.rebalance(self.state.now);
         }
-        self.take_leave();
+        self.poll_shutdown();
         self.report_room();
         self.end_turn();
         self.flush_nodes();
@@ -213,85 +211,86 @@ impl Shard {
         self.seal_staged();
         self.send_datagrams();
         self.send_gateway_datagrams();
-        // Other threads can work on their part while this one is in the kernel.
+        // Wake peers first, so that they work while this thread is in the kernel.
         self.wake_peers();
         self.driver.flush();
-        self.take_sent();
+        self.poll_sends();
         self.wake_peers();
-        // Last: those who are connected have by now what this turn had for them.
+        // Handshakes come last, so that they do not delay the output for connected clients.
         self.answer_hellos();
         self.answer_quic_hellos();
-        self.mailbox.publish();
+        self.mailbox.flush();
     }
 
-    /// Hands the turn's work to the kernel, and sleeps if nothing is left to do.
+    /// Submits the turn's I/O, and sleeps if no work remains.
     fn wait(&mut self) -> std::io::Result<()> {
         let state = &self.state;
-        let is_done =
-            state.ready.is_empty() && state.newcomers.is_empty() && state.staged.is_empty();
+        let is_done = state.ready.is_empty()
+            && state.pending_connections.is_empty()
+            && state.staged.is_empty();
         if !is_done || state.unfinished {
             return self.driver.submit();
         }
         self.sleeping.announce();
-        let result = if self.is_stirred() {
+        let result = if self.has_pending_input() {
             self.driver.submit()
         } else {
-            let time_out = self.sleep_time();
+            let timeout = self.sleep_time();
             self.mailbox.turns().count_sleep();
-            self.state.rested_from = Some(self.clock.now());
-            self.driver.submit_and_wait(Some(time_out))
+            self.state.slept_at = Some(self.clock.now());
+            self.driver.submit_and_wait(Some(timeout))
         };
         self.sleeping.clear();
         result
     }
 
-    /// Whether another thread has put something in since the turn.
-    fn is_stirred(&mut self) -> bool {
+    /// Whether another thread has queued input since the turn polled for it.
+    fn has_pending_input(&mut self) -> bool {
         !self.mailbox.is_empty()
-            || !self.orders.is_empty()
+            || !self.commands.is_empty()
             || self
                 .cluster
                 .as_ref()
-                .is_some_and(|cluster| cluster.has_orders())
-            || !self.links.iter().all(Link::is_empty)
+                .is_some_and(|cluster| cluster.has_commands())
+            || !self.rings.iter().all(PeerRings::is_empty)
             || !self.handshakes.is_empty()
-            || !self.port.as_mut().is_none_or(PortEnd::is_empty)
-            || self.is_told_to_leave()
+            || !self.port.as_mut().is_none_or(StorePort::is_empty)
+            || self.should_begin_shutdown()
     }
 
     fn sleep_time(&self) -> Duration {
-        let dues = [
+        let deadlines = [
             self.engine.next_timeout(),
             self.state.lingering.next_deadline(),
             self.state.accept_again,
-            self.state.leaving_clients.next_deadline(),
-            self.state.watched.front().map(|(due, _)| *due),
-            self.leave_deadline(),
+            self.state.lingering_clients.next_deadline(),
+            self.state.stalled.front().map(|(due, _)| *due),
+            self.shutdown_deadline(),
             self.hellos_due(),
             self.state.gateways.next_timeout(),
         ];
         let quic = self.quic.iter();
         let quic = quic.filter_map(|listener| listener.endpoint.next_timeout());
-        let next = dues.into_iter().flatten().chain(quic).min();
+        let next = deadlines.into_iter().flatten().chain(quic).min();
         next.map_or(HEARTBEAT, |due| due.since(self.state.now).min(HEARTBEAT))
     }
 
-    fn take_control(&mut self) {
+    fn poll_control(&mut self) {
         for _ in 0..CONTROL_PER_TURN_MAX {
             let Some(input) = self.mailbox.receive() else {
                 return;
             };
-            let is_inquiry = matches!(*input, ControlInput::Inquire { .. });
+            let is_query = matches!(*input, ControlInput::Inquire { .. });
             if let ControlInput::Inquire {
                 question,
                 inquiry: AdminQuery::Gateway { clients, command },
             } = &*input
             {
-                return self.inquire_translators(*question, clients, command.as_ref());
+                return self.query_translators(*question, clients, command.as_ref());
             }
-            self.tell(Input::Control(input));
-            // However many ask for lists, clients are served between one part and the next.
-            if is_inquiry {
+            self.handle_input(Input::Control(input));
+            // One admin query per turn, so that clients are served between pages.
+            if is_query {
                 return;
             }
         }
@@ -306,43 +305,43 @@ impl Shard {
         while let Some(lingering) = self.state.lingering.expired(now) {
             self.driver.close(lingering.socket);
         }
-        while let Some(client) = self.state.leaving_clients.expired(now) {
+        while let Some(client) = self.state.lingering_clients.expired(now) {
             self.close_client(&client);
         }
         self.run_quic_timers();
-        self.look_at_lanes();
+        self.poll_stalled_streams();
         if self.state.accept_again.take_if(|due| *due <= now).is_some() {
             self.driver.rearm_listeners();
         }
     }
 
     fn report_room(&mut self) {
-        for index in 0..self.links.len() {
-            let link = &mut self.links[index];
-            if let Some(slots) = link.room() {
-                let to = link.peer;
-                self.tell(Input::Room { to, slots });
+        for index in 0..self.rings.len() {
+            let rings = &mut self.rings[index];
+            if let Some(slots) = rings.room() {
+                let to = rings.peer;
+                self.handle_input(Input::Room { to, slots });
             }
         }
     }
 
-    /// Lets other shards know what this turn put into their rings: one wake each, if they sleep.
+    /// Wakes each sleeping shard that has new work in its rings.
     fn wake_peers(&mut self) {
-        for link in &mut self.links {
-            if link.must_wake() {
-                self.driver.wake_peer(link.peer_id);
+        for rings in &mut self.rings {
+            if rings.must_wake() {
+                self.driver.wake_peer(rings.peer_id);
             }
         }
     }
 
-    /// Gives the engine an input and does what follows.
-    fn tell(&mut self, input: Input) {
+    /// Passes an input to the engine and performs the outputs.
+    fn handle_input(&mut self, input: Input) {
         self.engine
             .handle_input(input, self.state.now, &mut self.state.out);
         self.perform();
     }
 
-    /// Has the connection served in the next turn.
+    /// Schedules the connection to be served in the next turn.
     fn queue(&mut self, connection: ConnectionKey) {
         if let Some(io) = self.state.connections.get_mut(connection)
             && !io.queued

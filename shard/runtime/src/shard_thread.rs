@@ -1,4 +1,4 @@
-//! The thread of one shard, and the only place that names glommio.
+//! A shard's thread. This is the only module that uses glommio.
 
 use std::sync::{Arc, Once, mpsc};
 use std::thread::{self, JoinHandle};
@@ -12,109 +12,103 @@ use wire_message::ShardId;
 
 use crate::clock::Clock;
 use crate::cluster::Cluster;
-use crate::handshakes::Handshakes;
+use crate::cpu_placement::CpuPlacement;
+use crate::handshakes::HandshakeWorker;
 use crate::limits::{GLOMMIO_IO_BYTES, GLOMMIO_PREEMPT, GLOMMIO_RING_DEPTH};
-use crate::links::{Link, LinkEnd};
-use crate::listening::Share;
+use crate::listener_commands::CommandReceiver;
+use crate::listening::ShardSockets;
 use crate::mailbox::ShardMailbox;
-use crate::orders::OrderInlet;
 use crate::quic::QuicListeners;
+use crate::rings::{PeerRings, RingEnds};
 use crate::shard::{Listening, Shard, State};
 use crate::sleep_flag::SleepFlag;
 use crate::start_error::StartError;
-use crate::stop::Ending;
-use crate::store::PortEnd;
+use crate::stop::Shutdown;
+use crate::store::StorePort;
 use crate::transport::TransportSettings;
-use crate::whereabouts::Whereabouts;
 
-/// What a thread tells before it turns.
-pub(crate) type Hello = (ShardId, Result<Waker, StartError>);
+/// A thread's startup result.
+pub(crate) type Ready = (ShardId, Result<Waker, StartError>);
 
-/// What a thread is told before it turns.
-pub(crate) struct Surroundings {
-    pub(crate) links: Vec<LinkEnd>,
+/// A shard's connections to other threads, which can be created only after all shards are ready.
+pub(crate) struct ShardContext {
+    pub(crate) rings: Vec<RingEnds>,
     /// Wakers and flags of all shards, its own included.
     pub(crate) wakers: Arc<[Waker]>,
     pub(crate) flags: Arc<[Arc<SleepFlag>]>,
     pub(crate) mailbox: ShardMailbox,
-    pub(crate) orders: OrderInlet,
-    pub(crate) port: Option<PortEnd>,
-    pub(crate) handshakes: Handshakes,
+    pub(crate) commands: CommandReceiver,
+    pub(crate) port: Option<StorePort>,
+    pub(crate) handshakes: HandshakeWorker,
     pub(crate) cluster: Option<Box<Cluster>>,
 }
 
-/// What a thread makes its shard from.
-pub(crate) struct Seedling {
+/// The arguments with which a shard's thread is spawned.
+pub(crate) struct ShardInit {
     pub(crate) id: ShardId,
     /// The processor to pin the thread to.
     pub(crate) core: Option<usize>,
-    /// Where it may run beside that.
+    /// A CPU without a shard, to which the thread may move.
     pub(crate) free_core: Option<usize>,
     pub(crate) engine: Engine,
-    /// What it listens with.
-    pub(crate) share: Share,
+    pub(crate) bound: ShardSockets,
     pub(crate) transports: Arc<[Arc<TransportSettings>]>,
     pub(crate) driver: DriverSettings,
     pub(crate) grace: Duration,
     pub(crate) clock: Clock,
-    pub(crate) ending: Arc<Ending>,
+    pub(crate) shutdown: Arc<Shutdown>,
 }
 
-/// Starts the thread. It says hello with its waker, or with why it ended, and turns once it is told its
-/// surroundings.
+/// Spawns the thread. It sends its waker or an error to `ready`, and starts its event loop when it receives its
+/// `context`.
 pub(crate) fn spawn(
-    seedling: Seedling,
-    hello: mpsc::Sender<Hello>,
-    surroundings: mpsc::Receiver<Surroundings>,
+    init: ShardInit,
+    ready: mpsc::Sender<Ready>,
+    context: mpsc::Receiver<ShardContext>,
 ) -> Result<JoinHandle<()>, StartError> {
-    let name = format!("shard-{}", seedling.id.0);
+    let name = format!("shard-{}", init.id.0);
     let thread = thread::Builder::new().name(name);
-    let run = move || run(seedling, &hello, &surroundings);
+    let run = move || run(init, &ready, &context);
     thread
         .spawn(run)
         .map_err(|error| StartError::Thread(error.to_string()))
 }
 
-/// A shard's thread. Errors go to whoever starts the shards; if nobody listens any more, the start
-/// has failed elsewhere.
-fn run(
-    mut seedling: Seedling,
-    hello: &mpsc::Sender<Hello>,
-    surroundings: &mpsc::Receiver<Surroundings>,
-) {
-    let id = seedling.id;
-    let (executor, driver, quic) = match make(&mut seedling) {
-        Ok(made) => made,
+/// The thread's main function. A closed channel means that startup has failed elsewhere.
+fn run(mut init: ShardInit, ready: &mpsc::Sender<Ready>, context: &mpsc::Receiver<ShardContext>) {
+    let id = init.id;
+    let (executor, driver, quic) = match set_up(&mut init) {
+        Ok(resources) => resources,
         Err(error) => {
-            _ = hello.send((id, Err(error)));
+            _ = ready.send((id, Err(error)));
             return;
         }
     };
-    // Without, it waits longer where others want its processor, and does the same.
+    // On failure the shard still works, with higher latency under CPU contention.
     _ = take_short_slices();
-    _ = hello.send((id, Ok(driver.waker())));
-    let Ok(surroundings) = surroundings.recv() else {
+    _ = ready.send((id, Ok(driver.waker())));
+    let Ok(context) = context.recv() else {
         return;
     };
-    let turns = grow(seedling, driver, quic, surroundings).run();
+    let turns = build_shard(init, driver, quic, context).run();
     match executor {
         Some(executor) => executor.run(turns),
         None => futures_lite::future::block_on(turns),
     }
 }
 
-/// What can fail on the shard's own thread. Glommio needs `io_uring`, so epoll has no executor.
-fn make(
-    seedling: &mut Seedling,
+/// Runs the fallible part of the thread's setup. Glommio needs `io_uring`, so epoll has no executor.
+fn set_up(
+    init: &mut ShardInit,
 ) -> Result<(Option<LocalExecutor>, Driver, QuicListeners), StartError> {
-    seedling.core = seedling.core.filter(|core| pin(*core));
-    let executor = match seedling.driver.backend {
+    init.core = init.core.filter(|core| pin(*core));
+    let executor = match init.driver.backend {
         IoBackend::Epoll => None,
-        IoBackend::IoUring => Some(executor(seedling.core)?),
+        IoBackend::IoUring => Some(executor(init.core)?),
     };
-    let mut driver = Driver::new(seedling.driver)?;
+    let mut driver = Driver::new(init.driver)?;
     let mut quic = QuicListeners::default();
-    for (address, mut listener) in seedling.share.quic.drain(..) {
+    for (address, mut listener) in init.bound.quic.drain(..) {
         let opened = listener.accept(true, &mut driver);
         opened.map_err(|source| StartError::Listen { address, source })?;
         quic.insert(Box::new(listener));
@@ -134,12 +128,13 @@ fn pin(core: usize) -> bool {
     pinned.is_ok()
 }
 
-/// An executor that never sleeps by itself. If its timer for preemption fires before a task got its
-/// turn, as happens when others take the processor, glommio 0.9 takes the thread for idle and sleeps in
-/// its own ring, where nothing wakes it. So that timer is put off for good, and there must be no other
-/// timer of glommio in this thread.
+/// Creates an executor that never parks.
+///
+/// Under CPU contention, the preemption timer can fire before any task has run. Glommio 0.9 then considers the thread
+/// idle and sleeps on its own ring, where nothing wakes it. The timer is therefore effectively disabled, and this
+/// thread must use no other glommio timer.
 fn executor(core: Option<usize>) -> Result<LocalExecutor, StartError> {
-    // The builder takes for granted that this works.
+    // The builder assumes that this call succeeds.
     glommio::CpuSet::online().map_err(|error| StartError::Processors(error.to_string()))?;
     LocalExecutorBuilder::new(core.map_or(Placement::Unbound, Placement::Fixed))
         .io_memory(GLOMMIO_IO_BYTES)
@@ -149,67 +144,67 @@ fn executor(core: Option<usize>) -> Result<LocalExecutor, StartError> {
         .map_err(|error| StartError::Thread(error.to_string()))
 }
 
-fn grow(
-    seedling: Seedling,
+fn build_shard(
+    init: ShardInit,
     mut driver: Driver,
     quic: QuicListeners,
-    surroundings: Surroundings,
+    context: ShardContext,
 ) -> Shard {
-    let Seedling {
+    let ShardInit {
         id,
         core,
         free_core,
         mut engine,
-        share,
+        bound,
         transports,
         grace,
         clock,
-        ending,
+        shutdown,
         driver: _,
-    } = seedling;
-    let Surroundings {
-        links,
+    } = init;
+    let ShardContext {
+        rings,
         wakers,
         flags,
         mailbox,
-        orders,
+        commands,
         port,
         handshakes,
         cluster,
-    } = surroundings;
+    } = context;
     if cluster.is_some() {
         engine.await_members();
     }
     let mut listening = Listening::new(&transports);
-    for (listener, socket) in share.sockets {
+    for (listener, socket) in bound.sockets {
         listening.open(listener, socket, &mut driver);
     }
-    let connect = |end: LinkEnd| -> Link {
+    let connect = |end: RingEnds| -> PeerRings {
         let peer = end.peer().index();
         let peer_id = driver.add_peer(wakers[peer].clone());
         end.connect(peer_id, Arc::clone(&flags[peer]))
     };
-    let links = links.into_iter().map(connect).collect();
+    let rings = rings.into_iter().map(connect).collect();
     let now = clock.now();
     Shard {
         id,
         engine,
         driver,
-        links,
+        rings,
         mailbox,
         port,
         sleeping: Arc::clone(&flags[id.index()]),
-        ending,
+        shutdown,
         clock,
         listening,
-        orders,
+        commands,
         quic,
         handshakes,
         cluster,
         grace,
-        whereabouts: core
+        cpu_placement: core
             .zip(free_core)
-            .and_then(|(home, free)| Whereabouts::new(home, free, now)),
+            .and_then(|(home, free)| CpuPlacement::new(home, free, now)),
         state: State::new(now),
     }
 }
@@ -220,15 +215,15 @@ mod tests {
 
     use super::*;
 
-    /// Three times what glommio's own timer for preemption would take.
+    /// Three times glommio's default preemption interval.
     const LATE: Duration = Duration::from_millis(300);
 
-    /// An executor that wants to preempt before a task got its turn sleeps though the task could run.
-    /// The moment for that is too short to be met in a test, so this shows that it never wants to.
+    /// Preemption before a task has run would park the executor. That window is too short to hit in a test, so this
+    /// checks that preemption is never requested.
     #[test]
-    fn an_executor_never_wants_to_preempt_however_late_a_turn_is() {
+    fn the_executor_never_requests_preemption() {
         let core = crate::available_cores()[0];
-        let executor = executor(Some(core)).expect("there is io_uring");
+        let executor = executor(Some(core)).expect("io_uring is available");
         executor.run(async {
             for _ in 0..2 {
                 let start = Instant::now();
@@ -236,7 +231,7 @@ mod tests {
                     std::hint::spin_loop();
                 }
                 assert!(!glommio::executor().need_preempt());
-                // Glommio looks at its timers here.
+                // Glommio processes its timers here.
                 futures_lite::future::yield_now().await;
             }
         });

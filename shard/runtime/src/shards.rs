@@ -1,4 +1,4 @@
-//! All shards of a process: starting them together, and waiting for their end.
+//! Starts and joins the shards of a process.
 
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
@@ -16,50 +16,52 @@ use tracing::warn;
 use wire_message::{Seed, ShardId};
 
 use crate::clock::Clock;
-use crate::cluster::{ClusterMesh, ClusterPorts, ClusterSettings};
+use crate::cluster::{ClusterPorts, ClusterPortsBuilder, ClusterSettings};
 use crate::entropy;
-use crate::handshakes::Handshakes;
+use crate::handshakes::HandshakeWorker;
 use crate::limits::LOCKED_BYTES_PER_SHARD;
-use crate::links::mesh;
+use crate::listener_commands::{self, CommandSender};
 use crate::listeners::Listeners;
-use crate::listening::{Opened, SocketSettings, open_listeners, share};
-use crate::mailbox::{self, Bell, Mailbox};
-use crate::orders::{self, OrderOutlet};
-use crate::shard_thread::{Hello, Seedling, Surroundings, spawn};
+use crate::listening::{Opened, SocketSettings, distribute, open_listeners};
+use crate::mailbox::{self, Mailbox, Notifier};
+use crate::rings::mesh;
+use crate::shard_thread::{Ready, ShardContext, ShardInit, spawn};
 use crate::sleep_flag::SleepFlag;
 use crate::start_error::StartError;
-use crate::stop::{EndError, Ending, StopSignal};
-use crate::store::{self, OpenStore, PortEnd, ShardWake, SharedStore, StoreSettings, StoreWatch};
+use crate::stop::{EndError, Shutdown, StopSignal};
+use crate::store::{
+    self, OpenStore, ShardWake, SharedStore, StoreHandle, StorePort, StoreSettings,
+};
 use crate::transport::TransportSettings;
 
-/// Why a store can't be used that hashes client ids and topics unlike the other nodes.
+/// The error for a store whose hash seed differs from the cluster's.
 const FOREIGN_STORE: &str = "the store belongs to another cluster; a node must start with an empty data directory, or with the one that \
  it had in this cluster. To migrate sessions, use `skein data export` and `skein data import` into an empty directory";
 
-/// What a process's shards are started with.
+/// The settings for starting the shards.
 #[derive(Clone, Debug)]
 pub struct ShardsSettings {
     /// The core that each shard runs on, one shard for each; at most 256. See [`available_cores`](crate::available_cores).
     pub cores: Vec<usize>,
-    /// Cores without a shard. The first shards, one for each, may run there while they have little to do.
+    /// Cores without a shard. Shard `i` may move to `free_cores[i]` under light load.
     pub free_cores: Vec<usize>,
     /// Whether the threads are pinned to those cores. Otherwise the kernel places them.
     pub is_pinned: bool,
-    /// The I/O backend, which overrides that of `driver`; none: `io_uring`, or epoll with a warning.
+    /// The I/O backend, overriding that of `driver`. `None` selects `io_uring`, and falls back to epoll with a warning.
     pub io: Option<IoBackend>,
     /// The engines' settings.
     pub engine: Arc<Settings>,
-    /// Where the engines' listeners listen, in the same order.
+    /// The socket settings of each listener, in the same order as in `engine`.
     pub listeners: Vec<SocketSettings>,
-    /// What the clients of each of them speak below MQTT.
+    /// The transport settings of each listener, in the same order.
     pub transports: Vec<TransportSettings>,
-    /// The rings' settings.
+    /// The I/O driver's settings.
     pub driver: DriverSettings,
-    /// Time that clients get to take their leave after [`StopSignal::stop`].
+    /// The grace period for closing connections after [`StopSignal::stop`].
     pub grace: Duration,
-    /// Where what must outlast the process is kept; none: nothing does.
+    /// The store's settings. `None` disables persistence.
     pub store: Option<StoreSettings>,
-    /// Which node of a cluster the process is; none: it is alone.
+    /// The cluster settings. `None` runs a standalone node.
     pub cluster: Option<ClusterSettings>,
 }
 
@@ -68,42 +70,41 @@ pub struct ShardsSettings {
 pub struct Shards {
     threads: Vec<JoinHandle<()>>,
     mailboxes: Vec<Mailbox>,
-    bell: Bell,
+    notifier: Notifier,
     stop: StopSignal,
     listeners: Option<Listeners>,
     addresses: Vec<SocketAddr>,
     open_files: OpenFiles,
     io: IoBackend,
-    /// None of the engines stores anything if it is empty.
+    /// Empty if persistence is disabled.
     store: SharedStore,
     cluster: Option<ClusterPorts>,
 }
 
 impl Shards {
-    /// Reads the store, starts one thread per core, and returns when all of them listen. With a large
-    /// store that takes a while; setting `called_off` ends it early, but not while the database opens
-    /// its files and reads its log.
+    /// Loads the store, spawns one thread per core, and returns when all are listening. Setting `cancelled` interrupts
+    /// the loading, except while the database opens its files and replays its log.
     ///
     /// # Errors
     ///
-    /// A [`StartError`] that says in one sentence what is wrong; nothing is left running.
+    /// Returns a [`StartError`] and leaves nothing running.
     ///
     /// # Panics
     ///
-    /// If `settings` has not as many transports as listeners.
-    pub fn start(settings: &ShardsSettings, called_off: &AtomicBool) -> Result<Self, StartError> {
+    /// If `settings` has different numbers of transports and listeners.
+    pub fn start(settings: &ShardsSettings, cancelled: &AtomicBool) -> Result<Self, StartError> {
         let count = settings.cores.len();
         if count == 0 || count > wire_message::SHARDS_MAX {
             return Err(StartError::ShardCount(count));
         }
         let open_files = raise_open_files()?.with_reserve();
         let driver = driver_settings(settings, open_files)?;
-        // A port that is taken is found before a large store is read; but nobody comes in before.
+        // Detect port conflicts before the slow load of the store, but listen only after it.
         for listener in &settings.listeners {
             listener.check()?;
         }
         let clock = Clock::new();
-        let (engines, store) = engines(settings, clock, called_off)?;
+        let (engines, store) = engines(settings, clock, cancelled)?;
         assert_eq!(
             settings.transports.len(),
             settings.listeners.len(),
@@ -111,36 +112,36 @@ impl Shards {
         );
         let transports: Arc<[_]> = settings.transports.iter().cloned().map(Arc::new).collect();
         let mut opened = open_listeners(&settings.listeners, &transports, count, clock)?;
-        let ending = Arc::<Ending>::default();
-        let (hello, hellos) = mpsc::channel();
-        let (mut threads, mut tells) = (Vec::new(), Vec::new());
-        for (((id, core), engine), share) in ids(count)
+        let shutdown = Arc::<Shutdown>::default();
+        let (ready, results) = mpsc::channel();
+        let (mut threads, mut senders) = (Vec::new(), Vec::new());
+        for (((id, core), engine), bound) in ids(count)
             .zip(&settings.cores)
             .zip(engines)
-            .zip(share(&mut opened, count))
+            .zip(distribute(&mut opened, count))
         {
-            let (tell, told) = mpsc::channel();
-            let seedling = Seedling {
+            let (sender, receiver) = mpsc::channel();
+            let init = ShardInit {
                 id,
                 core: settings.is_pinned.then_some(*core),
                 free_core: settings.free_cores.get(id.index()).copied(),
                 engine,
-                share,
+                bound,
                 transports: Arc::clone(&transports),
                 driver,
                 grace: settings.grace,
                 clock,
-                ending: Arc::clone(&ending),
+                shutdown: Arc::clone(&shutdown),
             };
-            threads.push(spawn(seedling, hello.clone(), told)?);
-            tells.push(tell);
+            threads.push(spawn(init, ready.clone(), receiver)?);
+            senders.push(sender);
         }
-        drop(hello);
-        let wakers = gather(&hellos, count)?;
-        let bell = Bell::new().map_err(|errno| ProbeError::Refused(errno.into()))?;
+        drop(ready);
+        let wakers = collect_wakers(&results, count)?;
+        let notifier = Notifier::new().map_err(|errno| ProbeError::Refused(errno.into()))?;
         let cluster = settings.cluster;
-        let (outlets, store) = introduce(tells, &wakers, &bell, store, clock, cluster)?;
-        let (mailboxes, outlets, cluster) = outlets;
+        let (ends, store) = connect_shards(senders, &wakers, &notifier, store, clock, cluster)?;
+        let (mailboxes, queues, cluster) = ends;
         let internet = |opened: &Opened| opened.address.internet();
         let addresses = opened.iter().filter_map(internet).collect();
         let limits = settings.engine.listeners.iter().cloned();
@@ -149,9 +150,9 @@ impl Shards {
         Ok(Self {
             threads,
             mailboxes,
-            bell,
-            stop: StopSignal { ending, wakers },
-            listeners: Some(Listeners::new(outlets, started, clock)),
+            notifier,
+            stop: StopSignal { shutdown, wakers },
+            listeners: Some(Listeners::new(queues, started, clock)),
             addresses,
             open_files,
             io: driver.backend,
@@ -160,8 +161,7 @@ impl Shards {
         })
     }
 
-    /// The address of each listener at the start that is not on a Unix socket, with the port that the kernel chose
-    /// where it was asked to.
+    /// The bound addresses of the listeners at startup, excluding Unix sockets.
     #[must_use]
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
@@ -179,47 +179,45 @@ impl Shards {
         self.io
     }
 
-    /// What ends the shards; may go to any thread.
+    /// A handle that stops the shards from any thread.
     #[must_use]
     pub fn stop_signal(&self) -> StopSignal {
         self.stop.clone()
     }
 
-    /// What changes the listeners. Once only: later calls return none. Files of Unix sockets go with it.
+    /// Takes the handle for changing listeners, which also owns the Unix socket files. Later calls return `None`.
     pub const fn take_listeners(&mut self) -> Option<Listeners> {
         self.listeners.take()
     }
 
-    /// The control side's ends of the shards' mailboxes, in the order of the shards. Once only: later
-    /// calls return none.
+    /// Takes the control plane's mailboxes, in shard order. Later calls return an empty list.
     pub fn take_mailboxes(&mut self) -> Vec<Mailbox> {
         core::mem::take(&mut self.mailboxes)
     }
 
-    /// What gives shards their connections with other nodes, if the process is a node of a cluster. Once only:
-    /// later calls return none.
+    /// Takes the cluster ports. Returns `None` on a standalone node and on later calls.
     pub const fn take_cluster(&mut self) -> Option<ClusterPorts> {
         self.cluster.take()
     }
 
-    /// What rings when a shard has something for its mailbox.
+    /// The notifier that signals output in any mailbox.
     #[must_use]
-    pub fn bell(&self) -> Bell {
-        self.bell.clone()
+    pub fn notifier(&self) -> Notifier {
+        self.notifier.clone()
     }
 
-    /// What tells of the store, if there is one.
+    /// A handle to the store, if persistence is enabled.
     #[must_use]
-    pub fn store_watch(&self) -> Option<StoreWatch> {
+    pub fn store_handle(&self) -> Option<StoreHandle> {
         let has_store = self.store.read().is_ok_and(|store| store.is_some());
-        has_store.then(|| StoreWatch(Arc::clone(&self.store)))
+        has_store.then(|| StoreHandle(Arc::clone(&self.store)))
     }
 
-    /// Waits until all shards have ended, and then until everything that they stored is on the disk.
+    /// Waits for all shards to exit, then flushes and closes the store.
     ///
     /// # Errors
     ///
-    /// [`EndError`].
+    /// See [`EndError`].
     pub fn join(mut self) -> Result<(), EndError> {
         let results = core::mem::take(&mut self.threads)
             .into_iter()
@@ -257,11 +255,11 @@ fn ids(count: usize) -> impl Iterator<Item = ShardId> {
     (0..=u8::MAX).map(ShardId).take(count)
 }
 
-/// The engines of all shards in their order, which know all that is stored.
+/// Creates the engines in shard order and restores their state from the store.
 fn engines(
     settings: &ShardsSettings,
     clock: Clock,
-    called_off: &AtomicBool,
+    cancelled: &AtomicBool,
 ) -> Result<(Vec<Engine>, Option<OpenStore>), StartError> {
     let entropy = || entropy::seed().map_err(|error| StartError::Thread(error.to_string()));
     let shared = settings.cluster.map(|cluster| cluster.seed);
@@ -281,7 +279,7 @@ fn engines(
     });
     let mut engines = Vec::new();
     for shard in ids(count) {
-        let place = ShardInfo {
+        let info = ShardInfo {
             shard,
             shards: count,
             seed,
@@ -290,38 +288,34 @@ fn engines(
             chance: entropy()?,
             store: store.as_ref().map(OpenStore::first),
         };
-        engines.push(Engine::new(
-            Arc::clone(&settings.engine),
-            place,
-            clock.now(),
-        ));
+        engines.push(Engine::new(Arc::clone(&settings.engine), info, clock.now()));
     }
     if let Some(store) = &store {
         let source = store::Source {
             database: &store.database,
             clock: clock.wall(),
             seed,
-            called_off,
+            cancelled,
         };
-        let found = store::restore(source, &mut engines, clock.now())?;
-        // The clock began right before the store was opened.
-        found.log(clock.running());
+        let counts = store::restore(source, &mut engines, clock.now())?;
+        // The clock was created just before the store was opened.
+        counts.log(clock.elapsed());
     }
     Ok((engines, store))
 }
 
-/// The control side's ends of what leads to the shards.
-type Outlets = (Vec<Mailbox>, Vec<OrderOutlet>, Option<ClusterPorts>);
+/// The control plane's ends of the queues to the shards.
+type ControlEnds = (Vec<Mailbox>, Vec<CommandSender>, Option<ClusterPorts>);
 
-/// Starts the store and tells each shard's thread its surroundings, upon which it turns.
-fn introduce(
-    tells: Vec<mpsc::Sender<Surroundings>>,
+/// Starts the store, creates all queues, and sends each shard its context, which starts its event loop.
+fn connect_shards(
+    senders: Vec<mpsc::Sender<ShardContext>>,
     wakers: &Arc<[Waker]>,
-    bell: &Bell,
+    notifier: &Notifier,
     store: Option<OpenStore>,
     clock: Clock,
     cluster: Option<ClusterSettings>,
-) -> Result<(Outlets, Option<Store>), StartError> {
+) -> Result<(ControlEnds, Option<Store>), StartError> {
     let count = wakers.len();
     let flags: Arc<[_]> = ids(count).map(|_| Arc::new(SleepFlag::new())).collect();
     let (store, ports) = match store {
@@ -336,13 +330,13 @@ fn introduce(
         None => (None, (0..count).map(|_| None).collect::<Vec<_>>()),
     };
     let ids: Vec<_> = ids(count).collect();
-    let (mut mailboxes, mut outlets) = (Vec::new(), Vec::new());
-    let mut nodes = cluster.map(ClusterMesh::new).transpose()?;
-    let shards = tells.into_iter().zip(mesh(&ids)).zip(ports).enumerate();
-    for (index, ((tell, links), port)) in shards {
+    let (mut mailboxes, mut queues) = (Vec::new(), Vec::new());
+    let mut nodes = cluster.map(ClusterPortsBuilder::new).transpose()?;
+    let shards = senders.into_iter().zip(mesh(&ids)).zip(ports).enumerate();
+    for (index, ((sender, rings), port)) in shards {
         let (flag, waker) = (Arc::clone(&flags[index]), wakers[index].clone());
-        let (outlet, orders) = orders::pair(Arc::clone(&flag), waker.clone());
-        outlets.push(outlet);
+        let (queue, commands) = listener_commands::pair(Arc::clone(&flag), waker.clone());
+        queues.push(queue);
         let cluster = nodes
             .as_mut()
             .map(|nodes| nodes.shard(ids[index], count, &flag, &waker));
@@ -350,34 +344,37 @@ fn introduce(
             sleeping: Arc::clone(&flag),
             waker: waker.clone(),
         };
-        let handshakes = Handshakes::start(format!("handshakes-{index}"), wake);
+        let handshakes = HandshakeWorker::start(format!("handshakes-{index}"), wake);
         let handshakes = handshakes.map_err(|error| StartError::Thread(error.to_string()))?;
-        let (control, mailbox) = mailbox::pair(bell, flag, waker);
+        let (control, mailbox) = mailbox::pair(notifier, flag, waker);
         mailboxes.push(control);
-        let told = tell.send(Surroundings {
-            links,
+        let result = sender.send(ShardContext {
+            rings,
             wakers: Arc::clone(wakers),
             flags: Arc::clone(&flags),
             mailbox,
-            orders,
-            port: port.map(PortEnd::new),
+            commands,
+            port: port.map(StorePort::new),
             handshakes,
             cluster,
         });
-        told.map_err(|_| StartError::Thread("it ended early".into()))?;
+        result.map_err(|_| StartError::Thread("it ended early".into()))?;
     }
-    let nodes = nodes.map(ClusterMesh::into_ports);
-    Ok(((mailboxes, outlets, nodes), store))
+    let nodes = nodes.map(ClusterPortsBuilder::into_ports);
+    Ok(((mailboxes, queues, nodes), store))
 }
 
-/// The wakers of all shards in their order, or why one of them is not there.
-fn gather(hellos: &mpsc::Receiver<Hello>, count: usize) -> Result<Arc<[Waker]>, StartError> {
+/// Waits for all threads to be ready. Returns their wakers in shard order, or the first error.
+fn collect_wakers(
+    results: &mpsc::Receiver<Ready>,
+    count: usize,
+) -> Result<Arc<[Waker]>, StartError> {
     let mut wakers = Vec::new();
     while wakers.len() < count {
-        let (id, hello) = hellos
+        let (id, ready) = results
             .recv()
             .map_err(|_| StartError::Thread("it ended early".into()))?;
-        wakers.push((id, hello?));
+        wakers.push((id, ready?));
     }
     wakers.sort_by_key(|(id, _)| *id);
     Ok(wakers.into_iter().map(|(_, waker)| waker).collect())

@@ -1,15 +1,15 @@
-//! How a thread that is about to sleep and a thread that has something for it do not miss each other.
+//! A flag that prevents lost wakeups between a ring's producer and its sleeping consumer.
 //!
 //! ```text
 //! sleeper                         waker
-//! 1 flag := true                  1 put something into the ring
+//! 1 flag := true                  1 push to the ring
 //! 2 fence                         2 fence
-//! 3 look into the rings           3 flag? -> flag := false, wake
+//! 3 poll all the rings            3 flag? -> flag := false, wake
 //! 4 nothing: sleep
 //! ```
 //!
-//! Of the two fences one comes first. If it is the sleeper's, the waker sees the flag; if it is the
-//! waker's, the sleeper sees what is in the ring. Either way nobody sleeps while something waits.
+//! The fences are totally ordered. If the sleeper's is first, the waker sees the flag; if it is the
+//! waker's, the sleeper sees what is in the ring. In both cases the item is handled.
 
 use crate::atomic::{AtomicBool, Ordering, fence};
 
@@ -22,19 +22,19 @@ impl SleepFlag {
         Self(AtomicBool::new(false))
     }
 
-    /// The sleeper says that it is about to sleep; it must look into its rings once more after this.
+    /// Sets the flag. The caller must poll its rings again before it sleeps.
     pub(crate) fn announce(&self) {
         self.0.store(true, Ordering::Relaxed);
         fence(Ordering::SeqCst);
     }
 
-    /// The sleeper is awake.
+    /// Clears the flag after waking.
     pub(crate) fn clear(&self) {
         self.0.store(false, Ordering::Relaxed);
     }
 
-    /// Whether the sleeper must be woken, to be asked after putting something into its ring. True for
-    /// one asker only, who then wakes it.
+    /// Call after pushing to a ring. If the flag is set, returns `true` to exactly one caller, which must wake the
+    /// sleeper.
     pub(crate) fn take(&self) -> bool {
         fence(Ordering::SeqCst);
         self.0.load(Ordering::Relaxed) && self.0.swap(false, Ordering::AcqRel)

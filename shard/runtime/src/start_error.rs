@@ -1,4 +1,4 @@
-//! Why shards do not start.
+//! Startup errors.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,33 +11,33 @@ use crate::listening::ListenAddress;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// Nobody wants the shards any more.
+    /// Startup was cancelled.
     #[error("startup was cancelled")]
-    CalledOff,
-    /// A listener has no socket.
+    Cancelled,
+    /// A listener's socket could not be opened.
     #[error("listen on {address}: {source}")]
     Listen {
-        /// Where.
+        /// The listener's address.
         address: ListenAddress,
-        /// The kernel's reason.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// This machine does not let shards run.
+    /// The system lacks a feature or resource that shards need.
     #[error(transparent)]
     Probe(#[from] ProbeError),
-    /// The processors can't be found out.
+    /// The CPU topology could not be read.
     #[error("read this machine's processors below /sys, which must be mounted: {0}")]
     Processors(String),
-    /// A QUIC listener's TLS is no use for QUIC.
+    /// A QUIC listener's TLS settings are unsuitable for QUIC.
     #[error("listen on {0}: QUIC needs TLS 1.3 with the suite TLS_AES_128_GCM_SHA256")]
     QuicTls(SocketAddr),
-    /// The settings name no core, or more than there may be shards.
+    /// The number of shards is zero or above the maximum.
     #[error("{0} shards were requested; the number must be from 1 to 256")]
     ShardCount(usize),
     /// The store can't be used; nothing in it has changed.
     #[error("{0}")]
     Store(String),
-    /// A shard's thread did not come up.
+    /// A thread failed to start.
     #[error("start a shard's thread: {0}")]
     Thread(String),
 }

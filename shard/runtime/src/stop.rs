@@ -1,4 +1,4 @@
-//! How the process tells its shards to end.
+//! Shutdown coordination between the process and its shards.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -7,27 +7,27 @@ use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use shard_uring::Waker;
 use store_model::StoreState;
 
-/// What the shards are to do.
+/// The requested state of the shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Command {
     Run,
-    /// Take leave of the clients, then end.
+    /// Disconnect the clients gracefully, then exit.
     Stop,
-    /// End at once.
+    /// Exit immediately.
     Halt,
 }
 
-/// What all shards of a process know about its end.
+/// The shutdown state that all shards share.
 #[derive(Debug, Default)]
-pub(crate) struct Ending {
+pub(crate) struct Shutdown {
     command: AtomicU8,
-    /// Shards that have nothing left to say to the others.
+    /// The number of shards that have no more messages for other shards.
     finished: AtomicUsize,
-    /// Those among them whose clients have all gone.
+    /// The number of finished shards whose connections are all closed.
     without_clients: AtomicUsize,
 }
 
-impl Ending {
+impl Shutdown {
     pub(crate) fn command(&self) -> Command {
         match self.command.load(Ordering::Relaxed) {
             0 => Command::Run,
@@ -44,11 +44,11 @@ impl Ending {
         self.without_clients.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// A shard ends although nobody told it to. The others do not go on without it: they would serve clients and
-    /// lose what its part of them should get.
-    pub(crate) fn break_off(&self) {
+    /// Records that a shard has failed, and halts the others. If they kept running, messages for the failed shard's
+    /// sessions would be lost.
+    pub(crate) fn abort(&self) {
         let (run, halt) = (Command::Run as u8, Command::Halt as u8);
-        // Fails if they are told to end already. Whoever sleeps sees it at his next heartbeat.
+        // Fails if shutdown has already begun. Sleeping shards notice the halt at their next heartbeat.
         _ = self
             .command
             .compare_exchange(run, halt, Ordering::Relaxed, Ordering::Relaxed);
@@ -65,32 +65,32 @@ impl Ending {
     }
 }
 
-/// Ends the shards of a process, from any thread.
+/// Stops the shards from any thread.
 #[derive(Clone, Debug)]
 pub struct StopSignal {
-    pub(crate) ending: Arc<Ending>,
+    pub(crate) shutdown: Arc<Shutdown>,
     pub(crate) wakers: Arc<[Waker]>,
 }
 
 impl StopSignal {
-    /// Lets the shards take leave of their clients and end within their grace.
+    /// Starts a graceful shutdown, bounded by the grace period.
     pub fn stop(&self) {
-        self.tell(Command::Stop);
+        self.signal(Command::Stop);
     }
 
-    /// Ends the shards at once, whatever is under way.
+    /// Stops the shards immediately, abandoning work in progress.
     pub fn halt(&self) {
-        self.tell(Command::Halt);
+        self.signal(Command::Halt);
     }
 
-    /// Whether every shard has told its clients to go, and has nothing more to say.
+    /// Whether every shard has disconnected its clients and has no more messages to send.
     #[must_use]
     pub fn are_clients_gone(&self) -> bool {
-        self.ending.finished() >= self.wakers.len()
+        self.shutdown.finished() >= self.wakers.len()
     }
 
-    fn tell(&self, command: Command) {
-        self.ending
+    fn signal(&self, command: Command) {
+        self.shutdown
             .command
             .fetch_max(command as u8, Ordering::Relaxed);
         for waker in self.wakers.iter() {
@@ -99,13 +99,13 @@ impl StopSignal {
     }
 }
 
-/// What went wrong with shards that have ended.
+/// An error found when joining the shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EndError {
-    /// So many threads panicked.
+    /// This number of shard threads panicked.
     #[error("{0} of the shards ended in a panic")]
     Panicked(NonZeroUsize),
-    /// The store did not take everything. What was acknowledged is on the disk all the same.
+    /// The last writes were not stored. Acknowledged data is still durable.
     #[error("the last writes were not stored: {}", reason(*.0))]
     NotStored(StoreState),
 }
@@ -123,18 +123,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shard_that_breaks_off_takes_the_others_along() {
-        let ending = Ending::default();
-        ending.break_off();
-        assert_eq!((ending.command(), ending.finished()), (Command::Halt, 1));
+    fn an_aborting_shard_halts_the_others() {
+        let shutdown = Shutdown::default();
+        shutdown.abort();
+        assert_eq!(
+            (shutdown.command(), shutdown.finished()),
+            (Command::Halt, 1)
+        );
     }
 
     #[test]
-    fn a_shard_that_breaks_off_during_the_end_leaves_the_others_their_time() {
-        let ending = Ending::default();
-        ending.command.store(Command::Stop as u8, Ordering::Relaxed);
-        ending.break_off();
-        assert_eq!((ending.command(), ending.finished()), (Command::Stop, 1));
-        assert_eq!(ending.without_clients(), 1, "nobody waits for its clients");
+    fn an_abort_during_shutdown_preserves_the_grace_period() {
+        let shutdown = Shutdown::default();
+        shutdown
+            .command
+            .store(Command::Stop as u8, Ordering::Relaxed);
+        shutdown.abort();
+        assert_eq!(
+            (shutdown.command(), shutdown.finished()),
+            (Command::Stop, 1)
+        );
+        assert_eq!(shutdown.without_clients(), 1, "the shard counts as drained");
     }
 }

@@ -1,21 +1,21 @@
-//! The store around the shards: opened and read before they turn, closed after they have ended.
+//! The store's lifecycle: it is opened and loaded before the shards start, and closed after they stop.
 
-mod ahead;
-mod figures;
+mod handle;
+mod metrics;
 mod opening;
-mod port_end;
+mod port;
+mod read_ahead;
 mod restore;
 mod restored;
 mod settings;
 mod wake;
-mod watch;
 
-pub use figures::{GroupLatency, StoreFigures, StoreSpace};
-pub use opening::whole_reason;
+pub(crate) use handle::SharedStore;
+pub use handle::{StoreCopyError, StoreHandle};
+pub use metrics::{GroupLatency, StoreMetrics, StoreSpace};
+pub use opening::error_chain;
 pub(crate) use opening::{OpenStore, open};
-pub(crate) use port_end::PortEnd;
+pub(crate) use port::StorePort;
 pub(crate) use restore::{Source, restore};
 pub use settings::StoreSettings;
 pub(crate) use wake::ShardWake;
-pub(crate) use watch::SharedStore;
-pub use watch::{StoreCopyError, StoreWatch};

@@ -1,6 +1,6 @@
-//! What stands between a socket and MQTT on some listeners: a proxy's header, TLS, WebSocket.
+//! The optional layers between a socket and MQTT: PROXY protocol, TLS and WebSocket.
 
-mod introduce;
+mod info;
 mod outbound;
 mod settings;
 
@@ -13,64 +13,61 @@ use wire_framing::{FrameError, ProxyHeader, WebSocket, WebSocketError};
 
 use crate::by_connection::ByConnection;
 use crate::gateway::Stream;
-use crate::handshakes::Answered;
-use crate::limits::ANSWERS_BYTES_MAX;
+use crate::handshakes::HandshakeResult;
+use crate::limits::CONTROL_BYTES_MAX;
 use crate::unread::Unread;
 
 pub use settings::{CertificateName, SharedTls, TransportSettings, WebSocketTransport};
 
-/// The layers of those connections that have any.
+/// The transports of a shard's layered connections.
 pub(crate) type Transports = ByConnection<Transport>;
 
-/// The layers of one connection that has any, outermost first. Plain TCP has none of this.
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "facts that vary independently"
-)]
+/// The layers of one connection, outermost first. Plain TCP connections have no `Transport`.
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Transport {
     settings: Arc<TransportSettings>,
-    /// A proxy's header is to come; what has come of it.
+    /// The bytes of the PROXY header received so far, while one is expected.
     proxy: Option<Box<[u8]>>,
     tls: Option<Box<TlsConnection>>,
     web_socket: Option<WebSocket>,
-    /// The translator, on a gateway's listener. The layers above carry its protocol then.
+    /// The translator, on a gateway listener. The outer layers then carry its protocol instead of MQTT.
     pub(crate) gateway: Option<Box<Stream>>,
-    /// Who the client is as far as is known; none once the engine was told.
-    introduction: Option<Box<TransportInfo>>,
-    /// Whether the socket's peer may say whom it speaks for.
+    /// The client's address and identity, until they are passed to the engine.
+    info: Option<Box<TransportInfo>>,
+    /// Whether the socket's peer is a trusted proxy.
     trusted: bool,
-    /// Whether the client's address, as far as it is known, may connect.
+    /// Whether the access rules allow the client's address, as currently known.
     admitted: bool,
-    /// MQTT that leaves at the end of the turn, behind room for a frame's head.
+    /// Output to send at the end of the turn, preceded by headroom for a frame header.
     staged: Vec<u8>,
-    /// MQTT bytes that the socket was given and has not sent.
+    /// MQTT bytes queued on the socket.
     unsent: u32,
-    /// Bytes that the layers said themselves, as far as they may still wait to be sent.
-    answers: u32,
-    /// Bytes that the socket has to send until the last of them is gone.
-    answers_until: u32,
-    /// WebSocket frames that wait for another turn: what stands before them has unpacked to enough for one.
-    packed: Option<Box<Unread>>,
-    /// Whether the client was sent MQTT. Its session's home is here then.
-    greeted: bool,
-    /// Whether MQTT waits until all is sent, with which the connection may move.
-    kept_back: bool,
-    /// Nothing more will come from the peer, or nothing more is understood.
-    over: bool,
-    /// That is because a WebSocket frame exceeded the limit.
+    /// An upper bound on the layers' own unsent bytes, such as pongs and handshake messages.
+    control_bytes: u32,
+    /// The offset in the socket's send queue at which the last control byte ends.
+    control_end: u32,
+    /// WebSocket frames deferred because the preceding ones reached the turn's decompression limit.
+    pending_frames: Option<Box<Unread>>,
+    /// Whether any MQTT was sent, which implies that this is the home shard.
+    has_sent_mqtt: bool,
+    /// Whether input that may trigger a handover is waiting for the send queue to drain.
+    input_deferred: bool,
+    /// The peer has closed the transport, or it has failed.
+    ended: bool,
+    /// The failure was a WebSocket frame above the size limit.
     frame_too_large: bool,
 }
 
-/// What becomes of a connection after its layers took some bytes.
+/// The result of passing input through the layers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Passed {
-    /// It goes on.
-    On,
-    /// It goes on, and so many bytes at the front of those that were received are MQTT now.
-    Opened(usize),
-    /// A handshake waits for its turn: see [`Transport::answer_hello`].
+pub(crate) enum LayerOutcome {
+    /// Any decoded bytes are in the scratch buffer.
+    Continue,
+    /// The input was decrypted in place, and now begins with this many MQTT bytes.
+    Decrypted(usize),
+    /// An expensive handshake step is pending: see [`Transport::answer_hello`].
     HelloWaiting,
-    /// The layers are done: bytes go straight to the engine from here on.
+    /// The PROXY header was the only layer, so further input goes directly to the engine.
     Bare,
 }
 
@@ -79,25 +76,25 @@ pub(crate) enum Passed {
 pub(crate) struct Scratch {
     /// MQTT for the engine.
     pub(crate) plain: Vec<u8>,
-    /// What the layers themselves have to say to the peer.
+    /// Bytes that the layers send to the peer.
     pub(crate) wire: Vec<u8>,
-    /// What came out of TLS, for WebSocket.
+    /// TLS plaintext to be decoded as WebSocket frames.
     frames: Vec<u8>,
-    /// WebSocket's own answers, for TLS.
+    /// WebSocket control output to be encrypted.
     reply: Vec<u8>,
 }
 
-/// Keys and what clients sent stay out of logs.
+/// Omits keys and client data.
 impl core::fmt::Debug for Transport {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.debug_struct("Transport")
-            .field("over", &self.over)
+            .field("ended", &self.ended)
             .finish_non_exhaustive()
     }
 }
 
 impl Transport {
-    /// The layers of a connection that `peer` opened; none if there are none for it.
+    /// Creates the layers for a connection from `peer`. Returns `None` if it needs none.
     pub(crate) fn new(settings: &Arc<TransportSettings>, peer: SocketAddr) -> Option<Box<Self>> {
         let trusted = settings.trusts(peer.ip());
         let proxy = (settings.proxy_protocol && trusted).then(Box::default);
@@ -113,44 +110,44 @@ impl Transport {
                 .gateway
                 .as_ref()
                 .map(|gateway| Box::new(Stream::new(gateway, peer))),
-            introduction: Some(Box::default()),
+            info: Some(Box::default()),
             trusted,
             admitted: settings.access.admit(peer.ip()),
             staged: Vec::new(),
             unsent: 0,
-            answers: 0,
-            answers_until: 0,
-            packed: None,
-            greeted: false,
-            kept_back: false,
-            over: false,
+            control_bytes: 0,
+            control_end: 0,
+            pending_frames: None,
+            has_sent_mqtt: false,
+            input_deferred: false,
+            ended: false,
             frame_too_large: false,
         }))
     }
 
-    /// Says what is known of the client before it has sent a byte.
-    pub(crate) fn begin(&mut self, introduction: TransportInfo) {
-        self.introduction = Some(Box::new(introduction));
+    /// Sets the information that is known when the connection is accepted.
+    pub(crate) fn set_info(&mut self, info: TransportInfo) {
+        self.info = Some(Box::new(info));
     }
 
-    /// Whether the client turned out to have an address that may not connect.
+    /// Whether the transport has ended and the client's address is denied.
     pub(crate) const fn is_denied(&self) -> bool {
-        self.over && !self.admitted
+        self.ended && !self.admitted
     }
 
-    /// Whether no more MQTT will come: what there is still counts.
-    pub(crate) const fn is_over(&self) -> bool {
-        self.over && self.packed.is_none()
+    /// Whether the transport will yield no more input. Bytes already decoded remain valid.
+    pub(crate) const fn has_ended(&self) -> bool {
+        self.ended && self.pending_frames.is_none()
     }
 
-    /// Whether it needs another turn although nothing may have been received.
+    /// Whether the connection must be served again even without new input.
     pub(crate) const fn is_unfinished(&self) -> bool {
-        self.over || self.packed.is_some()
+        self.ended || self.pending_frames.is_some()
     }
 
-    /// Takes nothing more from the peer.
+    /// Stops accepting input.
     pub(crate) const fn end(&mut self) {
-        self.over = true;
+        self.ended = true;
     }
 
     /// Whether a WebSocket frame exceeded the limit.
@@ -165,135 +162,140 @@ impl Transport {
             .is_some_and(|tls| tls.has_partial_record())
     }
 
-    /// Whether the connection may move to another shard with what comes next.
-    pub(crate) const fn may_move(&self) -> bool {
-        !self.greeted
+    /// Whether the next input may trigger a handover.
+    pub(crate) const fn may_hand_over(&self) -> bool {
+        !self.has_sent_mqtt
     }
 
-    /// Notes that MQTT was kept back until all is sent.
-    pub(crate) const fn keep_back(&mut self) {
-        self.kept_back = true;
+    /// Marks the input as deferred until the send queue is empty.
+    pub(crate) const fn defer_input(&mut self) {
+        self.input_deferred = true;
     }
 
-    /// Whether MQTT was kept back; it is not from here on.
-    pub(crate) const fn take_kept_back(&mut self) -> bool {
-        core::mem::replace(&mut self.kept_back, false)
+    /// Returns whether input was deferred, and clears the mark.
+    pub(crate) const fn take_deferred(&mut self) -> bool {
+        core::mem::replace(&mut self.input_deferred, false)
     }
 
-    /// Whether the peer does not read what the layers answer, and so is not to be read.
-    pub(crate) const fn is_ignored(&self) -> bool {
-        self.answers > ANSWERS_BYTES_MAX
+    /// Whether reading must pause because too much control output is unsent.
+    pub(crate) const fn is_backpressured(&self) -> bool {
+        self.control_bytes > CONTROL_BYTES_MAX
     }
 
-    /// Notes that the socket was given so many bytes of the layers' own, with which it has `queued` to send.
-    pub(crate) fn answered(&mut self, bytes: usize, queued: usize) {
-        self.answers = self.answers.saturating_add(outbound::length(bytes));
-        self.answers_until = u32::try_from(queued).unwrap_or(u32::MAX);
+    /// Records `bytes` of control output, which brought the socket's send queue to `queued` bytes.
+    pub(crate) fn count_control_bytes(&mut self, bytes: usize, queued: usize) {
+        self.control_bytes = self.control_bytes.saturating_add(outbound::length(bytes));
+        self.control_end = u32::try_from(queued).unwrap_or(u32::MAX);
     }
 
-    /// Goes on with what [`Self::receive`] left for another turn; false if there is nothing.
-    pub(crate) fn unpack(&mut self, scratch: &mut Scratch) -> bool {
-        let Some(packed) = self.packed.take() else {
+    /// Decodes the frames that [`Self::receive`] deferred. Returns `false` if there are none.
+    pub(crate) fn resume_frames(&mut self, scratch: &mut Scratch) -> bool {
+        let Some(pending_frames) = self.pending_frames.take() else {
             return false;
         };
-        self.receive_web_socket(packed.as_slice(), scratch);
+        self.receive_web_socket(pending_frames.as_slice(), scratch);
         true
     }
 
-    /// Takes what the socket received. Appends MQTT to `scratch.plain`, unless it is [`Passed::Opened`], and to `scratch.wire` what
-    /// must be sent to the peer.
-    pub(crate) fn receive(&mut self, bytes: &mut [u8], scratch: &mut Scratch) -> Passed {
-        if self.over {
-            return Passed::On;
+    /// Decodes socket input. Appends MQTT to `scratch.plain`, unless the result is [`LayerOutcome::Decrypted`], and
+    /// appends responses for the peer to `scratch.wire`.
+    pub(crate) fn receive(&mut self, bytes: &mut [u8], scratch: &mut Scratch) -> LayerOutcome {
+        if self.ended {
+            return LayerOutcome::Continue;
         }
         let Some(mut header) = self.proxy.take().map(Vec::from) else {
-            return self.open(bytes, scratch);
+            return self.receive_in_place(bytes, scratch);
         };
         header.extend_from_slice(bytes);
         match ProxyHeader::decode(&header) {
             Ok(Some((proxied, length))) => {
-                self.introduce_proxied(&proxied);
+                self.record_proxy_header(&proxied);
                 if !self.admitted {
-                    self.over = true;
-                    return Passed::On;
+                    self.ended = true;
+                    return LayerOutcome::Continue;
                 }
-                let passed = self.receive_tls(&header[length..], scratch);
+                let outcome = self.receive_tls(&header[length..], scratch);
                 if self.settings.is_bare() {
-                    Passed::Bare
+                    LayerOutcome::Bare
                 } else {
-                    passed
+                    outcome
                 }
             }
             Ok(None) => {
                 self.proxy = Some(header.into());
-                Passed::On
+                LayerOutcome::Continue
             }
             Err(error) => self.fail(&error),
         }
     }
 
-    /// Whether a handshake begins with the next [`Self::answer_hello`]; else one goes on.
-    pub(crate) fn begins(&self) -> bool {
+    /// Whether the next [`Self::answer_hello`] starts a handshake rather than continuing one.
+    pub(crate) fn is_first_step(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| !tls.is_answered())
     }
 
-    /// Gives TLS away, to have the hello answered elsewhere for which [`Passed::HelloWaiting`] was returned. Until it
-    /// is back, the connection is not read, and there is nothing that it could be sent.
-    pub(crate) const fn lend_tls(&mut self) -> Option<Box<TlsConnection>> {
+    /// Takes the TLS state for the handshake worker, after [`LayerOutcome::HelloWaiting`]. The connection is neither
+    /// read nor written until the state is restored.
+    pub(crate) const fn take_tls(&mut self) -> Option<Box<TlsConnection>> {
         self.tls.take()
     }
 
-    /// Takes TLS back, and what came of the hello.
-    pub(crate) fn take_back(&mut self, answered: Answered, scratch: &mut Scratch) -> Passed {
-        self.tls = Some(answered.tls);
+    /// Restores the TLS state from the worker and applies its result.
+    pub(crate) fn restore_tls(
+        &mut self,
+        result: HandshakeResult,
+        scratch: &mut Scratch,
+    ) -> LayerOutcome {
+        self.tls = Some(result.tls);
         self.decrypt(scratch, |_, plain, wire| {
-            plain.extend_from_slice(&answered.plain);
-            wire.extend_from_slice(&answered.wire);
-            answered.progress
+            plain.extend_from_slice(&result.plain);
+            wire.extend_from_slice(&result.wire);
+            result.progress
         })
     }
 
-    /// Answers the hello for which [`Passed::HelloWaiting`] was returned. It costs up to a millisecond.
-    pub(crate) fn answer_hello(&mut self, scratch: &mut Scratch) -> Passed {
+    /// Runs the pending handshake step on this thread. It takes up to a millisecond.
+    pub(crate) fn answer_hello(&mut self, scratch: &mut Scratch) -> LayerOutcome {
         self.decrypt(scratch, TlsConnection::answer_hello)
     }
 
-    /// Has TLS open what it can where it stands.
-    fn open(&mut self, bytes: &mut [u8], scratch: &mut Scratch) -> Passed {
-        let mut text = 0;
+    /// Decodes input, decrypting in place where possible.
+    fn receive_in_place(&mut self, bytes: &mut [u8], scratch: &mut Scratch) -> LayerOutcome {
+        let mut plain_len = 0;
         if self.tls.is_none() {
             self.receive_web_socket(bytes, scratch);
-            return Passed::On;
+            return LayerOutcome::Continue;
         }
-        let passed = self.decrypt(scratch, |tls, plain, wire| {
-            tls.open(bytes, &mut text, plain, wire)
+        let outcome = self.decrypt(scratch, |tls, plain, wire| {
+            tls.open(bytes, &mut plain_len, plain, wire)
         });
-        if text == 0 {
-            return passed;
+        if plain_len == 0 {
+            return outcome;
         }
         if self.web_socket.is_none() {
-            return Passed::Opened(text);
+            return LayerOutcome::Decrypted(plain_len);
         }
-        self.receive_web_socket(&bytes[..text], scratch);
-        passed
+        self.receive_web_socket(&bytes[..plain_len], scratch);
+        outcome
     }
 
-    fn receive_tls(&mut self, bytes: &[u8], scratch: &mut Scratch) -> Passed {
+    fn receive_tls(&mut self, bytes: &[u8], scratch: &mut Scratch) -> LayerOutcome {
         if self.tls.is_none() {
             self.receive_web_socket(bytes, scratch);
-            return Passed::On;
+            return LayerOutcome::Continue;
         }
         self.decrypt(scratch, |tls, plain, wire| tls.receive(bytes, plain, wire))
     }
 
-    /// Passes on what TLS makes of a step: MQTT without another copy, unless WebSocket stands between.
+    /// Runs a TLS step. The plaintext goes directly to `scratch.plain`, or through the WebSocket decoder if there is
+    /// one.
     fn decrypt(
         &mut self,
         scratch: &mut Scratch,
         step: impl FnOnce(&mut TlsConnection, &mut Vec<u8>, &mut Vec<u8>) -> Result<Progress, TlsError>,
-    ) -> Passed {
+    ) -> LayerOutcome {
         let Some(tls) = &mut self.tls else {
-            return Passed::On;
+            return LayerOutcome::Continue;
         };
         let is_framed = self.web_socket.is_some();
         let plain = if is_framed {
@@ -303,7 +305,7 @@ impl Transport {
         };
         let progress = step(tls, plain, &mut scratch.wire);
         if let Some(peer) = tls.take_peer() {
-            self.introduce_certified(&peer);
+            self.record_tls_peer(&peer);
         }
         if is_framed {
             let mut frames = core::mem::take(&mut scratch.frames);
@@ -312,11 +314,11 @@ impl Transport {
             scratch.frames = frames;
         }
         match progress {
-            Ok(Progress::HelloWaiting) => Passed::HelloWaiting,
-            Ok(Progress::Handshaking | Progress::Established) => Passed::On,
+            Ok(Progress::HelloWaiting) => LayerOutcome::HelloWaiting,
+            Ok(Progress::Handshaking | Progress::Established) => LayerOutcome::Continue,
             Ok(Progress::PeerClosed) => {
-                self.over = true;
-                Passed::On
+                self.ended = true;
+                LayerOutcome::Continue
             }
             Err(error) => self.fail(&error),
         }
@@ -340,16 +342,16 @@ impl Transport {
         match received {
             Ok(received) => {
                 let left = &bytes[bytes.len() - received.left..];
-                self.packed = (!left.is_empty()).then(|| Box::new(Unread::new(left, 0)));
+                self.pending_frames = (!left.is_empty()).then(|| Box::new(Unread::new(left, 0)));
                 if let Some(upgrade) = received.upgrade {
-                    self.introduce_upgraded(upgrade);
+                    self.record_upgrade(upgrade);
                     if !self.admitted {
                         scratch.plain.clear();
-                        self.packed = None;
-                        self.over = true;
+                        self.pending_frames = None;
+                        self.ended = true;
                     }
                 }
-                self.over |= received.close.is_some();
+                self.ended |= received.close.is_some();
             }
             Err(error) => {
                 self.frame_too_large = matches!(error, WebSocketError::Frame(FrameError::TooLarge));
@@ -358,10 +360,10 @@ impl Transport {
         }
     }
 
-    /// Notes that the peer broke the rules of a layer. What it is told has been said.
-    fn fail(&mut self, error: &dyn core::fmt::Display) -> Passed {
+    /// Ends the transport after a protocol error. The failing layer has already written its error response.
+    fn fail(&mut self, error: &dyn core::fmt::Display) -> LayerOutcome {
         tracing::debug!(code = "transport_refused", %error, "A transport refused what the peer sent");
-        self.over = true;
-        Passed::On
+        self.ended = true;
+        LayerOutcome::Continue
     }
 }

@@ -1,4 +1,4 @@
-//! What a shard's loop counts about itself.
+//! Metrics of a shard's event loop.
 
 mod times;
 
@@ -6,46 +6,45 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use shard_gateway::Counter;
-use times::Tallies;
+use times::TimeCounters;
 pub use times::TurnTimes;
 
-use crate::GatewayFigures;
+use crate::GatewayMetrics;
 use crate::limits::GATEWAYS_MAX;
 
-/// Turns of one shard's loop, and how many of them ended asleep; a shard that turns much more often
-/// than it sleeps is busy.
+/// Counters of one shard's event loop. Many more turns than sleeps indicate a busy shard.
 ///
-/// Written by that shard alone, in cache lines of its own; anybody may read.
+/// Only the shard writes them, and any thread may read them. Aligned to avoid false sharing.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub struct Turns {
-    taken: AtomicU64,
+    count: AtomicU64,
     sleeps: AtomicU64,
     handshakes: AtomicU64,
     handshakes_refused: AtomicU64,
-    quic: QuicTallies,
+    quic: QuicCounters,
     gateways: [[AtomicU64; Counter::ALL.len()]; GATEWAYS_MAX],
-    times: Tallies,
+    times: TimeCounters,
     is_overloaded: AtomicBool,
 }
 
-/// What the QUIC listeners of a shard did besides keeping connections.
+/// Counters of a shard's QUIC listeners.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct QuicFigures {
-    /// Handshakes begun.
+pub struct QuicMetrics {
+    /// Handshakes started.
     pub handshakes: u64,
-    /// Handshakes that failed or took too long.
+    /// Handshakes that failed or timed out.
     pub handshakes_failed: u64,
-    /// New clients turned away, because there were too many of them or too many handshakes.
+    /// Clients refused because of the connection or handshake limit.
     pub handshakes_refused: u64,
-    /// New clients that had to prove their address first.
+    /// Retry packets sent for address validation.
     pub retries: u64,
-    /// Datagrams dropped on their way to another shard. Clients send them again.
+    /// Datagrams dropped while being forwarded to another shard. Clients retransmit them.
     pub datagrams_dropped: u64,
 }
 
 #[derive(Debug, Default)]
-struct QuicTallies {
+struct QuicCounters {
     handshakes: AtomicU64,
     handshakes_failed: AtomicU64,
     handshakes_refused: AtomicU64,
@@ -54,21 +53,21 @@ struct QuicTallies {
 }
 
 impl Turns {
-    /// What gateways have counted.
+    /// The gateway counters.
     #[must_use]
-    pub fn gateways(&self) -> GatewayFigures {
-        let read = |tally: &AtomicU64| tally.load(Ordering::Relaxed);
-        GatewayFigures(self.gateways.each_ref().map(|row| row.each_ref().map(read)))
+    pub fn gateways(&self) -> GatewayMetrics {
+        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        GatewayMetrics(self.gateways.each_ref().map(|row| row.each_ref().map(read)))
     }
 
-    pub(crate) fn count_gateway(&self, gateway: usize, counter: Counter, more: usize) {
-        add(&self.gateways[gateway][counter as usize], more as u64);
+    pub(crate) fn count_gateway(&self, gateway: usize, counter: Counter, amount: usize) {
+        add(&self.gateways[gateway][counter as usize], amount as u64);
     }
 
     /// Turns since the start.
     #[must_use]
     pub fn turns(&self) -> u64 {
-        self.taken.load(Ordering::Relaxed)
+        self.count.load(Ordering::Relaxed)
     }
 
     /// Times that the shard had nothing left to do and waited in the kernel.
@@ -77,35 +76,35 @@ impl Turns {
         self.sleeps.load(Ordering::Relaxed)
     }
 
-    /// How long turns took, which is how long clients wait until they are looked at.
+    /// The distribution of turn durations, which is the queueing delay that clients see.
     #[must_use]
     pub fn times(&self) -> TurnTimes {
         self.times.read()
     }
 
-    /// Whether the shard takes no new clients because it can't keep up.
+    /// Whether the shard is refusing new clients because of overload.
     #[must_use]
     pub fn is_overloaded(&self) -> bool {
         self.is_overloaded.load(Ordering::Relaxed)
     }
 
-    /// TLS handshakes that were answered.
+    /// TLS handshakes started.
     #[must_use]
     pub fn handshakes(&self) -> u64 {
         self.handshakes.load(Ordering::Relaxed)
     }
 
-    /// TLS handshakes that were refused because too many waited.
+    /// TLS handshakes refused because the queue was full.
     #[must_use]
     pub fn handshakes_refused(&self) -> u64 {
         self.handshakes_refused.load(Ordering::Relaxed)
     }
 
-    /// What QUIC listeners count.
+    /// The QUIC counters.
     #[must_use]
-    pub fn quic(&self) -> QuicFigures {
-        let read = |tally: &AtomicU64| tally.load(Ordering::Relaxed);
-        QuicFigures {
+    pub fn quic(&self) -> QuicMetrics {
+        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        QuicMetrics {
             handshakes: read(&self.quic.handshakes),
             handshakes_failed: read(&self.quic.handshakes_failed),
             handshakes_refused: read(&self.quic.handshakes_refused),
@@ -114,13 +113,13 @@ impl Turns {
         }
     }
 
-    /// Sets all that QUIC listeners count but dropped datagrams.
-    pub(crate) fn note_quic(&self, figures: QuicFigures) {
-        let set = |tally: &AtomicU64, figure| tally.store(figure, Ordering::Relaxed);
-        set(&self.quic.handshakes, figures.handshakes);
-        set(&self.quic.handshakes_failed, figures.handshakes_failed);
-        set(&self.quic.handshakes_refused, figures.handshakes_refused);
-        set(&self.quic.retries, figures.retries);
+    /// Sets all QUIC counters except `datagrams_dropped`.
+    pub(crate) fn set_quic(&self, metrics: QuicMetrics) {
+        let set = |counter: &AtomicU64, value| counter.store(value, Ordering::Relaxed);
+        set(&self.quic.handshakes, metrics.handshakes);
+        set(&self.quic.handshakes_failed, metrics.handshakes_failed);
+        set(&self.quic.handshakes_refused, metrics.handshakes_refused);
+        set(&self.quic.retries, metrics.retries);
     }
 
     pub(crate) fn count_dropped_datagram(&self) {
@@ -135,13 +134,13 @@ impl Turns {
         add_one(&self.handshakes_refused);
     }
 
-    /// Counts a turn that begins, and what the one before it took.
-    pub(crate) fn count_turn(&self, former: Duration) {
-        add_one(&self.taken);
-        self.times.count(former);
+    /// Counts a new turn and records the duration of the previous one.
+    pub(crate) fn count_turn(&self, previous: Duration) {
+        add_one(&self.count);
+        self.times.count(previous);
     }
 
-    pub(crate) fn note_overload(&self, is_overloaded: bool) {
+    pub(crate) fn set_overloaded(&self, is_overloaded: bool) {
         self.is_overloaded.store(is_overloaded, Ordering::Relaxed);
     }
 
@@ -154,7 +153,7 @@ fn add_one(counter: &AtomicU64) {
     add(counter, 1);
 }
 
-/// Cheaper than an atomic addition, and right because there is one writer.
-fn add(counter: &AtomicU64, more: u64) {
-    counter.store(counter.load(Ordering::Relaxed) + more, Ordering::Relaxed);
+/// Avoids an atomic read-modify-write, which is safe because there is a single writer.
+fn add(counter: &AtomicU64, amount: u64) {
+    counter.store(counter.load(Ordering::Relaxed) + amount, Ordering::Relaxed);
 }

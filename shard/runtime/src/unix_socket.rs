@@ -15,17 +15,17 @@ use socket2::{Domain, SockAddr, Socket, Type};
 /// A Unix socket to listen on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnixSocketSettings {
-    /// Its file. One that a dead process left behind is replaced.
+    /// The socket's path. A stale socket file is replaced.
     pub path: PathBuf,
-    /// The file's permissions: who may write to it may connect.
+    /// The file mode. Connecting requires write permission.
     pub mode: u32,
-    /// The file's group; none: the process's own.
+    /// The file's group ID. `None` keeps that of the process.
     pub group: Option<u32>,
     /// Connections that wait to be accepted. Full: clients wait.
     pub backlog: u32,
 }
 
-/// The file of a socket of this process; removed with this value, unless another one took its place.
+/// Removes the socket file on drop, unless another file has replaced it.
 #[derive(Debug)]
 pub(crate) struct SocketFile {
     path: PathBuf,
@@ -33,27 +33,27 @@ pub(crate) struct SocketFile {
 }
 
 impl UnixSocketSettings {
-    /// Begins to listen. Nobody can connect before the file has its permissions.
+    /// Binds the socket, and sets its permissions before it starts listening.
     pub(crate) fn open(&self) -> io::Result<(OwnedFd, SocketFile)> {
         self.check()?;
         self.remove_stale()?;
         let socket = Socket::new(Domain::UNIX, Type::STREAM.cloexec(), None)?;
         socket.bind(&SockAddr::unix(&self.path)?)?;
         let file = SocketFile::new(&self.path)?;
-        self.permit()?;
+        self.set_permissions()?;
         socket.listen(i32::try_from(self.backlog).unwrap_or(i32::MAX))?;
         Ok((socket.into(), file))
     }
 
-    /// Gives the file its permissions and group.
-    pub(crate) fn permit(&self) -> io::Result<()> {
+    /// Sets the file's group and mode.
+    pub(crate) fn set_permissions(&self) -> io::Result<()> {
         if let Some(group) = self.group {
             chown(&self.path, None, Some(group))?;
         }
         fs::set_permissions(&self.path, fs::Permissions::from_mode(self.mode))
     }
 
-    /// Sees whether the place is free: nobody listens there, and no other file is there.
+    /// Checks that the path is unused or holds a stale socket.
     pub(crate) fn check(&self) -> io::Result<()> {
         let is_socket = match fs::symlink_metadata(&self.path) {
             Ok(file) => file.file_type().is_socket(),
@@ -67,7 +67,7 @@ impl UnixSocketSettings {
         let socket = Socket::new(Domain::UNIX, Type::STREAM.cloexec().nonblocking(), None)?;
         match socket.connect(&SockAddr::unix(&self.path)?) {
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Ok(()),
-            // So many wait there that there is no room for another.
+            // A listener exists, and its backlog is full.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 Err(Errno::EADDRINUSE.into())
             }
@@ -96,7 +96,7 @@ impl SocketFile {
 impl Drop for SocketFile {
     fn drop(&mut self) {
         if identity(&self.path).is_ok_and(|identity| identity == self.identity) {
-            // Somebody else's turn to complain, at the next start.
+            // The next start reports a file that cannot be removed.
             _ = fs::remove_file(&self.path);
         }
     }
@@ -107,7 +107,7 @@ fn identity(path: &Path) -> io::Result<(u64, u64)> {
     Ok((file.dev(), file.ino()))
 }
 
-/// The process that connected, if the kernel tells.
+/// The peer's credentials, if they are available.
 pub(crate) fn peer_process(socket: &OwnedFd) -> Option<PeerProcess> {
     let peer = getsockopt(socket, PeerCredentials).ok()?;
     Some(PeerProcess {
@@ -133,34 +133,36 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_there_with_its_permissions_as_long_as_it_is_wanted() {
-        let folder = tempfile::tempdir().expect("there is room");
+    fn the_socket_file_has_its_mode_and_is_removed_on_drop() {
+        let folder = tempfile::tempdir().expect("the disk is writable");
         let settings = settings(folder.path().join("s"));
-        let (socket, file) = settings.open().expect("the place is free");
-        let mode = fs::metadata(&settings.path).expect("it is there").mode();
+        let (socket, file) = settings.open().expect("the path is free");
+        let mode = fs::metadata(&settings.path)
+            .expect("the file exists")
+            .mode();
         assert_eq!(mode & 0o777, 0o640);
-        let client = UnixStream::connect(&settings.path).expect("somebody listens");
-        let peer = peer_process(&client.into()).expect("the kernel knows");
+        let client = UnixStream::connect(&settings.path).expect("the socket is listening");
+        let peer = peer_process(&client.into()).expect("peer credentials are available");
         assert_eq!(peer.pid, std::process::id());
         drop((socket, file));
         assert!(!settings.path.exists());
     }
 
     #[test]
-    fn what_a_dead_process_left_is_replaced_and_nothing_else() {
-        let folder = tempfile::tempdir().expect("there is room");
+    fn only_a_stale_socket_file_is_replaced() {
+        let folder = tempfile::tempdir().expect("the disk is writable");
         let settings = settings(folder.path().join("s"));
-        let living = UnixListener::bind(&settings.path).expect("the place is free");
-        let error = settings.open().expect_err("somebody listens");
+        let active = UnixListener::bind(&settings.path).expect("the path is free");
+        let error = settings.open().expect_err("the socket is listening");
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
-        drop(living);
-        let (_socket, file) = settings.open().expect("nobody listens any more");
-        // Somebody else takes the place.
-        fs::remove_file(&settings.path).expect("it is there");
-        fs::write(&settings.path, "text").expect("there is room");
+        drop(active);
+        let (_socket, file) = settings.open().expect("the socket file is stale");
+        // Another file replaces the socket.
+        fs::remove_file(&settings.path).expect("the file exists");
+        fs::write(&settings.path, "text").expect("the disk is writable");
         drop(file);
         assert!(settings.path.exists());
-        let error = settings.open().expect_err("that is no socket");
+        let error = settings.open().expect_err("the file is not a socket");
         assert_eq!(error.to_string(), "the path exists and is not a socket");
     }
 }

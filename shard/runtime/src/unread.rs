@@ -2,8 +2,8 @@
 
 use wire_message::append;
 
-/// The front of what a connection sent, up to what has been received: part of a packet, or packets
-/// that the engine wants later. Exists only while there are any.
+/// A connection's buffered input: an incomplete packet, or packets that the engine has deferred. It is allocated only
+/// while there is such input.
 #[derive(Debug, Default)]
 pub(crate) struct Unread {
     bytes: Vec<u8>,
@@ -11,7 +11,7 @@ pub(crate) struct Unread {
 }
 
 impl Unread {
-    /// Keeps `bytes`, with room as [`Self::append`] makes it.
+    /// Copies `bytes` into a new buffer. For `wanted`, see [`Self::append`].
     pub(crate) fn new(bytes: &[u8], wanted: usize) -> Self {
         let mut unread = Self::default();
         unread.append(bytes, wanted);
@@ -30,7 +30,7 @@ impl Unread {
         self.start == self.bytes.len()
     }
 
-    /// Appends `bytes`, making room for the packet at the front, which has `wanted` in all.
+    /// Appends `bytes`. `wanted` is the total length of the first packet, used as a capacity hint.
     pub(crate) fn append(&mut self, bytes: &[u8], wanted: usize) {
         if self.start > 0 {
             self.bytes.drain(..self.start);
@@ -38,18 +38,19 @@ impl Unread {
         }
         let length = self.bytes.len() + bytes.len();
         if length > self.bytes.capacity() {
-            // Doubling bounds the copying; a packet's own claim is believed only as far as it has sent.
-            let room = wanted.clamp(length, length * 2);
-            self.bytes.reserve_exact(room - self.bytes.len());
+            // Doubling bounds the copying. The declared length is untrusted, so reserve at most twice the received
+            // bytes.
+            let capacity = wanted.clamp(length, length * 2);
+            self.bytes.reserve_exact(capacity - self.bytes.len());
         }
         append(&mut self.bytes, bytes);
     }
 
-    /// Forgets the first `consumed` bytes.
+    /// Discards the first `consumed` bytes.
     pub(crate) fn consume(&mut self, consumed: usize) {
         assert!(
             self.start + consumed <= self.bytes.len(),
-            "no more is consumed than there was"
+            "only buffered bytes are consumed"
         );
         self.start += consumed;
     }
@@ -65,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_consumed_does_not_come_back() {
+    fn consumed_bytes_are_not_returned_again() {
         let mut unread = Unread::new(b"abcdef", 0);
         unread.consume(2);
         assert_eq!(unread.as_slice(), b"cdef");
@@ -77,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_claim_gets_memory_only_as_bytes_arrive() {
+    fn a_large_declared_length_allocates_only_as_bytes_arrive() {
         let mut unread = Unread::new(&[0; 10], 256 << 20);
         unread.append(&[0; 10], 256 << 20);
         assert!(unread.bytes.capacity() <= 40, "{}", unread.bytes.capacity());

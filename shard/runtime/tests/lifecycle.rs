@@ -1,4 +1,4 @@
-//! Starting and ending.
+//! Startup and shutdown.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -14,7 +14,7 @@ use shard_runtime::{ShardsSettings, StartError};
 use shard_uring::ListenerSettings;
 
 #[test]
-fn every_client_is_told_that_the_broker_ends() {
+fn every_client_gets_a_disconnect_on_shutdown() {
     let mut running = Running::start(&settings(3)).unwrap();
     let mut clients: Vec<_> = (0..30).map(|_| running.client()).collect();
     for (number, client) in clients.iter_mut().enumerate() {
@@ -23,9 +23,9 @@ fn every_client_is_told_that_the_broker_ends() {
     let start = Instant::now();
     running.stop.stop();
     for client in clients {
-        let farewell = client.rest();
-        assert_eq!(farewell[..1], [0xe0], "a DISCONNECT");
-        assert_eq!(farewell[2], 0x8b, "server shutting down");
+        let disconnect = client.read_until_closed();
+        assert_eq!(disconnect[..1], [0xe0], "a DISCONNECT");
+        assert_eq!(disconnect[2], 0x8b, "server shutting down");
     }
     running.join();
     assert!(
@@ -37,7 +37,7 @@ fn every_client_is_told_that_the_broker_ends() {
 }
 
 #[test]
-fn clients_that_read_nothing_do_not_hold_the_end_up() {
+fn clients_that_do_not_read_do_not_delay_shutdown() {
     let mut running = Running::start(&settings(2)).unwrap();
     let mut clients: Vec<_> = (0..4).map(|_| running.client()).collect();
     for (number, client) in clients.iter_mut().enumerate() {
@@ -55,7 +55,7 @@ fn clients_that_read_nothing_do_not_hold_the_end_up() {
 }
 
 #[test]
-fn a_second_signal_ends_at_once() {
+fn halt_stops_the_shards_immediately() {
     let mut running = Running::start(&settings(2)).unwrap();
     let mut client = running.client();
     client.connect(4, "client");
@@ -67,7 +67,7 @@ fn a_second_signal_ends_at_once() {
 }
 
 #[test]
-fn a_port_that_is_taken_is_named() {
+fn a_bind_error_names_the_address() {
     let first = Running::start(&settings(2)).unwrap();
     let mut second = settings(2);
     second.listeners = vec![ListenerSettings::new(first.address).into()];
@@ -82,7 +82,7 @@ fn a_port_that_is_taken_is_named() {
 }
 
 #[test]
-fn no_shard_is_not_a_number_of_shards() {
+fn zero_shards_are_rejected() {
     let error = Running::start(&settings(0)).err().unwrap();
     assert!(matches!(error, StartError::ShardCount(0)));
 }
@@ -91,15 +91,15 @@ fn no_shard_is_not_a_number_of_shards() {
 fn an_idle_shard_sleeps() {
     let folder = tempfile::tempdir().unwrap();
     for settings in [settings(2), stored(2, folder.path())] {
-        sleeps(&settings);
+        assert_sleeps(&settings);
     }
 }
 
-fn sleeps(settings: &ShardsSettings) {
+fn assert_sleeps(settings: &ShardsSettings) {
     let running = Running::start(settings).unwrap();
     let mut client = running.client();
     client.connect(4, "idle");
-    // What the start leaves behind is done a while later where others are busy.
+    // On a busy machine, background work from startup may take several seconds.
     let seconds = (0..10).map(|_| {
         let before = process_cpu();
         std::thread::sleep(Duration::from_secs(1));
@@ -113,7 +113,7 @@ fn sleeps(settings: &ShardsSettings) {
             return;
         }
     }
-    panic!("two idle shards used {spent:?} in seconds one after the other");
+    panic!("two idle shards used {spent:?} of CPU time in consecutive seconds");
 }
 
 fn process_cpu() -> Duration {

@@ -1,4 +1,4 @@
-//! Listeners that come, change and go while shards run.
+//! Adding, changing and removing listeners at run time.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -48,8 +48,8 @@ fn address_of(running: &Running, name: &str) -> SocketAddr {
 #[test]
 fn a_new_listener_serves_clients_of_all_shards_at_once() {
     let mut running = Running::start(&settings(3)).unwrap();
-    let mut stays = running.client();
-    stays.connect(4, "stays");
+    let mut existing = running.client();
+    existing.connect(4, "stays");
     for round in 0..20 {
         let name = format!("tcp:{round}");
         let plans = vec![first(), on(&name, LOOPBACK)];
@@ -62,42 +62,42 @@ fn a_new_listener_serves_clients_of_all_shards_at_once() {
         }
         running.listeners.change(vec![first()]).unwrap();
         assert!(TcpStream::connect(address).is_err(), "it is closed");
-        // Its clients stay.
+        // Its clients stay connected.
         for client in &mut clients {
             client.send(&[0xc0, 0]);
             client.expect(&[0xd0, 0]);
         }
     }
-    stays.send(&[0xc0, 0]);
-    stays.expect(&[0xd0, 0]);
+    existing.send(&[0xc0, 0]);
+    existing.expect(&[0xd0, 0]);
     assert_eq!(address_of(&running, "tcp:default"), running.address);
     running.finish();
 }
 
 #[test]
-fn what_can_not_be_had_changes_nothing() {
+fn a_failed_bind_changes_nothing() {
     let mut running = Running::start(&settings(2)).unwrap();
     let taken = TcpListener::bind(LOOPBACK).unwrap();
-    let there = taken.local_addr().unwrap();
-    let plans = vec![on("tcp:new", LOOPBACK), on("tcp:taken", there)];
+    let address = taken.local_addr().unwrap();
+    let plans = vec![on("tcp:new", LOOPBACK), on("tcp:taken", address)];
     let error = running.listeners.change(plans).unwrap_err();
     let ChangeError::Listen { name, .. } = &error else {
         panic!("{error}")
     };
     assert_eq!(&**name, "tcp:taken");
-    assert!(error.to_string().contains(&there.to_string()), "{error}");
+    assert!(error.to_string().contains(&address.to_string()), "{error}");
     assert_eq!(running.listeners.bound().len(), 1);
     running.client().connect(4, "as before");
     drop(taken);
-    let plans = vec![on("tcp:new", LOOPBACK), on("tcp:taken", there)];
+    let plans = vec![on("tcp:new", LOOPBACK), on("tcp:taken", address)];
     running.listeners.change(plans).unwrap();
-    Client::new(there).connect(4, "now");
+    Client::new(address).connect(4, "now");
     assert!(TcpStream::connect(running.address).is_err());
     running.finish();
 }
 
 #[test]
-fn two_listeners_change_places() {
+fn two_listeners_swap_addresses() {
     let mut running = Running::start(&settings(2)).unwrap();
     let plans = vec![first(), on("tcp:second", LOOPBACK)];
     running.listeners.change(plans).unwrap();
@@ -110,7 +110,11 @@ fn two_listeners_change_places() {
     let plans = vec![on("tcp:default", other), second];
     running.listeners.change(plans).unwrap();
     Client::new(other).connect(4, "client");
-    assert_eq!(Client::new(one).rest(), b"", "the second lets nobody in");
+    assert_eq!(
+        Client::new(one).read_until_closed(),
+        b"",
+        "all addresses are denied"
+    );
     running.finish();
 }
 
@@ -139,7 +143,7 @@ fn a_unix_socket_is_a_listener() {
         stream.read_exact(&mut connack).unwrap();
         assert_eq!(connack, [0x20, 2, 0, 0]);
     }
-    // From the network to a path and back.
+    // Move a listener from TCP to a Unix socket and back.
     let socket = |file: &str| {
         SocketSettings::Unix(UnixSocketSettings {
             path: folder.path().join(file),

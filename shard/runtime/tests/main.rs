@@ -36,7 +36,7 @@ mod epoll {
     mod web_socket;
 }
 
-/// What `src/sleep_flag.rs` finds at `crate::atomic`.
+/// Substitutes loom's atomics in `src/sleep_flag.rs`.
 mod atomic {
     pub(crate) use loom::sync::atomic::{AtomicBool, Ordering, fence};
 }

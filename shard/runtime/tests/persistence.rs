@@ -1,4 +1,4 @@
-//! What outlasts the shards.
+//! Persistence across restarts.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -10,19 +10,19 @@ use std::fs;
 use std::io::Read;
 use std::sync::atomic::AtomicBool;
 
-use super::harness::{Client, Running, publish_at_1, stored};
+use super::harness::{Client, Running, publish_qos_1, stored};
 use shard_runtime::{Shards, StartError};
 use store_model::StoreState;
 
-/// Clients, more than there are shards anywhere here.
+/// Larger than any shard count in these tests.
 const CLIENTS: usize = 12;
 
 fn name(number: usize) -> String {
     format!("keeper-{number}")
 }
 
-/// Sessions with a subscription each, and a message for each of them while they are away.
-fn leave_messages(running: &Running) {
+/// Creates offline sessions, each with one subscription and one queued message.
+fn queue_messages(running: &Running) {
     for number in 0..CLIENTS {
         let mut client = running.client();
         client.resume(&name(number), false);
@@ -31,21 +31,21 @@ fn leave_messages(running: &Running) {
     let mut publisher = running.client();
     publisher.connect(4, "publisher");
     for number in 0..CLIENTS {
-        publisher.publish_surely(&format!("to/{number}"), b"while away", false);
+        publisher.publish_acked(&format!("to/{number}"), b"while away", false);
     }
 }
 
-fn find_messages(running: &Running) {
+fn expect_messages(running: &Running) {
     for number in 0..CLIENTS {
         let mut client = running.client();
         client.resume(&name(number), true);
-        let (head, topic) = (client.read_head(), format!("to/{number}"));
+        let (head, topic) = (client.read_byte(), format!("to/{number}"));
         assert_eq!(
             head & !0x08,
             0x32,
-            "a PUBLISH with QoS 1, sent again or not"
+            "a PUBLISH with QoS 1, with or without DUP"
         );
-        let packet = publish_at_1(&topic, b"while away", 0, false);
+        let packet = publish_qos_1(&topic, b"while away", 0, false);
         let mut rest = vec![0; packet.len() - 1];
         client.stream.read_exact(&mut rest).unwrap();
         let id = 3 + topic.len();
@@ -56,14 +56,14 @@ fn find_messages(running: &Running) {
 }
 
 #[test]
-fn sessions_and_their_messages_outlast_the_shards_however_many_there_are() {
+fn sessions_and_messages_survive_a_restart_with_another_shard_count() {
     let folder = tempfile::tempdir().unwrap();
     let running = Running::start(&stored(3, folder.path())).unwrap();
-    leave_messages(&running);
+    queue_messages(&running);
     running.finish();
     let running = Running::start(&stored(2, folder.path())).unwrap();
-    find_messages(&running);
-    // What was acknowledged does not come again.
+    expect_messages(&running);
+    // Acknowledged messages are not redelivered.
     running.finish();
     let running = Running::start(&stored(4, folder.path())).unwrap();
     let mut publisher = running.client();
@@ -72,9 +72,9 @@ fn sessions_and_their_messages_outlast_the_shards_however_many_there_are() {
         let topic = format!("to/{number}");
         let mut client = running.client();
         client.resume(&name(number), true);
-        publisher.publish_surely(&topic, b"now", false);
+        publisher.publish_acked(&topic, b"now", false);
         client.expect(&[0x32]);
-        let mut rest = vec![0; publish_at_1(&topic, b"now", 0, false).len() - 1];
+        let mut rest = vec![0; publish_qos_1(&topic, b"now", 0, false).len() - 1];
         client.stream.read_exact(&mut rest).unwrap();
         assert_eq!(&rest[rest.len() - 3..], b"now");
     }
@@ -82,25 +82,25 @@ fn sessions_and_their_messages_outlast_the_shards_however_many_there_are() {
 }
 
 #[test]
-fn retained_messages_outlast_the_shards() {
+fn retained_messages_survive_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let running = Running::start(&stored(2, folder.path())).unwrap();
     let mut publisher = running.client();
     publisher.connect(4, "publisher");
     for topic in ["a", "b", "c"] {
-        publisher.publish_surely(topic, topic.as_bytes(), true);
+        publisher.publish_acked(topic, topic.as_bytes(), true);
     }
-    publisher.publish_surely("b", b"", true);
+    publisher.publish_acked("b", b"", true);
     running.finish();
     let running = Running::start(&stored(3, folder.path())).unwrap();
-    for (topic, there) in [("a", true), ("b", false), ("c", true)] {
+    for (topic, is_retained) in [("a", true), ("b", false), ("c", true)] {
         let mut client: Client = running.client();
         client.connect(4, "reader");
         client.subscribe(topic);
-        if there {
+        if is_retained {
             client.expect(&[0x31, 4, 0, 1, topic.as_bytes()[0], topic.as_bytes()[0]]);
         }
-        // Nothing else came before this.
+        // The PINGRESP proves that nothing else was sent before it.
         client.send(&[0xc0, 0]);
         client.expect(&[0xd0, 0]);
     }
@@ -125,21 +125,21 @@ fn a_folder_belongs_to_one_process_at_a_time() {
 }
 
 #[test]
-fn a_start_that_is_called_off_leaves_the_store_to_the_next() {
+fn a_cancelled_start_leaves_the_store_usable() {
     let folder = tempfile::tempdir().unwrap();
     let settings = stored(2, folder.path());
     let running = Running::start(&settings).unwrap();
     running.client().resume("keeper", false);
     running.finish();
-    let called_off = Shards::start(&settings, &AtomicBool::new(true));
-    assert!(matches!(called_off, Err(StartError::CalledOff)));
+    let cancelled = Shards::start(&settings, &AtomicBool::new(true));
+    assert!(matches!(cancelled, Err(StartError::Cancelled)));
     let running = Running::start(&settings).unwrap();
     running.client().resume("keeper", true);
     running.finish();
 }
 
 #[test]
-fn a_folder_that_cannot_be_made_is_named() {
+fn an_error_names_the_folder_that_cannot_be_created() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("file");
     fs::write(&file, "").unwrap();
@@ -151,20 +151,20 @@ fn a_folder_that_cannot_be_made_is_named() {
 }
 
 #[test]
-fn the_store_tells_what_it_does_until_it_is_closed() {
+fn the_store_reports_metrics_until_it_is_closed() {
     let folder = tempfile::tempdir().unwrap();
     let shards = Shards::start(&stored(1, folder.path()), &AtomicBool::new(false)).unwrap();
-    let watch = shards.store_watch().unwrap();
-    let before = watch.figures().unwrap();
+    let handle = shards.store_handle().unwrap();
+    let before = handle.metrics().unwrap();
     let mut client = Client::new(shards.addresses()[0]);
     client.resume("keeper", false);
-    let after = watch.figures().unwrap();
+    let after = handle.metrics().unwrap();
     assert_eq!(after.state, StoreState::Healthy);
     assert!(after.groups > before.groups && after.syncs > before.syncs);
     assert_eq!(after.latency.count, after.groups);
     let slowest = after.latency.up_to.last().unwrap();
     assert_eq!(slowest.1, after.latency.count, "none takes half a minute");
-    let sessions = |found: &shard_runtime::StoreFigures| {
+    let sessions = |found: &shard_runtime::StoreMetrics| {
         let space = found.space.clone().unwrap();
         let of = |family: &(&str, u64)| (family.0 == "sessions").then_some(family.1);
         space.records.iter().find_map(of).unwrap()
@@ -172,5 +172,5 @@ fn the_store_tells_what_it_does_until_it_is_closed() {
     assert!(sessions(&after) > sessions(&before));
     shards.stop_signal().stop();
     assert_eq!(shards.join(), Ok(()));
-    assert_eq!(watch.figures(), None);
+    assert_eq!(handle.metrics(), None);
 }

@@ -1,4 +1,4 @@
-//! Who may connect over QUIC.
+//! Admission of QUIC clients.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use super::harness::{LOOPBACK, Running, publish, publish_at_1, settings};
+use super::harness::{LOOPBACK, Running, publish, publish_qos_1, settings};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use shard_quic::{
@@ -38,10 +38,10 @@ use wire_message::{Instant, ShardId};
 /// `CONNECTION_REFUSED`, RFC 9000 section 20.1.
 const REFUSED: LossReason = LossReason::Failed(2);
 
-/// The broker's own code.
+/// The broker's application error code for a denied client.
 const DENIED: LossReason = LossReason::Closed(4);
 
-/// CONNECT of a client that is called `a`.
+/// A CONNECT with the client ID `a`.
 const CONNECT: [u8; 15] = [
     0x10, 13, 0, 4, b'M', b'Q', b'T', b'T', 4, 2, 0, 0, 0, 1, b'a',
 ];
@@ -74,8 +74,8 @@ impl Authority {
         path
     }
 
-    /// What a listener for QUIC speaks, which asks clients for certificates if `asks`.
-    fn transport(&self, asks: bool) -> TransportSettings {
+    /// Transport settings for a QUIC listener, optionally requiring client certificates.
+    fn transport(&self, verify_clients: bool) -> TransportSettings {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
@@ -84,7 +84,7 @@ impl Authority {
             key: self.write("server.key", &key.serialize_pem()),
             staple: Staple::None,
         });
-        if asks {
+        if verify_clients {
             settings.client_certificates = ClientCertificates::Required(ClientAuthorities {
                 roots: vec![self.folder.path().join("ca.pem")],
                 revocation_lists: Vec::new(),
@@ -98,10 +98,10 @@ impl Authority {
         }
     }
 
-    /// A client with a certificate that is good until `end`.
+    /// A client whose certificate expires at `end`.
     #[expect(
         deprecated,
-        reason = "it lacks key exchange against quantum computers, which no test needs"
+        reason = "it lacks post-quantum key exchange, which no test needs"
     )]
     fn client(&self, end: SystemTime) -> QuicClient {
         let key = KeyPair::generate().unwrap();
@@ -118,7 +118,7 @@ impl Authority {
             .with_root_certificates(roots)
             .with_client_auth_cert(vec![certificate.der().clone()], key);
         let mut tls = tls.unwrap();
-        // If the listener allows it.
+        // Takes effect only if the listener allows 0-RTT.
         tls.enable_early_data = true;
         QuicClient::new(&tls).unwrap()
     }
@@ -158,31 +158,31 @@ fn start(transport: TransportSettings) -> Running {
     Running::start(&settings).unwrap()
 }
 
-fn nobody() -> AccessRules {
+fn deny_all() -> AccessRules {
     AccessRules(vec![AccessRule {
         allows: false,
         network: None,
     }])
 }
 
-/// A client's socket and its side of QUIC.
+/// A client's socket and QUIC endpoint.
 struct Device {
     endpoint: Endpoint,
     driver: Driver,
     socket: DatagramKey,
-    begun: std::time::Instant,
-    told: Vec<Output>,
-    /// Whether each datagram comes together with one before it that means nothing.
-    is_disguised: bool,
+    started: std::time::Instant,
+    outputs: Vec<Output>,
+    /// Whether each datagram is sent in one batch after a junk datagram.
+    prepends_junk: bool,
 }
 
 impl Device {
-    /// `seed` is another one for each.
+    /// Creates a device. Each needs a different `seed`.
     fn new(seed: u8) -> Self {
-        let begun = std::time::Instant::now();
+        let started = std::time::Instant::now();
         let identity = EndpointIdentity {
             shard: ShardId(0),
-            clock_start: begun,
+            clock_start: started,
             seed: [seed; 32],
             reset_secret: [seed; 32],
         };
@@ -193,34 +193,34 @@ impl Device {
             endpoint: Endpoint::new(settings, &identity, None, Instant::ZERO).unwrap(),
             socket: driver.attach_datagrams(socket).unwrap(),
             driver,
-            begun,
-            told: Vec::new(),
-            is_disguised: false,
+            started,
+            outputs: Vec::new(),
+            prepends_junk: false,
         }
     }
 
     fn now(&self) -> Instant {
-        Instant::ZERO + self.begun.elapsed()
+        Instant::ZERO + self.started.elapsed()
     }
 
-    /// Sends and receives what there is, or waits a moment.
+    /// Sends pending datagrams, waits briefly and receives.
     fn turn(&mut self) {
-        self.speak();
+        self.send_only();
         let now = self.now();
-        let (endpoint, told) = (&mut self.endpoint, &mut self.told);
+        let (endpoint, outputs) = (&mut self.endpoint, &mut self.outputs);
         self.driver.take_datagrams(self.socket, 1000, |datagrams| {
-            endpoint.handle_datagrams(&datagrams, now, told);
+            endpoint.handle_datagrams(&datagrams, now, outputs);
         });
     }
 
-    /// Sends what there is, and does not listen.
-    fn speak(&mut self) {
-        let (now, is_disguised) = (self.now(), self.is_disguised);
-        let (endpoint, told) = (&mut self.endpoint, &mut self.told);
-        endpoint.handle_timeout(now, told);
+    /// Sends pending datagrams without processing responses.
+    fn send_only(&mut self) {
+        let (now, prepends_junk) = (self.now(), self.prepends_junk);
+        let (endpoint, outputs) = (&mut self.endpoint, &mut self.outputs);
+        endpoint.handle_timeout(now, outputs);
         while self.driver.send_datagrams(self.socket, |_, buffer| {
             let header = endpoint.transmit(1, now, buffer)?;
-            if !is_disguised {
+            if !prepends_junk {
                 return Some(header);
             }
             let size = buffer.len();
@@ -235,15 +235,15 @@ impl Device {
         self.driver.reap(&mut Vec::new());
     }
 
-    /// Connects up to CONNACK, unless the broker does not let the client in.
+    /// Connects and waits for the CONNACK, or returns why the connection was lost.
     fn connect(&mut self, client: &QuicClient, server: SocketAddr) -> Result<(), LossReason> {
         let now = self.now();
         let connected = self.endpoint.connect(client, server, "localhost", now);
         let key = connected.unwrap();
-        while self.begun.elapsed() < Duration::from_mins(1) {
+        while self.started.elapsed() < Duration::from_mins(1) {
             self.turn();
-            for output in std::mem::take(&mut self.told) {
-                if let Some(outcome) = self.follow(key, &output) {
+            for output in std::mem::take(&mut self.outputs) {
+                if let Some(outcome) = self.handle_output(key, &output) {
                     return outcome;
                 }
             }
@@ -251,7 +251,7 @@ impl Device {
         panic!("the broker does not answer")
     }
 
-    fn follow(&mut self, key: QuicKey, output: &Output) -> Option<Result<(), LossReason>> {
+    fn handle_output(&mut self, key: QuicKey, output: &Output) -> Option<Result<(), LossReason>> {
         match output {
             Output::Established { connection, .. } if *connection == key => {
                 let stream = self.endpoint.open_stream(key).unwrap();
@@ -276,28 +276,28 @@ impl Device {
 }
 
 #[test]
-fn a_denied_address_is_refused_whatever_comes_together_with_its_hello() {
+fn a_denied_address_is_refused_when_its_initial_is_batched_with_junk() {
     let authority = Authority::new();
     let running = start(TransportSettings {
-        access: nobody(),
+        access: deny_all(),
         ..authority.transport(false)
     });
     let mut device = Device::new(1);
-    device.is_disguised = true;
+    device.prepends_junk = true;
     let outcome = device.connect(&authority.client(in_an_hour()), running.address);
     assert_eq!(outcome, Err(REFUSED));
     running.finish();
 }
 
 #[test]
-fn a_listener_that_is_back_at_an_address_goes_by_its_new_rules() {
+fn a_reused_draining_listener_applies_its_new_rules() {
     let authority = Authority::new();
     let client = authority.client(in_an_hour());
     let transport = authority.transport(false);
     let mut running = start(transport.clone());
     // Its client keeps the first socket open.
-    let mut stays = Device::new(1);
-    assert_eq!(stays.connect(&client, running.address), Ok(()));
+    let mut existing = Device::new(1);
+    assert_eq!(existing.connect(&client, running.address), Ok(()));
     let name = running.listeners.bound()[0].name.clone();
     let plan = |address: SocketAddr, access| {
         let transport = TransportSettings {
@@ -309,7 +309,7 @@ fn a_listener_that_is_back_at_an_address_goes_by_its_new_rules() {
     let elsewhere = SocketAddr::from(([127, 0, 0, 2], 0));
     let plans = [
         plan(elsewhere, AccessRules::default()),
-        plan(LOOPBACK, nobody()),
+        plan(LOOPBACK, deny_all()),
     ];
     for plan in plans {
         running.listeners.change(vec![plan]).unwrap();
@@ -322,7 +322,7 @@ fn a_listener_that_is_back_at_an_address_goes_by_its_new_rules() {
 }
 
 #[test]
-fn nobody_comes_back_with_a_certificate_that_has_expired() {
+fn resumption_with_an_expired_certificate_is_denied() {
     let authority = Authority::new();
     let running = start(authority.transport(true));
     let end = SystemTime::now() + Duration::from_secs(3);
@@ -332,13 +332,13 @@ fn nobody_comes_back_with_a_certificate_that_has_expired() {
     while SystemTime::now() < end + Duration::from_secs(1) {
         device.turn();
     }
-    // A whole handshake would fail by itself, with a code of TLS.
+    // This code proves resumption: a full handshake would fail with a TLS alert.
     assert_eq!(device.connect(&client, running.address), Err(DENIED));
     running.finish();
 }
 
 #[test]
-fn of_what_comes_before_the_end_of_a_handshake_only_connect_counts() {
+fn only_connect_is_processed_before_the_handshake_completes() {
     let authority = Authority::new();
     let mut running = Running::start(&settings(1)).unwrap();
     let plain = ListenerSettings::new(LOOPBACK).into();
@@ -360,7 +360,7 @@ fn of_what_comes_before_the_end_of_a_handshake_only_connect_counts() {
     let mut other = running.client();
     other.connect(4, "a");
 
-    // The ticket with which a client may speak at once comes behind the handshake.
+    // Retry until the session ticket for 0-RTT has arrived, which follows the handshake.
     let (key, stream) = loop {
         device.turn();
         let now = device.now();
@@ -371,11 +371,11 @@ fn of_what_comes_before_the_end_of_a_handshake_only_connect_counts() {
         }
         device.endpoint.close(key, 0, b"", now);
     };
-    let said = [&CONNECT[..], &publish_at_1("t", b"x", 7, false)].concat();
-    let written = device.endpoint.write(key, stream, &said);
-    assert_eq!(written, Ok(said.len()));
-    device.speak();
-    assert_eq!(other.rest(), b"", "another client is called `a` now");
+    let early_data = [&CONNECT[..], &publish_qos_1("t", b"x", 7, false)].concat();
+    let written = device.endpoint.write(key, stream, &early_data);
+    assert_eq!(written, Ok(early_data.len()));
+    device.send_only();
+    assert_eq!(other.read_until_closed(), b"", "the session was taken over");
     observer.send(&[0xc0, 0]);
     observer.expect(&[0xd0, 0]);
 

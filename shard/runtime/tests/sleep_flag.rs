@@ -7,7 +7,7 @@ use loom::sync::Arc;
 use loom::sync::atomic::{AtomicUsize, Ordering};
 use model::SleepFlag;
 
-/// A ring of which only the number of entries matters; orderings as those of a real one.
+/// A ring reduced to its length, with the memory orderings of a real one.
 struct Ring(AtomicUsize);
 
 impl Ring {
@@ -20,10 +20,9 @@ impl Ring {
     }
 }
 
-/// Whoever sleeps although something waits has been told to wake up.
-fn nobody_sleeps_over(threads: usize) {
-    // Three switches that nothing forces find every known mistake of this kind; without a bound two
-    // wakers take long.
+/// Checks that a thread which sleeps with a non-empty ring is woken exactly once.
+fn check_no_lost_wakeup(threads: usize) {
+    // Three preemptions find every known bug of this kind. Without a bound, two wakers take too long.
     let mut builder = loom::model::Builder::new();
     builder.preemption_bound = Some(3);
     builder.check(move || {
@@ -55,10 +54,10 @@ fn nobody_sleeps_over(threads: usize) {
 
 #[test]
 fn one_waker_is_not_missed() {
-    nobody_sleeps_over(1);
+    check_no_lost_wakeup(1);
 }
 
 #[test]
 fn two_wakers_are_not_missed_and_one_of_them_wakes() {
-    nobody_sleeps_over(2);
+    check_no_lost_wakeup(2);
 }

@@ -1,4 +1,4 @@
-//! Clients that come and go in every way. It counts the process's files, so it needs a process of its own.
+//! Connection churn with every kind of disconnect. The test counts open files, so it needs its own process.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -22,15 +22,15 @@ fn open_files() -> usize {
     std::fs::read_dir("/proc/self/fd").unwrap().count()
 }
 
-/// One client's life; `round` chooses its end.
-fn come_and_go(address: SocketAddr, thread: usize, round: usize) {
+/// Runs one connection. `round` selects how it ends.
+fn run_client(address: SocketAddr, thread: usize, round: usize) {
     let mut client = Client::new(address);
     if round.is_multiple_of(7) {
-        // Says nothing, or not enough.
+        // Send nothing, or a truncated CONNECT.
         _ = std::io::Write::write_all(&mut client.stream, &b"\x10\x0c\x00\x04MQ"[..round % 5]);
         return;
     }
-    // Every third takes the session of another thread's client over.
+    // Every third client takes over a session from another thread.
     let name = if round.is_multiple_of(3) {
         round
     } else {
@@ -40,13 +40,13 @@ fn come_and_go(address: SocketAddr, thread: usize, round: usize) {
     let packet = publish(&format!("storm/{}", round % 10), &[b'x'; 3000]);
     let mut packets = packet.repeat(20);
     match round % 5 {
-        // Leaves in the middle of a packet, with deliveries on their way to it.
+        // Close in the middle of a packet, with deliveries in flight.
         0 => packets.truncate(packets.len() - 100),
         1 => packets.extend([0xe0, 0]),
         2 => packets.extend([0xff; 5000]),
         _ => {}
     }
-    // Fails if somebody else has taken the session over by now, or the garbage was noticed.
+    // Fails if the session was taken over or the broker has rejected the garbage.
     _ = std::io::Write::write_all(&mut client.stream, &packets);
     if round % 5 == 3 {
         _ = client.stream.shutdown(Shutdown::Write);
@@ -54,40 +54,40 @@ fn come_and_go(address: SocketAddr, thread: usize, round: usize) {
 }
 
 #[test]
-fn a_storm_of_comings_and_goings_leaves_nothing_behind() {
+fn connection_churn_leaks_no_sockets() {
     let mut settings = settings(3);
     // On a busy machine, overload protection would refuse some of the clients.
     Arc::make_mut(&mut settings.engine).overload = None;
     let running = Running::start(&settings).unwrap();
-    let mut witness = running.client();
-    witness.connect(4, "witness");
+    let mut bystander = running.client();
+    bystander.connect(4, "witness");
     let before = open_files();
-    let mut listeners = Vec::new();
+    let mut subscribers = Vec::new();
     for number in 0..THREADS {
-        let mut listener = running.client();
-        listener.connect(4, &format!("listener-{number}"));
-        listener.subscribe("storm/#");
-        listeners.push(listener);
+        let mut subscriber = running.client();
+        subscriber.connect(4, &format!("listener-{number}"));
+        subscriber.subscribe("storm/#");
+        subscribers.push(subscriber);
     }
     std::thread::scope(|scope| {
         for thread in 0..THREADS {
             let address = running.address;
             scope.spawn(move || {
                 for round in 0..ROUNDS {
-                    come_and_go(address, thread, round);
+                    run_client(address, thread, round);
                 }
             });
         }
     });
     // None of them has read a byte.
-    drop(listeners);
+    drop(subscribers);
     let deadline = Instant::now() + Duration::from_secs(20);
     while open_files() > before {
         let left = open_files() - before;
         assert!(Instant::now() < deadline, "{left} sockets are left");
         std::thread::sleep(Duration::from_millis(20));
     }
-    witness.send(&[0xc0, 0]);
-    witness.expect(&[0xd0, 0]);
+    bystander.send(&[0xc0, 0]);
+    bystander.expect(&[0xd0, 0]);
     running.finish();
 }

@@ -50,7 +50,7 @@ fn clients_of_four_shards_reach_each_other() {
 }
 
 #[test]
-fn a_packet_in_pieces_is_one_packet() {
+fn a_fragmented_packet_is_reassembled() {
     let running = Running::start(&settings(2)).unwrap();
     let mut client = running.client();
     client.connect(4, "slow");
@@ -111,23 +111,23 @@ fn last_bytes_reach_a_client_that_has_finished_sending() {
     client.subscribe("a");
     client.send(&publish("a", b"last"));
     client.stream.shutdown(Shutdown::Write).unwrap();
-    assert_eq!(client.rest(), publish("a", b"last"));
+    assert_eq!(client.read_until_closed(), publish("a", b"last"));
     running.finish();
 }
 
 #[test]
-fn a_client_that_breaks_the_rules_gets_the_reason_and_hurts_nobody() {
+fn a_protocol_error_gets_its_reason_code_and_affects_no_other_client() {
     let running = Running::start(&settings(2)).unwrap();
     let (mut good, mut bad) = (running.client(), running.client());
     good.connect(4, "good");
     bad.connect(5, "bad");
-    // A second CONNECT, and much more behind it that nobody will read.
+    // A second CONNECT, followed by a large amount of data that is never parsed.
     let mut bytes = b"\x10\x0d\x00\x04MQTT\x05\x02\x00\x00\x00\x00\x00".to_vec();
     bytes.extend(vec![0xff; 200_000]);
     bad.send(&bytes);
-    let farewell = bad.rest();
-    assert_eq!(farewell[0], 0xe0, "{farewell:02x?}");
-    assert_eq!(farewell[2], 0x82, "{farewell:02x?}");
+    let disconnect = bad.read_until_closed();
+    assert_eq!(disconnect[0], 0xe0, "{disconnect:02x?}");
+    assert_eq!(disconnect[2], 0x82, "{disconnect:02x?}");
     good.send(&[0xc0, 0]);
     good.expect(&[0xd0, 0]);
     running.finish();
@@ -147,7 +147,7 @@ fn more_than_a_ring_holds_arrives_whole_and_in_order() {
         publisher.connect(4, &format!("writes-{number}"));
         publishers.push(publisher);
     }
-    // Half of them live on the other shard, and what they send at once is many times a ring.
+    // Half of the publishers are on the other shard, and their burst is many times a ring's capacity.
     for (number, publisher) in (0..).zip(&mut publishers) {
         let message = |count: u16| {
             let payload = [u16::to_be_bytes(number), count.to_be_bytes()].concat();

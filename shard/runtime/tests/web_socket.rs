@@ -1,4 +1,4 @@
-//! Clients that speak WebSocket.
+//! MQTT over WebSocket.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -17,13 +17,13 @@ const REQUEST: &str = "GET /mqtt HTTP/1.1\r\nHost: a\r\nUpgrade: websocket\r\nCo
     Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: mqtt\r\n\
     Sec-WebSocket-Extensions: permessage-deflate\r\nSec-WebSocket-Version: 13\r\n\r\n";
 
-/// First bytes of frames.
+/// The first header byte: FIN and the opcode.
 const BINARY: u8 = 0x82;
 const CLOSE: u8 = 0x88;
 const PING: u8 = 0x89;
 const PONG: u8 = 0x8a;
 
-/// Second bytes of frames: clients mask theirs, and this is what stands there for a length in the next two bytes.
+/// The second header byte: the mask bit, and the marker for a 16-bit length.
 const MASKED: u8 = 0x80;
 const TWO_BYTES_FOLLOW: u8 = 0x7e;
 
@@ -43,13 +43,13 @@ fn upgraded(running: &Running) -> Client {
     client.send(REQUEST.as_bytes());
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
-        head.push(client.read_head());
+        head.push(client.read_byte());
     }
     assert!(head.starts_with(b"HTTP/1.1 101 "));
     client
 }
 
-/// A frame as a client sends it, with a mask that changes nothing.
+/// A client frame with an all-zero mask.
 fn frame(first: u8, payload: &[u8]) -> Vec<u8> {
     let mut frame = match u8::try_from(payload.len()) {
         Ok(size) if size < 126 => vec![first, MASKED | size],
@@ -63,7 +63,7 @@ fn frame(first: u8, payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// The payload of the next frame, which must be a whole binary message with a length as short as can be.
+/// Reads the payload of the next frame, which must be a complete binary message with a minimally encoded length.
 fn read_message(client: &mut Client) -> Vec<u8> {
     let mut number = |bytes: usize| {
         let mut wide = [0; 8];
@@ -104,12 +104,12 @@ fn connect(client: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_ping_in_the_middle_of_connect_keeps_nobody_from_its_shard() {
+fn a_ping_inside_connect_does_not_prevent_handover() {
     let running = start(2, &WebSocketSettings::default());
     for number in 0..8 {
         let mut client = upgraded(&running);
         let packet = connect(&format!("client-{number}"));
-        // The pong says that the first byte has come.
+        // The pong proves that the first byte was received.
         client.send(&[frame(BINARY, &packet[..1]), frame(PING, b"")].concat());
         client.expect(&[PONG, 0]);
         client.send(&[frame(PING, b""), frame(BINARY, &packet[1..])].concat());
@@ -137,14 +137,14 @@ fn a_client_that_reads_no_pongs_is_not_read_until_it_does() {
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => panic!("{error}"),
         }
-        assert!(sent < 64 << 20, "all is read, and its answers pile up");
+        assert!(sent < 64 << 20, "the broker applies no backpressure");
     }
     let answers = (sent / ping.len() * (2 + 125)) as u64;
     let read = io::copy(&mut Read::take(&client.stream, answers), &mut io::sink());
     assert_eq!(read.unwrap(), answers);
-    let begun = sent % ping.len();
-    if begun > 0 {
-        client.send(&ping[begun..]);
+    let partial = sent % ping.len();
+    if partial > 0 {
+        client.send(&ping[partial..]);
         client.expect(&[&[PONG, 125][..], &[7; 125]].concat());
     }
     client.send(&frame(BINARY, &PINGREQ));
@@ -163,7 +163,7 @@ fn messages_that_wait_for_a_slow_client_come_whole_and_in_order() {
     });
     slow.send(&frame(BINARY, &[0x82, 6, 0, 7, 0, 1, b'a', 0]));
     slow.expect(&[BINARY, 5, 0x90, 3, 0, 7, 0]);
-    // More than sockets hold, in all sizes that heads know.
+    // More than the socket buffers hold, in sizes that cover all length encodings.
     let packets = (0..1500).map(|number: usize| publish("a", &vec![1; number * 997 % 60_000]));
     let packets = packets.collect::<Vec<_>>();
     for packet in &packets {
@@ -176,7 +176,7 @@ fn messages_that_wait_for_a_slow_client_come_whole_and_in_order() {
     while !received.ends_with(&PINGRESP[2..]) {
         received.extend(read_message(&mut slow));
     }
-    // What the client was too slow for is missing, and nothing else.
+    // Whole messages may be dropped for a slow client. The rest must be intact and in order.
     let mut rest = &received[..received.len() - 2];
     let mut arrived = 0;
     for packet in &packets {
@@ -187,22 +187,22 @@ fn messages_that_wait_for_a_slow_client_come_whole_and_in_order() {
     }
     assert!(
         rest.is_empty(),
-        "{} bytes are nothing that was sent",
+        "{} bytes match no published packet",
         rest.len()
     );
     assert!(arrived > 10, "{arrived}");
     running.finish();
 }
 
-/// `packets` in compressed frames, each of up to 32 KiB of them.
-fn packed(packets: &[u8], settings: &WebSocketSettings) -> Vec<u8> {
+/// Compresses `packets` into frames that each hold up to 32 KiB of input.
+fn compressed_frames(packets: &[u8], settings: &WebSocketSettings) -> Vec<u8> {
     let (mut server, mut out) = (WebSocket::new(), Vec::new());
     let request = REQUEST.as_bytes();
     let upgraded = server.receive(request, settings, &mut Vec::new(), &mut out);
     assert!(upgraded.unwrap().upgrade.is_some());
     out.clear();
     server.send_compressed(packets, &mut Compressor::new(9), &mut out);
-    // A server's frames with masks are a client's.
+    // Adding a mask turns a server frame into a client frame.
     let (mut frames, mut rest) = (Vec::new(), &out[..]);
     while let [first, size @ 0..=125, after @ ..] = rest {
         let (payload, after) = after.split_at(usize::from(*size));
@@ -214,7 +214,7 @@ fn packed(packets: &[u8], settings: &WebSocketSettings) -> Vec<u8> {
 }
 
 #[test]
-fn what_unpacks_to_much_arrives_whole_wherever_the_client_lives() {
+fn highly_compressed_input_survives_handover() {
     let settings = WebSocketSettings {
         compression: true,
         ..WebSocketSettings::default()
@@ -226,7 +226,7 @@ fn what_unpacks_to_much_arrives_whole_wherever_the_client_lives() {
             packets.extend(publish("zeros", &vec![0; 500_000]));
         }
         packets.extend(PINGREQ);
-        let frames = packed(&packets, &settings);
+        let frames = compressed_frames(&packets, &settings);
         assert!(frames.len() < 16 << 10, "it fits into one read");
         let mut client = upgraded(&running);
         client.send(&frames);
@@ -237,17 +237,21 @@ fn what_unpacks_to_much_arrives_whole_wherever_the_client_lives() {
 }
 
 #[test]
-fn clients_are_told_that_the_broker_goes_away() {
+fn clients_are_notified_of_shutdown() {
     let mut running = start(1, &WebSocketSettings::default());
     let mut upgrading = running.client();
     upgrading.send(&REQUEST.as_bytes()[..20]);
-    // Who comes later is served later.
+    // Connections are served in order, so this also waits for the one above.
     let mut connected = upgraded(&running);
     connected.send(&frame(BINARY, &connect("client")));
     connected.expect(&CONNACK);
     running.stop.stop();
-    assert_eq!(connected.rest(), [CLOSE, 2, 0x03, 0xe9], "1001");
-    let answer = upgrading.rest();
+    assert_eq!(
+        connected.read_until_closed(),
+        [CLOSE, 2, 0x03, 0xe9],
+        "1001"
+    );
+    let answer = upgrading.read_until_closed();
     assert!(answer.starts_with(b"HTTP/1.1 503 "), "{answer:?}");
     running.join();
 }

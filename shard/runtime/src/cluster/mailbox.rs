@@ -1,4 +1,4 @@
-//! Between a shard and whoever makes its connections with other nodes.
+//! Queues between a shard and the control plane's cluster tasks.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -9,96 +9,96 @@ use shard_engine::{Evacuation, MemberSet, PeerIncarnation};
 use shard_uring::{ProbeError, Waker};
 use wire_message::ShardId;
 
-use super::{Cluster, ClusterFigures, ClusterSettings, NodeStream};
-use crate::limits::CLUSTER_ORDERS;
-use crate::mailbox::Bell;
+use super::{Cluster, ClusterMetrics, ClusterSettings, NodeStream};
+use crate::limits::CLUSTER_COMMANDS;
+use crate::mailbox::Notifier;
 use crate::sleep_flag::SleepFlag;
 use crate::start_error::StartError;
 
-/// A connection with another node, both ends of which know who the other is.
+/// A mutually authenticated connection to another node.
 #[derive(Debug)]
 pub struct NodeConnection {
-    /// The other node.
+    /// The remote node and its incarnation.
     pub partner: PeerIncarnation,
-    /// Its shard.
+    /// The remote shard.
     pub shard: ShardId,
     /// The socket, in blocking mode.
     pub socket: OwnedFd,
-    /// What seals its bytes.
+    /// The connection's encryption state.
     pub stream: NodeStream,
 }
 
-/// What a shard is to do.
+/// A cluster command from the control plane to a shard.
 #[derive(Debug)]
-pub enum ClusterOrder {
-    /// Receive from this shard of another node, in place of the connection before. The shard of this node for
-    /// it is the other one's number modulo the number of shards here.
+pub enum ClusterCommand {
+    /// Use this inbound connection, replacing any previous one from the same remote shard. It must go to the local
+    /// shard whose number is the remote shard's modulo the local shard count.
     Accepted(Box<NodeConnection>),
-    /// Compare what is known of other nodes' interest with what they want.
+    /// Run anti-entropy on the interest of other nodes.
     Compare,
-    /// Send to this node, in place of the connection before.
+    /// Use this outbound connection, replacing any previous one to the same node.
     Connected(Box<NodeConnection>),
-    /// Wait for this node no longer: it is taken for dead.
+    /// The node is considered dead: stop waiting for it.
     Down(Peer),
-    /// Give the clients of this node away.
+    /// Start migrating this node's clients to other nodes.
     Evacuate(Arc<Evacuation>),
-    /// There is a node of this number, and a connection to it will be made.
+    /// Register a node to which a connection will be opened.
     Expect(Peer),
-    /// The node is gone for good.
+    /// The node has left permanently.
     Forget(Peer),
-    /// The node of this number was there before the start, and is away: what it wants is not known.
+    /// Register an unreachable node that was a member before this process started. Its interest is unknown.
     Recall(Peer),
-    /// These are the nodes by now.
-    Roster(Arc<MemberSet>),
-    /// Give no more clients away.
-    Stay,
+    /// Replace the member set.
+    Members(Arc<MemberSet>),
+    /// Stop the evacuation.
+    CancelEvacuation,
 }
 
-/// The end of whoever gives orders, for one shard.
+/// The control plane's end of one shard's cluster queues.
 #[derive(Debug)]
 pub struct ClusterPort {
-    orders: Producer<ClusterOrder>,
+    commands: Producer<ClusterCommand>,
     lost: Consumer<Peer>,
     sleeping: Arc<SleepFlag>,
     waker: Waker,
-    figures: Arc<ClusterFigures>,
+    metrics: Arc<ClusterMetrics>,
 }
 
-/// The ports of all shards in their order.
+/// The cluster ports of all shards.
 #[derive(Debug)]
 pub struct ClusterPorts {
-    /// One for each shard.
+    /// Indexed by shard.
     pub ports: Vec<ClusterPort>,
-    /// Rings when a shard has lost a connection.
-    pub bell: Bell,
+    /// Signalled when a shard loses a connection.
+    pub notifier: Notifier,
 }
 
-/// The shard's end.
+/// The shard's end of its cluster queues.
 #[derive(Debug)]
-pub(crate) struct ClusterInlet {
-    orders: Consumer<ClusterOrder>,
+pub(crate) struct ClusterMailbox {
+    commands: Consumer<ClusterCommand>,
     lost: Producer<Peer>,
-    bell: Bell,
-    pub(crate) figures: Arc<ClusterFigures>,
+    notifier: Notifier,
+    pub(crate) metrics: Arc<ClusterMetrics>,
 }
 
-/// Makes the ends for all shards.
-pub(crate) struct ClusterMesh {
+/// Creates the cluster queues shard by shard, and collects the control plane's ends.
+pub(crate) struct ClusterPortsBuilder {
     settings: ClusterSettings,
     ports: ClusterPorts,
 }
 
-impl ClusterMesh {
+impl ClusterPortsBuilder {
     pub(crate) fn new(settings: ClusterSettings) -> Result<Self, StartError> {
-        let bell = Bell::new().map_err(|errno| ProbeError::Refused(errno.into()))?;
+        let notifier = Notifier::new().map_err(|errno| ProbeError::Refused(errno.into()))?;
         let ports = ClusterPorts {
             ports: Vec::new(),
-            bell,
+            notifier,
         };
         Ok(Self { settings, ports })
     }
 
-    /// What the next one of `shards` shards has of the cluster.
+    /// Adds a port for `shard` and returns its cluster state. Must be called in shard order.
     pub(crate) fn shard(
         &mut self,
         shard: ShardId,
@@ -106,10 +106,10 @@ impl ClusterMesh {
         sleeping: &Arc<SleepFlag>,
         waker: &Waker,
     ) -> Box<Cluster> {
-        let (port, inlet) = pair(&self.ports.bell, Arc::clone(sleeping), waker.clone());
+        let (port, mailbox) = pair(&self.ports.notifier, Arc::clone(sleeping), waker.clone());
         self.ports.ports.push(port);
         let shards = u16::try_from(shards).unwrap_or(u16::MAX);
-        Box::new(Cluster::new(self.settings, shard, shards, inlet))
+        Box::new(Cluster::new(self.settings, shard, shards, mailbox))
     }
 
     pub(crate) fn into_ports(self) -> ClusterPorts {
@@ -117,39 +117,43 @@ impl ClusterMesh {
     }
 }
 
-/// The two ends for a shard with this flag and waker.
-fn pair(bell: &Bell, sleeping: Arc<SleepFlag>, waker: Waker) -> (ClusterPort, ClusterInlet) {
-    let (to_shard, orders) = RingBuffer::new(CLUSTER_ORDERS);
-    let (lost, from_shard) = RingBuffer::new(CLUSTER_ORDERS);
-    let figures = Arc::<ClusterFigures>::default();
+/// Creates both ends of a shard's cluster queues.
+fn pair(
+    notifier: &Notifier,
+    sleeping: Arc<SleepFlag>,
+    waker: Waker,
+) -> (ClusterPort, ClusterMailbox) {
+    let (to_shard, commands) = RingBuffer::new(CLUSTER_COMMANDS);
+    let (lost, from_shard) = RingBuffer::new(CLUSTER_COMMANDS);
+    let metrics = Arc::<ClusterMetrics>::default();
     let port = ClusterPort {
-        orders: to_shard,
+        commands: to_shard,
         lost: from_shard,
         sleeping,
         waker,
-        figures: Arc::clone(&figures),
+        metrics: Arc::clone(&metrics),
     };
-    let inlet = ClusterInlet {
-        orders,
+    let mailbox = ClusterMailbox {
+        commands,
         lost,
-        bell: bell.clone(),
-        figures,
+        notifier: notifier.clone(),
+        metrics,
     };
-    (port, inlet)
+    (port, mailbox)
 }
 
 impl ClusterPort {
-    /// Gives an order.
+    /// Queues a command and wakes the shard.
     ///
     /// # Errors
     ///
-    /// Gives it back while too many wait, or once the shard has ended.
-    pub fn send(&mut self, order: ClusterOrder) -> Result<(), ClusterOrder> {
-        if self.orders.is_abandoned() {
-            return Err(order);
+    /// Returns the command if the queue is full or the shard has stopped.
+    pub fn send(&mut self, command: ClusterCommand) -> Result<(), ClusterCommand> {
+        if self.commands.is_abandoned() {
+            return Err(command);
         }
-        let sent = self.orders.push(order);
-        sent.map_err(|rtrb::PushError::Full(order)| order)?;
+        let sent = self.commands.push(command);
+        sent.map_err(|rtrb::PushError::Full(command)| command)?;
         if self.sleeping.take() {
             self.waker.wake();
         }
@@ -161,32 +165,32 @@ impl ClusterPort {
         self.lost.pop().ok()
     }
 
-    /// What the shard counts about its links.
+    /// The shard's link metrics.
     #[must_use]
-    pub fn figures(&self) -> Arc<ClusterFigures> {
-        Arc::clone(&self.figures)
+    pub fn metrics(&self) -> Arc<ClusterMetrics> {
+        Arc::clone(&self.metrics)
     }
 
     /// Whether the shard has ended.
     #[must_use]
     pub fn is_abandoned(&self) -> bool {
-        self.orders.is_abandoned()
+        self.commands.is_abandoned()
     }
 }
 
-impl ClusterInlet {
+impl ClusterMailbox {
     pub(crate) fn is_empty(&self) -> bool {
-        self.orders.is_empty()
+        self.commands.is_empty()
     }
 
-    pub(crate) fn receive(&mut self) -> Option<ClusterOrder> {
-        self.orders.pop().ok()
+    pub(crate) fn receive(&mut self) -> Option<ClusterCommand> {
+        self.commands.pop().ok()
     }
 
-    /// Says that there is no connection to a node any more. Each was made on an order, and there is room for as
-    /// many words as for orders.
-    pub(crate) fn say_lost(&mut self, peer: Peer) {
+    /// Reports that the connection to `peer` is lost. Each connection came from a command, and both queues have the
+    /// same capacity.
+    pub(crate) fn report_lost(&mut self, peer: Peer) {
         _ = self.lost.push(peer);
-        self.bell.ring();
+        self.notifier.notify();
     }
 }

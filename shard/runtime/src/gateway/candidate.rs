@@ -1,4 +1,4 @@
-//! A CONNECT that is authenticated while its peer keeps the connection that it has.
+//! A CONNECT that is authenticated while its peer keeps its current connection.
 
 use shard_engine::ConnectionKey;
 use wire_mqtt::{Frame, Packet, ReasonCode, Side, Version, frame};
@@ -9,7 +9,7 @@ use super::packets;
 pub(crate) struct Candidate {
     /// The engine's held connection; `None` once it is closed.
     pub(crate) connection: Option<ConnectionKey>,
-    /// What the engine has sent on it.
+    /// Bytes that the engine has sent on that connection.
     pub(crate) staged: Vec<u8>,
     connect: Vec<u8>,
     verdict: Option<ReasonCode>,
@@ -25,7 +25,8 @@ impl Candidate {
         }
     }
 
-    /// The verdict in the staged bytes, once. A connection that closes without one was put off.
+    /// Returns the authentication result from the staged bytes, at most once. A close without a result means "server
+    /// busy".
     pub(crate) fn take_verdict(&mut self) -> Option<ReasonCode> {
         let staged = core::mem::take(&mut self.staged);
         if self.verdict.is_some() {

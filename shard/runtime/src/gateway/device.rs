@@ -1,4 +1,4 @@
-//! A translator with the MQTT that waits for it.
+//! A translator and the MQTT packets staged for it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use wire_mqtt::{Frame, Packet, Side, Version, frame};
 
 use super::{GatewayTransport, PeerKey};
 
-/// Whose timer it is.
+/// The owner of a gateway timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
-    /// That of the [`PeerKey`] with these bits.
+    /// A datagram peer, by the bits of its [`PeerKey`].
     Peer(u64),
-    /// That of the stream whose [`ConnectionKey`] has these bits.
+    /// A stream, by the bits of its [`ConnectionKey`].
     Stream(u64),
 }
 
@@ -46,7 +46,7 @@ impl Device {
         }
     }
 
-    /// Appends MQTT bytes, with `packet_id` at its place. Returns whether they are the first.
+    /// Appends MQTT bytes and patches in `packet_id` at its offset. Returns whether nothing was staged before.
     #[inline(never)]
     pub(crate) fn stage(
         &mut self,
@@ -66,7 +66,7 @@ impl Device {
     }
 }
 
-/// The packets in what the engine has sent.
+/// Decodes the packets in the engine's output.
 pub(crate) fn packets(mut bytes: &[u8]) -> impl Iterator<Item = Packet<'_>> {
     let whole = core::iter::from_fn(move || {
         let Ok(Frame::Whole { size }) = frame(bytes, u32::MAX) else {
@@ -104,7 +104,8 @@ impl Stream {
         self.device.translator.is_congested()
     }
 
-    /// The share of MQTT bytes that counts as sent when `sent` bytes of the protocol are, and `left` are not.
+    /// Converts the progress of the translated bytes (`sent`, with `left` remaining) to a proportional number of MQTT
+    /// bytes.
     pub(crate) fn sent(&mut self, sent: u32, left: u32) -> u32 {
         let part = u64::from(self.unreported) * u64::from(sent);
         let part = part.checked_div(u64::from(sent) + u64::from(left));

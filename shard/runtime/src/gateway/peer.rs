@@ -1,7 +1,7 @@
-//! One address of a datagram listener.
+//! A remote address of a datagram listener.
 //!
-//! The kernel gives all datagrams of an address to one shard, its *origin*. The peer lives on the home
-//! shard of its client ID, to which the origin forwards them. Answers leave by the home shard's socket.
+//! The kernel delivers all datagrams from an address to one shard, its *origin*. The origin forwards them to the home
+//! shard of the client ID, which owns the peer and replies through its own socket.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use super::{Candidate, Device, GatewayTransport};
 use crate::limits::AMPLIFICATION_MAX;
 use crate::transport::TransportSettings;
 
-/// How often OpenSSL is asked whether a handshake flight must be sent again.
+/// How often OpenSSL is polled for handshake retransmissions.
 const HANDSHAKE_POLL: Duration = Duration::from_millis(250);
 
-/// Names a peer on one shard.
+/// Identifies a peer within a shard.
 pub(crate) type PeerKey = Key<Peer>;
 
 /// Where a datagram came from.
@@ -35,17 +35,17 @@ pub(crate) struct Sender {
 /// The network side of a peer.
 pub(crate) struct Remote {
     pub(crate) sender: Sender,
-    /// Those of the listener when the peer came.
+    /// The listener's settings when the peer was created.
     pub(crate) settings: Arc<TransportSettings>,
     /// On a DTLS listener, the session unless it is closed.
     pub(crate) dtls: Option<Box<DtlsSession>>,
-    /// Who DTLS has proved the client to be.
+    /// The client identity that DTLS has authenticated.
     pub(crate) identity: Option<Box<TransportInfo>>,
-    /// Bytes that may be sent; `usize::MAX` once the address is proven.
+    /// Bytes that the amplification limit still allows; `usize::MAX` once the address is validated.
     pub(crate) credit: usize,
 }
 
-/// An address with its translator and MQTT connection, as far as it has them.
+/// A remote address with its translator and MQTT connection, both optional.
 pub(crate) struct Peer {
     pub(crate) remote: Remote,
     pub(crate) device: Option<Device>,
@@ -54,10 +54,10 @@ pub(crate) struct Peer {
     pub(crate) handshake: Option<Box<Handshake>>,
     /// The engine has accepted the latest CONNECT.
     pub(crate) is_connected: bool,
-    /// The engine has closed or refused the connection, and the translator has not been told.
+    /// The engine has closed or refused the connection, and the translator has not been notified.
     pub(crate) is_closed: bool,
-    /// From when on it is idle while it is not connected.
-    pub(crate) heard: Instant,
+    /// Start of the idle timeout, which applies only while the peer is not connected.
+    pub(crate) idle_since: Instant,
     pub(crate) armed: Option<Instant>,
 }
 
@@ -67,11 +67,11 @@ pub(crate) struct Handshake {
     pub(crate) ends_at: Instant,
 }
 
-/// What shards tell each other about peers.
+/// An inter-shard message about a peer.
 pub(crate) enum PeerMessage {
-    /// A connection on its way to its home shard, with unconsumed MQTT. It has no peer if the
-    /// translator has ended it already.
-    Adopt(Handover, Option<Box<Peer>>, Vec<u8>),
+    /// Hands a connection and its unconsumed MQTT bytes over to the home shard. The peer is `None` if the translator
+    /// has already ended the connection.
+    Handover(Handover, Option<Box<Peer>>, Vec<u8>),
     /// A datagram from the origin.
     Datagram(Sender, Vec<u8>),
     /// To the origin: the peer has left the sending shard.
@@ -79,15 +79,15 @@ pub(crate) enum PeerMessage {
     /// To the origin: the peer is on the sending shard.
     Route(Sender),
     /// A datagram from a new address for the client with this ID.
-    Visit(Remote, String, Vec<u8>),
+    Rebind(Remote, String, Vec<u8>),
 }
 
 impl PeerMessage {
     pub(crate) const fn may_be_dropped(&self) -> bool {
         match self {
             Self::Datagram(..) => true,
-            Self::Visit(remote, ..) => remote.dtls.is_none(),
-            Self::Adopt(..) | Self::Forget(_) | Self::Route(_) => false,
+            Self::Rebind(remote, ..) => remote.dtls.is_none(),
+            Self::Handover(..) | Self::Forget(_) | Self::Route(_) => false,
         }
     }
 }
@@ -101,11 +101,11 @@ impl Sender {
 impl Remote {
     pub(crate) fn gateway(&self) -> &GatewayTransport {
         let gateway = self.settings.gateway.as_ref();
-        gateway.expect("only listeners of gateways have peers")
+        gateway.expect("only gateway listeners have peers")
     }
 
-    /// Credits the address with a datagram from it.
-    pub(crate) const fn earn(&mut self, bytes: usize) {
+    /// Raises the amplification credit for a received datagram.
+    pub(crate) const fn add_credit(&mut self, bytes: usize) {
         self.credit = self.credit.saturating_add(bytes * AMPLIFICATION_MAX);
     }
 
@@ -131,14 +131,14 @@ impl Peer {
             handshake: None,
             is_connected: false,
             is_closed: false,
-            heard: now,
+            idle_since: now,
             armed: None,
         })
     }
 
-    /// When it is dropped unless something happens.
+    /// The idle deadline, unless the peer is connected.
     pub(crate) fn expiry(&self) -> Option<Instant> {
-        (!self.is_connected).then(|| self.heard + self.remote.gateway().idle_timeout)
+        (!self.is_connected).then(|| self.idle_since + self.remote.gateway().idle_timeout)
     }
 
     pub(crate) fn is_handshaking(&self) -> bool {
@@ -154,12 +154,12 @@ impl Peer {
     pub(crate) fn next_timeout(&self, now: Instant) -> Option<Instant> {
         let (device, candidate) = (self.device.as_ref(), self.candidate.as_ref());
         let is_closed = self.is_closed || candidate.is_some_and(|it| it.connection.is_none());
-        let dues = [
+        let deadlines = [
             is_closed.then_some(now),
             self.expiry(),
             self.is_handshaking().then(|| now + HANDSHAKE_POLL),
             device.and_then(|device| device.translator.next_timeout()),
         ];
-        dues.into_iter().flatten().min()
+        deadlines.into_iter().flatten().min()
     }
 }

@@ -13,22 +13,22 @@ use crate::by_connection::ByConnection;
 
 /// Where the datagrams of an address go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
-    Here(PeerKey),
-    /// Only on the address's origin.
-    There(ShardId),
+pub(crate) enum PeerLocation {
+    Local(PeerKey),
+    /// To another shard. Only the address's origin has such an entry.
+    Forwarded(ShardId),
 }
 
 /// Datagram peers, and the timers of all translators.
 pub(crate) struct Gateways {
     pub(crate) peers: Slab<Box<Peer>, Peer>,
     /// By [`Sender::key`].
-    pub(crate) addresses: Map<(u16, SocketAddr), Place>,
+    pub(crate) addresses: Map<(u16, SocketAddr), PeerLocation>,
     pub(crate) by_connection: ByConnection<PeerKey>,
-    /// For each listener, the latest peers that were without an accepted connection, oldest first.
+    /// Per listener, the peers that most recently lacked an accepted connection, oldest first.
     pub(crate) pending: BTreeMap<ListenerId, VecDeque<PeerKey>>,
     pub(crate) timers: Timers,
-    pub(crate) waiting: Waiting,
+    pub(crate) send_queue: SendQueue,
     /// DTLS handshakes begun in this turn.
     pub(crate) hellos: usize,
     /// Empty between calls.
@@ -37,13 +37,13 @@ pub(crate) struct Gateways {
 
 /// Datagrams for which the driver had no room.
 #[derive(Debug, Default)]
-pub(crate) struct Waiting {
+pub(crate) struct SendQueue {
     pub(crate) datagrams: VecDeque<(Sender, Vec<u8>)>,
-    /// Their size with bookkeeping.
+    /// Their total size, including per-entry overhead.
     pub(crate) bytes: usize,
 }
 
-/// At most one entry for each peer or stream, which knows its entry's time.
+/// Deadlines, at most one per peer or stream. Each owner stores its deadline in its `armed` field.
 #[derive(Debug, Default)]
 pub(crate) struct Timers(BTreeSet<(Instant, Timer)>);
 
@@ -55,7 +55,7 @@ impl Default for Gateways {
             by_connection: ByConnection::default(),
             pending: BTreeMap::new(),
             timers: Timers::default(),
-            waiting: Waiting::default(),
+            send_queue: SendQueue::default(),
             hellos: 0,
             effects: Effects::default(),
         }
@@ -71,7 +71,7 @@ impl Gateways {
         self.timers.0.first().map(|(due, _)| *due)
     }
 
-    /// Keeps MQTT for the translator of a connection. Returns whether it is the first.
+    /// Stages MQTT bytes for a connection's translator. Returns whether nothing was staged before.
     #[inline(never)]
     pub(crate) fn stage(
         &mut self,
@@ -92,8 +92,8 @@ impl Gateways {
         device.is_some_and(|device| device.stage(bytes, packet_id, spare))
     }
 
-    /// Notes that the engine has closed a connection. The translator is told by its timer, because the
-    /// engine's outputs are being performed.
+    /// Records that the engine has closed a connection. This runs while engine outputs are being performed, so
+    /// notifying the translator is deferred to its timer.
     pub(crate) fn disconnect(&mut self, connection: ConnectionKey, now: Instant) {
         if let Some(key) = self.by_connection.remove(connection)
             && let Some(peer) = self.peers.get_mut(*key)
@@ -109,7 +109,7 @@ impl Gateways {
 }
 
 impl Timers {
-    /// Has a timer fire at `due` or, if it is armed for that already, earlier.
+    /// Arms a timer for `due`, unless it is already armed for an earlier time.
     pub(crate) fn arm(&mut self, timer: Timer, armed: &mut Option<Instant>, due: Option<Instant>) {
         if let Some(due) = due.filter(|due| armed.is_none_or(|armed| *due < armed)) {
             self.disarm(timer, armed);

@@ -5,70 +5,70 @@ use wire_message::Instant;
 use wire_mqtt::PacketId;
 
 use super::first_packet::FirstPacket;
-use super::lanes::Lanes;
-use super::outgoing::{NotListening, Outgoing};
-use super::{Guests, QuicListener};
+use super::multi_stream::MultiStream;
+use super::outgoing::{Outgoing, StreamStopped};
+use super::{GroupRef, QuicListener};
 
-/// What the runtime keeps of a QUIC client besides what it keeps of every connection.
+/// The QUIC-specific state of a connection.
 #[derive(Debug)]
 pub(crate) struct QuicClient {
-    /// The number of its listener among the shard's for QUIC.
+    /// The group number of its listener.
     pub(crate) listener: usize,
-    /// Keeps that one open.
-    _guest: Guests,
-    /// Its connection; none if that ended before what it had sent was taken.
+    /// Keeps the listener's sockets open.
+    _group_ref: GroupRef,
+    /// `None` if the connection was lost before its input was consumed.
     pub(crate) quic: Option<QuicKey>,
-    /// The first stream, once the client has opened it.
+    /// The control stream, which is the first one that the client opens.
     pub(crate) stream: Option<StreamId>,
-    /// Until the handshake is over, if the client speaks before.
+    /// Limits the reading of 0-RTT data until the handshake completes.
     pub(crate) early: Option<Box<FirstPacket>>,
     /// Why nothing more can be read.
-    pub(crate) ending: Option<Ending>,
-    /// MQTT for the client: for its first stream, or to be dealt out to several.
+    pub(crate) end_reason: Option<EndReason>,
+    /// MQTT output for the control stream, or for dispatch to several streams.
     pub(crate) outgoing: Outgoing,
     /// All streams, if the client has opened more than one.
-    pub(crate) lanes: Option<Box<Lanes>>,
+    pub(crate) multi_stream: Option<Box<MultiStream>>,
 }
 
-/// How a client's first stream ended.
+/// Why a client's control stream ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ending {
-    /// The client moved to an address that may not connect.
+pub(crate) enum EndReason {
+    /// The client migrated to a denied address.
     Denied,
-    /// The client has said all, and still listens.
+    /// The client finished sending and can still receive.
     Finished,
-    /// The client gave the stream up.
-    GivenUp,
+    /// The client reset or stopped the stream.
+    Aborted,
     /// The connection is gone.
     Lost,
 }
 
 impl QuicClient {
-    /// `is_early`: its handshake is not over.
+    /// Creates the state. `is_early` means that the handshake has not completed.
     pub(crate) fn new(listener: &QuicListener, quic: QuicKey, is_early: bool) -> Self {
         Self {
             listener: listener.number,
-            _guest: listener.guests.clone(),
+            _group_ref: listener.group_ref.clone(),
             quic: Some(quic),
             stream: None,
             early: is_early.then(Box::default),
-            ending: None,
+            end_reason: None,
             outgoing: Outgoing::default(),
-            lanes: None,
+            multi_stream: None,
         }
     }
 
-    /// Reads its first stream; of a client whose handshake is not over, its first packet only.
+    /// Reads from the control stream. Until the handshake completes, reads only the first packet.
     ///
     /// # Errors
     ///
-    /// As with [`Endpoint::read`].
+    /// Same as [`Endpoint::read`].
     pub(crate) fn read(
         &mut self,
         endpoint: &mut Endpoint,
         buffer: &mut [u8],
     ) -> Result<Taken, ReadError> {
-        let (Some(quic), Some(stream), None) = (self.quic, self.stream, self.ending) else {
+        let (Some(quic), Some(stream), None) = (self.quic, self.stream, self.end_reason) else {
             return Ok(Taken {
                 bytes: 0,
                 finished: false,
@@ -80,57 +80,59 @@ impl QuicClient {
         }
     }
 
-    /// Its streams, if packets of several are being taken.
-    pub(crate) fn divided(&mut self) -> Option<&mut Lanes> {
-        self.lanes.as_deref_mut().filter(|lanes| lanes.are_open())
+    /// The multi-stream state, if it is active.
+    pub(crate) fn active_streams(&mut self) -> Option<&mut MultiStream> {
+        self.multi_stream
+            .as_deref_mut()
+            .filter(|multi_stream| multi_stream.is_active())
     }
 
-    /// Writes what the streams take; returns how many bytes the engine can be told are sent. `recall` is as in
-    /// [`shard_streams::Streams::release`].
+    /// Writes as much as flow control allows, and returns the byte count to report to the engine as sent. For `recall`,
+    /// see [`shard_streams::Streams::release`].
     ///
     /// # Errors
     ///
-    /// The client does not listen to its first stream any more.
+    /// Fails if the client has stopped the control stream.
     pub(crate) fn write(
         &mut self,
         endpoint: &mut Endpoint,
         spare: &mut Vec<Vec<u8>>,
         now: Instant,
         recall: &mut dyn FnMut(PacketId) -> bool,
-    ) -> Result<usize, NotListening> {
+    ) -> Result<usize, StreamStopped> {
         let (Some(quic), Some(stream)) = (self.quic, self.stream) else {
             self.outgoing.clear(spare);
             return Ok(0);
         };
-        if let Some(lanes) = self.lanes.as_deref_mut()
-            && lanes.are_open()
+        if let Some(multi_stream) = self.multi_stream.as_deref_mut()
+            && multi_stream.is_active()
         {
-            lanes.deal(&mut self.outgoing, (&mut *endpoint, quic), spare, now);
-            return lanes.write((endpoint, quic), spare, now, recall);
+            multi_stream.dispatch(&mut self.outgoing, (&mut *endpoint, quic), spare, now);
+            return multi_stream.write((endpoint, quic), spare, now, recall);
         }
         self.outgoing.write(endpoint, (quic, stream), spare)
     }
 
-    /// Writes what is left, and says that nothing follows once that is all written.
+    /// Writes the remaining output, and finishes each stream that is fully written.
     ///
     /// # Errors
     ///
-    /// As with [`Self::write`].
-    pub(crate) fn say_all(
+    /// Same as [`Self::write`].
+    pub(crate) fn flush_and_finish(
         &mut self,
         endpoint: &mut Endpoint,
         spare: &mut Vec<Vec<u8>>,
         now: Instant,
-    ) -> Result<(), NotListening> {
-        // What was put aside stays in the session.
+    ) -> Result<(), StreamStopped> {
+        // Deliveries that are blocked on a stream stay in the session.
         self.write(endpoint, spare, now, &mut |_| false)?;
         let (Some(quic), Some(stream)) = (self.quic, self.stream) else {
             return Ok(());
         };
-        // To finish a second time does nothing.
-        if let Some(lanes) = self.divided() {
-            for written in lanes.written() {
-                endpoint.finish(quic, written);
+        // Finishing a stream is idempotent.
+        if let Some(multi_stream) = self.active_streams() {
+            for flushed in multi_stream.flushed() {
+                endpoint.finish(quic, flushed);
             }
         } else if self.outgoing.is_empty() {
             endpoint.finish(quic, stream);
@@ -138,8 +140,9 @@ impl QuicClient {
         Ok(())
     }
 
-    /// The client has all of a stream that was finished; whether that was the last.
-    pub(crate) fn has_all(&mut self, stream: StreamId) -> bool {
-        self.divided().is_none_or(|lanes| lanes.remove(stream))
+    /// Records that a finished stream was fully delivered. Returns whether it was the last one.
+    pub(crate) fn stream_delivered(&mut self, stream: StreamId) -> bool {
+        self.active_streams()
+            .is_none_or(|multi_stream| multi_stream.remove(stream))
     }
 }

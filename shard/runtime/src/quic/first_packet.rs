@@ -1,15 +1,15 @@
-//! What is taken from a client that speaks before its handshake is over.
+//! Restricts 0-RTT data to the first MQTT packet.
 
 use shard_quic::{Endpoint, QuicKey, ReadError, StreamId, Taken};
 use wire_mqtt::{Frame, frame};
 
-/// Longest fixed header of a packet, bytes.
+/// Maximum size of an MQTT fixed header.
 const HEADER_BYTES_MAX: usize = 5;
 
-/// How much of such a client's first packet was read, which is all that is read until its handshake is over.
+/// Read progress in a client's first packet. Nothing after it is read until the handshake completes.
 ///
-/// Somebody may have recorded what the client says, and play it while he holds the client back. So a CONNECT may count
-/// that nobody sent just now; a message may not.
+/// An attacker can record 0-RTT data and replay it while blocking the client. A replayed CONNECT is tolerated, but a
+/// replayed PUBLISH must have no effect.
 ///
 /// # Specification
 ///
@@ -21,11 +21,11 @@ pub(crate) struct FirstPacket {
 }
 
 impl FirstPacket {
-    /// Reads what there is of it.
+    /// Reads the available bytes of the packet.
     ///
     /// # Errors
     ///
-    /// As with [`Endpoint::read`].
+    /// Same as [`Endpoint::read`].
     pub(crate) fn read(
         &mut self,
         endpoint: &mut Endpoint,
@@ -41,9 +41,9 @@ impl FirstPacket {
             if wanted == 0 || read.finished {
                 return Ok(read);
             }
-            let room = &mut buffer[read.bytes..][..wanted];
-            let taken = endpoint.read(quic, stream, room)?;
-            self.note(&room[..taken.bytes]);
+            let target = &mut buffer[read.bytes..][..wanted];
+            let taken = endpoint.read(quic, stream, target)?;
+            self.advance(&target[..taken.bytes]);
             read.bytes += taken.bytes;
             read.finished = taken.finished;
             if taken.bytes < wanted {
@@ -52,7 +52,7 @@ impl FirstPacket {
         }
     }
 
-    /// Bytes of it that are to come for certain; none if it is whole, or can't be one.
+    /// A lower bound on the packet's missing bytes; 0 if it is complete or malformed.
     fn wanted(&self) -> usize {
         match frame(&self.header, u32::MAX) {
             Ok(Frame::More { wanted }) => (wanted as usize).saturating_sub(self.bytes),
@@ -60,7 +60,7 @@ impl FirstPacket {
         }
     }
 
-    fn note(&mut self, read: &[u8]) {
+    fn advance(&mut self, read: &[u8]) {
         let missing = HEADER_BYTES_MAX - self.header.len();
         self.header.extend(read.iter().take(missing));
         self.bytes += read.len();
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_behind_the_first_packet_is_wanted() {
+    fn reading_stops_after_the_first_packet() {
         for body in [0, 1, 127, 128, 20_000] {
             let mut packet = vec![0x10];
             let mut length = body;
@@ -86,7 +86,7 @@ mod tests {
                 let (mut first, mut read) = (FirstPacket::default(), 0);
                 while first.wanted() > 0 {
                     let next = read + first.wanted().min(at_once);
-                    first.note(&packet[read..next]);
+                    first.advance(&packet[read..next]);
                     read = next;
                 }
                 assert_eq!(read, packet.len(), "{body} bytes, {at_once} at once");
@@ -95,9 +95,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_packet_is_not_read_on() {
+    fn reading_stops_at_a_malformed_header() {
         let mut first = FirstPacket::default();
-        first.note(&[0, 0]);
+        first.advance(&[0, 0]);
         assert_eq!(first.wanted(), 0);
     }
 }

@@ -1,4 +1,4 @@
-//! What the shards' parts of a QUIC listener have in common.
+//! The group of per-shard sockets that forms a QUIC listener.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,78 +9,78 @@ use wire_message::ShardId;
 
 use super::{QuicListener, QuicListenerSettings};
 use crate::entropy;
-use crate::listening::{ListenAddress, Site, patiently};
+use crate::listening::{ListenAddress, OpenContext, retry_while_in_use};
 use crate::start_error::StartError;
 use crate::transport::{SharedTls, TransportSettings};
 
-/// The sockets of a listener on one address, with an endpoint on each shard, as the control side knows them. They
-/// stay as long as they have clients, because those have no sockets of their own.
+/// The control plane's handle to a listener's sockets and endpoints on one address. They stay open while any client
+/// uses them.
 #[derive(Clone, Debug)]
 pub(crate) struct QuicGroup {
-    /// By this all shards know it.
+    /// Identifies the group on all shards.
     pub(crate) number: usize,
-    guests: Guests,
+    group_ref: GroupRef,
 }
 
-/// Held by each client of a group, and by the group itself.
+/// A reference count, held by the group, by each shard's listener and by each client.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Guests(Arc<()>);
+pub(crate) struct GroupRef(Arc<()>);
 
 impl QuicGroup {
-    /// Opens a socket for each shard, and makes the endpoints behind them, in the shards' order.
+    /// Opens a socket and creates an endpoint for each shard, in shard order.
     pub(crate) fn open(
         settings: &QuicListenerSettings,
-        site: &Site<'_>,
+        context: &OpenContext<'_>,
     ) -> Result<(Self, SocketAddr, Vec<QuicListener>), StartError> {
         let address = settings.socket.address;
-        let tls = quic_tls(site.transport, address)?;
+        let tls = quic_tls(context.transport, address)?;
         let config = tls.config().ok_or(StartError::QuicTls(address))?;
         let seed = entropy::secret().map_err(|error| StartError::Thread(error.to_string()))?;
         let steering = steering(&seed);
-        let opened = patiently(|| settings.socket.open_group(site.shards, &steering));
-        let refused = |source| StartError::Listen {
+        let opened = retry_while_in_use(|| settings.socket.open_group(context.shards, &steering));
+        let listen_error = |source| StartError::Listen {
             address: ListenAddress::Internet(address),
             source,
         };
-        let (sockets, address) = opened.map_err(refused)?;
+        let (sockets, address) = opened.map_err(listen_error)?;
         let group = Self {
-            number: site.group,
-            guests: Guests::default(),
+            number: context.group,
+            group_ref: GroupRef::default(),
         };
         let parts = (0..=u8::MAX).map(ShardId).zip(sockets);
         let parts = parts.map(|(shard, socket)| {
             let identity = EndpointIdentity {
                 shard,
-                clock_start: site.clock.zero(),
+                clock_start: context.clock.zero(),
                 seed,
                 reset_secret: settings.reset_secret.0,
             };
-            let now = site.clock.now();
+            let now = context.clock.now();
             let endpoint = Endpoint::new(settings.endpoint.clone(), &identity, Some(config), now);
             let endpoint = endpoint.map_err(|_unsuitable| StartError::QuicTls(address))?;
-            let guests = group.guests.clone();
-            let transport = Arc::clone(site.transport);
-            let place = (site.id, group.number, socket);
+            let group_ref = group.group_ref.clone();
+            let transport = Arc::clone(context.transport);
+            let binding = (context.id, group.number, socket);
             Ok(QuicListener::new(
-                place,
+                binding,
                 endpoint,
                 transport,
                 Arc::clone(&tls),
-                guests,
+                group_ref,
             ))
         });
         let parts = parts.collect::<Result<_, StartError>>()?;
         Ok((group, address, parts))
     }
 
-    /// Whether no shard of so many has a client of it. With a group that accepts nobody this stays so.
+    /// Whether the group has no clients on any shard. Once it has stopped accepting, an empty group stays empty.
     pub(crate) fn is_empty(&self, shards: usize) -> bool {
-        let Guests(guests) = &self.guests;
-        Arc::strong_count(guests) <= shards + 1
+        let GroupRef(group_ref) = &self.group_ref;
+        Arc::strong_count(group_ref) <= shards + 1
     }
 }
 
-/// The TLS of a listener for QUIC on `address`, if it is one that QUIC can use.
+/// Returns the listener's TLS acceptor, or an error if it is missing or unsuitable for QUIC.
 pub(crate) fn quic_tls(
     transport: &TransportSettings,
     address: SocketAddr,

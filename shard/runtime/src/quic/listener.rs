@@ -1,4 +1,4 @@
-//! The part of a QUIC listener on one shard.
+//! One shard's socket and endpoint of a QUIC listener.
 
 use core::ops::{Index, IndexMut};
 use std::fmt;
@@ -13,30 +13,29 @@ use shard_uring::{DatagramKey, Datagrams, Driver};
 use tracing::warn;
 use wire_message::Instant;
 
-use super::{Guests, QuicListenerSettings};
+use super::{GroupRef, QuicListenerSettings};
 use crate::transport::{SharedTls, TransportSettings};
 
 /// Set in the first byte of handshake packets (RFC 8999 section 5.1).
 const LONG_HEADER: u8 = 0x80;
 
-/// The QUIC listeners of a shard by the numbers of their groups. One that is closed stays until its clients have
-/// gone.
+/// A shard's QUIC listeners, indexed by group number. A closed listener remains until it is drained.
 #[derive(Debug, Default)]
 pub(crate) struct QuicListeners(Vec<Option<Box<QuicListener>>>);
 
-/// One of them.
+/// A QUIC listener on one shard.
 pub(crate) struct QuicListener {
     pub(crate) id: ListenerId,
     pub(crate) number: usize,
     pub(crate) endpoint: Endpoint,
     pub(crate) transport: Arc<TransportSettings>,
-    /// What `endpoint` was given last.
+    /// The TLS configuration most recently passed to `endpoint`.
     tls: Arc<TlsAcceptor>,
-    pub(crate) guests: Guests,
+    pub(crate) group_ref: GroupRef,
     accepts: bool,
-    /// Before it accepts for the first time.
-    waiting: Option<OwnedFd>,
-    /// From then on.
+    /// The socket, until the listener first accepts.
+    unattached: Option<OwnedFd>,
+    /// The socket, once it is attached to the driver.
     pub(crate) socket: Option<DatagramKey>,
 }
 
@@ -71,20 +70,20 @@ impl QuicListeners {
     }
 }
 
-/// For those who have a client of it, without which it would not be there.
+/// For callers that hold a client of the listener, which guarantees that it exists.
 impl Index<usize> for QuicListeners {
     type Output = QuicListener;
 
     fn index(&self, number: usize) -> &QuicListener {
         let listener = self.0[number].as_deref();
-        listener.expect("a listener is there as long as it has clients")
+        listener.expect("a listener outlives its clients")
     }
 }
 
 impl IndexMut<usize> for QuicListeners {
     fn index_mut(&mut self, number: usize) -> &mut QuicListener {
         let listener = self.0[number].as_deref_mut();
-        listener.expect("a listener is there as long as it has clients")
+        listener.expect("a listener outlives its clients")
     }
 }
 
@@ -94,7 +93,7 @@ impl QuicListener {
         endpoint: Endpoint,
         transport: Arc<TransportSettings>,
         tls: Arc<TlsAcceptor>,
-        guests: Guests,
+        group_ref: GroupRef,
     ) -> Self {
         Self {
             id,
@@ -102,21 +101,21 @@ impl QuicListener {
             endpoint,
             transport,
             tls,
-            guests,
+            group_ref,
             accepts: false,
-            waiting: Some(socket),
+            unattached: Some(socket),
             socket: None,
         }
     }
 
-    /// Takes new clients from now on, or no more.
+    /// Starts or stops accepting new clients.
     ///
     /// # Errors
     ///
-    /// The kernel has no ring of buffers, and this shard no socket.
-    pub(crate) fn accept(&mut self, yes: bool, driver: &mut Driver) -> io::Result<()> {
-        self.accepts = yes;
-        if yes && let Some(socket) = self.waiting.take() {
+    /// Fails if the kernel provides no buffer ring. The listener then has no socket on this shard.
+    pub(crate) fn accept(&mut self, enabled: bool, driver: &mut Driver) -> io::Result<()> {
+        self.accepts = enabled;
+        if enabled && let Some(socket) = self.unattached.take() {
             self.socket = Some(driver.attach_datagrams(socket)?);
         }
         Ok(())
@@ -126,8 +125,8 @@ impl QuicListener {
         self.accepts
     }
 
-    /// Follows changed settings, for new clients.
-    pub(crate) fn follow(
+    /// Applies new settings to future connections.
+    pub(crate) fn reconfigure(
         &mut self,
         settings: &QuicListenerSettings,
         transport: &Arc<TransportSettings>,
@@ -137,24 +136,24 @@ impl QuicListener {
         };
         if let Some(config) = tls.config() {
             let endpoint = settings.endpoint.clone();
-            let retuned = self.endpoint.retune(endpoint, config);
-            self.warn(retuned.is_err());
+            let result = self.endpoint.retune(endpoint, config);
+            self.warn(result.is_err());
         }
         self.transport = Arc::clone(transport);
         self.tls = tls;
     }
 
-    /// Whether the certificates of a client are good. Those of one that came back with a ticket were verified when
-    /// it got that.
+    /// Verifies the certificate chain of a resumed session again, because TLS last did so when it issued the ticket.
+    /// Other clients always pass.
     pub(crate) fn trusts(&self, peer: &QuicPeer) -> bool {
-        let (Some(own), Some(others)) = (&peer.certificate, &peer.issuers_before) else {
+        let (Some(leaf), Some(others)) = (&peer.certificate, &peer.issuers_before) else {
             return true;
         };
         let others = others.iter().map(|other| &**other);
-        self.tls.check_again(own, others).is_ok()
+        self.tls.check_again(leaf, others).is_ok()
     }
 
-    /// Has new clients get the certificates that were read last.
+    /// Picks up reloaded certificates for future connections.
     pub(crate) fn renew_tls(&mut self) {
         let shared = self.transport.tls.as_ref();
         let Some(tls) = shared.and_then(|shared| shared.newer_than(&self.tls)) else {
@@ -176,16 +175,16 @@ impl QuicListener {
         }
     }
 
-    /// Gives the endpoint what has arrived. New clients are refused before their handshake unless the listener
-    /// `has_room` and their address may connect; returns whether one was refused for its address.
+    /// Passes datagrams to the endpoint. New clients are refused before the handshake unless the listener `has_room`
+    /// and their address is allowed. Returns whether a client was refused because of its address.
     pub(crate) fn receive(
         &mut self,
         datagrams: &Datagrams<'_>,
         has_room: bool,
         now: Instant,
-        told: &mut Vec<Output>,
+        outputs: &mut Vec<Output>,
     ) -> bool {
-        // Any of those that came together may be a client's first.
+        // Any datagram of the batch may be an Initial packet.
         let is_long = |datagram: &[u8]| {
             datagram
                 .first()
@@ -193,17 +192,17 @@ impl QuicListener {
         };
         let is_denied = datagrams.iter().any(is_long) && {
             let is_denied = self.transport.denies(datagrams.header.peer.ip());
-            let is_welcome = self.accepts && has_room && !is_denied;
-            self.endpoint.take_clients(is_welcome);
+            let is_allowed = self.accepts && has_room && !is_denied;
+            self.endpoint.take_clients(is_allowed);
             is_denied
         };
         let before = self.endpoint.counts().refused;
-        self.endpoint.handle_datagrams(datagrams, now, told);
+        self.endpoint.handle_datagrams(datagrams, now, outputs);
         is_denied && self.endpoint.counts().refused > before
     }
 }
 
-/// Keys stay out of logs.
+/// Omits key material.
 impl fmt::Debug for QuicListener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("QuicListener")

@@ -1,28 +1,27 @@
-//! MQTT on its way to a client's stream.
+//! The send buffer of a QUIC stream.
 
 use shard_quic::{Endpoint, QuicKey, StreamId, WriteError};
 
 use crate::limits::{SPARE_BUFFER_BYTES_MAX, SPARE_BUFFERS};
 
-/// Bytes that a stream has not taken.
+/// MQTT bytes that wait to be written to a stream.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
     bytes: Vec<u8>,
-    /// How many of them it has taken.
+    /// Length of the prefix that is already written.
     written: usize,
 }
 
-/// A client that takes nothing any more.
+/// The client has stopped the stream, or the stream is closed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct NotListening;
+pub(crate) struct StreamStopped;
 
 impl Outgoing {
     pub(crate) const fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    /// Appends bytes, in a buffer from `spare` if there is one; returns the place of the first for
-    /// [`Self::patch`].
+    /// Appends bytes, using a buffer from `spare` if it needs one. Returns their offset for [`Self::patch`].
     pub(crate) fn push(&mut self, bytes: &[u8], spare: &mut Vec<Vec<u8>>) -> usize {
         if self.bytes.capacity() == 0 {
             self.bytes = spare.pop().unwrap_or_default();
@@ -30,50 +29,50 @@ impl Outgoing {
             self.bytes.drain(..self.written);
             self.written = 0;
         }
-        let place = self.bytes.len();
+        let offset = self.bytes.len();
         self.bytes.extend_from_slice(bytes);
-        place
+        offset
     }
 
-    /// Overwrites two bytes at `place`.
-    pub(crate) fn patch(&mut self, place: usize, bytes: [u8; 2]) {
-        self.bytes[place..place + 2].copy_from_slice(&bytes);
+    /// Overwrites two bytes at `offset`.
+    pub(crate) fn patch(&mut self, offset: usize, bytes: [u8; 2]) {
+        self.bytes[offset..offset + 2].copy_from_slice(&bytes);
     }
 
-    /// What is there, if nothing of it has been written.
-    pub(crate) fn untouched(&mut self) -> &mut [u8] {
+    /// The buffered bytes. Panics if some are already written.
+    pub(crate) fn as_mut_slice(&mut self) -> &mut [u8] {
         assert!(
             self.written == 0,
-            "nothing is written before it is dealt out"
+            "output is dispatched before it is written"
         );
         &mut self.bytes
     }
 
-    /// Forgets everything, and gives its buffer back.
+    /// Discards the contents and recycles the buffer.
     pub(crate) fn clear(&mut self, spare: &mut Vec<Vec<u8>>) {
         self.written = 0;
         let mut buffer = core::mem::take(&mut self.bytes);
         buffer.clear();
-        keep_spare(spare, buffer);
+        recycle_buffer(spare, buffer);
     }
 
-    /// Bytes that are not written.
+    /// The number of unwritten bytes.
     pub(crate) fn left(&self) -> usize {
         self.bytes.len() - self.written
     }
 
-    /// Writes what the stream takes; returns how many bytes that were. All are written if [`Self::is_empty`]
-    /// says so then; the buffer is put into `spare`.
+    /// Writes as much as flow control allows and returns the byte count. Once everything is written, the buffer is
+    /// recycled and [`Self::is_empty`] is true.
     ///
     /// # Errors
     ///
-    /// The client does not listen any more. What was to be written is dropped.
+    /// Fails if the stream is stopped or closed. The remaining bytes are discarded.
     pub(crate) fn write(
         &mut self,
         endpoint: &mut Endpoint,
         (quic, stream): (QuicKey, StreamId),
         spare: &mut Vec<Vec<u8>>,
-    ) -> Result<usize, NotListening> {
+    ) -> Result<usize, StreamStopped> {
         let before = self.written;
         while self.written < self.bytes.len() {
             match endpoint.write(quic, stream, &self.bytes[self.written..]) {
@@ -81,7 +80,7 @@ impl Outgoing {
                 Err(WriteError::Full) => return Ok(self.written - before),
                 Err(WriteError::Closed | WriteError::Stopped(_)) => {
                     self.clear(spare);
-                    return Err(NotListening);
+                    return Err(StreamStopped);
                 }
             }
         }
@@ -91,10 +90,10 @@ impl Outgoing {
     }
 }
 
-/// Keeps an empty buffer for what is to be sent next, unless there are enough or it is large.
-pub(crate) fn keep_spare(spare: &mut Vec<Vec<u8>>, buffer: Vec<u8>) {
-    let is_wanted = 1..=SPARE_BUFFER_BYTES_MAX;
-    if spare.len() < SPARE_BUFFERS && is_wanted.contains(&buffer.capacity()) {
+/// Returns an empty buffer to the pool, unless the pool is full or the buffer is too large.
+pub(crate) fn recycle_buffer(spare: &mut Vec<Vec<u8>>, buffer: Vec<u8>) {
+    let poolable = 1..=SPARE_BUFFER_BYTES_MAX;
+    if spare.len() < SPARE_BUFFERS && poolable.contains(&buffer.capacity()) {
         spare.push(buffer);
     }
 }

@@ -1,4 +1,4 @@
-//! What a turn has to do with other nodes.
+//! The steps of a turn that drive cluster links.
 
 use shard_engine::{InboundLinkKey, RingMessage};
 use shard_uring::SocketKey;
@@ -7,106 +7,108 @@ use wire_message::ShardId;
 
 use super::Shard;
 use super::receive::node_tag;
-use crate::cluster::{ClusterOrder, Inlet, NodeConnection, Wire, Wiring};
+use crate::cluster::{ClusterCommand, InboundLink, LinkId, NodeConnection, SecureChannel};
 use crate::limits::{NODE_READS_PER_TURN_MAX, READ_BYTES};
 
 use cluster_link::Peer;
 
 impl Shard {
-    /// Takes what other nodes have sent, and tells the engine how far they are.
+    /// Handles cluster commands and input from other nodes, and reports link progress to the engine.
     pub(super) fn serve_nodes(&mut self) {
         if self.cluster.is_none() {
             return;
         }
-        self.take_cluster_orders();
+        self.poll_cluster_commands();
         self.receive_from_nodes();
-        self.report_nodes();
+        self.poll_outbound_links();
     }
 
-    /// Sends what the turn has for other nodes.
+    /// Sends pending frames and acknowledgements, and updates the link metrics.
     pub(super) fn flush_nodes(&mut self) {
         let Some(cluster) = &mut self.cluster else {
             return;
         };
-        let mut kept = 0;
-        for outlet in cluster.outlets.iter_mut().flatten() {
-            outlet.flush(&mut self.driver);
-            kept += outlet.link.bytes();
+        let mut unacknowledged = 0;
+        for outbound in cluster.outbound_links.iter_mut().flatten() {
+            outbound.flush(&mut self.driver);
+            unacknowledged += outbound.link.bytes();
         }
-        cluster.mailbox.figures.set_kept(kept);
+        cluster.mailbox.metrics.set_unacknowledged(unacknowledged);
         cluster
             .mailbox
-            .figures
+            .metrics
             .set_on_disk(self.engine.spooled_for_nodes());
         cluster
             .mailbox
-            .figures
+            .metrics
             .set_departing(self.engine.departing());
-        for inlet in &mut cluster.inlets {
-            inlet.answer(&self.engine, &mut self.driver);
+        for inbound in &mut cluster.inbound_links {
+            inbound.send_acks(&self.engine, &mut self.driver);
         }
     }
 
-    /// Takes an entry for another node.
+    /// Queues an entry for another node. Nodes are numbered after the local shards.
     #[cold]
     pub(super) fn push_to_node(&mut self, to: ShardId, entry: RingMessage) {
-        let place = to.index() - self.links.len() - 1;
+        let index = to.index() - self.rings.len() - 1;
         let Some(cluster) = &mut self.cluster else {
             return;
         };
-        if let Some(Some(outlet)) = cluster.outlets.get_mut(place) {
-            let (link, buffer) = (&mut outlet.link, &mut cluster.scratch);
+        if let Some(Some(outbound)) = cluster.outbound_links.get_mut(index) {
+            let (link, buffer) = (&mut outbound.link, &mut cluster.scratch);
             let placed = self
                 .engine
                 .push_to_node(link, entry, self.state.now, buffer);
-            cluster.mailbox.figures.count(placed);
+            cluster.mailbox.metrics.count(placed);
         }
     }
 
-    /// The socket of a link can be read, or is broken.
-    pub(super) fn node_readable(&mut self, wiring: Wiring, socket: SocketKey, ended: bool) {
+    /// Handles a readiness or failure event on a link's socket.
+    pub(super) fn node_readable(&mut self, link_id: LinkId, socket: SocketKey, ended: bool) {
         let cluster = self.cluster.as_mut();
-        let wire = cluster.and_then(|cluster| cluster.wire(wiring));
-        if let Some(wire) = wire.filter(|wire| wire.socket == socket) {
-            wire.readable(ended);
+        let channel = cluster.and_then(|cluster| cluster.channel(link_id));
+        if let Some(channel) = channel.filter(|channel| channel.socket == socket) {
+            channel.readable(ended);
         }
     }
 
-    fn take_cluster_orders(&mut self) {
-        while let Some(order) = self
+    fn poll_cluster_commands(&mut self) {
+        while let Some(command) = self
             .cluster
             .as_mut()
             .and_then(|cluster| cluster.mailbox.receive())
         {
-            match order {
-                ClusterOrder::Accepted(connection) => self.open_inlet(*connection),
-                ClusterOrder::Compare => {
+            match command {
+                ClusterCommand::Accepted(connection) => self.open_inbound(*connection),
+                ClusterCommand::Compare => {
                     self.engine.compare_interest(&mut self.state.out);
                     self.perform();
                 }
-                ClusterOrder::Connected(connection) => self.open_outlet(*connection),
-                ClusterOrder::Down(peer) => self.give_up_node(peer),
-                ClusterOrder::Evacuate(terms) => self.engine.evacuate(terms, self.state.now),
-                ClusterOrder::Expect(peer) => self.expect_node(peer),
-                ClusterOrder::Forget(peer) => {
+                ClusterCommand::Connected(connection) => self.open_outbound(*connection),
+                ClusterCommand::Down(peer) => self.give_up_node(peer),
+                ClusterCommand::Evacuate(evacuation) => {
+                    self.engine.evacuate(evacuation, self.state.now);
+                }
+                ClusterCommand::Expect(peer) => self.expect_node(peer),
+                ClusterCommand::Forget(peer) => {
                     self.give_up_node(peer);
                     self.engine.forget(peer);
                     let now = self.state.now;
                     if let Some(cluster) = &mut self.cluster {
-                        let link = &mut cluster.outlet(peer, now).0.link;
+                        let link = &mut cluster.outbound(peer, now).0.link;
                         self.engine.clear_outbound_link(link, now);
                     }
                 }
-                ClusterOrder::Recall(peer) => {
+                ClusterCommand::Recall(peer) => {
                     self.expect_node(peer);
                     self.engine.recall_node(peer);
                 }
-                ClusterOrder::Roster(roster) => {
+                ClusterCommand::Members(members) => {
                     let (now, out) = (self.state.now, &mut self.state.out);
-                    self.engine.set_members(roster, now, out);
+                    self.engine.set_members(members, now, out);
                     self.perform();
                 }
-                ClusterOrder::Stay => self.engine.stay(),
+                ClusterCommand::CancelEvacuation => self.engine.stay(),
             }
         }
     }
@@ -114,15 +116,19 @@ impl Shard {
     fn expect_node(&mut self, peer: Peer) {
         let now = self.state.now;
         let cluster = self.cluster.as_mut();
-        if cluster.is_some_and(|cluster| cluster.outlet(peer, now).1) {
+        if cluster.is_some_and(|cluster| cluster.outbound(peer, now).1) {
             self.engine.expect_node(peer);
         }
     }
 
-    /// Attaches the socket of a connection.
-    fn wire(&mut self, connection: NodeConnection, wiring: Wiring) -> Option<Wire> {
-        match self.driver.attach(connection.socket, node_tag(wiring)) {
-            Ok(socket) => Some(Wire::new(socket, connection.stream)),
+    /// Registers a connection's socket with the driver.
+    fn attach_channel(
+        &mut self,
+        connection: NodeConnection,
+        link_id: LinkId,
+    ) -> Option<SecureChannel> {
+        match self.driver.attach(connection.socket, node_tag(link_id)) {
+            Ok(socket) => Some(SecureChannel::new(socket, connection.stream)),
             Err(_full) => {
                 warn!(
                     code = "node_link_refused",
@@ -134,22 +140,22 @@ impl Shard {
         }
     }
 
-    fn open_outlet(&mut self, connection: NodeConnection) {
+    fn open_outbound(&mut self, connection: NodeConnection) {
         let partner = connection.partner;
         let peer = partner.peer;
         self.expect_node(peer);
-        self.close_outlet(peer);
-        let wire = self.wire(connection, Wiring::Outlet(peer));
+        self.close_outbound(peer);
+        let channel = self.attach_channel(connection, LinkId::Outbound(peer));
         let now = self.state.now;
         let Some(cluster) = &mut self.cluster else {
             return;
         };
-        let Some(wire) = wire else {
-            return cluster.mailbox.say_lost(peer);
+        let Some(channel) = channel else {
+            return cluster.mailbox.report_lost(peer);
         };
-        let place = usize::from(peer.0);
-        if let Some(Some(outlet)) = cluster.outlets.get_mut(place) {
-            outlet.connect(wire, &mut self.driver);
+        let index = usize::from(peer.0);
+        if let Some(Some(outbound)) = cluster.outbound_links.get_mut(index) {
+            outbound.connect(channel, &mut self.driver);
         }
         debug!(
             code = "node_link_open",
@@ -163,165 +169,178 @@ impl Shard {
         self.perform();
     }
 
-    fn open_inlet(&mut self, connection: NodeConnection) {
+    fn open_inbound(&mut self, connection: NodeConnection) {
         let partner = connection.partner;
         let key = InboundLinkKey {
             peer: partner.peer,
             shard: connection.shard,
         };
         self.expect_node(key.peer);
-        let Some(wire) = self.wire(connection, Wiring::Inlet(key)) else {
+        let Some(channel) = self.attach_channel(connection, LinkId::Inbound(key)) else {
             return;
         };
         let Some(cluster) = &mut self.cluster else {
             return;
         };
-        if cluster.inlet(key).is_none() {
-            cluster.inlets.push(Inlet::new(key, partner));
+        if cluster.inbound(key).is_none() {
+            cluster.inbound_links.push(InboundLink::new(key, partner));
         }
-        let former = cluster
-            .inlet(key)
-            .and_then(|inlet| inlet.connect(partner, wire));
-        if let Some(former) = former {
-            self.driver.close(former.socket);
+        let previous = cluster
+            .inbound(key)
+            .and_then(|inbound| inbound.connect(partner, channel));
+        if let Some(previous) = previous {
+            self.driver.close(previous.socket);
         }
     }
 
-    /// Closes the connection to a node; whether there was one.
-    fn close_outlet(&mut self, peer: Peer) -> bool {
+    /// Closes the outbound connection to a node. Returns whether it was open.
+    fn close_outbound(&mut self, peer: Peer) -> bool {
         let now = self.state.now;
         let Some(cluster) = &mut self.cluster else {
             return false;
         };
-        let wire = cluster.outlet(peer, now).0.disconnect(now);
-        if let Some(wire) = &wire {
-            self.driver.close(wire.socket);
+        let channel = cluster.outbound(peer, now).0.disconnect(now);
+        if let Some(channel) = &channel {
+            self.driver.close(channel.socket);
         }
-        wire.is_some()
+        channel.is_some()
     }
 
-    /// Nobody waits for a node any more. Its connections are closed, for they may hang.
+    /// Stops waiting for a node, and closes its connections because they may hang.
     fn give_up_node(&mut self, peer: Peer) {
         self.expect_node(peer);
-        let was_open = self.close_outlet(peer);
+        let was_open = self.close_outbound(peer);
         let now = self.state.now;
         let Some(cluster) = &mut self.cluster else {
             return;
         };
         self.engine
-            .give_up_node(&mut cluster.outlet(peer, now).0.link, now);
+            .give_up_node(&mut cluster.outbound(peer, now).0.link, now);
         if was_open {
-            cluster.mailbox.say_lost(peer);
+            cluster.mailbox.report_lost(peer);
         }
-        let inlets = cluster.inlets.iter_mut();
-        for inlet in inlets.filter(|inlet| inlet.key.peer == peer) {
-            if let Some(wire) = inlet.disconnect() {
-                self.driver.close(wire.socket);
+        let inbound_links = cluster.inbound_links.iter_mut();
+        for inbound in inbound_links.filter(|inbound| inbound.key.peer == peer) {
+            if let Some(channel) = inbound.disconnect() {
+                self.driver.close(channel.socket);
             }
         }
     }
 
     fn receive_from_nodes(&mut self) {
-        let places = self
+        let count = self
             .cluster
             .as_ref()
-            .map_or(0, |cluster| cluster.outlets.len());
-        for place in 0..places {
-            self.receive_from_outlet(place);
+            .map_or(0, |cluster| cluster.outbound_links.len());
+        for index in 0..count {
+            self.receive_acks(index);
         }
-        let places = self
+        let count = self
             .cluster
             .as_ref()
-            .map_or(0, |cluster| cluster.inlets.len());
-        for place in 0..places {
-            // One after the other: what is in the buffer is still near.
+            .map_or(0, |cluster| cluster.inbound_links.len());
+        for index in 0..count {
+            // Read repeatedly while the buffer is in the CPU cache.
             let mut reads = 0;
-            while reads < NODE_READS_PER_TURN_MAX && self.receive_from_inlet(place) {
+            while reads < NODE_READS_PER_TURN_MAX && self.receive_frames(index) {
                 reads += 1;
             }
             self.state.unfinished |= reads == NODE_READS_PER_TURN_MAX;
         }
     }
 
-    /// Takes what a node says about what it was sent.
-    fn receive_from_outlet(&mut self, place: usize) {
+    /// Reads acknowledgements from an outbound link.
+    fn receive_acks(&mut self, index: usize) {
         let Some(cluster) = &mut self.cluster else {
             return;
         };
-        let Some(Some(outlet)) = cluster.outlets.get_mut(place) else {
+        let Some(Some(outbound)) = cluster.outbound_links.get_mut(index) else {
             return;
         };
-        let Some(wire) = outlet.wire.as_mut().filter(|wire| wire.is_readable()) else {
+        let Some(channel) = outbound
+            .channel
+            .as_mut()
+            .filter(|channel| channel.is_readable())
+        else {
             return;
         };
-        let (link, mut is_sound) = (&mut outlet.link, true);
-        let take = |bytes: &[u8]| is_sound = is_sound && link.handle_bytes(bytes).is_ok();
-        let received = wire.receive(&mut self.driver, &mut self.state.buffer[..READ_BYTES], take);
-        self.state.unfinished |= wire.is_readable();
-        if received.is_err() || !is_sound {
-            let peer = Peer(u8::try_from(place).unwrap_or(u8::MAX));
+        let (link, mut is_valid) = (&mut outbound.link, true);
+        let consume = |bytes: &[u8]| is_valid = is_valid && link.handle_bytes(bytes).is_ok();
+        let received = channel.receive(
+            &mut self.driver,
+            &mut self.state.buffer[..READ_BYTES],
+            consume,
+        );
+        self.state.unfinished |= channel.is_readable();
+        if received.is_err() || !is_valid {
+            let peer = Peer(u8::try_from(index).unwrap_or(u8::MAX));
             debug!(
                 code = "node_link_lost",
                 shard = self.id.0,
-                node = place,
+                node = index,
                 "Link to a node is lost"
             );
-            self.close_outlet(peer);
+            self.close_outbound(peer);
             if let Some(cluster) = &mut self.cluster {
-                cluster.mailbox.say_lost(peer);
+                cluster.mailbox.report_lost(peer);
             }
         }
     }
 
-    /// Takes messages and interest of a node; whether there may be more.
-    fn receive_from_inlet(&mut self, place: usize) -> bool {
+    /// Reads messages and interest updates from an inbound link. Returns whether more may be available.
+    fn receive_frames(&mut self, index: usize) -> bool {
         let Some(cluster) = &mut self.cluster else {
             return false;
         };
-        let Some(inlet) = cluster.inlets.get_mut(place) else {
+        let Some(inbound) = cluster.inbound_links.get_mut(index) else {
             return false;
         };
-        let Some(mut wire) = inlet.wire.take_if(|wire| wire.is_readable()) else {
+        let Some(mut channel) = inbound.channel.take_if(|channel| channel.is_readable()) else {
             return false;
         };
-        let (figures, now) = (&cluster.mailbox.figures, self.state.now);
-        let (engine, out, mut taken) = (&mut self.engine, &mut self.state.out, Ok(()));
-        let received = wire.receive(
+        let (metrics, now) = (&cluster.mailbox.metrics, self.state.now);
+        let (engine, out, mut handled) = (&mut self.engine, &mut self.state.out, Ok(()));
+        let received = channel.receive(
             &mut self.driver,
             &mut self.state.buffer[..READ_BYTES],
             |bytes| {
-                if taken.is_ok() {
-                    taken = inlet.take(bytes, engine, figures, now, out);
+                if handled.is_ok() {
+                    handled = inbound.handle_bytes(bytes, engine, metrics, now, out);
                 }
             },
         );
-        let is_readable = wire.is_readable();
-        inlet.wire = Some(wire);
-        if let Err(error) = &taken {
+        let is_readable = channel.is_readable();
+        inbound.channel = Some(channel);
+        if let Err(error) = &handled {
             warn!(code = "node_senseless", shard = self.id.0, %error, "A node sent invalid data");
         }
-        if (received.is_err() || taken.is_err())
-            && let Some(wire) = inlet.disconnect()
+        if (received.is_err() || handled.is_err())
+            && let Some(channel) = inbound.disconnect()
         {
-            self.driver.close(wire.socket);
+            self.driver.close(channel.socket);
         }
         self.perform();
         is_readable
     }
 
-    /// Has the engine look after the link to each node.
-    fn report_nodes(&mut self) {
-        let places = self
+    /// Lets the engine process the state of each outbound link.
+    fn poll_outbound_links(&mut self) {
+        let count = self
             .cluster
             .as_ref()
-            .map_or(0, |cluster| cluster.outlets.len());
-        for place in 0..places {
-            let outlets = self.cluster.as_mut().map(|cluster| &mut cluster.outlets);
-            let Some(Some(outlet)) = outlets.and_then(|outlets| outlets.get_mut(place)) else {
+            .map_or(0, |cluster| cluster.outbound_links.len());
+        for index in 0..count {
+            let outbound_links = self
+                .cluster
+                .as_mut()
+                .map(|cluster| &mut cluster.outbound_links);
+            let Some(Some(outbound)) =
+                outbound_links.and_then(|outbound_links| outbound_links.get_mut(index))
+            else {
                 continue;
             };
             let (now, out) = (self.state.now, &mut self.state.out);
-            self.engine.serve_node(&mut outlet.link, now, out);
+            self.engine.serve_node(&mut outbound.link, now, out);
             self.perform();
         }
     }

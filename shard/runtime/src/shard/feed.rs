@@ -1,4 +1,4 @@
-//! From sockets into the engine, one share per connection and turn.
+//! Reads sockets and feeds the bytes to the engine, with one read per connection and turn.
 
 use shard_engine::{ConnectionKey, Input, Next, Received};
 use shard_uring::{ReceiveError, SocketKey};
@@ -8,21 +8,21 @@ use super::Shard;
 use crate::connections::Io;
 use crate::unread::Unread;
 
-/// Where received MQTT bytes are.
+/// The location of newly received MQTT bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Source {
-    /// Nowhere: there are only those that were kept.
-    Kept,
-    /// Came through the connection's layers.
+    /// There are no new bytes, only the connection's unconsumed ones.
+    Buffered,
+    /// In the scratch buffer that the transport layers write to.
     Layers,
-    /// The first so many of the read buffer.
+    /// In a prefix of the read buffer, of this length.
     Socket(usize),
 }
 
 impl Source {
     pub(super) fn bytes<'a>(self, buffer: &'a [u8], plain: &'a [u8]) -> &'a [u8] {
         match self {
-            Self::Kept => &[],
+            Self::Buffered => &[],
             Self::Layers => plain,
             Self::Socket(bytes) => &buffer[..bytes],
         }
@@ -30,27 +30,27 @@ impl Source {
 }
 
 impl Shard {
-    /// Serves every connection that is ready once. What they leave is served in the next turn.
+    /// Serves each ready connection once. Remaining input waits for the next turn.
     pub(super) fn serve_ready(&mut self) {
         let mut serving = core::mem::take(&mut self.state.serving);
         core::mem::swap(&mut serving, &mut self.state.ready);
         for connection in serving.drain(..) {
             self.serve(connection);
-            self.take_sent_early();
+            self.poll_early_sends();
         }
         self.state.serving = serving;
-        self.let_newcomers_in();
+        self.serve_pending();
     }
 
-    /// Takes what a connection has, and watches it for more.
+    /// Reads from a connection and watches its socket for more input.
     pub(super) fn serve(&mut self, connection: ConnectionKey) {
-        self.take_from(connection);
+        self.read_connection(connection);
         if let Some(io) = self.state.connections.get_mut(connection) {
             self.driver.watch(io.socket);
         }
     }
 
-    fn take_from(&mut self, connection: ConnectionKey) {
+    fn read_connection(&mut self, connection: ConnectionKey) {
         let Some(io) = self.state.connections.get_mut(connection) else {
             return;
         };
@@ -59,8 +59,8 @@ impl Shard {
             return;
         }
         if io.refeed {
-            self.feed_unread(connection, Source::Kept);
-            // Received bytes stand behind the ones that the engine has not taken yet.
+            self.feed_unread(connection, Source::Buffered);
+            // Read more only after the engine has processed the buffered packets.
             let Some(io) = self.state.connections.get_mut(connection) else {
                 return;
             };
@@ -89,13 +89,13 @@ impl Shard {
             .receive(io.socket, &mut self.state.buffer[..limit])
         {
             Ok(bytes) => {
-                if let Some(whereabouts) = &mut self.whereabouts
-                    && whereabouts.wants_arrival()
+                if let Some(cpu_placement) = &mut self.cpu_placement
+                    && cpu_placement.needs_sample()
                 {
-                    whereabouts.note_arrival(self.driver.incoming_processor(io.socket));
+                    cpu_placement.record_sample(self.driver.incoming_processor(io.socket));
                 }
                 let drained = bytes < limit;
-                let is_large = io.is_at_large(&self.state.buffer[..bytes]);
+                let is_large = io.starts_with_large_packet(&self.state.buffer[..bytes]);
                 io.finished = io.ended && drained && !io.broken;
                 io.readable = io.ended || !drained;
                 if io.layered {
@@ -117,7 +117,7 @@ impl Shard {
         }
     }
 
-    /// Feeds bytes that came behind none that were kept, from where they are.
+    /// Feeds new bytes in place and buffers the unconsumed rest. The connection must have no buffered input.
     pub(super) fn feed_received(&mut self, connection: ConnectionKey, source: Source) {
         let state = &mut self.state;
         let received = source.bytes(&state.buffer, &state.scratch.plain);
@@ -126,14 +126,14 @@ impl Shard {
                 .received(connection, received, state.now, &mut state.out);
         if let Some(io) = state.connections.get_mut(connection) {
             let rest = &received[consumed..];
-            note(io, next);
+            apply_next(io, next);
             io.unread = (!rest.is_empty()).then(|| Box::new(Unread::new(rest, io.wanted as usize)));
         }
         self.perform();
-        self.come_back(connection);
+        self.requeue(connection);
     }
 
-    /// Feeds the bytes that were kept, with those of `source` behind them.
+    /// Appends `source` to the buffered input and feeds all of it.
     pub(super) fn feed_unread(&mut self, connection: ConnectionKey, source: Source) {
         let state = &mut self.state;
         let Some(io) = state.connections.get_mut(connection) else {
@@ -149,12 +149,12 @@ impl Shard {
                 .received(connection, unread.as_slice(), state.now, &mut state.out);
         unread.consume(consumed);
         io.unread = (!unread.is_empty()).then_some(unread);
-        note(io, next);
+        apply_next(io, next);
         self.perform();
-        self.come_back(connection);
+        self.requeue(connection);
     }
 
-    /// Keeps bytes for the engine that came with the connection.
+    /// Buffers the unconsumed bytes that arrived with a handover.
     pub(super) fn keep_unread(&mut self, connection: ConnectionKey, unread: Vec<u8>) {
         if let Some(io) = self.state.connections.get_mut(connection) {
             io.refeed = !unread.is_empty();
@@ -162,8 +162,8 @@ impl Shard {
         }
     }
 
-    /// Has the connection served again in the next turn if there may be more to take from it.
-    pub(super) fn come_back(&mut self, connection: ConnectionKey) {
+    /// Queues the connection for the next turn if it is not paused and may have more input.
+    pub(super) fn requeue(&mut self, connection: ConnectionKey) {
         if let Some(io) = self.state.connections.get_mut(connection)
             && !io.paused
             && (io.readable || io.refeed)
@@ -172,14 +172,14 @@ impl Shard {
         }
     }
 
-    /// Tells the engine that the transport is gone; `finished` if the peer still takes bytes.
+    /// Reports a closed transport to the engine. `finished` means a half-close: the peer can still receive.
     pub(super) fn transport_closed(&mut self, connection: ConnectionKey, finished: bool) {
         self.engine.handle_input(
             Input::Closed { connection },
             self.state.now,
             &mut self.state.out,
         );
-        // Its last outputs may still be for this connection, so perform them before it goes.
+        // The outputs may still address this connection, so perform them before removing it.
         self.perform();
         self.close_layers(connection);
         if let Some(io) = self.state.connections.remove(connection) {
@@ -190,7 +190,7 @@ impl Shard {
                 "Connection closed by the peer"
             );
             if io.socket == SocketKey::VOID {
-                self.leave_client(connection);
+                self.linger_client(connection);
             } else if finished {
                 self.linger(io.socket, true);
             } else {
@@ -200,14 +200,14 @@ impl Shard {
     }
 }
 
-/// Records what the engine said about a connection that it was fed from.
-fn note(io: &mut Io, next: Next) {
+/// Updates a connection's read state from the engine's response.
+fn apply_next(io: &mut Io, next: Next) {
     io.paused = false;
     io.refeed = false;
     io.wanted = 0;
     match next {
         Next::Again => io.refeed = true,
-        // The outputs take the connection away.
+        // An output will close the connection or hand it over.
         Next::Gone => {}
         Next::More { wanted } => io.wanted = u32::try_from(wanted).unwrap_or(u32::MAX),
         Next::Paused => io.paused = true,

@@ -33,7 +33,7 @@ impl Shard {
 
     /// Answers [`shard_engine::AdminQuery::Gateway`].
     #[inline(never)]
-    pub(super) fn inquire_translators(
+    pub(super) fn query_translators(
         &mut self,
         question: QuestionId,
         clients: &[Box<str>],
@@ -67,7 +67,7 @@ impl Shard {
         self.mailbox.send(Box::new(found));
     }
 
-    /// Has the engine take a translator's packets, behind those that it has not consumed.
+    /// Appends a translator's packets to the connection's unconsumed input, and queues the connection.
     fn pass_mqtt(&mut self, connection: ConnectionKey, packets: &[u8]) {
         if let Some(io) = self.state.connections.get_mut(connection)
             && !packets.is_empty()
@@ -76,15 +76,15 @@ impl Shard {
                 .get_or_insert_default()
                 .append(packets, usize::MAX);
             io.refeed = !io.paused;
-            self.come_back(connection);
+            self.requeue(connection);
         }
     }
 
-    fn count(&self, gateway: usize, counter: Counter, more: usize) {
-        self.mailbox.turns().count_gateway(gateway, counter, more);
+    fn count(&self, gateway: usize, counter: Counter, amount: usize) {
+        self.mailbox.turns().count_gateway(gateway, counter, amount);
     }
 
-    /// Counts what a translator has asked for, and keeps the buffers for the next call.
+    /// Increments the counters listed in `effects`, and keeps its buffers for the next call.
     fn recycle(&mut self, gateway: usize, mut effects: Effects) {
         for counter in &effects.counted {
             self.count(gateway, *counter, 1);

@@ -1,4 +1,4 @@
-//! Connections with layers between the socket and MQTT: their bytes in, their handshakes, their bytes out.
+//! Input, handshakes and output of connections that have transport layers.
 
 use shard_engine::{ConnectionKey, Input};
 use shard_uring::SocketKey;
@@ -10,35 +10,36 @@ use super::feed::Source;
 use super::{Shard, State};
 use crate::connections::Io;
 use crate::limits::{HELLOS_PER_TURN_MAX, HELLOS_WAITING_MAX};
-use crate::quic::keep_spare;
-use crate::transport::{Passed, Transport};
+use crate::quic::recycle_buffer;
+use crate::transport::{LayerOutcome, Transport};
 
 impl Shard {
-    /// Takes the first `bytes` of the read buffer through the connection's layers, and feeds what is MQTT.
+    /// Passes the first `bytes` of the read buffer through the layers, and feeds the resulting MQTT to the engine.
     pub(super) fn feed_layered(&mut self, connection: ConnectionKey, bytes: usize) {
         let state = &mut self.state;
         if let Some(transport) = state.transports.get_mut(connection) {
-            let passed = transport.receive(&mut state.buffer[..bytes], &mut state.scratch);
+            let outcome = transport.receive(&mut state.buffer[..bytes], &mut state.scratch);
             if transport.has_partial_record() {
                 self.engine.bytes_arrived(connection, state.now);
             }
-            self.passed(connection, passed);
+            self.handle_outcome(connection, outcome);
         }
     }
 
-    /// Has hellos answered that wait. A signature takes up to a millisecond, and those who are connected must not feel it, so
-    /// another thread does it; while that gets no time, this one answers as many as a turn has time for. An overloaded
-    /// shard has none answered; they wait, as long as there is time for their CONNECT.
+    /// Advances queued TLS handshakes.
+    ///
+    /// Signing takes up to a millisecond, so it runs on the worker thread. While the worker is starved, the shard runs
+    /// a limited number per turn itself. An overloaded shard starts none, and they wait up to their CONNECT timeout.
     pub(super) fn answer_hellos(&mut self) {
-        while let Some(answered) = self.handshakes.take(self.state.now) {
-            let (state, connection) = (&mut self.state, answered.connection);
+        while let Some(result) = self.handshakes.poll(self.state.now) {
+            let (state, connection) = (&mut self.state, result.connection);
             if let Some(io) = state.connections.get_mut(connection)
                 && let Some(transport) = state.transports.get_mut(connection)
             {
-                // The answer leaves with the next turn, which comes without a sleep.
+                // The next turn sends the response, so do not sleep before it.
                 (io.paused, state.unfinished) = (false, true);
-                let passed = transport.take_back(answered, &mut state.scratch);
-                self.passed(connection, passed);
+                let outcome = transport.restore_tls(result, &mut state.scratch);
+                self.handle_outcome(connection, outcome);
             }
         }
         if self.engine.is_overloaded() {
@@ -55,8 +56,8 @@ impl Shard {
             && let Some(connection) = self.next_hello()
         {
             let transport = self.state.transports.get_mut(connection);
-            if let Some(tls) = transport.and_then(Transport::lend_tls) {
-                self.handshakes.give(connection, tls, self.state.now);
+            if let Some(tls) = transport.and_then(Transport::take_tls) {
+                self.handshakes.submit(connection, tls, self.state.now);
             }
         }
         if self.hellos_due().is_none_or(|due| self.state.now < due) {
@@ -72,24 +73,24 @@ impl Shard {
                 && let Some(transport) = state.transports.get_mut(connection)
             {
                 io.paused = false;
-                let passed = transport.answer_hello(&mut state.scratch);
-                self.passed(connection, passed);
+                let outcome = transport.answer_hello(&mut state.scratch);
+                self.handle_outcome(connection, outcome);
             }
         }
     }
 
-    /// When this thread has to answer those who wait, because the other one gets no time; `None`: nobody waits.
+    /// When the shard must take over from a starved worker. `None` if no handshake is queued.
     pub(super) fn hellos_due(&self) -> Option<Instant> {
         let waits = !self.state.hellos.is_empty();
-        self.handshakes.patient_until().filter(|_| waits)
+        self.handshakes.fallback_deadline().filter(|_| waits)
     }
 
-    /// The next one in the order in which they came. Those who gave up waiting are not there any more.
+    /// Dequeues the oldest handshake, skipping closed connections.
     fn next_hello(&mut self) -> Option<ConnectionKey> {
         loop {
             let connection = self.state.hellos.pop_front()?;
             if let Some(transport) = self.state.transports.get_mut(connection) {
-                if transport.begins() {
+                if transport.is_first_step() {
                     self.mailbox.turns().count_handshake();
                 }
                 return Some(connection);
@@ -97,11 +98,13 @@ impl Shard {
         }
     }
 
-    /// Sends what the layers had to say, and feeds what came through them.
-    fn passed(&mut self, connection: ConnectionKey, passed: Passed) {
-        let source = match passed {
-            Passed::Opened(bytes) => Source::Socket(bytes),
-            Passed::On | Passed::HelloWaiting | Passed::Bare => Source::Layers,
+    /// Sends the layers' control output, and feeds the decoded bytes to the engine or the translator.
+    fn handle_outcome(&mut self, connection: ConnectionKey, outcome: LayerOutcome) {
+        let source = match outcome {
+            LayerOutcome::Decrypted(bytes) => Source::Socket(bytes),
+            LayerOutcome::Continue | LayerOutcome::HelloWaiting | LayerOutcome::Bare => {
+                Source::Layers
+            }
         };
         let state = &mut self.state;
         let (Some(io), Some(transport)) = (
@@ -113,35 +116,35 @@ impl Shard {
         if !state.scratch.wire.is_empty()
             && let Some(outbox) = self.driver.outbox(io.socket, 0)
         {
-            let answer = state.scratch.wire.len();
+            let control_bytes = state.scratch.wire.len();
             outbox.push_vec(&mut state.scratch.wire);
-            transport.answered(answer, self.driver.queued_bytes(io.socket));
+            transport.count_control_bytes(control_bytes, self.driver.queued_bytes(io.socket));
         }
         state.scratch.wire.clear();
-        if passed == Passed::HelloWaiting {
-            return self.wait_for_hello(connection);
+        if outcome == LayerOutcome::HelloWaiting {
+            return self.queue_hello(connection);
         }
         if transport.gateway.is_some() {
             return self.translate_received(connection, source);
         }
-        // Looked at again when the engine has taken what there is.
+        // Serve the connection again after the engine has consumed this input.
         io.readable |= transport.is_unfinished();
         let plain = source.bytes(&state.buffer, &state.scratch.plain);
-        let is_silent = plain.is_empty();
-        if transport.may_move() && !is_silent {
+        let is_empty = plain.is_empty();
+        if transport.may_hand_over() && !is_empty {
             if self.driver.queued_bytes(io.socket) > 0 {
-                // A connection can move to another shard with its first packet, but not while it sends.
+                // The first packet may trigger a handover, which is impossible while a send is pending.
                 let unread = io.unread.get_or_insert_default();
                 unread.append(plain, io.wanted as usize);
                 io.paused = true;
-                transport.keep_back();
+                transport.defer_input();
                 state.scratch.plain.clear();
                 return;
             }
-            self.introduce(connection);
+            self.report_transport_info(connection);
         }
-        if passed == Passed::Bare {
-            self.introduce(connection);
+        if outcome == LayerOutcome::Bare {
+            self.report_transport_info(connection);
             self.state.transports.remove(connection);
             if let Some(io) = self.state.connections.get_mut(connection) {
                 io.layered = false;
@@ -150,8 +153,8 @@ impl Shard {
         let Some(io) = self.state.connections.get_mut(connection) else {
             return;
         };
-        if is_silent {
-            self.come_back(connection);
+        if is_empty {
+            self.requeue(connection);
         } else if io.unread.is_some() {
             self.feed_unread(connection, source);
         } else {
@@ -160,8 +163,8 @@ impl Shard {
         self.state.scratch.plain.clear();
     }
 
-    /// Ends a connection whose layers are done with its peer.
-    pub(super) fn layers_over(&mut self, connection: ConnectionKey) {
+    /// Closes a connection whose transport has ended, failed or denied the client.
+    pub(super) fn end_layered(&mut self, connection: ConnectionKey) {
         let transport = self.state.transports.get_mut(connection);
         if transport.as_ref().is_some_and(|it| it.is_frame_too_large()) {
             let limit = "the listener's `websocket.max_frame_size`, or `mqtt.max_packet_size`";
@@ -176,12 +179,12 @@ impl Shard {
             );
             self.engine.count_denied();
         }
-        self.tell(Input::Closed { connection });
+        self.handle_input(Input::Closed { connection });
         self.close(connection, false);
     }
 
-    /// Puts the connection in line for its signature. It is not read meanwhile.
-    fn wait_for_hello(&mut self, connection: ConnectionKey) {
+    /// Queues the connection's handshake step and pauses reading.
+    fn queue_hello(&mut self, connection: ConnectionKey) {
         if self.state.hellos.len() >= HELLOS_WAITING_MAX {
             debug!(
                 code = "handshake_refused",
@@ -190,7 +193,7 @@ impl Shard {
                 "Handshake refused: too many are pending"
             );
             self.mailbox.turns().count_refused_handshake();
-            return self.layers_over(connection);
+            return self.end_layered(connection);
         }
         if let Some(io) = self.state.connections.get_mut(connection) {
             io.paused = true;
@@ -198,15 +201,15 @@ impl Shard {
         }
     }
 
-    /// Tells the engine who the client is, before its first packet.
-    pub(super) fn introduce(&mut self, connection: ConnectionKey) {
+    /// Passes the client's transport information to the engine, before its first packet.
+    pub(super) fn report_transport_info(&mut self, connection: ConnectionKey) {
         let transport = self.state.transports.get_mut(connection);
-        if let Some(introduction) = transport.and_then(Transport::take_introduction) {
-            self.engine.set_transport_info(connection, introduction);
+        if let Some(info) = transport.and_then(Transport::take_info) {
+            self.engine.set_transport_info(connection, info);
         }
     }
 
-    /// Goes on with a connection whose first packet waited for the layers' own bytes to leave.
+    /// Handles a send completion, and resumes input that was waiting for it. Returns the number of MQTT bytes sent.
     pub(super) fn layers_sent(
         &mut self,
         connection: ConnectionKey,
@@ -216,20 +219,20 @@ impl Shard {
         let Some(transport) = self.state.transports.get_mut(connection) else {
             return u32::try_from(bytes).unwrap_or(u32::MAX);
         };
-        let was_ignored = transport.is_ignored();
+        let was_backpressured = transport.is_backpressured();
         let sent = transport.sent(bytes, left);
-        let is_read_again = was_ignored && !transport.is_ignored();
+        let is_resumed = was_backpressured && !transport.is_backpressured();
         if left == 0 {
-            self.release(connection);
+            self.release_deferred(connection);
         }
-        if is_read_again {
-            self.come_back(connection);
+        if is_resumed {
+            self.requeue(connection);
         }
         sent
     }
 
-    /// Feeds the first packet of a connection, or a part of it, if it was kept back.
-    pub(super) fn release(&mut self, connection: ConnectionKey) {
+    /// Resumes a connection whose first MQTT bytes were deferred.
+    pub(super) fn release_deferred(&mut self, connection: ConnectionKey) {
         let is_new = |io: &&mut Io| io.layered && io.paused && io.unread.is_some();
         let waits = self
             .state
@@ -238,13 +241,13 @@ impl Shard {
             .as_ref()
             .is_some_and(is_new);
         let transport = self.state.transports.get_mut(connection);
-        if waits && transport.is_some_and(Transport::take_kept_back) {
-            self.introduce(connection);
+        if waits && transport.is_some_and(Transport::take_deferred) {
+            self.report_transport_info(connection);
             self.resume(connection);
         }
     }
 
-    /// Does what the layers of a connection have to do before it is read; true if it is not to be read now.
+    /// Runs the layers' pending work before a read. Returns `true` if the read must be skipped.
     pub(super) fn serve_layers(&mut self, connection: ConnectionKey) -> bool {
         let state = &mut self.state;
         let (Some(io), Some(transport)) = (
@@ -261,19 +264,19 @@ impl Shard {
         {
             return true;
         }
-        if transport.is_over() {
-            self.layers_over(connection);
+        if transport.has_ended() {
+            self.end_layered(connection);
             return true;
         }
-        if transport.unpack(&mut state.scratch) {
-            self.passed(connection, Passed::On);
+        if transport.resume_frames(&mut state.scratch) {
+            self.handle_outcome(connection, LayerOutcome::Continue);
             return true;
         }
-        // It comes back when some of that was sent, which does not happen to one that is broken.
-        transport.is_ignored() && !io.broken
+        // A send completion requeues the connection. A broken one gets none, so it must be read now.
+        transport.is_backpressured() && !io.broken
     }
 
-    /// Seals what the turn has for connections with layers.
+    /// Frames, encrypts and queues the staged output of all connections.
     pub(super) fn seal_staged(&mut self) {
         let mut staged = core::mem::take(&mut self.state.staged);
         for connection in staged.drain(..) {
@@ -289,13 +292,13 @@ impl Shard {
                 None => {}
             }
         }
-        // What the engine has said meanwhile leaves with the next turn.
+        // Output that was staged during this loop is sent in the next turn.
         staged.append(&mut self.state.staged);
         self.state.staged = staged;
     }
 
-    /// Hands what is staged to the socket. Returns whether the connection has a translator, whose input is
-    /// not part of that.
+    /// Moves staged output to the socket. Returns whether the connection has a translator, whose staged packets must be
+    /// flushed separately.
     #[inline]
     pub(super) fn seal(&mut self, connection: ConnectionKey) -> bool {
         let state = &mut self.state;
@@ -309,12 +312,12 @@ impl Shard {
             && let Some(outbox) = self.driver.outbox(io.socket, transport.staged_bytes())
         {
             let buffer = transport.seal(outbox, &mut state.scratch);
-            keep_spare(&mut state.spare, buffer);
+            recycle_buffer(&mut state.spare, buffer);
         }
         transport.gateway.is_some()
     }
 
-    /// Lets the layers of a connection say goodbye, behind all that the engine had to say.
+    /// Queues the remaining output, followed by the layers' close messages.
     pub(super) fn close_layers(&mut self, connection: ConnectionKey) {
         if self.seal(connection) {
             self.end_translated(connection);
@@ -326,12 +329,12 @@ impl Shard {
         ) else {
             return;
         };
-        let why = if state.leaving.is_some() {
+        let close_code = if state.stopping.is_some() {
             CloseCode::GOING_AWAY
         } else {
             CloseCode::NORMAL
         };
-        transport.close(why, &mut state.scratch);
+        transport.close(close_code, &mut state.scratch);
         if let Some(outbox) = self.driver.outbox(io.socket, 0) {
             outbox.push_vec(&mut state.scratch.wire);
         }

@@ -1,4 +1,4 @@
-//! Accepting, and following what the control side wants of the listeners.
+//! Accepts connections and applies listener commands.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
@@ -11,26 +11,26 @@ use tracing::{debug, error, warn};
 use wire_message::Instant;
 
 use super::Shard;
+use crate::listener_commands::{ListenerCommand, ListenerUpdate};
 use crate::listening::SocketSettings;
-use crate::orders::{Known, Order};
-use crate::quic::QuicOrder;
+use crate::quic::QuicCommand;
 use crate::transport::{Transport, TransportSettings};
 use crate::unix_socket::peer_process;
 
-/// Where clients of Unix sockets are.
-const HERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+/// The address reported for clients of Unix sockets.
+const UNIX_PEER_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// Time between two warnings of a shard about the limit on open files.
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
-/// The listeners of a shard: the engine's numbers on one side, the driver's keys on the other.
+/// A shard's listeners, with the mapping between the engine's IDs and the driver's keys.
 #[derive(Debug, Default)]
 pub(crate) struct Listening {
-    /// What the clients of each listener speak below MQTT.
+    /// Transport settings, indexed by listener ID.
     transports: Vec<Arc<TransportSettings>>,
     /// The socket of each listener, if it has one here.
     open: Vec<Option<ListenerKey>>,
-    /// Whose each socket is or was, in the order of the driver's keys.
+    /// The listener of each socket, including closed ones, indexed by the driver's key.
     owners: Vec<ListenerId>,
     /// The open sockets of datagram gateways.
     pub(super) datagrams: Vec<(ListenerId, DatagramKey)>,
@@ -39,7 +39,7 @@ pub(crate) struct Listening {
 }
 
 impl Listening {
-    /// Listeners that the engine knows, none of them open.
+    /// Creates an entry without a socket for each listener.
     pub(crate) fn new(transports: &[Arc<TransportSettings>]) -> Self {
         Self {
             transports: transports.to_vec(),
@@ -54,7 +54,7 @@ impl Listening {
         &self.transports[usize::from(listener.0)]
     }
 
-    /// Accepts from `socket` for a listener, and no more from the one that it had.
+    /// Starts accepting on `socket`, and closes the listener's previous socket.
     pub(crate) fn open(&mut self, listener: ListenerId, socket: OwnedFd, driver: &mut Driver) {
         let gateway = self.transport(listener).gateway.as_ref();
         if gateway.is_some_and(|gateway| gateway.is_datagram) {
@@ -68,10 +68,14 @@ impl Listening {
             return;
         }
         let key = driver.listen_on(socket);
-        debug_assert_eq!(key.index(), self.owners.len(), "the driver numbers sockets");
+        debug_assert_eq!(
+            key.index(),
+            self.owners.len(),
+            "listener keys are sequential"
+        );
         self.owners.push(listener);
-        if let Some(former) = self.open[usize::from(listener.0)].replace(key) {
-            driver.close_listener(former);
+        if let Some(previous) = self.open[usize::from(listener.0)].replace(key) {
+            driver.close_listener(previous);
         }
     }
 
@@ -84,9 +88,9 @@ impl Listening {
         }
     }
 
-    fn learn(&mut self, listener: ListenerId, transport: Arc<TransportSettings>) {
-        if let Some(known) = self.transports.get_mut(usize::from(listener.0)) {
-            *known = transport;
+    fn set_transport(&mut self, listener: ListenerId, transport: Arc<TransportSettings>) {
+        if let Some(current) = self.transports.get_mut(usize::from(listener.0)) {
+            *current = transport;
         } else {
             self.transports.push(transport);
             self.open.push(None);
@@ -96,16 +100,16 @@ impl Listening {
 
 impl Shard {
     pub(super) fn accept(&mut self, listener: ListenerKey, socket: OwnedFd) {
-        if self.state.leaving.is_some() {
+        if self.state.stopping.is_some() {
             return;
         }
         self.state.accept_fails = false;
         let (peer, process) = match peer_address(&socket) {
             Ok(peer) => (peer, None),
             Err(error) if error.kind() == std::io::ErrorKind::Unsupported => {
-                (HERE, peer_process(&socket))
+                (UNIX_PEER_ADDRESS, peer_process(&socket))
             }
-            // Gone already, most likely.
+            // The peer has most likely disconnected already.
             Err(_) => return,
         };
         let listener = self.listening.owners[listener.index()];
@@ -123,7 +127,7 @@ impl Shard {
                     "Connections are refused: the limit on open files is reached"
                 );
             }
-            self.tell_refused(listener, peer, Refused::Connections);
+            self.report_refused(listener, peer, Refused::Connections);
             return;
         }
         let settings = Arc::clone(self.listening.transport(listener));
@@ -134,107 +138,112 @@ impl Shard {
             self.perform();
             return;
         }
-        // A refused one is closed by being dropped.
+        // Dropping the socket closes a refused connection.
         match self.engine.accepted(listener, peer, self.state.now) {
             Ok(connection) => {
                 debug!(code = "connection_accepted", shard = self.id.0, listener = listener.0, %peer, ?connection, "Connection accepted");
-                let introduction = process.map(|process| settings.introduce_process(process));
+                let info = process.map(|process| settings.process_info(process));
                 let mut transport = Transport::new(&settings, peer);
-                match (&mut transport, introduction) {
+                match (&mut transport, info) {
                     (_, None) => {}
-                    (Some(transport), Some(client)) => transport.begin(client),
+                    (Some(transport), Some(client)) => transport.set_info(client),
                     (None, Some(client)) => self.engine.set_transport_info(connection, client),
                 }
                 self.attach(connection, socket, transport);
-                self.line_up(connection, true);
+                self.queue_pending(connection, true);
             }
             Err(reason) => {
                 debug!(code = "connection_refused", shard = self.id.0, listener = listener.0, %peer, ?reason, "Connection refused");
-                self.tell_refused(listener, peer, reason);
+                self.report_refused(listener, peer, reason);
             }
         }
     }
 
-    /// Has operators told of a connection that the engine has refused.
-    pub(super) fn tell_refused(&mut self, listener: ListenerId, peer: SocketAddr, why: Refused) {
+    /// Reports a refused connection to operators.
+    pub(super) fn report_refused(
+        &mut self,
+        listener: ListenerId,
+        peer: SocketAddr,
+        reason: Refused,
+    ) {
         let state = &mut self.state;
         self.engine
-            .tell_refused(listener, peer, why, state.now, &mut state.out);
+            .tell_refused(listener, peer, reason, state.now, &mut state.out);
         self.perform();
     }
 
-    /// Does what the control side wants of the listeners.
-    pub(super) fn take_orders(&mut self) {
-        while let Some(order) = self.orders.receive() {
-            self.follow(*order);
-            self.orders.followed();
+    /// Applies and acknowledges all queued listener commands.
+    pub(super) fn poll_listener_commands(&mut self) {
+        while let Some(command) = self.commands.receive() {
+            self.apply_command(*command);
+            self.commands.acknowledge();
         }
     }
 
-    fn follow(&mut self, order: Order) {
-        for known in order.known {
-            self.tune(&known);
-            self.engine.listen(known.id, known.limits);
-            self.listening.learn(known.id, known.transport);
+    fn apply_command(&mut self, command: ListenerCommand) {
+        for update in command.updates {
+            self.reconfigure_socket(&update);
+            self.engine.listen(update.id, update.limits);
+            self.listening.set_transport(update.id, update.transport);
         }
-        for quic in order.quic {
-            self.follow_quic(quic);
+        for quic in command.quic {
+            self.apply_quic_command(quic);
         }
-        if self.state.leaving.is_some() {
-            // No socket is open any more, and none is to be.
+        if self.state.stopping.is_some() {
+            // Shutdown has closed the listening sockets, and none may be opened.
             return;
         }
-        for (listener, socket) in order.open {
+        for (listener, socket) in command.open {
             match socket {
                 Some(socket) => self.listening.open(listener, socket, &mut self.driver),
                 None => self.listening.close(listener, &mut self.driver),
             }
         }
-        for listener in order.close {
+        for listener in command.close {
             self.listening.close(listener, &mut self.driver);
             self.engine.stop_listening(listener, self.state.now);
         }
     }
 
-    fn follow_quic(&mut self, order: QuicOrder) {
-        match order {
-            QuicOrder::Accept(number, yes) => {
-                let yes = yes && self.state.leaving.is_none();
+    fn apply_quic_command(&mut self, command: QuicCommand) {
+        match command {
+            QuicCommand::Accept(number, enabled) => {
+                let enabled = enabled && self.state.stopping.is_none();
                 let listener = self.quic.get_mut(number);
-                let accepted = listener.map(|listener| listener.accept(yes, &mut self.driver));
+                let accepted = listener.map(|listener| listener.accept(enabled, &mut self.driver));
                 if let Some(Err(error)) = accepted {
                     error!(code = "quic_socket_missing", shard = self.id.0, %error, "Could not open the socket of a QUIC listener");
                 }
             }
-            QuicOrder::Forget(number) => {
-                let socket = self.quic.remove(number).and_then(|gone| gone.socket);
+            QuicCommand::Remove(number) => {
+                let socket = self.quic.remove(number).and_then(|removed| removed.socket);
                 if let Some(socket) = socket {
                     self.driver.close_datagrams(socket);
                 }
             }
-            QuicOrder::Learn(listener) => self.quic.insert(listener),
+            QuicCommand::Add(listener) => self.quic.insert(listener),
         }
     }
 
-    /// Has a listener that stays open follow changed options.
-    fn tune(&mut self, known: &Known) {
-        let open = self.listening.open.get(usize::from(known.id.0));
-        let tuned = match (open, &known.socket) {
+    /// Applies new options to a listener that stays open.
+    fn reconfigure_socket(&mut self, update: &ListenerUpdate) {
+        let open = self.listening.open.get(usize::from(update.id.0));
+        let result = match (open, &update.socket) {
             (Some(Some(key)), Some(SocketSettings::Internet(settings))) => {
                 self.driver.tune_listener(*key, settings)
             }
             (_, Some(SocketSettings::Quic(settings))) => {
-                // Where it was before it may be again.
+                // Include draining groups, because the listener may return to their address.
                 let listeners = self.quic.iter_mut();
-                for listener in listeners.filter(|listener| listener.id == known.id) {
-                    listener.follow(settings, &known.transport);
+                for listener in listeners.filter(|listener| listener.id == update.id) {
+                    listener.reconfigure(settings, &update.transport);
                 }
                 return;
             }
             _ => return,
         };
-        if let Err(error) = tuned {
-            warn!(code = "socket_options_refused", shard = self.id.0, listener = %known.limits.name, %error, "Could not change a \
+        if let Err(error) = result {
+            warn!(code = "socket_options_refused", shard = self.id.0, listener = %update.limits.name, %error, "Could not change a \
              listener's socket options; the previous ones stay in effect");
         }
     }

@@ -1,4 +1,4 @@
-//! How much a shard has to do, told from how long its turns take.
+//! Overload detection from the duration of turns.
 
 use tracing::{info, warn};
 
@@ -6,11 +6,11 @@ use super::Shard;
 use crate::limits::PAUSE_MIN;
 
 impl Shard {
-    /// Begins a turn. What the last one took is how long clients waited to be looked at, and the engine makes of it whether
-    /// the shard can take more of them.
+    /// Starts a turn and reports the previous one's duration, which is the queueing delay that clients saw. The engine
+    /// uses it to detect overload.
     pub(super) fn begin_turn(&mut self) {
         let now = self.clock.now();
-        let end = self.state.rested_from.take().unwrap_or(now);
+        let end = self.state.slept_at.take().unwrap_or(now);
         let (busy, idle) = (end.since(self.state.now), now.since(end));
         self.state.now = now;
         if busy + idle > PAUSE_MIN {
@@ -23,7 +23,7 @@ impl Shard {
             return;
         }
         let (shard, is_overloaded) = (self.id.0, self.engine.is_overloaded());
-        turns.note_overload(is_overloaded);
+        turns.set_overloaded(is_overloaded);
         if is_overloaded {
             let turn_ms = busy.as_millis();
             warn!(

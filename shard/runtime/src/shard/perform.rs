@@ -1,4 +1,4 @@
-//! Doing what the engine wants done.
+//! Performs the engine's outputs.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use wire_message::{Message, ShardId, append};
 
 use super::Shard;
 use crate::limits::{EARLY_SEND_BYTES, LARGE_SEND_BYTES};
-use crate::links::{Carried, Link, Transfer};
+use crate::rings::{PeerRings, RingItem, Transfer};
 use crate::unread::Unread;
 
 impl Shard {
@@ -42,14 +42,14 @@ impl Shard {
 
     fn perform_one(&mut self, action: Output) {
         match action {
-            Output::Answer { to, answer } => self.link(to).answer(answer),
-            Output::Ask(request, read) => self.port().ask(request, read),
+            Output::Answer { to, answer } => self.rings_to(to).reply(answer),
+            Output::Ask(request, read) => self.port().request_read(request, read),
             Output::Close {
                 connection,
                 goodbye,
             } => self.close(connection, goodbye),
-            Output::Control(output) => self.say(output),
-            Output::Durable { to, through } => self.link(to).durable(through),
+            Output::Control(output) => self.send_control(output),
+            Output::Durable { to, through } => self.rings_to(to).durable(through),
             Output::HandOver {
                 connection,
                 to,
@@ -74,12 +74,12 @@ impl Shard {
         }
     }
 
-    /// Puts an entry into the ring to a shard, or among what goes to another node.
+    /// Pushes an entry to a shard's ring or a node's outbound link.
     fn push(&mut self, to: ShardId, entry: RingMessage) {
         assert!(to != self.id, "a shard has no ring to itself");
-        let place = self.place_of(to);
-        match self.links.get_mut(place) {
-            Some(link) => link.push(Carried::Entry(entry)),
+        let index = self.ring_index(to);
+        match self.rings.get_mut(index) {
+            Some(rings) => rings.push(RingItem::Entry(entry)),
             None => self.push_to_node(to, entry),
         }
     }
@@ -100,13 +100,13 @@ impl Shard {
             return;
         };
         let packets = &self.state.out.bytes[range];
-        let place = outbox.push_with(|copied| {
-            let place = copied.len();
+        let index = outbox.push_with(|copied| {
+            let index = copied.len();
             append(copied, packets);
-            place
+            index
         });
         if let Some((at, id)) = packet_id {
-            outbox.patch(place + at, id);
+            outbox.patch(index + at, id);
         }
         if outbox.bytes() >= EARLY_SEND_BYTES {
             self.driver.flush_socket(io.socket);
@@ -139,7 +139,7 @@ impl Shard {
         self.queue(connection);
     }
 
-    /// Closes a connection behind all that was queued for it; `goodbye`: its client sends nothing more.
+    /// Closes a connection after its queued output. `goodbye` means that the client will send no more packets.
     pub(super) fn close(&mut self, connection: ConnectionKey, goodbye: bool) {
         self.close_layers(connection);
         if let Some(io) = self.state.connections.remove(connection) {
@@ -150,9 +150,9 @@ impl Shard {
                 "Connection closed by the broker"
             );
             if io.socket == SocketKey::VOID {
-                self.leave_client(connection);
+                self.linger_client(connection);
             } else {
-                // Layers have a goodbye of their own, which is still to come.
+                // With layers, the client's TLS or WebSocket close message is still to come.
                 self.linger(io.socket, io.finished || goodbye && !io.layered);
             }
         }
@@ -160,7 +160,7 @@ impl Shard {
 
     fn hand_over(&mut self, connection: ConnectionKey, to: ShardId, handover: Handover) {
         let Some(io) = self.state.connections.remove(connection) else {
-            return self.link(to).forgo_slot();
+            return self.rings_to(to).discard_slot();
         };
         if io.socket == SocketKey::VOID {
             return self.hand_over_client(connection, io, to, handover);
@@ -177,35 +177,34 @@ impl Shard {
                     transport,
                     unread,
                 });
-                self.link(to).push(Carried::Adopt(transfer));
+                self.rings_to(to).push(RingItem::Handover(transfer));
             }
-            // Nothing has been sent to a connection whose first packet has just arrived.
+            // Unexpected: no send is pending when the first packet is processed.
             Err(error) => {
                 error!(code = "handover_failed", %error, "Could not hand a connection over to another shard");
                 self.driver.close(io.socket);
-                self.link(to).forgo_slot();
-                // The listener counts it until its time for CONNECT is over.
+                self.rings_to(to).discard_slot();
+                // The connection stays in the listener's count until its CONNECT timeout.
                 self.engine.accept_handover(&handover, self.state.now);
             }
         }
     }
 
-    fn say(&mut self, output: Box<ControlOutput>) {
+    fn send_control(&mut self, output: Box<ControlOutput>) {
         if matches!(*output, ControlOutput::Stopped) {
-            self.engine_left();
+            self.engine_stopped();
         }
         self.mailbox.send(output);
     }
 
-    /// The link to another shard.
-    pub(super) fn link(&mut self, to: ShardId) -> &mut Link {
+    pub(super) fn rings_to(&mut self, to: ShardId) -> &mut PeerRings {
         assert!(to != self.id, "a shard has no ring to itself");
-        let place = self.place_of(to);
-        &mut self.links[place]
+        let index = self.ring_index(to);
+        &mut self.rings[index]
     }
 
-    /// Links stand in the order of their peers, without the shard itself.
-    fn place_of(&self, to: ShardId) -> usize {
+    /// The index in `rings`, which is sorted by peer and omits this shard.
+    fn ring_index(&self, to: ShardId) -> usize {
         to.index() - usize::from(to > self.id)
     }
 }

@@ -1,4 +1,4 @@
-//! QUIC in the turn: datagrams in, what endpoints tell, datagrams out.
+//! The steps of a turn that drive QUIC endpoints.
 
 use std::net::SocketAddr;
 
@@ -9,11 +9,13 @@ use tracing::debug;
 
 use super::Shard;
 use super::receive::Owner;
-use crate::limits::{ARRIVALS_PER_TURN_MAX, CROSSINGS_PER_TURN_MAX, HELLOS_PER_TURN_MAX};
-use crate::quic::{Crossing, Ending, QuicClient, code};
-use crate::turns::QuicFigures;
+use crate::limits::{
+    DATAGRAM_BATCHES_PER_TURN_MAX, HELLOS_PER_TURN_MAX, QUIC_MESSAGES_PER_TURN_MAX,
+};
+use crate::quic::{EndReason, QuicClient, QuicRingMessage, code};
+use crate::turns::QuicMetrics;
 
-/// Marks tags of clients, so that none is 0, which stands for a connection without one.
+/// Set in every client's tag, because tag 0 means that a connection has no owner.
 const CLIENT: u64 = 1 << 62;
 
 pub(super) fn client_tag(connection: ConnectionKey) -> u64 {
@@ -21,8 +23,8 @@ pub(super) fn client_tag(connection: ConnectionKey) -> u64 {
 }
 
 impl Shard {
-    /// Gives the endpoints what has arrived. New clients wait for the end of a turn.
-    pub(super) fn take_datagrams(&mut self) {
+    /// Passes received datagrams to the endpoints. Handshakes are deferred to the end of the turn.
+    pub(super) fn receive_quic_datagrams(&mut self) {
         for index in 0..self.quic.len() {
             let listener = self.quic.get_mut(index);
             let Some((socket, listener)) = listener.and_then(|it| Some((it.socket?, it))) else {
@@ -30,27 +32,27 @@ impl Shard {
             };
             listener.renew_tls();
             let has_room = self.engine.has_room(listener.id);
-            let (told, now) = (&mut self.state.told, self.state.now);
-            let (mut arrivals, mut denied) = (0, 0);
-            while arrivals < ARRIVALS_PER_TURN_MAX
+            let (outputs, now) = (&mut self.state.quic_outputs, self.state.now);
+            let (mut batches, mut denied) = (0, 0);
+            while batches < DATAGRAM_BATCHES_PER_TURN_MAX
                 && self.driver.take_datagrams(socket, 1, |datagrams| {
-                    denied += usize::from(listener.receive(&datagrams, has_room, now, told));
+                    denied += usize::from(listener.receive(&datagrams, has_room, now, outputs));
                 }) > 0
             {
-                arrivals += 1;
+                batches += 1;
             }
             for _ in 0..denied {
                 self.engine.count_denied();
             }
-            if arrivals > 0 {
-                self.follow_told(index);
-                self.count_quic();
+            if batches > 0 {
+                self.handle_quic_outputs(index);
+                self.update_quic_metrics();
             }
         }
     }
 
-    /// Answers new clients, few in a turn because each costs a signature. The answers leave with the next turn, which
-    /// comes without a sleep. An overloaded shard answers none, and refuses those that come later.
+    /// Starts a limited number of handshakes, because each costs a signature. The next turn follows without a sleep and
+    /// sends the responses. An overloaded shard starts none and refuses further clients.
     pub(super) fn answer_quic_hellos(&mut self) {
         if self.engine.is_overloaded() {
             return;
@@ -63,28 +65,28 @@ impl Shard {
                 continue;
             }
             for _ in 0..HELLOS_PER_TURN_MAX {
-                let told = &mut self.state.told;
-                listener.endpoint.answer_hello(self.state.now, told);
+                let outputs = &mut self.state.quic_outputs;
+                listener.endpoint.answer_hello(self.state.now, outputs);
             }
             self.state.unfinished = true;
-            self.follow_told(index);
-            self.count_quic();
+            self.handle_quic_outputs(index);
+            self.update_quic_metrics();
         }
     }
 
-    fn count_quic(&self) {
-        let mut figures = QuicFigures::default();
+    fn update_quic_metrics(&self) {
+        let mut metrics = QuicMetrics::default();
         for listener in self.quic.iter() {
             let counts = listener.endpoint.counts();
-            figures.handshakes += counts.accepted;
-            figures.handshakes_failed += counts.handshake_failures;
-            figures.handshakes_refused += counts.refused + counts.ignored;
-            figures.retries += counts.retried;
+            metrics.handshakes += counts.accepted;
+            metrics.handshakes_failed += counts.handshake_failures;
+            metrics.handshakes_refused += counts.refused + counts.ignored;
+            metrics.retries += counts.retried;
         }
-        self.mailbox.turns().note_quic(figures);
+        self.mailbox.turns().set_quic(metrics);
     }
 
-    /// Does what the endpoints have due.
+    /// Runs the endpoints' expired timers.
     pub(super) fn run_quic_timers(&mut self) {
         let now = self.state.now;
         for index in 0..self.quic.len() {
@@ -93,14 +95,13 @@ impl Shard {
                 && due <= now
             {
                 let endpoint = &mut listener.endpoint;
-                endpoint.handle_timeout(now, &mut self.state.told);
-                self.follow_told(index);
+                endpoint.handle_timeout(now, &mut self.state.quic_outputs);
+                self.handle_quic_outputs(index);
             }
         }
     }
 
-    /// Sends what the endpoints have to send. What finds no room stays there until sends complete, which wakes
-    /// the shard.
+    /// Sends the endpoints' datagrams until the driver is full. A send completion then wakes the shard for the rest.
     pub(super) fn send_datagrams(&mut self) {
         let now = self.state.now;
         for listener in self.quic.iter_mut() {
@@ -114,21 +115,21 @@ impl Shard {
         }
     }
 
-    /// Takes what another shard has for the connections of this one, or for those accepted here.
-    pub(super) fn take_crossings(&mut self, link: usize) {
-        for _ in 0..CROSSINGS_PER_TURN_MAX {
-            match self.links[link].crossings.into.pop() {
-                Ok(Crossing::Adopt(transfer)) => self.adopt_client(*transfer),
-                Ok(Crossing::Gateway(message)) => {
-                    self.take_peer_message(self.links[link].peer, *message);
+    /// Handles the messages in the QUIC ring from one shard.
+    pub(super) fn poll_quic_ring(&mut self, index: usize) {
+        for _ in 0..QUIC_MESSAGES_PER_TURN_MAX {
+            match self.rings[index].quic_rings.consumer.pop() {
+                Ok(QuicRingMessage::Handover(transfer)) => self.accept_quic_handover(*transfer),
+                Ok(QuicRingMessage::Gateway(message)) => {
+                    self.handle_peer_message(self.rings[index].peer, *message);
                 }
-                Ok(Crossing::Message(listener, message)) => {
-                    let from = self.links[link].peer;
-                    // Goodbyes may come later than the end of a listener.
-                    if let Some(known) = self.quic.get_mut(listener) {
-                        let told = &mut self.state.told;
-                        known.endpoint.handle_message(from, message, told);
-                        self.follow_told(listener);
+                Ok(QuicRingMessage::Endpoint(listener, message)) => {
+                    let from = self.rings[index].peer;
+                    // A message about a closed connection may arrive after its listener was removed.
+                    if let Some(target) = self.quic.get_mut(listener) {
+                        let outputs = &mut self.state.quic_outputs;
+                        target.endpoint.handle_message(from, message, outputs);
+                        self.handle_quic_outputs(listener);
                     }
                 }
                 Err(_empty) => return,
@@ -136,16 +137,16 @@ impl Shard {
         }
     }
 
-    /// Does what follows from what the endpoint of a listener told.
-    pub(super) fn follow_told(&mut self, listener: usize) {
-        let mut told = core::mem::take(&mut self.state.told);
-        for output in told.drain(..) {
-            self.follow_one(listener, output);
+    /// Handles the buffered outputs of a listener's endpoint.
+    pub(super) fn handle_quic_outputs(&mut self, listener: usize) {
+        let mut outputs = core::mem::take(&mut self.state.quic_outputs);
+        for output in outputs.drain(..) {
+            self.handle_quic_output(listener, output);
         }
-        self.state.told = told;
+        self.state.quic_outputs = outputs;
     }
 
-    fn follow_one(&mut self, listener: usize, output: Output) {
+    fn handle_quic_output(&mut self, listener: usize, output: Output) {
         match output {
             Output::Established {
                 connection,
@@ -192,7 +193,7 @@ impl Shard {
             } => {
                 let is_done = !matches!(output, Output::Writable { .. });
                 let done = is_done.then_some(stream);
-                self.stream_free(self.owner(listener, connection, tag), done);
+                self.stream_writable(self.owner(listener, connection, tag), done);
             }
             Output::Moved {
                 connection,
@@ -209,19 +210,19 @@ impl Shard {
                 reason,
             } => self.client_lost(self.owner(listener, connection, tag), reason),
             Output::Forward { shard, message } => {
-                let crossing = Crossing::Message(listener, message);
-                if !self.link(shard).cross(crossing) {
+                let forwarded = QuicRingMessage::Endpoint(listener, message);
+                if !self.rings_to(shard).push_quic(forwarded) {
                     self.mailbox.turns().count_dropped_datagram();
                 }
             }
         }
     }
 
-    /// A stream takes bytes again; or the client has all of it or wants no more, if it is `done`.
-    fn stream_free(&mut self, owner: Option<Owner>, done: Option<StreamId>) {
+    /// Resumes writing. `done` is a stream that was fully delivered or that the client has stopped.
+    fn stream_writable(&mut self, owner: Option<Owner>, done: Option<StreamId>) {
         match owner {
             Some(Owner::Connection(client)) => self.write_stream(client),
-            Some(Owner::Lingering(client)) => self.linger_on_stream(client, done),
+            Some(Owner::Lingering(client)) => self.poll_lingering_client(client, done),
             Some(Owner::Node(_)) | None => {}
         }
     }
@@ -230,20 +231,21 @@ impl Shard {
         match owner {
             Some(Owner::Connection(client)) => {
                 debug!(code = "quic_connection_lost", shard = self.id.0, connection = ?client, ?reason, "QUIC connection lost");
-                self.client_ended(client, Ending::Lost);
+                self.client_ended(client, EndReason::Lost);
             }
-            Some(Owner::Lingering(client)) => _ = self.state.leaving_clients.remove(client),
+            Some(Owner::Lingering(client)) => _ = self.state.lingering_clients.remove(client),
             Some(Owner::Node(_)) | None => {}
         }
     }
 
-    /// Whom an output is about: what was told in one breath carries the tag from before.
+    /// The owner of an output. Prefers the current tag, because an earlier output in the same batch may have changed
+    /// it.
     fn owner(&self, listener: usize, connection: QuicKey, tag: u64) -> Option<Owner> {
         let tag = self.quic[listener].endpoint.tag(connection).unwrap_or(tag);
         (tag != 0).then(|| Owner::of(tag))
     }
 
-    /// The client of a connection has another address, which must be one that may connect, too.
+    /// Handles a connection migration, and checks the new address against the access rules.
     pub(super) fn client_moved(
         &mut self,
         listener: usize,
@@ -251,14 +253,14 @@ impl Shard {
         peer: SocketAddr,
     ) {
         debug!(code = "client_moved", shard = self.id.0, ?connection, %peer, "Client migrated to another address");
-        self.tell(Input::Moved { connection, peer });
+        self.handle_input(Input::Moved { connection, peer });
         if self.quic[listener].transport.denies(peer.ip()) {
             self.engine.count_denied();
-            self.client_ended(connection, Ending::Denied);
+            self.client_ended(connection, EndReason::Denied);
         }
     }
 
-    /// What a client has said behind its first packet counts now.
+    /// Lifts the 0-RTT read limit after the handshake has completed.
     fn client_confirmed(&mut self, owner: Option<Owner>) {
         if let Some(Owner::Connection(connection)) = owner
             && let Some(client) = self.state.clients.get_mut(connection)
@@ -277,7 +279,7 @@ impl Shard {
         if !listener.accepts() {
             return listener.endpoint.close(quic, code::OVERLOADED, b"", now);
         }
-        // Rules may have changed since its first packet.
+        // The access rules may have changed during the handshake.
         let is_denied = listener.transport.denies(address.ip());
         if is_denied || !listener.trusts(peer) {
             debug!(code = "quic_client_denied", shard = self.id.0, listener = id.0, peer = %address, is_denied, "Client denied by its address or its certificate");
@@ -292,16 +294,16 @@ impl Shard {
                 listener.endpoint.retag(quic, client_tag(connection));
                 if let Some(certificate) = &peer.certificate {
                     let certificate = ClientCertificate::new(certificate);
-                    let introduction: TransportInfo = listener.transport.introduce(&certificate);
-                    self.engine.set_transport_info(connection, introduction);
+                    let info: TransportInfo = listener.transport.certificate_info(&certificate);
+                    self.engine.set_transport_info(connection, info);
                 }
                 let client = QuicClient::new(listener, quic, early);
-                self.house_client(connection, client);
+                self.attach_client(connection, client);
             }
             Err(reason) => {
                 debug!(code = "connection_refused", shard = self.id.0, listener = id.0, peer = %address, ?reason, "Connection refused");
                 listener.endpoint.close(quic, code::OVERLOADED, b"", now);
-                self.tell_refused(id, address, reason);
+                self.report_refused(id, address, reason);
             }
         }
     }

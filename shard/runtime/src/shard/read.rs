@@ -1,4 +1,4 @@
-//! How much to read from a socket, so that large packets are not copied from buffer to buffer.
+//! Chooses read sizes that avoid copying large packets between buffers.
 
 use wire_mqtt::{Frame, frame};
 
@@ -11,16 +11,16 @@ impl Io {
         if !self.expects_large() {
             return READ_BYTES;
         }
-        let kept = self.unread.as_ref().map(|unread| unread.as_slice().len());
-        // No more than completes a packet that was cut off, so that the next ones are used where they are read.
-        let missing = kept.map(|kept| (self.wanted as usize).saturating_sub(kept));
+        let buffered = self.unread.as_ref().map(|unread| unread.as_slice().len());
+        // Read only the rest of an incomplete packet, so that the following ones can be parsed in place.
+        let missing = buffered.map(|buffered| (self.wanted as usize).saturating_sub(buffered));
         missing.map_or(LARGE_READ_BYTES, |missing| {
             missing.clamp(1, LARGE_READ_BYTES)
         })
     }
 
-    /// Whether the packet at the front is a large one, once `read` has been added to what was kept.
-    pub(super) fn is_at_large(&self, read: &[u8]) -> bool {
+    /// Whether the buffered input followed by `read` begins with a large packet.
+    pub(super) fn starts_with_large_packet(&self, read: &[u8]) -> bool {
         if self.unread.is_some() {
             return self.expects_large();
         }
@@ -30,7 +30,7 @@ impl Io {
             && matches!(frame(read, u32::MAX), Ok(Frame::Whole { size }) if is_large(size))
     }
 
-    /// The last read began with a large packet. If all of it was consumed, the next one is likely to as well.
+    /// Predicts another large packet after a read that began with one and was fully consumed.
     pub(super) fn expect_large(&mut self) {
         if self.unread.is_none() {
             self.wanted = LARGE_PACKET_BYTES;

@@ -1,4 +1,4 @@
-//! What arrives: completions of the driver, and entries of other shards.
+//! Handles driver completions and ring entries from other shards.
 
 use std::os::fd::OwnedFd;
 
@@ -7,114 +7,114 @@ use shard_uring::{Event, SocketKey};
 use tracing::warn;
 
 use super::Shard;
-use crate::cluster::Wiring;
-use crate::limits::{ACCEPT_REST, ENTRIES_PER_TURN_MAX};
+use crate::cluster::LinkId;
+use crate::limits::{ACCEPT_BACKOFF, ENTRIES_PER_TURN_MAX};
 use crate::lingering::LingeringKey;
-use crate::links::{Carried, Transfer};
-use crate::teller::Told;
+use crate::reply_sender::Reply;
+use crate::rings::{RingItem, Transfer};
 use crate::transport::Transport;
 
-/// Marks tags of lingering sockets. Keys leave the top bits free.
-const LINGERS: u64 = 1 << 63;
+/// Set in the tags of lingering sockets. Keys do not use the top bits.
+const LINGERING_BIT: u64 = 1 << 63;
 
-/// Marks, beside [`LINGERS`], tags of sockets to and from other nodes.
-const NODES: u64 = 1 << 62;
+/// Set together with [`LINGERING_BIT`] in the tags of cluster sockets.
+const NODE_BIT: u64 = 1 << 62;
 
-/// Whom an event is about.
+/// The owner of a socket, decoded from its tag.
 #[derive(Clone, Copy)]
 pub(super) enum Owner {
     Connection(ConnectionKey),
     Lingering(LingeringKey),
-    Node(Wiring),
+    Node(LinkId),
 }
 
 impl Owner {
     pub(super) fn of(tag: u64) -> Self {
-        if tag & LINGERS == 0 {
+        if tag & LINGERING_BIT == 0 {
             Self::Connection(ConnectionKey::from_bits(tag))
-        } else if tag & NODES != 0 {
-            Self::Node(Wiring::from_bits(tag & !(LINGERS | NODES)))
+        } else if tag & NODE_BIT != 0 {
+            Self::Node(LinkId::from_bits(tag & !(LINGERING_BIT | NODE_BIT)))
         } else {
-            Self::Lingering(LingeringKey::from_bits(tag & !LINGERS))
+            Self::Lingering(LingeringKey::from_bits(tag & !LINGERING_BIT))
         }
     }
 }
 
 pub(super) fn lingering_tag(key: LingeringKey) -> u64 {
-    key.to_bits() | LINGERS
+    key.to_bits() | LINGERING_BIT
 }
 
-pub(super) fn node_tag(wiring: Wiring) -> u64 {
-    wiring.to_bits() | LINGERS | NODES
+pub(super) fn node_tag(link_id: LinkId) -> u64 {
+    link_id.to_bits() | LINGERING_BIT | NODE_BIT
 }
 
 impl Shard {
-    pub(super) fn take_events(&mut self) {
+    pub(super) fn poll_driver(&mut self) {
         let mut events = core::mem::take(&mut self.state.events);
         self.driver.reap(&mut events);
         for event in events.drain(..) {
-            self.take_event(event);
+            self.handle_event(event);
         }
         self.state.events = events;
     }
 
-    /// Takes what the kernel has sent at once. What follows from it is flushed in the next turn,
-    /// which comes without a sleep.
-    pub(super) fn take_sent(&mut self) {
+    /// Handles the sends that completed synchronously. The next turn follows without a sleep and flushes any resulting
+    /// output.
+    pub(super) fn poll_sends(&mut self) {
         let mut events = core::mem::take(&mut self.state.events);
         self.driver.take_events(&mut events);
         for event in events.drain(..) {
-            self.take_event(event);
+            self.handle_event(event);
         }
         self.state.events = events;
     }
 
-    /// The same in the middle of a turn, if something was sent early.
-    pub(super) fn take_sent_early(&mut self) {
+    /// Calls [`Self::poll_sends`] if a socket was flushed in mid-turn.
+    pub(super) fn poll_early_sends(&mut self) {
         if core::mem::take(&mut self.state.has_sent_early) {
-            self.take_sent();
+            self.poll_sends();
         }
     }
 
-    fn take_event(&mut self, event: Event) {
+    fn handle_event(&mut self, event: Event) {
         match event {
             Event::Accepted { listener, socket } => self.accept(listener, socket),
             Event::AcceptFailed { listener, error } => {
-                // Once, not ten times a second, until it works again.
+                // Log only the first of consecutive failures.
                 if !self.state.accept_fails {
                     warn!(code = "accept_failed", listener = listener.index(), %error, "A listener could not accept a connection");
                 }
                 self.state.accept_fails = true;
-                self.state.accept_again = Some(self.state.now + ACCEPT_REST);
+                self.state.accept_again = Some(self.state.now + ACCEPT_BACKOFF);
             }
             Event::Readable { socket, tag, ended } => match Owner::of(tag) {
                 Owner::Connection(connection) => self.readable(connection, ended),
-                Owner::Lingering(lingering) => self.linger_on(lingering),
-                Owner::Node(wiring) => self.node_readable(wiring, socket, ended),
+                Owner::Lingering(lingering) => self.poll_lingering(lingering),
+                Owner::Node(link_id) => self.node_readable(link_id, socket, ended),
             },
             Event::Sent {
                 tag, bytes, left, ..
             } => match Owner::of(tag) {
                 Owner::Connection(connection) => self.sent(connection, bytes, left),
-                Owner::Lingering(lingering) if left == 0 => self.linger_on(lingering),
+                Owner::Lingering(lingering) if left == 0 => self.poll_lingering(lingering),
                 Owner::Lingering(_) | Owner::Node(_) => {}
             },
-            // What has arrived before the connection broke is still there to be received, its end too.
+            // Input that arrived before the failure can still be read, up to the end of the stream.
             Event::SendFailed { socket, tag, .. } => match Owner::of(tag) {
                 Owner::Connection(connection) => {
                     if let Some(io) = self.state.connections.get_mut(connection) {
                         io.broken = true;
                     }
-                    self.release(connection);
+                    self.release_deferred(connection);
                     self.readable(connection, true);
                 }
                 Owner::Lingering(lingering) => {
                     self.state.lingering.remove(lingering);
                     self.driver.close(socket);
                 }
-                Owner::Node(wiring) => self.node_readable(wiring, socket, true),
+                Owner::Node(link_id) => self.node_readable(link_id, socket, true),
             },
-            // Shards connect to nobody; a closed socket was let go before; a wake is its own message.
+            // Shards never dial, closed sockets are already released, and a wakeup carries no data.
             Event::Closed { .. }
             | Event::Connected { .. }
             | Event::ConnectFailed { .. }
@@ -130,7 +130,7 @@ impl Shard {
             u32::try_from(bytes).unwrap_or(u32::MAX)
         };
         if bytes > 0 {
-            self.tell(Input::Sent { connection, bytes });
+            self.handle_input(Input::Sent { connection, bytes });
         }
     }
 
@@ -142,8 +142,7 @@ impl Shard {
         }
     }
 
-    /// Takes in the socket of a connection that the engine has just made. It is watched once it was
-    /// served.
+    /// Registers a new connection's socket with the driver. It is watched only after it is first served.
     pub(super) fn attach(
         &mut self,
         connection: ConnectionKey,
@@ -155,58 +154,58 @@ impl Shard {
                 let io = self.state.connections.insert(connection, socket);
                 if let Some(mut transport) = transport {
                     if let Some(stream) = &mut transport.gateway {
-                        // Timers stay behind on a handover.
+                        // A handover does not transfer timers.
                         stream.armed = None;
                     }
                     io.layered = true;
-                    // What its layers have begun on another shard goes on here.
+                    // Continue any work that the layers started on the previous shard.
                     io.readable = transport.is_unfinished();
                     self.state.transports.insert(connection, transport);
                 }
                 Some(socket)
             }
             Err(_full) => {
-                self.tell(Input::Closed { connection });
+                self.handle_input(Input::Closed { connection });
                 None
             }
         }
     }
 
-    pub(super) fn take_entries(&mut self) {
-        for index in 0..self.links.len() {
-            let from = self.links[index].peer;
-            // Answers first: they release what waits, and there is always room for them.
-            while let Ok(told) = self.links[index].told_in.pop() {
-                self.tell(match told {
-                    Told::Answer(answer) => Input::Answer { from, answer },
-                    Told::Durable(through) => Input::Durable { from, through },
+    pub(super) fn poll_rings(&mut self) {
+        for index in 0..self.rings.len() {
+            let from = self.rings[index].peer;
+            // Replies first: they unblock parked work and can always be handled.
+            while let Ok(reply) = self.rings[index].replies_in.pop() {
+                self.handle_input(match reply {
+                    Reply::Answer(answer) => Input::Answer { from, answer },
+                    Reply::Durable(through) => Input::Durable { from, through },
                 });
             }
             let mut entries = 0;
-            for _ in 0..self.links[index].waiting() {
+            for _ in 0..self.rings[index].available() {
                 if self.engine.defers_entries(from) {
                     break;
                 }
-                match self.links[index].entries_in.pop() {
-                    Ok(Carried::Entry(entry)) => {
-                        self.tell(Input::Entry { from, entry });
-                        self.take_sent_early();
+                match self.rings[index].entries_in.pop() {
+                    Ok(RingItem::Entry(entry)) => {
+                        self.handle_input(Input::Entry { from, entry });
+                        self.poll_early_sends();
                         entries += 1;
                     }
-                    // Messages don't wait behind a crowd of clients, which stands in line here.
-                    Ok(Carried::Adopt(transfer)) => self.adopt(*transfer),
+                    // Handovers are only queued here and do not count, so a connection storm does not delay messages.
+                    Ok(RingItem::Handover(transfer)) => self.accept_transfer(*transfer),
                     Err(_empty) => break,
                 }
                 if entries == ENTRIES_PER_TURN_MAX {
                     break;
                 }
             }
-            self.take_crossings(index);
-            self.state.unfinished |= !self.links[index].is_empty();
+            self.poll_quic_ring(index);
+            self.state.unfinished |= !self.rings[index].is_empty();
         }
     }
 
-    fn adopt(&mut self, transfer: Transfer) {
+    fn accept_transfer(&mut self, transfer: Transfer) {
         let Transfer {
             handover,
             socket,
@@ -216,7 +215,7 @@ impl Shard {
         let connection = self.engine.accept_handover(&handover, self.state.now);
         if self.attach(connection, socket, transport).is_some() {
             self.keep_unread(connection, unread);
-            self.line_up(connection, false);
+            self.queue_pending(connection, false);
         }
     }
 }

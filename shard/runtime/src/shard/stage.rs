@@ -1,4 +1,4 @@
-//! MQTT for connections with layers, kept until the end of the turn.
+//! Buffers the MQTT output of layered connections until the end of the turn.
 
 use core::ops::Range;
 
@@ -7,8 +7,7 @@ use shard_engine::ConnectionKey;
 use super::{Shard, State};
 
 impl Shard {
-    /// Keeps packets that the engine has encoded for the end of the turn, when all that the connection is sent
-    /// leaves as one message.
+    /// Stages encoded packets, so that a turn's output for a connection is sent as one message.
     pub(super) fn stage_packets(
         &mut self,
         connection: ConnectionKey,
@@ -34,9 +33,9 @@ impl Shard {
             }
         } else if let Some(client) = clients.get_mut(connection) {
             let is_first = client.outgoing.is_empty();
-            let place = client.outgoing.push(bytes, spare);
+            let offset = client.outgoing.push(bytes, spare);
             if let Some((at, id)) = packet_id {
-                client.outgoing.patch(place + at, id);
+                client.outgoing.patch(offset + at, id);
             }
             is_first
         } else {
@@ -47,7 +46,7 @@ impl Shard {
         }
     }
 
-    /// The same for a payload.
+    /// Stages the payload of a PUBLISH.
     pub(super) fn stage_payload(&mut self, connection: ConnectionKey, payload: &[u8]) {
         let state = &mut self.state;
         let is_first = if let Some(transport) = state.transports.get_mut(connection) {

@@ -1,33 +1,33 @@
-//! The end of a shard.
+//! Graceful shutdown of a shard.
 
 use shard_engine::Input;
 use tracing::{info, warn};
 use wire_message::Instant;
 
 use super::Shard;
-use crate::links::Link;
+use crate::rings::PeerRings;
 use crate::stop::Command;
 
-/// A shard that is about to end.
+/// The progress of a shard's shutdown.
 #[derive(Debug)]
-pub(super) struct Leaving {
+pub(super) struct Stopping {
     deadline: Instant,
-    /// The engine has told all clients, and its outputs are out.
-    engine_left: bool,
-    /// This shard has been counted among those that have nothing more to say.
+    /// The engine has disconnected all clients, and its outputs have been performed.
+    engine_stopped: bool,
+    /// The shard has reported that it has no more messages for other shards.
     counted: bool,
-    /// And among those whose clients have gone.
+    /// The shard has reported that all its connections are closed.
     clients_gone: bool,
 }
 
 impl Shard {
-    /// Follows the process's command.
-    pub(super) fn take_leave(&mut self) {
-        if self.is_told_to_leave() {
+    /// Starts or advances the shutdown.
+    pub(super) fn poll_shutdown(&mut self) {
+        if self.should_begin_shutdown() {
             let deadline = self.state.now + self.grace;
-            self.state.leaving = Some(Leaving {
+            self.state.stopping = Some(Stopping {
                 deadline,
-                engine_left: false,
+                engine_stopped: false,
                 counted: false,
                 clients_gone: false,
             });
@@ -35,63 +35,68 @@ impl Shard {
             for listener in self.quic.iter_mut() {
                 listener.endpoint.take_leave();
             }
-            self.tell(Input::Stop);
-            self.state.lingering.hurry(self.state.now);
-            self.state.leaving_clients.hurry(self.state.now);
+            self.handle_input(Input::Stop);
+            self.state.lingering.shorten_deadlines(self.state.now);
+            self.state
+                .lingering_clients
+                .shorten_deadlines(self.state.now);
         }
-        let Some(leaving) = &mut self.state.leaving else {
+        let Some(stopping) = &mut self.state.stopping else {
             return;
         };
-        if leaving.engine_left && !leaving.counted && self.state.connections.len() == 0 {
-            leaving.counted = true;
-            self.ending.finish();
+        if stopping.engine_stopped && !stopping.counted && self.state.connections.len() == 0 {
+            stopping.counted = true;
+            self.shutdown.finish();
             self.wake_all();
         }
     }
 
     fn wake_all(&mut self) {
-        for link in &self.links {
-            self.driver.wake_peer(link.peer_id);
+        for rings in &self.rings {
+            self.driver.wake_peer(rings.peer_id);
         }
     }
 
-    /// Counts this shard among those whose clients have gone, once no other can hand it any more.
-    fn see_clients_gone(&mut self) {
+    /// Reports this shard as drained once all its connections are closed and no further handover can arrive.
+    fn report_if_drained(&mut self) {
         let state = &mut self.state;
-        let are_gone = self.ending.finished() > self.links.len()
-            && self.links.iter().all(Link::is_empty)
+        let are_gone = self.shutdown.finished() > self.rings.len()
+            && self.rings.iter().all(PeerRings::is_empty)
             && state.connections.len() == 0
             && state.lingering.is_empty()
-            && state.leaving_clients.is_empty();
+            && state.lingering_clients.is_empty();
         if are_gone
-            && let Some(leaving) = &mut state.leaving
-            && !leaving.clients_gone
+            && let Some(stopping) = &mut state.stopping
+            && !stopping.clients_gone
         {
-            leaving.clients_gone = true;
-            self.ending.clients_gone();
+            stopping.clients_gone = true;
+            self.shutdown.clients_gone();
             self.wake_all();
         }
     }
 
-    /// Whether the command to leave has come and nothing was done about it.
-    pub(super) fn is_told_to_leave(&self) -> bool {
-        self.state.leaving.is_none() && self.ending.command() != Command::Run
+    /// Whether shutdown was requested and this shard has not started it.
+    pub(super) fn should_begin_shutdown(&self) -> bool {
+        self.state.stopping.is_none() && self.shutdown.command() != Command::Run
     }
 
-    pub(super) fn engine_left(&mut self) {
-        if let Some(leaving) = &mut self.state.leaving {
-            leaving.engine_left = true;
+    pub(super) fn engine_stopped(&mut self) {
+        if let Some(stopping) = &mut self.state.stopping {
+            stopping.engine_stopped = true;
         }
     }
 
-    pub(super) fn leave_deadline(&self) -> Option<Instant> {
-        self.state.leaving.as_ref().map(|leaving| leaving.deadline)
+    pub(super) fn shutdown_deadline(&self) -> Option<Instant> {
+        self.state
+            .stopping
+            .as_ref()
+            .map(|stopping| stopping.deadline)
     }
 
-    /// Whether the turns are over. A shard that is done goes on for the others: they may still have wills for its
-    /// sessions, and clients whose datagrams come to its socket.
-    pub(super) fn left(&mut self) -> bool {
-        if self.ending.command() == Command::Halt {
+    /// Whether the event loop should end. A drained shard keeps running until all shards are drained: they may still
+    /// publish wills to its sessions, or have clients whose datagrams arrive on its socket.
+    pub(super) fn should_exit(&mut self) -> bool {
+        if self.shutdown.command() == Command::Halt {
             warn!(
                 code = "shard_halted",
                 shard = self.id.0,
@@ -99,10 +104,10 @@ impl Shard {
             );
             return true;
         }
-        let Some(leaving) = &self.state.leaving else {
+        let Some(stopping) = &self.state.stopping else {
             return false;
         };
-        if self.state.now >= leaving.deadline {
+        if self.state.now >= stopping.deadline {
             warn!(
                 code = "shard_stopped_late",
                 shard = self.id.0,
@@ -111,11 +116,11 @@ impl Shard {
             );
             return true;
         }
-        self.see_clients_gone();
-        let over = self.ending.without_clients() > self.links.len();
-        if over {
+        self.report_if_drained();
+        let is_done = self.shutdown.without_clients() > self.rings.len();
+        if is_done {
             info!(code = "shard_stopped", shard = self.id.0, "Stopped");
         }
-        over
+        is_done
     }
 }

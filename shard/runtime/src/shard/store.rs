@@ -1,22 +1,22 @@
-//! What a turn has to do with the store.
+//! The steps of a turn that involve the store.
 
 use shard_engine::Input;
 
 use super::Shard;
-use crate::clock::WALL_CLOCK_LOOKS;
+use crate::clock::WALL_CLOCK_CHECK_INTERVAL;
 use crate::limits::STORE_EVENTS_PER_TURN_MAX;
-use crate::store::PortEnd;
+use crate::store::StorePort;
 
 impl Shard {
-    /// Tells engine and store if wall time is not what it was from the clock of the process.
-    pub(super) fn look_at_wall_clock(&mut self) {
+    /// Notifies the engine and the store if the wall clock has jumped.
+    pub(super) fn check_wall_clock(&mut self) {
         let (known, due) = self.state.wall;
         if self.state.now < due {
             return;
         }
-        let news = self.clock.news(known);
-        self.state.wall = (news.or(known), self.state.now + WALL_CLOCK_LOOKS);
-        if let Some(clock) = news {
+        let update = self.clock.wall_update(known);
+        self.state.wall = (update.or(known), self.state.now + WALL_CLOCK_CHECK_INTERVAL);
+        if let Some(clock) = update {
             self.engine.set_clock(clock);
             if let Some(port) = &self.port {
                 port.set_clock(clock);
@@ -24,30 +24,30 @@ impl Shard {
         }
     }
 
-    /// Takes what the store says.
-    pub(super) fn take_store_events(&mut self) {
+    /// Passes the store's events to the engine.
+    pub(super) fn poll_store(&mut self) {
         for _ in 0..STORE_EVENTS_PER_TURN_MAX {
-            let Some(event) = self.port.as_mut().and_then(PortEnd::poll) else {
+            let Some(event) = self.port.as_mut().and_then(StorePort::poll) else {
                 return;
             };
-            self.tell(Input::Store(event));
+            self.handle_input(Input::Store(event));
         }
         self.state.unfinished = true;
     }
 
-    /// Has the engine submit what the turn is to leave behind, and tell other shards what is durable.
+    /// Submits the turn's batch to the store, and sends durability watermarks to other shards.
     pub(super) fn end_turn(&mut self) {
         self.engine.end_turn(self.state.now, &mut self.state.out);
         self.perform();
-        for link in &mut self.links {
-            self.state.unfinished |= link.tell_waiting();
+        for rings in &mut self.rings {
+            self.state.unfinished |= rings.flush_pending();
         }
     }
 
-    /// The end of the store that a shard has whose engine stores anything.
-    pub(super) fn port(&mut self) -> &mut PortEnd {
+    /// The port to the store. Panics if persistence is disabled.
+    pub(super) fn port(&mut self) -> &mut StorePort {
         self.port
             .as_mut()
-            .expect("an engine without a store stores nothing")
+            .expect("only an engine with a store issues store requests")
     }
 }

@@ -1,4 +1,4 @@
-//! QUIC clients: from their streams into the engine, and back.
+//! Moves bytes between QUIC streams and the engine.
 
 use shard_engine::{ConnectionKey, Handover, Input};
 use shard_quic::{ReadError, StreamId};
@@ -13,39 +13,39 @@ use super::receive::lingering_tag;
 use crate::connections::Io;
 use crate::limits::READ_BYTES;
 use crate::lingering::LingeringKey;
-use crate::quic::{Crossing, Ending, NotListening, QuicClient, QuicTransfer, code};
+use crate::quic::{EndReason, QuicClient, QuicRingMessage, QuicTransfer, StreamStopped, code};
 
 impl Shard {
-    /// Takes in a client of a connection that the engine has just made.
-    pub(super) fn house_client(&mut self, connection: ConnectionKey, client: QuicClient) {
+    /// Registers the QUIC client of a connection that the engine has just created.
+    pub(super) fn attach_client(&mut self, connection: ConnectionKey, client: QuicClient) {
         let io = self.state.connections.insert(connection, SocketKey::VOID);
         io.layered = true;
         self.state.clients.insert(connection, Box::new(client));
     }
 
-    /// Feeds the engine what the client's stream has, as [`Self::serve_ready`] does with sockets. What is not
-    /// read holds the client back.
+    /// Feeds stream data to the engine, as [`Self::serve_ready`] does for sockets. Unread data applies backpressure
+    /// through flow control.
     pub(super) fn serve_stream(&mut self, connection: ConnectionKey) {
         let Some(client) = self.state.clients.get_mut(connection) else {
             // A datagram gateway's connection is readable only when its translator has ended it.
             return self.transport_closed(connection, false);
         };
-        if let Some(ending) = client.ending {
-            return self.transport_closed(connection, ending == Ending::Finished);
+        if let Some(end_reason) = client.end_reason {
+            return self.transport_closed(connection, end_reason == EndReason::Finished);
         }
-        if self.open_lanes(connection) {
-            return self.serve_lanes(connection);
+        if self.activate_multi_stream(connection) {
+            return self.serve_multi_stream(connection);
         }
         let bytes = self.read_stream(connection);
         let state = &mut self.state;
         let client = state.clients.get_mut(connection);
-        let ended = client.is_none_or(|client| client.ending.is_some());
+        let ended = client.is_none_or(|client| client.end_reason.is_some());
         let Some(io) = state.connections.get_mut(connection) else {
             return;
         };
         io.readable = ended || bytes == READ_BYTES;
         if bytes == 0 {
-            self.come_back(connection);
+            self.requeue(connection);
         } else if io.unread.is_some() {
             self.feed_unread(connection, Source::Socket(bytes));
         } else {
@@ -53,7 +53,7 @@ impl Shard {
         }
     }
 
-    /// Reads the client's stream into the read buffer; returns how many bytes there were.
+    /// Reads the control stream into the read buffer and returns the byte count.
     fn read_stream(&mut self, connection: ConnectionKey) -> usize {
         let state = &mut self.state;
         let Some(client) = state.clients.get_mut(connection) else {
@@ -63,22 +63,22 @@ impl Shard {
         match client.read(endpoint, &mut state.buffer[..READ_BYTES]) {
             Ok(taken) => {
                 if taken.finished {
-                    client.ending = Some(Ending::Finished);
+                    client.end_reason = Some(EndReason::Finished);
                 }
                 taken.bytes
             }
             Err(ReadError::Closed | ReadError::Reset(_)) => {
-                client.ending = Some(Ending::GivenUp);
+                client.end_reason = Some(EndReason::Aborted);
                 0
             }
         }
     }
 
-    /// Ends a client whose connection or stream is broken. What has arrived before is taken out now, because
-    /// it may be gone a moment later, and counts: a client may say goodbye and leave in one datagram.
-    pub(super) fn client_ended(&mut self, connection: ConnectionKey, ending: Ending) {
-        while self.read_lanes(connection) {
-            self.keep_read(connection, Source::Layers);
+    /// Ends a client whose connection or control stream has failed. Received data is buffered first, before the
+    /// endpoint discards it, because one datagram may hold both a DISCONNECT and the close.
+    pub(super) fn client_ended(&mut self, connection: ConnectionKey, end_reason: EndReason) {
+        while self.read_multi_stream(connection) {
+            self.buffer_input(connection, Source::Layers);
             self.state.scratch.plain.clear();
         }
         loop {
@@ -86,19 +86,19 @@ impl Shard {
             if bytes == 0 {
                 break;
             }
-            self.keep_read(connection, Source::Socket(bytes));
+            self.buffer_input(connection, Source::Socket(bytes));
         }
         if let Some(client) = self.state.clients.get_mut(connection) {
-            client.ending.get_or_insert(ending);
-            if ending == Ending::Lost {
+            client.end_reason.get_or_insert(end_reason);
+            if end_reason == EndReason::Lost {
                 client.quic = None;
             }
         }
         self.readable(connection, true);
     }
 
-    /// Keeps bytes for the engine behind those that it has not taken.
-    fn keep_read(&mut self, connection: ConnectionKey, source: Source) {
+    /// Appends `source` to the connection's unconsumed input.
+    fn buffer_input(&mut self, connection: ConnectionKey, source: Source) {
         let state = &mut self.state;
         let read = source.bytes(&state.buffer, &state.scratch.plain);
         if let Some(io) = state.connections.get_mut(connection)
@@ -110,8 +110,7 @@ impl Shard {
         }
     }
 
-    /// Writes what the engine has for the client, as far as the client takes it. Not while outputs of the engine
-    /// are being performed.
+    /// Writes staged output as far as flow control allows. Must not be called while engine outputs are being performed.
     pub(super) fn write_stream(&mut self, connection: ConnectionKey) {
         let state = &mut self.state;
         let Some(client) = state.clients.get_mut(connection) else {
@@ -121,32 +120,32 @@ impl Shard {
         let (engine, now) = (&mut self.engine, state.now);
         let recall = &mut |id| engine.recall(connection, id, now);
         let written = client.write(endpoint, &mut state.spare, now, recall);
-        let is_divided = client.lanes.is_some();
-        if let Some(lanes) = client.divided() {
-            if lanes.watch() {
-                state.watched.push_back((now + PATIENCE, connection));
+        let is_multi_stream = client.multi_stream.is_some();
+        if let Some(multi_stream) = client.active_streams() {
+            if multi_stream.arm_stall_timer() {
+                state.stalled.push_back((now + PATIENCE, connection));
             }
-            if let Some(aside) = lanes.take_news().map(Box::new) {
-                self.tell(Input::Aside { connection, aside });
+            if let Some(aside) = multi_stream.take_blocked().map(Box::new) {
+                self.handle_input(Input::Aside { connection, aside });
             }
         }
         match written {
             Ok(bytes) => {
                 let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
                 if bytes > 0 {
-                    self.tell(Input::Sent { connection, bytes });
+                    self.handle_input(Input::Sent { connection, bytes });
                 }
-                if is_divided {
-                    // Other streams are read once the client is connected; some may be found to be lost.
+                if is_multi_stream {
+                    // Data streams become readable after CONNACK, and reading also detects stopped ones.
                     self.readable(connection, false);
                 }
             }
-            Err(NotListening) => self.client_ended(connection, Ending::GivenUp),
+            Err(StreamStopped) => self.client_ended(connection, EndReason::Aborted),
         }
     }
 
-    /// Delivers the last bytes of a client that is over for the engine, then closes its connection.
-    pub(super) fn leave_client(&mut self, connection: ConnectionKey) {
+    /// Starts the lingering close of a QUIC client that the engine has closed.
+    pub(super) fn linger_client(&mut self, connection: ConnectionKey) {
         let Some(client) = self.state.clients.remove(connection) else {
             return self.state.gateways.disconnect(connection, self.state.now);
         };
@@ -154,39 +153,39 @@ impl Shard {
             return;
         };
         let (now, listener) = (self.state.now, client.listener);
-        let code = match client.ending {
-            Some(Ending::Denied) => Some(code::DENIED),
-            Some(Ending::GivenUp) => Some(code::STREAM_LOST),
-            Some(Ending::Finished | Ending::Lost) | None => None,
+        let code = match client.end_reason {
+            Some(EndReason::Denied) => Some(code::DENIED),
+            Some(EndReason::Aborted) => Some(code::STREAM_LOST),
+            Some(EndReason::Finished | EndReason::Lost) | None => None,
         };
         if let Some(code) = code {
             let endpoint = &mut self.quic[listener].endpoint;
             return endpoint.close(quic, code, b"", now);
         }
-        let key = self.state.leaving_clients.insert(client, now);
+        let key = self.state.lingering_clients.insert(client, now);
         let endpoint = &mut self.quic[listener].endpoint;
         endpoint.retag(quic, lingering_tag(key));
-        self.linger_on_stream(key, None);
+        self.poll_lingering_client(key, None);
     }
 
-    /// Takes a client that leaves as far as it goes now; `done` is a stream of which it has all or wants no more.
-    pub(super) fn linger_on_stream(&mut self, key: LingeringKey, done: Option<StreamId>) {
+    /// Advances the close of a lingering client. `done` is a stream that was fully delivered or stopped.
+    pub(super) fn poll_lingering_client(&mut self, key: LingeringKey, done: Option<StreamId>) {
         let state = &mut self.state;
-        let Some(client) = state.leaving_clients.get_mut(key) else {
+        let Some(client) = state.lingering_clients.get_mut(key) else {
             return;
         };
         let endpoint = &mut self.quic[client.listener].endpoint;
-        let over = done.is_some_and(|stream| client.has_all(stream))
+        let is_done = done.is_some_and(|stream| client.stream_delivered(stream))
             || client.stream.is_none()
             || client
-                .say_all(endpoint, &mut state.spare, state.now)
+                .flush_and_finish(endpoint, &mut state.spare, state.now)
                 .is_err();
-        if over && let Some(client) = state.leaving_clients.remove(key) {
+        if is_done && let Some(client) = state.lingering_clients.remove(key) {
             self.close_client(&client);
         }
     }
 
-    /// Closes the connection of a client that has been told all there was to say.
+    /// Closes a client's QUIC connection without an error.
     pub(super) fn close_client(&mut self, client: &QuicClient) {
         if let Some(quic) = client.quic {
             let endpoint = &mut self.quic[client.listener].endpoint;
@@ -194,7 +193,7 @@ impl Shard {
         }
     }
 
-    /// Sends a client to the home of its session.
+    /// Hands a client over to its home shard.
     pub(super) fn hand_over_client(
         &mut self,
         connection: ConnectionKey,
@@ -216,14 +215,14 @@ impl Shard {
             departed,
             unread: io.unread.map_or_else(Vec::new, |unread| unread.into_vec()),
         });
-        let link = self.link(to);
-        link.forgo_slot();
-        // Never dropped.
-        _ = link.cross(Crossing::Adopt(transfer));
+        let rings = self.rings_to(to);
+        rings.discard_slot();
+        // A handover is never dropped.
+        _ = rings.push_quic(QuicRingMessage::Handover(transfer));
     }
 
-    /// Takes in a client from the shard that accepted it.
-    pub(super) fn adopt_client(&mut self, transfer: QuicTransfer) {
+    /// Takes over a client from the shard that accepted it.
+    pub(super) fn accept_quic_handover(&mut self, transfer: QuicTransfer) {
         let QuicTransfer {
             handover,
             mut client,
@@ -234,20 +233,20 @@ impl Shard {
         let (listener, mut moved) = (client.listener, None);
         let endpoint = &mut self.quic[listener].endpoint;
         if let Some(departed) = departed {
-            let quic = endpoint.arrive(departed, self.state.now, &mut self.state.told);
+            let quic = endpoint.arrive(departed, self.state.now, &mut self.state.quic_outputs);
             endpoint.retag(quic, client_tag(connection));
             client.quic = Some(quic);
             let address = endpoint.peer_address(quic);
             moved = address.filter(|address| *address != handover.peer);
         } else {
-            client.ending.get_or_insert(Ending::Lost);
+            client.end_reason.get_or_insert(EndReason::Lost);
         }
-        self.house_client(connection, client);
+        self.attach_client(connection, client);
         if let Some(peer) = moved {
             self.client_moved(listener, connection, peer);
         }
         self.keep_unread(connection, unread);
         self.readable(connection, false);
-        self.follow_told(listener);
+        self.handle_quic_outputs(listener);
     }
 }

@@ -1,4 +1,4 @@
-//! Opening the store, and why that fails.
+//! Opens the store and formats its errors.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -21,12 +21,12 @@ pub(crate) struct OpenStore {
 }
 
 impl OpenStore {
-    /// The seed of the process's hashes: that of the first start.
+    /// The hash seed, which was fixed when the store was created.
     pub(crate) const fn seed(&self) -> Seed {
         self.opened.seed
     }
 
-    /// Where numbers begin.
+    /// The first record number that this run may allocate.
     pub(crate) const fn first(&self) -> Number {
         self.opened.first
     }
@@ -42,7 +42,7 @@ impl OpenStore {
     }
 }
 
-/// Opens the store, or makes one that is keyed by `seed`. One that has just been imported takes the seed of the `cluster`.
+/// Opens the store, or creates it with the hash seed `seed`. A freshly imported store adopts the `cluster` seed.
 pub(crate) fn open(
     settings: &StoreSettings,
     seed: Seed,
@@ -53,12 +53,12 @@ pub(crate) fn open(
         reserve_bytes: settings.reserve_bytes,
     };
     let opened = Database::open_to_serve(&settings.folder, options, seed, cluster);
-    let (database, opened) = opened.map_err(|error| refused(settings, &error))?;
+    let (database, opened) = opened.map_err(|error| start_error(settings, &error))?;
     let settings = Settings {
         sync_interval: settings.sync_interval,
         readers: settings.readers,
         long_logs: true,
-        prepare: run_soon,
+        prepare: request_short_slices,
         ..Settings::default()
     };
     Ok(OpenStore {
@@ -68,28 +68,28 @@ pub(crate) fn open(
     })
 }
 
-/// Has the store's thread run as soon as the disk has answered it, however busy shards are.
-fn run_soon() {
+/// Lets the store's thread be scheduled promptly after disk I/O, even when the shards are busy.
+fn request_short_slices() {
     if let Err(error) = take_short_slices() {
         warn!(code = "store_slices_refused", %error, "Could not shorten the store thread's time slice; it may wait longer for a CPU");
     }
 }
 
-/// An error and what is below it, in one sentence.
+/// Formats an error and its sources, separated by colons.
 #[must_use]
-pub fn whole_reason(error: &dyn Error) -> String {
+pub fn error_chain(error: &dyn Error) -> String {
     let mut reason = error.to_string();
     let mut source = error.source();
-    while let Some(below) = source {
-        reason = format!("{reason}: {below}");
-        source = below.source();
+    while let Some(cause) = source {
+        reason = format!("{reason}: {cause}");
+        source = cause.source();
     }
     reason
 }
 
-/// The whole reason in one sentence, with the folder.
-fn refused(settings: &StoreSettings, error: &OpenError) -> StartError {
-    let mut reason = whole_reason(error);
+/// Builds an error message that includes all causes and the folder.
+fn start_error(settings: &StoreSettings, error: &OpenError) -> StartError {
+    let mut reason = error_chain(error);
     let folder = settings.folder.display().to_string();
     if !reason.contains(&folder) {
         reason = format!("store in {folder}: {reason}");
@@ -108,8 +108,8 @@ mod tests {
 
     use super::*;
 
-    /// What an operator reads who has the store in `/data/store`.
-    fn sentence(error: &OpenError) -> String {
+    /// The error message for a store in `/data/store`.
+    fn message(error: &OpenError) -> String {
         let settings = StoreSettings {
             folder: PathBuf::from("/data/store"),
             sync_interval: Duration::ZERO,
@@ -117,26 +117,26 @@ mod tests {
             memory_bytes: 0,
             readers: NonZeroUsize::MIN,
         };
-        refused(&settings, error).to_string()
+        start_error(&settings, error).to_string()
     }
 
     #[test]
-    fn every_reason_names_the_folder_once_and_what_is_below_it() {
+    fn errors_name_the_folder_once_and_include_their_cause() {
         let folder = PathBuf::from("/data/store");
         assert_eq!(
-            sentence(&FormatError::Newer { found: 9 }.into()),
+            message(&FormatError::Newer { found: 9 }.into()),
             "store in /data/store: store has format 9, this program reads up to 2"
         );
         let error = io::ErrorKind::PermissionDenied.into();
         assert_eq!(
-            sentence(&OpenError::Folder {
+            message(&OpenError::Folder {
                 folder: folder.clone(),
                 error
             }),
             "use /data/store as the data directory: permission denied"
         );
         assert_eq!(
-            sentence(&OpenError::InUse { folder }),
+            message(&OpenError::InUse { folder }),
             "store in /data/store is in use by another process"
         );
     }

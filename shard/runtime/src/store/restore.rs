@@ -1,9 +1,8 @@
-//! A start: everything that is stored goes to the engines of those shards that own it now.
+//! Restores stored state at startup, into the engines of the shards that now own it.
 //!
-//! Some threads read, this one deals, and one for each shard takes its share in. Shares come in rounds:
-//! in each, a shard takes in its sessions, passes on to every other shard what that must know of
-//! them, and waits for the same from all others. So what an engine sees, and in which order, is the
-//! same at every start from the same store.
+//! Reader threads scan the store, the calling thread dispatches the records, and one thread per shard applies them.
+//! Work proceeds in rounds: each shard restores its sessions, sends the resulting updates to every other shard, and
+//! waits for theirs. The order of an engine's inputs is therefore deterministic for a given store.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, SyncSender};
@@ -18,28 +17,28 @@ use store_model::{
 use store_rocks::Database;
 use wire_message::{Instant, Placement, Seed, ShardId};
 
-use super::ahead::Ahead;
-use super::restored::Found;
-use crate::limits::{PART_BYTES, READERS_MAX, ROUND_RECORDS, ROUNDS_AHEAD_MAX};
+use super::read_ahead::ReadAhead;
+use super::restored::RestoreCounts;
+use crate::limits::{RANGE_BYTES, READERS_MAX, ROUND_RECORDS, ROUNDS_AHEAD_MAX};
 use crate::start_error::StartError;
 
-/// What one shard takes in during a round.
+/// One shard's records in one round.
 #[derive(Debug, Default)]
-struct Share {
+struct RestoreBatch {
     sessions: Vec<StoredSession>,
     retained: Vec<StoredRetained>,
     delayed: Vec<StoredDelayed>,
 }
 
-/// What is read, and how.
+/// The database to restore from, and the parameters of the restore.
 #[derive(Clone, Copy)]
 pub(crate) struct Source<'a> {
     pub(crate) database: &'a Database,
     pub(crate) clock: WallClock,
-    /// That of the process's hashes, which place everything.
+    /// The hash seed that assigns records to shards.
     pub(crate) seed: Seed,
-    /// Once it is set, the rest is not read.
-    pub(crate) called_off: &'a AtomicBool,
+    /// Set to abort the restore.
+    pub(crate) cancelled: &'a AtomicBool,
 }
 
 impl Source<'_> {
@@ -47,13 +46,15 @@ impl Source<'_> {
         self.database.read(read, self.clock)
     }
 
-    /// What is asked at a start: for sessions in parts, because they are many.
-    fn questions(&self) -> Result<Vec<Read>, StartError> {
-        let cuts = self.database.cut_sessions(PART_BYTES);
-        let cuts = cuts.map_err(|error| StartError::Store(error.to_string()))?;
-        let starts = [None].into_iter().chain(cuts.iter().copied().map(Some));
-        let ends = cuts.iter().copied().map(Some).chain([None]);
-        let part = |(from, until): (Option<Number>, _)| Read::Sessions {
+    /// The reads that cover all state. Sessions are numerous, so they are split into ranges.
+    fn requests(&self) -> Result<Vec<Read>, StartError> {
+        let boundaries = self.database.cut_sessions(RANGE_BYTES);
+        let boundaries = boundaries.map_err(|error| StartError::Store(error.to_string()))?;
+        let starts = [None]
+            .into_iter()
+            .chain(boundaries.iter().copied().map(Some));
+        let ends = boundaries.iter().copied().map(Some).chain([None]);
+        let range = |(from, until): (Option<Number>, _)| Read::Sessions {
             after: from.map(|from| Number(from.0 - 1)),
             until,
         };
@@ -61,59 +62,59 @@ impl Source<'_> {
             Read::Retained { after: None },
             Read::Delayed { after: None },
         ];
-        Ok(starts.zip(ends).map(part).chain(rest).collect())
+        Ok(starts.zip(ends).map(range).chain(rest).collect())
     }
 }
 
-/// Reads everything and gives it to `engines`, which are those of all shards in their order.
+/// Loads all stored state into `engines`, which must be in shard order.
 pub(crate) fn restore(
     source: Source<'_>,
     engines: &mut [Engine],
     now: Instant,
-) -> Result<Found, StartError> {
+) -> Result<RestoreCounts, StartError> {
     let count = engines.len();
     let placement = engines.first().map(Engine::placement).unwrap_or_default();
-    let questions = source.questions()?;
-    let (deals, shares): (Vec<_>, Vec<_>) = engines
+    let requests = source.requests()?;
+    let (senders, batches): (Vec<_>, Vec<_>) = engines
         .iter()
         .map(|_| mpsc::sync_channel(ROUNDS_AHEAD_MAX))
         .unzip();
     thread::scope(|scope| {
-        for ((engine, shares), peers) in engines.iter_mut().zip(shares).zip(Peers::mesh(count)) {
+        for ((engine, batches), peers) in engines.iter_mut().zip(batches).zip(Peers::mesh(count)) {
             let name = format!("restore-{}", peers.own.0);
             thread::Builder::new()
                 .name(name)
-                .spawn_scoped(scope, move || take_in(engine, &shares, &peers, now))
+                .spawn_scoped(scope, move || restore_shard(engine, &batches, &peers, now))
                 .map_err(|error| StartError::Thread(error.to_string()))?;
         }
-        // Shards leave time, even where there is one processor for each.
+        // The restore threads do not saturate their CPUs, so readers can run beside them.
         let readers = READERS_MAX.min(count + 1);
-        let mut ahead = Ahead::start(scope, source, &questions, readers)?;
-        let mut dealer = Dealer {
-            called_off: source.called_off,
+        let mut read_ahead = ReadAhead::start(scope, source, &requests, readers)?;
+        let mut dispatcher = Dispatcher {
+            cancelled: source.cancelled,
             seed: source.seed,
             placement,
-            deals,
-            round: (0..count).map(|_| Share::default()).collect(),
+            senders,
+            round: (0..count).map(|_| RestoreBatch::default()).collect(),
             records: 0,
-            found: Found::default(),
+            counts: RestoreCounts::default(),
         };
-        while let Some(answer) = ahead.next()? {
-            dealer.take(answer)?;
+        while let Some(answer) = read_ahead.next()? {
+            dispatcher.add_chunk(answer)?;
         }
-        dealer.deal()?;
-        Ok(dealer.found)
+        dispatcher.dispatch()?;
+        Ok(dispatcher.counts)
     })
 }
 
-/// The end of a round of one shard, towards all others.
+/// One shard's channels for the exchange at the end of a round.
 struct Peers {
     own: ShardId,
-    /// The other shards in their order.
+    /// Sorted by shard.
     others: Vec<Peer>,
 }
 
-/// Another shard: what goes to it and what comes from it.
+/// The channels to and from another shard.
 struct Peer {
     shard: ShardId,
     to: SyncSender<Vec<Restored>>,
@@ -121,8 +122,7 @@ struct Peer {
 }
 
 impl Peers {
-    /// Channels between all shards, with room for one round: all of a shard's are empty when it comes
-    /// to its next one.
+    /// Connects all pairs of shards. A capacity of one suffices, because a shard drains its channels in every round.
     fn mesh(count: usize) -> Vec<Self> {
         let shards = (0..=u8::MAX).map(ShardId).take(count);
         let mut peers: Vec<_> = shards
@@ -155,60 +155,64 @@ impl Peers {
     }
 }
 
-/// One shard's thread: takes in what it is dealt, until there is no more or another shard's thread has
-/// ended early.
-fn take_in(engine: &mut Engine, shares: &Receiver<Share>, peers: &Peers, now: Instant) {
-    for share in shares {
-        let mut told: Vec<Vec<Restored>> = peers.others.iter().map(|_| Vec::new()).collect();
-        for session in share.sessions {
+/// Applies one shard's batches until there are no more, or another restore thread exits early.
+fn restore_shard(
+    engine: &mut Engine,
+    batches: &Receiver<RestoreBatch>,
+    peers: &Peers,
+    now: Instant,
+) {
+    for batch in batches {
+        let mut updates: Vec<Vec<Restored>> = peers.others.iter().map(|_| Vec::new()).collect();
+        for session in batch.sessions {
             for (to, restored) in engine.restore_session(&session, now) {
                 match peers.others.binary_search_by_key(&to, |peer| peer.shard) {
-                    Ok(place) => told[place].push(restored),
+                    Ok(index) => updates[index].push(restored),
                     Err(_) => engine.restore_for(peers.own, &restored),
                 }
             }
         }
-        for (peer, told) in peers.others.iter().zip(told) {
-            if peer.to.send(told).is_err() {
+        for (peer, updates) in peers.others.iter().zip(updates) {
+            if peer.to.send(updates).is_err() {
                 return;
             }
         }
         for peer in &peers.others {
-            let Ok(told) = peer.from.recv() else {
+            let Ok(updates) = peer.from.recv() else {
                 return;
             };
-            for restored in told {
+            for restored in updates {
                 engine.restore_for(peer.shard, &restored);
             }
         }
-        for retained in share.retained {
+        for retained in batch.retained {
             engine.restore_retained(retained, now);
         }
-        for delayed in share.delayed {
+        for delayed in batch.delayed {
             engine.restore_delayed(delayed, now);
         }
     }
 }
 
-/// Deals what was read to the owners.
-struct Dealer<'a> {
-    called_off: &'a AtomicBool,
+/// Assigns records to the shards that own them.
+struct Dispatcher<'a> {
+    cancelled: &'a AtomicBool,
     seed: Seed,
     placement: Placement,
-    deals: Vec<SyncSender<Share>>,
-    /// What the shards get next.
-    round: Vec<Share>,
-    /// Records in it.
+    senders: Vec<SyncSender<RestoreBatch>>,
+    /// The current round's batches, indexed by shard.
+    round: Vec<RestoreBatch>,
+    /// The number of records in `round`.
     records: usize,
-    found: Found,
+    counts: RestoreCounts,
 }
 
-impl Dealer<'_> {
-    fn take(&mut self, answer: Answer) -> Result<(), StartError> {
+impl Dispatcher<'_> {
+    fn add_chunk(&mut self, answer: Answer) -> Result<(), StartError> {
         match answer {
-            Answer::Sessions(chunk) => self.take_sessions(chunk),
-            Answer::Retained(chunk) => self.take_retained(chunk),
-            Answer::Delayed(chunk) => self.take_delayed(chunk),
+            Answer::Sessions(chunk) => self.add_sessions(chunk),
+            Answer::Retained(chunk) => self.add_retained(chunk),
+            Answer::Delayed(chunk) => self.add_delayed(chunk),
             Answer::Unreadable => {
                 let reason = "the store can't be read, see the log";
                 return Err(StartError::Store(reason.into()));
@@ -217,16 +221,16 @@ impl Dealer<'_> {
             | Answer::Measured { .. }
             | Answer::Oldest(_)
             | Answer::Queue(_)
-            | Answer::Receipts(_) => unreachable!("nobody asked that"),
+            | Answer::Receipts(_) => unreachable!("restore issues no such read"),
         }
-        self.deal_if_enough()
+        self.dispatch_if_full()
     }
 
-    fn take_sessions(&mut self, chunk: SessionsChunk) {
-        self.found.damaged += chunk.damaged;
+    fn add_sessions(&mut self, chunk: SessionsChunk) {
+        self.counts.damaged += chunk.damaged;
         for session in chunk.sessions {
-            self.found.sessions += 1;
-            self.found.subscriptions += session.subscriptions.len() as u64;
+            self.counts.sessions += 1;
+            self.counts.subscriptions += session.subscriptions.len() as u64;
             self.records += 1 + session.subscriptions.len();
             let home = self
                 .placement
@@ -235,10 +239,10 @@ impl Dealer<'_> {
         }
     }
 
-    fn take_retained(&mut self, chunk: RetainedChunk) {
-        self.found.damaged += chunk.damaged;
+    fn add_retained(&mut self, chunk: RetainedChunk) {
+        self.counts.damaged += chunk.damaged;
         for retained in chunk.messages {
-            self.found.retained += u64::from(!retained.message.payload().is_empty());
+            self.counts.retained += u64::from(!retained.message.payload().is_empty());
             self.records += 1;
             let topic = TopicKey::new(retained.message.topic(), self.seed);
             let owner = topic.owner(self.round.len());
@@ -246,33 +250,34 @@ impl Dealer<'_> {
         }
     }
 
-    fn take_delayed(&mut self, chunk: DelayedChunk) {
-        self.found.damaged += chunk.damaged;
+    fn add_delayed(&mut self, chunk: DelayedChunk) {
+        self.counts.damaged += chunk.damaged;
         for delayed in chunk.messages {
-            self.found.delayed += 1;
+            self.counts.delayed += 1;
             self.records += 1;
-            // Other nodes know a message that comes again if it comes from the same shard.
+            // Use the original shard, because other nodes detect a duplicate only if it comes from the same one.
             let owner = delayed.key.number.shard().index() % self.round.len();
             self.round[owner].delayed.push(delayed);
         }
     }
 
-    fn deal_if_enough(&mut self) -> Result<(), StartError> {
+    fn dispatch_if_full(&mut self) -> Result<(), StartError> {
         if self.records < ROUND_RECORDS {
             return Ok(());
         }
-        self.deal()
+        self.dispatch()
     }
 
-    /// Gives every shard its share of the round, an empty one too.
-    fn deal(&mut self) -> Result<(), StartError> {
-        if self.called_off.load(Ordering::Relaxed) {
-            return Err(StartError::CalledOff);
+    /// Sends every shard its batch, even an empty one, because all take part in the exchange.
+    fn dispatch(&mut self) -> Result<(), StartError> {
+        if self.cancelled.load(Ordering::Relaxed) {
+            return Err(StartError::Cancelled);
         }
         self.records = 0;
-        for (share, deal) in self.round.iter_mut().zip(&self.deals) {
-            let share = core::mem::take(share);
-            deal.send(share)
+        for (batch, sender) in self.round.iter_mut().zip(&self.senders) {
+            let batch = core::mem::take(batch);
+            sender
+                .send(batch)
                 .map_err(|_| StartError::Thread("a store reader ended early".into()))?;
         }
         Ok(())

@@ -1,22 +1,22 @@
-//! What a start found.
+//! The summary of a restore.
 
 use std::time::Duration;
 
 use tracing::{info, warn};
 
-/// What was read, by kind.
+/// The number of records loaded, by kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct RestoreCounts {
     pub(crate) sessions: u64,
     pub(crate) subscriptions: u64,
     pub(crate) retained: u64,
     pub(crate) delayed: u64,
-    /// Records that can't be read. The store sets them aside once it runs.
+    /// Corrupt records. The store quarantines them once it is running.
     pub(crate) damaged: u64,
 }
 
-impl Found {
-    /// Tells an operator.
+impl RestoreCounts {
+    /// Logs the counts, and warns about corrupt records.
     pub(crate) fn log(self, took: Duration) {
         let Self {
             sessions,

@@ -1,20 +1,20 @@
-//! What a store is started with.
+//! Store settings.
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Where sessions, queues, retained and delayed messages are kept, and how.
+/// Settings of the store for sessions, queues, and retained and delayed messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreSettings {
-    /// The folder; made if it is missing. One process uses it at a time.
+    /// The store's directory, created if missing. Only one process may use it at a time.
     pub folder: PathBuf,
-    /// From a write that nobody waits for to its sync, at most.
+    /// Maximum delay before an unawaited write is synced.
     pub sync_interval: Duration,
-    /// Bytes that are left free on the disk: with less, nothing is written until there is more.
+    /// Minimum free disk space. Writes pause below it.
     pub reserve_bytes: u64,
-    /// Memory for the database, bytes.
+    /// The database's memory budget.
     pub memory_bytes: usize,
-    /// Threads that read what waits for clients.
+    /// The number of threads that read queued messages.
     pub readers: NonZeroUsize,
 }

@@ -7,7 +7,7 @@ use store_rocks::Wake;
 
 use crate::sleep_flag::SleepFlag;
 
-/// Wakes a shard that sleeps, and costs little if it does not.
+/// Wakes a shard, skipping the system call if it is already awake.
 pub(crate) struct ShardWake {
     pub(crate) sleeping: Arc<SleepFlag>,
     pub(crate) waker: Waker,

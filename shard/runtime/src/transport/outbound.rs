@@ -1,29 +1,30 @@
-//! MQTT on its way out, through the layers.
+//! Frames and encrypts outgoing MQTT.
 
 use shard_uring::Outbox;
 use wire_framing::{CloseCode, MessageHead};
 
 use super::{Scratch, Transport};
 
-/// Room for a frame's head before what is staged. A head needs less, but large copies to fewer than 32 bytes behind
-/// their source in its page are twenty times slower on processors of AMD, and both buffers may begin with a page.
+/// Headroom for a WebSocket frame header. It is larger than a header because, on AMD CPUs, a large copy is twenty times
+/// slower if the destination's page offset is less than 32 bytes past the source's, and both buffers may be
+/// page-aligned.
 const HEAD_ROOM: usize = 64;
 
 const _: () = assert!(HEAD_ROOM >= MessageHead::BYTES_MAX);
 
 impl Transport {
-    /// Whether anything waits for [`Self::seal`].
+    /// Whether output is staged for [`Self::seal`].
     pub(crate) const fn has_staged(&self) -> bool {
         !self.staged.is_empty()
     }
 
-    /// About how many bytes [`Self::seal`] will make of what was staged.
+    /// The approximate size of the output of [`Self::seal`].
     pub(crate) const fn staged_bytes(&self) -> usize {
         self.staged.len()
     }
 
-    /// Keeps MQTT bytes until [`Self::seal`], in a buffer from `spare` if there is one; with `packet_id` as the two bytes at its
-    /// place.
+    /// Buffers MQTT bytes until [`Self::seal`], using a buffer from `spare` if it needs one. Patches in `packet_id` at
+    /// its offset.
     pub(crate) fn stage(
         &mut self,
         bytes: &[u8],
@@ -40,7 +41,7 @@ impl Transport {
         if let Some(tls) = &self.tls
             && self.web_socket.is_none()
         {
-            // A place would be hard to find again behind the end of a record.
+            // Insert the ID while staging, because record boundaries shift later offsets.
             let (before, rest) = bytes.split_at(packet_id.map_or(0, |(at, _)| at));
             if let Some((_, id)) = packet_id {
                 tls.stage(before, staged);
@@ -51,25 +52,25 @@ impl Transport {
             }
             return;
         }
-        let place = staged.len();
+        let offset = staged.len();
         staged.extend_from_slice(bytes);
         if let Some((at, id)) = packet_id {
-            staged[place + at..place + at + id.len()].copy_from_slice(&id);
+            staged[offset + at..offset + at + id.len()].copy_from_slice(&id);
         }
     }
 
-    /// Puts all that was staged into `outbox`, as one message and as few records as there can be: the buffer itself, if nothing
-    /// waits there, unless it is a message of WebSocket inside TLS. The buffer that is free then is returned.
+    /// Moves the staged bytes to `outbox`, as one WebSocket message and as few TLS records as possible. An empty outbox
+    /// takes the buffer without a copy, except for WebSocket over TLS. Returns a buffer to recycle.
     pub(crate) fn seal(&mut self, outbox: &mut Outbox, scratch: &mut Scratch) -> Vec<u8> {
         let mut staged = core::mem::take(&mut self.staged);
         if let Some(tls) = &mut self.tls
             && self.web_socket.is_none()
         {
             match tls.seal(&mut staged, &mut scratch.wire) {
-                Ok(text) => self.unsent += length(text),
+                Ok(plain_len) => self.unsent += length(plain_len),
                 Err(error) => _ = self.fail(&error),
             }
-            self.greeted = true;
+            self.has_sent_mqtt = true;
             if !scratch.wire.is_empty() {
                 outbox.push_vec(&mut scratch.wire);
             }
@@ -90,7 +91,7 @@ impl Transport {
         } else {
             self.unsent += length(staged.len());
         }
-        self.greeted = true;
+        self.has_sent_mqtt = true;
         if self.tls.is_some() {
             self.encrypt(&staged[start..], &mut scratch.wire);
             outbox.push_vec(&mut scratch.wire);
@@ -101,14 +102,14 @@ impl Transport {
         staged
     }
 
-    /// How many MQTT bytes the engine can be told are sent, after the socket sent `bytes` and has `left`.
+    /// Returns the MQTT byte count to report to the engine after the socket has sent `bytes`, with `left` still queued.
     ///
-    /// Frames and records add to what the engine knows of, so its bytes are counted out first, and none of
-    /// them is outstanding once nothing is left.
+    /// The engine does not count framing overhead, so sent bytes are attributed to MQTT first. An empty queue means
+    /// that all MQTT bytes are sent.
     pub(crate) fn sent(&mut self, bytes: usize, left: usize) -> u32 {
-        let gone = u32::try_from(bytes).unwrap_or(u32::MAX);
-        self.answers_until = self.answers_until.saturating_sub(gone);
-        self.answers = self.answers.min(self.answers_until);
+        let written = u32::try_from(bytes).unwrap_or(u32::MAX);
+        self.control_end = self.control_end.saturating_sub(written);
+        self.control_bytes = self.control_bytes.min(self.control_end);
         let sent = if left == 0 {
             self.unsent
         } else {
@@ -121,25 +122,25 @@ impl Transport {
         }
     }
 
-    /// Says goodbye in every layer that can, and why in WebSocket.
-    pub(crate) fn close(&mut self, why: CloseCode, scratch: &mut Scratch) {
+    /// Writes the WebSocket close frame with `code` and the TLS close alert, where they apply.
+    pub(crate) fn close(&mut self, code: CloseCode, scratch: &mut Scratch) {
         if self.tls.is_none() && self.settings.tls.is_some() {
-            // Its hello is being answered.
+            // The handshake worker holds the TLS state.
             return;
         }
-        let mut farewell = core::mem::take(&mut scratch.reply);
+        let mut close_frame = core::mem::take(&mut scratch.reply);
         if let Some(web_socket) = &mut self.web_socket {
-            web_socket.close(why, &mut farewell);
+            web_socket.close(code, &mut close_frame);
         }
-        self.reply(&farewell, &mut scratch.wire);
-        farewell.clear();
-        scratch.reply = farewell;
+        self.reply(&close_frame, &mut scratch.wire);
+        close_frame.clear();
+        scratch.reply = close_frame;
         if let Some(tls) = &mut self.tls {
             tls.close(&mut scratch.wire);
         }
     }
 
-    /// Sends what a layer inside TLS has to say itself.
+    /// Appends WebSocket control output to `wire`, encrypted if the connection uses TLS.
     pub(super) fn reply(&mut self, bytes: &[u8], wire: &mut Vec<u8>) {
         if !bytes.is_empty() {
             self.encrypt(bytes, wire);
@@ -158,5 +159,5 @@ impl Transport {
 }
 
 pub(super) fn length(bytes: usize) -> u32 {
-    u32::try_from(bytes).expect("what a turn sends to one client is bounded")
+    u32::try_from(bytes).expect("a client's output per turn is bounded")
 }

@@ -1,4 +1,4 @@
-//! What an operator chose for the transports of a listener.
+//! Transport settings of a listener.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -13,72 +13,71 @@ use wire_framing::WebSocketSettings;
 use crate::access_rules::AccessRules;
 use crate::gateway::GatewayTransport;
 
-/// What the clients of a listener speak below MQTT; by default nothing but TCP.
+/// The layers that a listener uses below MQTT. The default is plain TCP.
 #[derive(Clone, Debug, Default)]
 pub struct TransportSettings {
-    /// Whether connections from `trusted_proxies` begin with a header of the PROXY protocol. From others a
-    /// header is refused, as anything that is not the listener's protocol.
+    /// Whether connections from `trusted_proxies` begin with a PROXY protocol header. From any other peer, the header
+    /// is a protocol error.
     pub proxy_protocol: bool,
-    /// Who may say that it speaks for somebody else.
+    /// The networks that may forward a client's address.
     pub trusted_proxies: Vec<IpNet>,
-    /// Who may connect, by the address that the proxy tells if it is one that may.
+    /// Address rules. Behind a trusted proxy they apply to the forwarded address.
     pub access: AccessRules,
-    /// Whether the number of the user that runs a client stands in place of its user name, on Unix sockets.
+    /// On Unix sockets, whether the peer's UID replaces the user name.
     pub uid_as_username: bool,
-    /// TLS, if clients speak it.
+    /// The TLS acceptor, if the listener uses TLS.
     pub tls: Option<SharedTls>,
-    /// WebSocket, if clients speak it.
+    /// The WebSocket settings, if the listener uses WebSocket.
     pub web_socket: Option<WebSocketTransport>,
-    /// The gateway, if clients speak another protocol than MQTT.
+    /// The gateway, if the protocol is not MQTT.
     pub gateway: Option<GatewayTransport>,
-    /// What of a client's certificate stands in place of its user name.
+    /// The certificate field that replaces the user name.
     pub username: Option<CertificateName>,
-    /// What of a client's certificate stands in place of its client id.
+    /// The certificate field that replaces the client ID.
     pub client_id: Option<CertificateName>,
 }
 
-/// A part of a client's certificate that can serve as a name.
+/// A field of a client certificate that can serve as a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CertificateName {
-    /// The first of the subject's alternative names: a host name, an address, a mail address or a URI. Not known of
-    /// clients whose TLS ends at a proxy.
+    /// The first subject alternative name: a host name, IP address, email address or URI. Unavailable if a proxy
+    /// terminates TLS.
     AlternativeName,
-    /// The common name of the subject; the identity of a client that has a shared key instead.
+    /// The subject's common name, or the identity of a client that uses a pre-shared key.
     CommonName,
-    /// SHA-256 of the certificate, in hexadecimal. Not known of clients whose TLS ends at a proxy.
+    /// The certificate's SHA-256 hash, in hexadecimal. Unavailable if a proxy terminates TLS.
     Fingerprint,
-    /// The whole subject. Not known of clients whose TLS ends at a proxy.
+    /// The full subject. Unavailable if a proxy terminates TLS.
     Subject,
 }
 
-/// The TLS of a listener, on all shards. New connections get what was [`replaced`](Self::replace) last,
-/// others keep theirs.
+/// A listener's TLS acceptor, shared by all shards. [`Self::replace`] affects only new connections.
 #[derive(Clone)]
 pub struct SharedTls(Arc<ArcSwap<TlsAcceptor>>);
 
-/// The WebSocket of a listener.
+/// A listener's WebSocket settings.
 #[derive(Clone, Debug)]
 pub struct WebSocketTransport {
     /// For peers that are trusted proxies.
     trusted: WebSocketSettings,
     /// For all others.
-    others: WebSocketSettings,
+    untrusted: WebSocketSettings,
 }
 
 impl TransportSettings {
-    /// Whether there is nothing but TCP, apart from a proxy's header.
+    /// Whether there are no layers other than the PROXY protocol.
     pub(crate) const fn is_bare(&self) -> bool {
         self.tls.is_none() && self.web_socket.is_none() && self.gateway.is_none()
     }
 
-    /// Whether a connection from `peer` is closed at once. Who speaks for others is asked for whom first.
+    /// Whether to reject `peer` on accept. For a trusted proxy, the check waits for the forwarded address.
     pub(crate) fn denies(&self, peer: IpAddr) -> bool {
-        let is_told = self.proxy_protocol || self.web_socket.is_some();
-        !(self.access.admit(peer) || is_told && self.trusts(peer))
+        let may_forward = self.proxy_protocol || self.web_socket.is_some();
+        !(self.access.admit(peer) || may_forward && self.trusts(peer))
     }
 
-    /// What is known of a client on this machine.
-    pub(crate) fn introduce_process(&self, process: PeerProcess) -> TransportInfo {
+    /// Derives a Unix socket client's identity from its peer credentials.
+    pub(crate) fn process_info(&self, process: PeerProcess) -> TransportInfo {
         TransportInfo {
             username: self
                 .uid_as_username
@@ -88,7 +87,7 @@ impl TransportSettings {
         }
     }
 
-    /// Whether `peer` may say that it speaks for somebody else.
+    /// Whether `peer` is a trusted proxy.
     pub(crate) fn trusts(&self, peer: IpAddr) -> bool {
         let peer = peer.to_canonical();
         self.trusted_proxies
@@ -98,24 +97,24 @@ impl TransportSettings {
 }
 
 impl SharedTls {
-    /// Begins with `acceptor`.
+    /// Wraps the initial acceptor.
     #[must_use]
     pub fn new(acceptor: TlsAcceptor) -> Self {
         Self(Arc::new(ArcSwap::from_pointee(acceptor)))
     }
 
-    /// What new connections get.
+    /// The acceptor for new connections.
     #[must_use]
     pub fn current(&self) -> Arc<TlsAcceptor> {
         self.0.load_full()
     }
 
-    /// Has new connections on all shards begin with `acceptor`.
+    /// Replaces the acceptor on all shards.
     pub fn replace(&self, acceptor: TlsAcceptor) {
         self.0.store(Arc::new(acceptor));
     }
 
-    /// What new connections get, if that is not `known`.
+    /// Returns the current acceptor if it differs from `known`.
     pub(crate) fn newer_than(&self, known: &Arc<TlsAcceptor>) -> Option<Arc<TlsAcceptor>> {
         let current = self.0.load();
         (!Arc::ptr_eq(&current, known)).then(|| Arc::clone(&current))
@@ -133,20 +132,24 @@ impl fmt::Debug for SharedTls {
 }
 
 impl WebSocketTransport {
-    /// WebSocket by `settings`, whose `proxies_trusted` counts for trusted proxies only.
+    /// Creates the settings. `proxies_trusted` applies only to connections from trusted proxies.
     #[must_use]
     pub fn new(settings: WebSocketSettings) -> Self {
-        let others = WebSocketSettings {
+        let untrusted = WebSocketSettings {
             proxies_trusted: 0,
             ..settings.clone()
         };
         Self {
             trusted: settings,
-            others,
+            untrusted,
         }
     }
 
     pub(crate) const fn for_peer(&self, trusted: bool) -> &WebSocketSettings {
-        if trusted { &self.trusted } else { &self.others }
+        if trusted {
+            &self.trusted
+        } else {
+            &self.untrusted
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! How long turns take.
+//! The histogram of turn durations.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -7,53 +7,55 @@ use shard_engine::Histogram;
 
 use super::add;
 
-/// The times that are told apart, milliseconds.
+/// Upper bounds of the buckets.
 const BOUNDS_MS: [u64; 10] = [1, 2, 5, 10, 25, 50, 100, 250, 500, 1000];
 
-/// How long turns took, sleep left out.
+/// The distribution of turn durations, excluding sleep.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TurnTimes {
-    /// How many took up to so long, in ascending order.
+    /// Cumulative counts by upper bound, in ascending order.
     pub up_to: Vec<(Duration, u64)>,
-    /// How many there were.
+    /// The number of turns.
     pub count: u64,
-    /// What they took together.
+    /// Their total duration.
     pub sum: Duration,
-    /// How many took how long, told apart more finely.
+    /// The same distribution with finer buckets.
     pub steps: Histogram,
 }
 
-/// The same as it is counted: each turn once, the last place is for those above all bounds.
+/// The counters behind [`TurnTimes`]. They are not cumulative, and the last bucket has no upper bound.
 #[derive(Debug, Default)]
-pub(super) struct Tallies {
+pub(super) struct TimeCounters {
     counts: [AtomicU64; BOUNDS_MS.len() + 1],
     sum_ns: AtomicU64,
-    steps: StepTallies,
+    steps: BucketCounters,
 }
 
-/// By the places of [`Histogram`].
+/// One counter per bucket of [`Histogram`].
 #[derive(Debug)]
-struct StepTallies(Box<[AtomicU64]>);
+struct BucketCounters(Box<[AtomicU64]>);
 
-impl StepTallies {
+impl BucketCounters {
     fn read(&self) -> Histogram {
-        let tallies = self.0.iter();
-        tallies.map(|tally| tally.load(Ordering::Relaxed)).collect()
+        let counters = self.0.iter();
+        counters
+            .map(|counter| counter.load(Ordering::Relaxed))
+            .collect()
     }
 }
 
-impl Default for StepTallies {
+impl Default for BucketCounters {
     fn default() -> Self {
-        let places = 0..Histogram::PLACES;
-        Self(places.map(|_| AtomicU64::new(0)).collect())
+        let buckets = 0..Histogram::PLACES;
+        Self(buckets.map(|_| AtomicU64::new(0)).collect())
     }
 }
 
-impl Tallies {
+impl TimeCounters {
     pub(super) fn count(&self, took: Duration) {
         let within = |bound: &u64| took <= Duration::from_millis(*bound);
-        let place = BOUNDS_MS.iter().position(within);
-        add(&self.counts[place.unwrap_or(BOUNDS_MS.len())], 1);
+        let bucket = BOUNDS_MS.iter().position(within);
+        add(&self.counts[bucket.unwrap_or(BOUNDS_MS.len())], 1);
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         add(&self.sum_ns, nanos);
         add(&self.steps.0[Histogram::place(took)], 1);
@@ -61,8 +63,8 @@ impl Tallies {
 
     pub(super) fn read(&self) -> TurnTimes {
         let mut count = 0;
-        let mut counts = self.counts.iter().map(|tally| {
-            count += tally.load(Ordering::Relaxed);
+        let mut counts = self.counts.iter().map(|counter| {
+            count += counter.load(Ordering::Relaxed);
             count
         });
         let bounds = BOUNDS_MS.map(Duration::from_millis);
@@ -82,12 +84,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn turns_are_counted_by_the_time_that_they_took() {
-        let tallies = Tallies::default();
+    fn turns_are_bucketed_by_duration() {
+        let counters = TimeCounters::default();
         for took_us in [0, 1000, 1001, 1_000_001] {
-            tallies.count(Duration::from_micros(took_us));
+            counters.count(Duration::from_micros(took_us));
         }
-        let times = tallies.read();
+        let times = counters.read();
         let counts: Vec<_> = times.up_to.iter().map(|(_, count)| *count).collect();
         assert_eq!(counts, [2, 3, 3, 3, 3, 3, 3, 3, 3, 3]);
         assert_eq!(

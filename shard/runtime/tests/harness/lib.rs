@@ -1,4 +1,4 @@
-//! Shards in this process, and clients that speak bytes.
+//! In-process shards and raw MQTT clients for tests.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -24,7 +24,7 @@ use shard_uring::{DriverSettings, ListenerSettings};
 pub(crate) const LOOPBACK: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
 
-/// Settings of `count` shards on whatever cores there are, with one listener on a free port.
+/// Settings for `count` shards on the available cores, with one listener on a free port.
 pub(crate) fn settings(count: usize) -> ShardsSettings {
     let cores = available_cores();
     ShardsSettings {
@@ -56,7 +56,7 @@ pub(crate) fn stored(count: usize, folder: &Path) -> ShardsSettings {
     }
 }
 
-/// Shards that are stopped at the end.
+/// The running shards of a test.
 pub(crate) struct Running {
     shards: Option<Shards>,
     pub(crate) listeners: Listeners,
@@ -82,7 +82,7 @@ impl Running {
         Client::new(self.address)
     }
 
-    /// Stops the shards and waits for their end.
+    /// Stops and joins the shards.
     pub(crate) fn finish(mut self) {
         self.stop.stop();
         self.join();
@@ -120,15 +120,14 @@ impl Client {
         assert_eq!(received, bytes);
     }
 
-    /// The first byte of the next packet.
-    pub(crate) fn read_head(&mut self) -> u8 {
+    pub(crate) fn read_byte(&mut self) -> u8 {
         let mut head = [0];
         self.stream.read_exact(&mut head).unwrap();
         head[0]
     }
 
     /// Reads until the server has closed.
-    pub(crate) fn rest(mut self) -> Vec<u8> {
+    pub(crate) fn read_until_closed(mut self) -> Vec<u8> {
         let mut bytes = Vec::new();
         match self.stream.read_to_end(&mut bytes) {
             Ok(_) => bytes,
@@ -137,7 +136,7 @@ impl Client {
         }
     }
 
-    /// CONNECT of MQTT 3.1.1 with a clean session, or of 5.0 with a clean start.
+    /// Connects with MQTT 3.1.1 and a clean session, or with MQTT 5 and a clean start.
     pub(crate) fn connect(&mut self, version: u8, client: &str) {
         let mut packet = vec![0x10, 0, 0, 4, b'M', b'Q', b'T', b'T', version, 2, 0, 0];
         if version == 5 {
@@ -159,7 +158,7 @@ impl Client {
         }
     }
 
-    /// CONNECT of MQTT 3.1.1 for a session that stays; `present` is whether it is there already.
+    /// Connects with MQTT 3.1.1 and a persistent session. `present` is the expected Session Present flag.
     pub(crate) fn resume(&mut self, client: &str, present: bool) {
         let mut packet = vec![0x10, 0, 0, 4, b'M', b'Q', b'T', b'T', 4, 0, 0, 0];
         packet.extend(u16::try_from(client.len()).unwrap().to_be_bytes());
@@ -169,12 +168,12 @@ impl Client {
         self.expect(&[0x20, 2, u8::from(present), 0]);
     }
 
-    /// SUBSCRIBE of MQTT 3.1.1 with QoS 0, and its SUBACK.
+    /// Subscribes with MQTT 3.1.1 at QoS 0, and expects the SUBACK.
     pub(crate) fn subscribe(&mut self, filter: &str) {
         self.subscribe_at(filter, 0);
     }
 
-    /// The same with another QoS.
+    /// Like [`Self::subscribe`], at the given QoS.
     pub(crate) fn subscribe_at(&mut self, filter: &str, qos: u8) {
         let mut packet = vec![0x82, 0, 0, 7];
         packet.extend(u16::try_from(filter.len()).unwrap().to_be_bytes());
@@ -185,15 +184,15 @@ impl Client {
         self.expect(&[0x90, 3, 0, 7, qos]);
     }
 
-    /// PUBLISH with QoS 1 and packet id 7, and its PUBACK.
-    pub(crate) fn publish_surely(&mut self, topic: &str, payload: &[u8], retain: bool) {
-        self.send(&publish_at_1(topic, payload, 7, retain));
+    /// Publishes at QoS 1 with packet ID 7, and expects the PUBACK.
+    pub(crate) fn publish_acked(&mut self, topic: &str, payload: &[u8], retain: bool) {
+        self.send(&publish_qos_1(topic, payload, 7, retain));
         self.expect(&[0x40, 2, 0, 7]);
     }
 }
 
 /// A short PUBLISH with QoS 1.
-pub(crate) fn publish_at_1(topic: &str, payload: &[u8], packet_id: u16, retain: bool) -> Vec<u8> {
+pub(crate) fn publish_qos_1(topic: &str, payload: &[u8], packet_id: u16, retain: bool) -> Vec<u8> {
     let mut packet = vec![0x32 | u8::from(retain), 0];
     packet.extend(u16::try_from(topic.len()).unwrap().to_be_bytes());
     packet.extend(topic.as_bytes());

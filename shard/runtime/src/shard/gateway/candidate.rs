@@ -6,7 +6,7 @@ use crate::gateway::{Candidate, PeerKey};
 use crate::shard::Shard;
 
 impl Shard {
-    /// Has the engine authenticate `connect`, in place of the peer's previous candidate.
+    /// Starts authenticating `connect`, replacing the peer's previous candidate.
     pub(super) fn begin_candidate(&mut self, key: PeerKey, connect: &[u8]) {
         self.close_candidate(key);
         let connection = self.open_connection(key);
@@ -20,7 +20,7 @@ impl Shard {
         }
     }
 
-    /// Tells the translator the verdict on its candidate, if there is a new one.
+    /// Passes a new authentication result, if there is one, to the translator.
     pub(super) fn settle_candidate(&mut self, key: PeerKey) {
         let Some(peer) = self.state.gateways.peers.get_mut(key) else {
             return;
@@ -31,7 +31,7 @@ impl Shard {
         let bytes = u32::try_from(candidate.staged.len()).unwrap_or(u32::MAX);
         let (connection, verdict) = (candidate.connection, candidate.take_verdict());
         match connection {
-            Some(connection) if bytes > 0 => self.tell(Input::Sent { connection, bytes }),
+            Some(connection) if bytes > 0 => self.handle_input(Input::Sent { connection, bytes }),
             Some(_) => {}
             None => peer.candidate = None,
         }
@@ -42,7 +42,7 @@ impl Shard {
         }
     }
 
-    /// The candidate's connection, ready for `mqtt`, if that has the credentials which it has proved.
+    /// Releases and returns the candidate's connection if `mqtt` has the credentials that it authenticated.
     pub(super) fn promote_candidate(&mut self, key: PeerKey, mqtt: &[u8]) -> Option<ConnectionKey> {
         let peer = self.state.gateways.peers.get_mut(key)?;
         let connection = peer.candidate.take_if(|it| it.covers(mqtt))?.connection?;
@@ -51,7 +51,7 @@ impl Shard {
         Some(connection)
     }
 
-    /// Ends the candidate's connection. A translator that waits for the verdict is told by its timer.
+    /// Closes the candidate's connection. A translator that awaits the result is notified from its timer.
     pub(super) fn close_candidate(&mut self, key: PeerKey) {
         let peer = self.state.gateways.peers.get_mut(key);
         let candidate = peer.and_then(|peer| peer.candidate.as_mut());

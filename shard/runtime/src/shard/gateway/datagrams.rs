@@ -1,4 +1,4 @@
-//! Datagrams between gateways' sockets and peers.
+//! Routes datagrams between gateway sockets and peers.
 
 use std::sync::Arc;
 
@@ -6,19 +6,19 @@ use shard_gateway::{Context, Counter, Route};
 use shard_uring::Datagrams;
 
 use super::sink::Sink;
-use crate::gateway::{Device, Peer, PeerKey, PeerMessage, Place, Remote, Sender};
-use crate::limits::{ARRIVALS_PER_TURN_MAX, PEER_UNREAD_BYTES_MAX};
+use crate::gateway::{Device, Peer, PeerKey, PeerLocation, PeerMessage, Remote, Sender};
+use crate::limits::{DATAGRAM_BATCHES_PER_TURN_MAX, PEER_UNREAD_BYTES_MAX};
 use crate::shard::Shard;
 
 impl Shard {
-    /// Takes what has arrived on the sockets of datagram gateways.
+    /// Receives from the sockets of all datagram gateways.
     #[inline(never)]
-    pub(in crate::shard) fn take_gateway_datagrams(&mut self) {
+    pub(in crate::shard) fn receive_gateway_datagrams(&mut self) {
         self.state.gateways.hellos = 0;
         let mut buffer = self.state.spare.pop().unwrap_or_default();
         for index in 0..self.listening.datagrams.len() {
             let (listener, socket) = self.listening.datagrams[index];
-            for _ in 0..ARRIVALS_PER_TURN_MAX {
+            for _ in 0..DATAGRAM_BATCHES_PER_TURN_MAX {
                 let mut header = None;
                 self.driver.take_datagrams(socket, 1, |datagrams| {
                     buffer.extend_from_slice(datagrams.bytes);
@@ -39,26 +39,26 @@ impl Shard {
                 buffer.clear();
             }
         }
-        crate::quic::keep_spare(&mut self.state.spare, buffer);
+        crate::quic::recycle_buffer(&mut self.state.spare, buffer);
     }
 
     /// Sends the datagrams for which the driver had no room.
     #[inline]
     pub(in crate::shard) fn send_gateway_datagrams(&mut self) {
-        if !self.state.gateways.waiting.datagrams.is_empty() {
+        if !self.state.gateways.send_queue.datagrams.is_empty() {
             self.sink().flush();
         }
     }
 
     pub(super) fn receive_datagram(&mut self, sender: Sender, datagram: &[u8]) {
         let key = match self.state.gateways.addresses.get(&sender.key()).copied() {
-            Some(Place::There(shard)) => {
-                if !self.tell_shard(shard, PeerMessage::Datagram(sender, datagram.to_vec())) {
+            Some(PeerLocation::Forwarded(shard)) => {
+                if !self.send_to_shard(shard, PeerMessage::Datagram(sender, datagram.to_vec())) {
                     self.count_for(sender, Counter::DatagramsDropped);
                 }
                 return;
             }
-            Some(Place::Here(key)) => Some(key),
+            Some(PeerLocation::Local(key)) => Some(key),
             None => None,
         };
         let settings = self.listening.transport(sender.listener);
@@ -66,9 +66,12 @@ impl Shard {
             return;
         };
         if key.is_none() {
-            // Messages about new peers cannot be dropped, so none is taken in while such wait for room.
-            let is_behind = self.links.iter().any(|link| link.crossings.has_waiting());
-            if is_behind || !settings.access.admit(sender.address.ip()) {
+            // Ring messages about new peers cannot be dropped, so admit no peer while a ring overflows.
+            let is_congested = self
+                .rings
+                .iter()
+                .any(|rings| rings.quic_rings.has_overflow());
+            if is_congested || !settings.access.admit(sender.address.ip()) {
                 return self.count_for(sender, Counter::DatagramsDropped);
             }
         }
@@ -93,7 +96,7 @@ impl Shard {
         }
     }
 
-    /// Gives a known peer's datagram, decrypted if it was not plain, to its translator.
+    /// Passes a known peer's plaintext datagram to its translator.
     pub(super) fn receive_plain(&mut self, key: PeerKey, datagram: &[u8]) {
         self.catch_up(key);
         let state = &mut self.state;
@@ -111,18 +114,18 @@ impl Shard {
         if unread.is_some_and(|unread| unread.as_slice().len() >= PEER_UNREAD_BYTES_MAX) {
             return self.count(number, Counter::DatagramsDropped, 1);
         }
-        peer.heard = state.now;
-        peer.remote.earn(datagram.len());
+        peer.idle_since = state.now;
+        peer.remote.add_credit(datagram.len());
         self.count(number, Counter::BytesReceived, datagram.len());
         self.call_peer(key, |translator, context| {
             translator.receive(datagram, context);
         });
     }
 
-    /// Has the gateway decide about a datagram from an address without a translator.
+    /// Lets the gateway route a datagram from an address that has no translator.
     fn route(&mut self, mut remote: Remote, datagram: &[u8]) {
         let credit = remote.credit;
-        remote.earn(datagram.len());
+        remote.add_credit(datagram.len());
         let mut effects = core::mem::take(&mut self.state.gateways.effects);
         let mut context = Context {
             now: self.state.now,
@@ -143,16 +146,16 @@ impl Shard {
             self.sink().send(&mut remote, &effects);
         }
         self.recycle(number, effects);
-        // Whoever takes the datagram credits it.
+        // The handler below adds the credit again.
         remote.credit = credit;
         match route {
             Route::Done => self.keep_session(remote),
             Route::New => self.begin_peer(remote, datagram),
-            Route::Client(client) => self.visit(remote, client, datagram),
+            Route::Client(client) => self.try_rebind(remote, client, datagram),
         }
     }
 
-    /// Makes a translator for an address, and gives it its first datagram.
+    /// Creates a peer and its translator, and passes it the first datagram.
     pub(super) fn begin_peer(&mut self, remote: Remote, datagram: &[u8]) {
         let mut peer = Peer::new(remote, self.state.now);
         peer.device = Some(Device::new(peer.remote.gateway()));
@@ -179,7 +182,7 @@ impl Shard {
         Sink {
             driver: &mut self.driver,
             listening: &self.listening,
-            waiting: &mut self.state.gateways.waiting,
+            send_queue: &mut self.state.gateways.send_queue,
             turns: self.mailbox.turns(),
         }
     }

@@ -7,7 +7,7 @@ use shard_tls::{DtlsAcceptor, DtlsHello, DtlsOutput, DtlsState, TlsError};
 use tracing::debug;
 use wire_message::Instant;
 
-use crate::gateway::{Handshake, Peer, PeerKey, Place, Remote, Sender};
+use crate::gateway::{Handshake, Peer, PeerKey, PeerLocation, Remote, Sender};
 use crate::limits::DTLS_HELLOS_PER_TURN_MAX;
 use crate::shard::Shard;
 
@@ -15,7 +15,7 @@ use crate::shard::Shard;
 const APPLICATION_DATA: u8 = 23;
 
 impl Shard {
-    /// Takes a datagram of a DTLS listener; `key` is its address's peer, if there is one.
+    /// Handles a datagram on a DTLS listener. `key` is the existing peer for the address, if any.
     pub(super) fn receive_dtls(
         &mut self,
         acceptor: &DtlsAcceptor,
@@ -48,8 +48,8 @@ impl Shard {
                     self.add_peer(Peer::new(remote, self.state.now))
                 });
                 if let Some(peer) = self.state.gateways.peers.get_mut(key) {
-                    // RFC 6347 section 4.2.8 allows either. A client keeps its session until the
-                    // new handshake has proved a key.
+                    // RFC 6347 section 4.2.8 allows both. A connected client keeps its session until the new handshake
+                    // completes.
                     if peer.is_connected {
                         let ends_at = self.state.now + peer.remote.gateway().idle_timeout;
                         peer.handshake = Some(Box::new(Handshake { session, ends_at }));
@@ -63,7 +63,7 @@ impl Shard {
         }
     }
 
-    /// Gives the peer's session a datagram, or an empty one for its timer.
+    /// Feeds a datagram to the peer's DTLS session. An empty one drives retransmission.
     pub(super) fn decrypt(&mut self, key: PeerKey, datagram: &[u8]) {
         let Some(peer) = self.state.gateways.peers.get_mut(key) else {
             return;
@@ -79,7 +79,7 @@ impl Shard {
                     self.transmit(sender, datagram);
                 }
                 if let Err(error) = &state {
-                    self.note_dtls_failure(sender, error, true);
+                    self.record_dtls_failure(sender, error, true);
                 }
                 return self.arm_peer(key);
             }
@@ -96,19 +96,19 @@ impl Shard {
         for datagram in &output.wire {
             self.transmit(sender, datagram);
         }
-        let here = |shard: &Self| match shard.state.gateways.addresses.get(&sender.key()) {
-            Some(Place::Here(key)) => Some(*key),
-            Some(Place::There(_)) | None => None,
+        let local_peer = |shard: &Self| match shard.state.gateways.addresses.get(&sender.key()) {
+            Some(PeerLocation::Local(key)) => Some(*key),
+            Some(PeerLocation::Forwarded(_)) | None => None,
         };
         for datagram in &output.plain {
-            // Routing the one before may have given the address another peer.
-            if let Some(key) = here(self) {
+            // Routing the previous datagram may have replaced the peer.
+            if let Some(key) = local_peer(self) {
                 self.receive_plain(key, datagram);
             }
         }
-        let Some(key) = here(self) else { return };
+        let Some(key) = local_peer(self) else { return };
         if let Err(error) = &state {
-            self.note_dtls_failure(sender, error, was_handshaking);
+            self.record_dtls_failure(sender, error, was_handshaking);
         }
         if matches!(state, Ok(DtlsState::Closed) | Err(_))
             && let Some(peer) = self.state.gateways.peers.get_mut(key)
@@ -122,25 +122,25 @@ impl Shard {
         self.arm_peer(key);
     }
 
-    /// Takes the identity of a session that was just established.
+    /// Records the identity of a newly established session.
     ///
-    /// Only a session that proves the same identity inherits the translator. Any other gets the
-    /// address as a new peer, and a connected client stays without one until it is lost or returns.
+    /// The session inherits the translator only if it authenticated the same identity. Otherwise it takes over the
+    /// address as a new peer, and a connected client has no address until it times out or returns.
     fn identify(&mut self, key: PeerKey) {
         let Some(peer) = self.state.gateways.peers.get_mut(key) else {
             return;
         };
         let (sender, settings) = (peer.remote.sender, &peer.remote.settings);
         let identity = peer.remote.dtls.as_ref().and_then(|session| {
-            let by_key = session.identity().map(|it| settings.introduce_identity(it));
-            by_key.or_else(|| Some(settings.introduce(&session.certificate()?)))
+            let by_key = session.identity().map(|it| settings.psk_info(it));
+            by_key.or_else(|| Some(settings.certificate_info(&session.certificate()?)))
         });
         let identity = identity.map(Box::new);
         if peer.device.is_none() || (identity.is_some() && identity == peer.remote.identity) {
             peer.remote.identity = identity;
             return;
         }
-        let newcomer = Remote {
+        let replacement = Remote {
             sender,
             settings: Arc::clone(settings),
             dtls: peer.remote.dtls.take(),
@@ -154,10 +154,10 @@ impl Shard {
         } else {
             self.end_peer(key);
         }
-        self.keep_session(newcomer);
+        self.keep_session(replacement);
     }
 
-    fn note_dtls_failure(&mut self, sender: Sender, error: &TlsError, is_handshake: bool) {
+    fn record_dtls_failure(&mut self, sender: Sender, error: &TlsError, is_handshake: bool) {
         debug!(code = "dtls_failed", peer = %sender.address, %error, "A DTLS session failed");
         if is_handshake {
             self.count_for(sender, Counter::HandshakesFailed);

@@ -7,12 +7,12 @@ use shard_gateway::Counter;
 use wire_message::ShardId;
 
 use crate::connections::Io;
-use crate::gateway::{PeerKey, PeerMessage, Place, Remote, Sender};
-use crate::quic::Crossing;
+use crate::gateway::{PeerKey, PeerLocation, PeerMessage, Remote, Sender};
+use crate::quic::QuicRingMessage;
 use crate::shard::Shard;
 
 impl Shard {
-    /// Sends a connection with its peer to the home of its session.
+    /// Hands a connection and its peer over to the home shard.
     #[inline(never)]
     pub(in crate::shard) fn hand_over_peer(
         &mut self,
@@ -27,14 +27,14 @@ impl Shard {
             self.forward(peer.remote.sender, to);
         }
         let unread = io.unread.map_or_else(Vec::new, |unread| unread.into_vec());
-        self.link(to).forgo_slot();
-        self.tell_shard(to, PeerMessage::Adopt(handover, peer, unread));
+        self.rings_to(to).discard_slot();
+        self.send_to_shard(to, PeerMessage::Handover(handover, peer, unread));
     }
 
     #[inline(never)]
-    pub(in crate::shard) fn take_peer_message(&mut self, from: ShardId, message: PeerMessage) {
+    pub(in crate::shard) fn handle_peer_message(&mut self, from: ShardId, message: PeerMessage) {
         match message {
-            PeerMessage::Adopt(handover, peer, unread) => {
+            PeerMessage::Handover(handover, peer, unread) => {
                 let connection = self.engine.accept_handover(&handover, self.state.now);
                 let key = peer.map(|peer| self.add_peer(peer));
                 self.attach_peer(connection, key);
@@ -42,31 +42,40 @@ impl Shard {
                 self.queue(connection);
             }
             PeerMessage::Datagram(sender, datagram) => self.receive_datagram(sender, &datagram),
-            PeerMessage::Forget(sender) => self.clear_place(sender, Place::There(from)),
-            PeerMessage::Route(sender) => self.set_place(sender, Place::There(from)),
-            PeerMessage::Visit(remote, client, datagram) => self.visit(remote, client, &datagram),
+            PeerMessage::Forget(sender) => {
+                self.clear_location(sender, PeerLocation::Forwarded(from));
+            }
+            PeerMessage::Route(sender) => self.set_location(sender, PeerLocation::Forwarded(from)),
+            PeerMessage::Rebind(remote, client, datagram) => {
+                self.try_rebind(remote, client, &datagram);
+            }
         }
     }
 
-    /// Gives a datagram from a new address to the translator of `client`, or else to a new one.
-    pub(super) fn visit(&mut self, mut visitor: Remote, client: String, datagram: &[u8]) {
-        let (home, sender) = (self.engine.home_of_client(&client), visitor.sender);
+    /// Passes a datagram from a new address to the translator of `client`, which may rebind to that address. Creates a
+    /// new peer if there is no such translator or it declines.
+    pub(super) fn try_rebind(&mut self, mut incoming: Remote, client: String, datagram: &[u8]) {
+        let (home, sender) = (self.engine.home_of_client(&client), incoming.sender);
         if home != self.id {
-            if visitor.dtls.is_some() {
+            if incoming.dtls.is_some() {
                 self.forward(sender, home);
             }
-            if !self.tell_shard(home, PeerMessage::Visit(visitor, client, datagram.to_vec())) {
+            if !self.send_to_shard(
+                home,
+                PeerMessage::Rebind(incoming, client, datagram.to_vec()),
+            ) {
                 self.count_for(sender, Counter::DatagramsDropped);
             }
             return;
         }
-        // An earlier datagram may have brought the address here while this one was on its way.
-        if let Some(Place::Here(key)) = self.state.gateways.addresses.get(&sender.key()).copied()
-            && visitor.dtls.is_none()
+        // An earlier datagram may have registered the address here while this one was in transit.
+        if let Some(PeerLocation::Local(key)) =
+            self.state.gateways.addresses.get(&sender.key()).copied()
+            && incoming.dtls.is_none()
         {
             return self.receive_plain(key, datagram);
         }
-        let connection = self.addressee(&visitor, &client, datagram);
+        let connection = self.find_target(&incoming, &client, datagram);
         let key = connection.and_then(|it| self.state.gateways.by_connection.get_mut(it).copied());
         if let Some(key) = key {
             self.catch_up(key);
@@ -75,15 +84,15 @@ impl Shard {
         let peer = peer.filter(|peer| {
             let own = &peer.remote;
             let is_same =
-                own.sender.listener == sender.listener && own.identity == visitor.identity;
+                own.sender.listener == sender.listener && own.identity == incoming.identity;
             is_same && peer.is_connected && peer.device.is_some()
         });
         let (Some(key), Some(peer)) = (key, peer) else {
-            return self.begin_peer(visitor, datagram);
+            return self.begin_peer(incoming, datagram);
         };
-        let (credit, number) = (visitor.credit, visitor.gateway().number);
-        visitor.earn(datagram.len());
-        let (former, connection) = (mem::replace(&mut peer.remote, visitor), peer.connection);
+        let (credit, number) = (incoming.credit, incoming.gateway().number);
+        incoming.add_credit(datagram.len());
+        let (previous, connection) = (mem::replace(&mut peer.remote, incoming), peer.connection);
         let called = self.translate(key, true, |it, context| it.receive(datagram, context));
         let ((), effects) = called.expect("the peer has a translator");
         let (mut rejected, is_declined) = (None, effects.decline);
@@ -91,34 +100,35 @@ impl Shard {
         let peer = peer.expect("translating removes no peer");
         if effects.rebind {
             peer.handshake = None;
-            self.unregister(former.sender, key);
+            self.unregister(previous.sender, key);
             self.register(sender, key);
         } else {
-            rejected = Some(mem::replace(&mut peer.remote, former));
+            rejected = Some(mem::replace(&mut peer.remote, previous));
         }
         self.apply(key, effects);
         match (rejected, connection) {
-            (Some(visitor), _) if is_declined => {
-                return self.begin_peer(Remote { credit, ..visitor }, datagram);
+            (Some(incoming), _) if is_declined => {
+                return self.begin_peer(Remote { credit, ..incoming }, datagram);
             }
-            (Some(visitor), _) => self.keep_session(visitor),
+            (Some(incoming), _) => self.keep_session(incoming),
             (None, Some(connection)) => {
                 let peer = sender.address;
-                self.tell(Input::Moved { connection, peer });
+                self.handle_input(Input::Moved { connection, peer });
             }
             (None, None) => {}
         }
         self.count(number, Counter::BytesReceived, datagram.len());
     }
 
-    /// The connection that a datagram for `client` is meant for. It names no tenant, so the translators are asked.
-    fn addressee(
+    /// Finds the connection of `client`. A datagram names no tenant, so the translator in each tenant is asked whether
+    /// it recognizes it.
+    fn find_target(
         &mut self,
-        visitor: &Remote,
+        incoming: &Remote,
         client: &str,
         datagram: &[u8],
     ) -> Option<ConnectionKey> {
-        let (gateways, sender) = (&mut self.state.gateways, visitor.sender);
+        let (gateways, sender) = (&mut self.state.gateways, incoming.sender);
         let in_tenant = self
             .engine
             .connections_in_tenants(client)
@@ -127,7 +137,7 @@ impl Shard {
                 let peer = key.and_then(|key| gateways.peers.get(key));
                 let peer = peer.filter(|peer| {
                     let own = &peer.remote;
-                    own.sender.listener == sender.listener && own.identity == visitor.identity
+                    own.sender.listener == sender.listener && own.identity == incoming.identity
                 });
                 let device = peer.and_then(|peer| peer.device.as_ref());
                 device.is_some_and(|it| it.translator.recognizes(datagram, sender.address.ip()))
@@ -135,45 +145,46 @@ impl Shard {
         in_tenant.or_else(|| self.engine.connection_of_client(client))
     }
 
-    /// Has the datagrams of an address come to a peer of this shard.
+    /// Routes an address's datagrams to a peer on this shard.
     pub(super) fn register(&mut self, sender: Sender, key: PeerKey) {
-        self.set_place(sender, Place::Here(key));
+        self.set_location(sender, PeerLocation::Local(key));
         if sender.origin != self.id {
-            self.tell_shard(sender.origin, PeerMessage::Route(sender));
+            self.send_to_shard(sender.origin, PeerMessage::Route(sender));
         }
     }
 
     /// Undoes [`Self::register`], unless the address has another peer by now.
     pub(super) fn unregister(&mut self, sender: Sender, key: PeerKey) {
-        let place = self.state.gateways.addresses.get(&sender.key());
-        if sender.origin != self.id && place == Some(&Place::Here(key)) {
-            self.tell_shard(sender.origin, PeerMessage::Forget(sender));
+        let location = self.state.gateways.addresses.get(&sender.key());
+        if sender.origin != self.id && location == Some(&PeerLocation::Local(key)) {
+            self.send_to_shard(sender.origin, PeerMessage::Forget(sender));
         }
-        self.clear_place(sender, Place::Here(key));
+        self.clear_location(sender, PeerLocation::Local(key));
     }
 
-    /// False if the message was dropped.
-    pub(super) fn tell_shard(&mut self, shard: ShardId, message: PeerMessage) -> bool {
-        self.link(shard).cross(Crossing::Gateway(Box::new(message)))
+    /// Returns `false` if the message was dropped.
+    pub(super) fn send_to_shard(&mut self, shard: ShardId, message: PeerMessage) -> bool {
+        self.rings_to(shard)
+            .push_quic(QuicRingMessage::Gateway(Box::new(message)))
     }
 
     /// On the origin, forwards an address at once to the shard that is about to register it.
     fn forward(&mut self, sender: Sender, to: ShardId) {
         if sender.origin == self.id {
-            self.set_place(sender, Place::There(to));
+            self.set_location(sender, PeerLocation::Forwarded(to));
         }
     }
 
-    fn set_place(&mut self, sender: Sender, place: Place) {
-        let former = self.state.gateways.addresses.insert(sender.key(), place);
-        if let Some(Place::Here(key)) = former.filter(|former| *former != place) {
+    fn set_location(&mut self, sender: Sender, location: PeerLocation) {
+        let previous = self.state.gateways.addresses.insert(sender.key(), location);
+        if let Some(PeerLocation::Local(key)) = previous.filter(|previous| *previous != location) {
             self.end_peer(key);
         }
     }
 
-    fn clear_place(&mut self, sender: Sender, place: Place) {
+    fn clear_location(&mut self, sender: Sender, location: PeerLocation) {
         let addresses = &mut self.state.gateways.addresses;
-        if addresses.get(&sender.key()) == Some(&place) {
+        if addresses.get(&sender.key()) == Some(&location) {
             addresses.remove(&sender.key());
         }
     }

@@ -1,4 +1,4 @@
-//! The life of a datagram peer: its translator, its MQTT connections and its timer.
+//! The lifecycle of a datagram peer: its translator, MQTT connections and timer.
 
 use core::mem;
 
@@ -10,11 +10,11 @@ use wire_mqtt::Packet;
 use super::sink::Sink;
 use crate::gateway::{Peer, PeerKey, packets};
 use crate::limits::{PENDING_DTLS_PEERS_MAX, PENDING_PEERS_MAX};
-use crate::quic::keep_spare;
+use crate::quic::recycle_buffer;
 use crate::shard::Shard;
 
 impl Shard {
-    /// Translates what the engine has staged for a connection. Not while its outputs are being performed.
+    /// Translates a connection's staged output. Must not be called while engine outputs are being performed.
     #[inline(never)]
     pub(in crate::shard) fn flush_peer(&mut self, connection: ConnectionKey) {
         if let Some(key) = self
@@ -28,17 +28,17 @@ impl Shard {
         }
     }
 
-    /// Takes in a peer that has no accepted connection.
+    /// Adds a peer that has no accepted connection.
     pub(super) fn add_peer(&mut self, peer: Box<Peer>) -> PeerKey {
         let sender = peer.remote.sender;
         let key = self.state.gateways.peers.insert(peer);
         self.register(sender, key);
-        self.note_pending(key);
+        self.track_pending(key);
         self.arm_peer(key);
         key
     }
 
-    /// Takes a peer out of all tables but that of connections.
+    /// Removes a peer from all tables except `by_connection`.
     pub(super) fn remove_peer(&mut self, key: PeerKey) -> Option<Box<Peer>> {
         self.close_candidate(key);
         let gateways = &mut self.state.gateways;
@@ -64,7 +64,7 @@ impl Shard {
         }
     }
 
-    /// Ends the peer's MQTT connection, if it has one, without telling its translator.
+    /// Ends the peer's MQTT connection, if any, without notifying its translator.
     pub(super) fn detach_peer(&mut self, key: PeerKey) {
         let Some(peer) = self.state.gateways.peers.get_mut(key) else {
             return;
@@ -75,17 +75,17 @@ impl Shard {
         }
         let was_connected = mem::take(&mut peer.is_connected);
         if was_connected {
-            peer.heard = self.state.now;
+            peer.idle_since = self.state.now;
         }
         if let Some(connection) = peer.connection.take() {
             self.abandon(connection);
         }
         if was_connected {
-            self.note_pending(key);
+            self.track_pending(key);
         }
     }
 
-    /// Has a connection closed once the engine has consumed its bytes.
+    /// Marks a connection to be closed once the engine has consumed its input.
     pub(super) fn abandon(&mut self, connection: ConnectionKey) {
         self.state.gateways.by_connection.remove(connection);
         self.readable(connection, true);
@@ -122,7 +122,7 @@ impl Shard {
         }
     }
 
-    /// Tells the translator what the engine has said and done since it was last called.
+    /// Delivers staged packets, a pending disconnect and any authentication result to the translator.
     pub(super) fn catch_up(&mut self, key: PeerKey) {
         let Some(peer) = self.state.gateways.peers.get_mut(key) else {
             return;
@@ -131,7 +131,7 @@ impl Shard {
         let device = peer.device.as_mut();
         let mut staged = device.map_or_else(Vec::new, |it| mem::take(&mut it.staged));
         for packet in packets(&staged) {
-            // The translator may have ended this connection at the packet before.
+            // The translator may have ended this connection on the previous packet.
             let peer = self.state.gateways.peers.get_mut(key);
             let peer = peer.filter(|it| (it.connection, it.is_closed) == (connection, is_closed));
             let Some(peer) = peer else { break };
@@ -142,10 +142,10 @@ impl Shard {
         }
         if let Some(connection) = connection.filter(|_| !staged.is_empty()) {
             let bytes = u32::try_from(staged.len()).unwrap_or(u32::MAX);
-            self.tell(Input::Sent { connection, bytes });
+            self.handle_input(Input::Sent { connection, bytes });
         }
         staged.clear();
-        keep_spare(&mut self.state.spare, staged);
+        recycle_buffer(&mut self.state.spare, staged);
         let peer = self.state.gateways.peers.get(key);
         if is_closed && peer.is_some_and(|peer| peer.is_closed) {
             self.detach_peer(key);
@@ -154,7 +154,7 @@ impl Shard {
         self.settle_candidate(key);
     }
 
-    /// Calls the peer's translator and does what it asks for.
+    /// Calls the peer's translator and applies its effects.
     pub(super) fn call_peer<R>(
         &mut self,
         key: PeerKey,
@@ -192,14 +192,14 @@ impl Shard {
         let mut sink = Sink {
             driver: &mut self.driver,
             listening: &self.listening,
-            waiting: &mut gateways.waiting,
+            send_queue: &mut gateways.send_queue,
             turns: self.mailbox.turns(),
         };
         sink.send(remote, &effects);
         Some((result, effects))
     }
 
-    /// Does what a translator has asked for on the side of the engine.
+    /// Applies the effects that concern the engine.
     pub(super) fn apply(&mut self, key: PeerKey, effects: Effects) {
         let Some(peer) = self.state.gateways.peers.get_mut(key) else {
             return;
@@ -231,7 +231,7 @@ impl Shard {
         self.arm_peer(key);
     }
 
-    /// Makes a connection of the engine one without a socket, which belongs to `peer`.
+    /// Registers a socketless connection that belongs to `peer`.
     pub(super) fn attach_peer(&mut self, connection: ConnectionKey, peer: Option<PeerKey>) {
         let io = self.state.connections.insert(connection, SocketKey::VOID);
         io.layered = true;
@@ -248,7 +248,7 @@ impl Shard {
         }
     }
 
-    /// Gives a peer without a connection one for `mqtt`, which begins with a CONNECT.
+    /// Connects a peer that has no connection. `mqtt` begins with a CONNECT.
     fn connect_peer(&mut self, key: PeerKey, mqtt: &[u8]) {
         let connection = self.promote_candidate(key, mqtt).or_else(|| {
             let connection = self.open_connection(key)?;
@@ -263,7 +263,7 @@ impl Shard {
         }
     }
 
-    /// A new connection of the engine with the peer's address and DTLS identity, if the listener admits one.
+    /// Creates an engine connection with the peer's address and DTLS identity, if the listener admits it.
     pub(super) fn open_connection(&mut self, key: PeerKey) -> Option<ConnectionKey> {
         let peer = self.state.gateways.peers.get(key)?;
         let (listener, address) = (peer.remote.sender.listener, peer.remote.sender.address);
@@ -275,14 +275,14 @@ impl Shard {
                 Some(connection)
             }
             Err(reason) => {
-                self.tell_refused(listener, address, reason);
+                self.report_refused(listener, address, reason);
                 None
             }
         }
     }
 
-    /// Counts a peer among those without an accepted connection, at the cost of the oldest.
-    fn note_pending(&mut self, key: PeerKey) {
+    /// Tracks a peer that has no accepted connection, and evicts the oldest such peer at the limit.
+    fn track_pending(&mut self, key: PeerKey) {
         let gateways = &mut self.state.gateways;
         let Some(Peer { remote, .. }) = gateways.peers.get(key).map(|peer| &**peer) else {
             return;

@@ -1,26 +1,26 @@
-//! Datagrams on their way out: encryption, the amplification limit, and the queue before the driver.
+//! Sends gateway datagrams: encryption, the amplification limit and the send queue.
 
 use shard_gateway::{Counter, Effects};
 use shard_uring::{DatagramHeader, Driver};
 
-use crate::gateway::{Remote, Sender, Waiting};
+use crate::gateway::{Remote, SendQueue, Sender};
 use crate::limits::WAITING_DATAGRAMS_BYTES_MAX;
 use crate::shard::Listening;
 use crate::turns::Turns;
 
-/// What a waiting datagram costs beside its bytes.
-const WAITING_OVERHEAD: usize = size_of::<(Sender, Vec<u8>)>();
+/// Memory per queued datagram, excluding its payload.
+const ENTRY_OVERHEAD: usize = size_of::<(Sender, Vec<u8>)>();
 
-/// What sending needs of a shard.
+/// The parts of a shard that sending borrows.
 pub(super) struct Sink<'a> {
     pub(super) driver: &'a mut Driver,
     pub(super) listening: &'a Listening,
-    pub(super) waiting: &'a mut Waiting,
+    pub(super) send_queue: &'a mut SendQueue,
     pub(super) turns: &'a Turns,
 }
 
 impl Sink<'_> {
-    /// Sends a translator's datagrams, as far as the address has credit.
+    /// Sends a translator's datagrams, subject to the amplification limit.
     pub(super) fn send(&mut self, remote: &mut Remote, effects: &Effects) {
         let (to, is_secure) = (remote.sender, remote.gateway().dtls.is_some());
         for datagram in effects.datagrams() {
@@ -45,30 +45,30 @@ impl Sink<'_> {
 
     /// Sends a datagram now, or when the driver has room.
     pub(super) fn transmit(&mut self, to: Sender, datagram: &[u8]) {
-        if self.waiting.datagrams.is_empty() && self.try_transmit(to, datagram) {
+        if self.send_queue.datagrams.is_empty() && self.try_transmit(to, datagram) {
             return;
         }
-        if self.waiting.bytes >= WAITING_DATAGRAMS_BYTES_MAX {
+        if self.send_queue.bytes >= WAITING_DATAGRAMS_BYTES_MAX {
             return self.count(to, Counter::DatagramsDropped, 1);
         }
-        self.waiting.bytes += datagram.len() + WAITING_OVERHEAD;
-        self.waiting.datagrams.push_back((to, datagram.to_vec()));
+        self.send_queue.bytes += datagram.len() + ENTRY_OVERHEAD;
+        self.send_queue.datagrams.push_back((to, datagram.to_vec()));
     }
 
-    /// Sends what waits, as far as the driver has room.
+    /// Sends queued datagrams until the driver is full.
     #[inline(never)]
     pub(super) fn flush(&mut self) {
-        while let Some((to, datagram)) = self.waiting.datagrams.pop_front() {
+        while let Some((to, datagram)) = self.send_queue.datagrams.pop_front() {
             if !self.try_transmit(to, &datagram) {
-                return self.waiting.datagrams.push_front((to, datagram));
+                return self.send_queue.datagrams.push_front((to, datagram));
             }
-            self.waiting.bytes -= datagram.len() + WAITING_OVERHEAD;
+            self.send_queue.bytes -= datagram.len() + ENTRY_OVERHEAD;
         }
     }
 
-    pub(super) fn count(&self, sender: Sender, counter: Counter, more: usize) {
+    pub(super) fn count(&self, sender: Sender, counter: Counter, amount: usize) {
         if let Some(gateway) = &self.listening.transport(sender.listener).gateway {
-            self.turns.count_gateway(gateway.number, counter, more);
+            self.turns.count_gateway(gateway.number, counter, amount);
         }
     }
 

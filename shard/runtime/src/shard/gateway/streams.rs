@@ -6,12 +6,12 @@ use shard_engine::{ConnectionKey, Input};
 use shard_gateway::{Context, Counter, Translator};
 
 use crate::gateway::packets;
-use crate::quic::keep_spare;
+use crate::quic::recycle_buffer;
 use crate::shard::Shard;
 use crate::shard::feed::Source;
 
 impl Shard {
-    /// Gives the translator what came through the other layers.
+    /// Passes the output of the outer layers to the translator.
     #[inline(never)]
     pub(in crate::shard) fn translate_received(
         &mut self,
@@ -25,7 +25,7 @@ impl Shard {
         );
         let bytes = source.bytes(&buffer, &plain);
         let received = bytes.len();
-        let answered = self.call_stream(connection, |translator, context| {
+        let response_bytes = self.call_stream(connection, |translator, context| {
             if received > 0 {
                 translator.receive(bytes, context);
             }
@@ -47,40 +47,40 @@ impl Shard {
             turns.count_gateway(stream.number, Counter::BytesReceived, received);
         }
         let queued = self.driver.queued_bytes(io.socket);
-        if let Some(bytes) = answered.filter(|bytes| *bytes > 0) {
-            transport.answered(bytes, queued);
+        if let Some(bytes) = response_bytes.filter(|bytes| *bytes > 0) {
+            transport.count_control_bytes(bytes, queued);
         }
         io.readable |= transport.is_unfinished();
-        if transport.may_move() && io.unread.is_some() {
+        if transport.may_hand_over() && io.unread.is_some() {
             if queued > 0 {
-                // A connection can move to another shard with its first packet, but not while it sends.
+                // The first packet may trigger a handover, which is impossible while a send is pending.
                 io.paused = true;
-                return transport.keep_back();
+                return transport.defer_input();
             }
-            self.introduce(connection);
+            self.report_transport_info(connection);
         }
-        self.come_back(connection);
+        self.requeue(connection);
     }
 
-    /// Translates and sends what the engine has staged. Not while its outputs are being performed.
+    /// Translates and sends staged output. Must not be called while engine outputs are being performed.
     #[inline(never)]
     pub(in crate::shard) fn flush_translated(&mut self, connection: ConnectionKey) {
         self.deliver_to_stream(connection);
         self.seal(connection);
         let io = self.state.connections.get_mut(connection);
-        // Packets that made no frame are never reported by the socket.
+        // Packets that translate to no bytes cause no send completion, so report them here.
         if io.is_some_and(|io| self.driver.queued_bytes(io.socket) == 0) {
             let transport = self.state.transports.get_mut(connection);
             let bytes = transport.map_or(0, |transport| transport.sent(0, 0));
             if bytes > 0 {
-                self.tell(Input::Sent { connection, bytes });
+                self.handle_input(Input::Sent { connection, bytes });
             }
         }
         // The translator may have stopped being congested.
-        self.come_back(connection);
+        self.requeue(connection);
     }
 
-    /// Lets the translator of a connection that is being closed say the rest.
+    /// Sends the translator's final output for a closing connection, and cancels its timer.
     #[inline(never)]
     pub(in crate::shard) fn end_translated(&mut self, connection: ConnectionKey) {
         self.deliver_to_stream(connection);
@@ -96,7 +96,7 @@ impl Shard {
     }
 
     pub(super) fn stream_timeout(&mut self, connection: ConnectionKey) {
-        // The timer of a connection that has moved to another shard finds nothing.
+        // The connection may have been handed over since the timer was armed.
         if self.state.connections.get_mut(connection).is_none() {
             return;
         }
@@ -160,6 +160,6 @@ impl Shard {
             }
         });
         staged.clear();
-        keep_spare(&mut self.state.spare, staged);
+        recycle_buffer(&mut self.state.spare, staged);
     }
 }

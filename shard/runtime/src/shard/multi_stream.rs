@@ -1,4 +1,4 @@
-//! QUIC clients with several streams: which is read when, and what becomes of those that end.
+//! Reads from multi-stream QUIC clients and handles the end of their streams.
 
 use shard_engine::{ConnectionKey, Input};
 use shard_quic::StreamId;
@@ -7,10 +7,10 @@ use tracing::debug;
 use super::Shard;
 use super::feed::Source;
 use crate::limits::READ_BYTES;
-use crate::quic::{Ending, Lanes, Taken, code};
+use crate::quic::{EndReason, MultiStream, ReadOutcome, code};
 
 impl Shard {
-    /// The first stream carries all of MQTT, others messages and subscriptions.
+    /// Registers a new stream. The first is the control stream; the others carry only messages and subscriptions.
     pub(super) fn stream_opened(&mut self, connection: ConnectionKey, stream: StreamId) {
         let Some(client) = self.state.clients.get_mut(connection) else {
             return;
@@ -18,10 +18,10 @@ impl Shard {
         match client.stream {
             None => client.stream = Some(stream),
             Some(first) => {
-                let lanes = client
-                    .lanes
-                    .get_or_insert_with(|| Box::new(Lanes::new(first)));
-                lanes.add(stream);
+                let multi_stream = client
+                    .multi_stream
+                    .get_or_insert_with(|| Box::new(MultiStream::new(first)));
+                multi_stream.add(stream);
             }
         }
         self.readable(connection, false);
@@ -29,14 +29,15 @@ impl Shard {
 
     pub(super) fn stream_readable(&mut self, connection: ConnectionKey, stream: StreamId) {
         let client = self.state.clients.get_mut(connection);
-        if let Some(lanes) = client.and_then(|client| client.lanes.as_mut()) {
-            lanes.wake(stream);
+        if let Some(multi_stream) = client.and_then(|client| client.multi_stream.as_mut()) {
+            multi_stream.set_readable(stream);
         }
         self.readable(connection, false);
     }
 
-    /// Takes packets of all streams from now on, if the client is connected and its handshake over.
-    pub(super) fn open_lanes(&mut self, connection: ConnectionKey) -> bool {
+    /// Starts reading all streams once the client is connected and its handshake is complete. Returns whether
+    /// multi-stream mode is active.
+    pub(super) fn activate_multi_stream(&mut self, connection: ConnectionKey) -> bool {
         let state = &mut self.state;
         let client = state.clients.get_mut(connection);
         let (Some(client), Some(io)) = (
@@ -45,43 +46,43 @@ impl Shard {
         ) else {
             return false;
         };
-        let Some(lanes) = client.lanes.as_mut() else {
+        let Some(multi_stream) = client.multi_stream.as_mut() else {
             return false;
         };
-        if lanes.are_open() {
+        if multi_stream.is_active() {
             return true;
         }
-        let (Some(quic), Some(division)) = (client.quic, self.engine.divide(connection)) else {
+        let (Some(quic), Some(info)) = (client.quic, self.engine.divide(connection)) else {
             return false;
         };
-        // What the engine has not taken is a part of a packet: it takes whole ones before more is read.
+        // Unconsumed input is an incomplete packet, because the engine consumes complete ones before the next read.
         let partial = io
             .unread
             .take()
             .map_or_else(Vec::new, |unread| unread.into_vec());
-        let left = (partial, core::mem::take(&mut client.outgoing));
+        let buffers = (partial, core::mem::take(&mut client.outgoing));
         let endpoint = &mut self.quic[client.listener].endpoint;
-        lanes.open(division, left, (endpoint, quic));
+        multi_stream.activate(info, buffers, (endpoint, quic));
         true
     }
 
-    /// Feeds the engine the packets of the next stream that has any.
-    pub(super) fn serve_lanes(&mut self, connection: ConnectionKey) {
-        let found = self.read_lanes(connection);
+    /// Feeds the packets of the next readable stream to the engine.
+    pub(super) fn serve_multi_stream(&mut self, connection: ConnectionKey) {
+        let found = self.read_multi_stream(connection);
         let state = &mut self.state;
-        let ending = state
+        let end_reason = state
             .clients
             .get_mut(connection)
-            .map(|client| client.ending);
+            .map(|client| client.end_reason);
         let Some(io) = state.connections.get_mut(connection) else {
             return state.scratch.plain.clear();
         };
-        io.readable = found || ending.flatten().is_some();
+        io.readable = found || end_reason.flatten().is_some();
         if state.scratch.plain.is_empty() {
             if found {
                 self.engine.bytes_arrived(connection, state.now);
             }
-            self.come_back(connection);
+            self.requeue(connection);
         } else if io.unread.is_some() {
             self.feed_unread(connection, Source::Layers);
         } else {
@@ -90,35 +91,35 @@ impl Shard {
         self.state.scratch.plain.clear();
     }
 
-    /// Looks again at the streams of clients that took nothing a while ago.
-    pub(super) fn look_at_lanes(&mut self) {
+    /// Retries writing to the clients whose stall timer has expired.
+    pub(super) fn poll_stalled_streams(&mut self) {
         let now = self.state.now;
-        while let Some((_, connection)) = self.state.watched.pop_front_if(|(due, _)| *due <= now) {
+        while let Some((_, connection)) = self.state.stalled.pop_front_if(|(due, _)| *due <= now) {
             let client = self.state.clients.get_mut(connection);
-            if let Some(lanes) = client.and_then(|client| client.divided()) {
-                lanes.watched();
+            if let Some(multi_stream) = client.and_then(|client| client.active_streams()) {
+                multi_stream.clear_stall_timer();
                 self.write_stream(connection);
             }
         }
     }
 
-    /// Leaves the packets of the next stream where layers leave theirs; whether there was any stream to read.
-    pub(super) fn read_lanes(&mut self, connection: ConnectionKey) -> bool {
+    /// Reads the next stream's packets into `scratch.plain`. Returns whether any stream was readable.
+    pub(super) fn read_multi_stream(&mut self, connection: ConnectionKey) -> bool {
         let state = &mut self.state;
         let Some(client) = state.clients.get_mut(connection) else {
             return false;
         };
-        let (Some(quic), None, first) = (client.quic, client.ending, client.stream) else {
+        let (Some(quic), None, first) = (client.quic, client.end_reason, client.stream) else {
             return false;
         };
         let endpoint = &mut self.quic[client.listener].endpoint;
-        let Some(lanes) = client.divided() else {
+        let Some(multi_stream) = client.active_streams() else {
             return false;
         };
         let engine = &self.engine;
         let awaits = |id| engine.awaits(connection, id);
         let plain = &mut state.scratch.plain;
-        match lanes.read(
+        match multi_stream.read(
             endpoint,
             quic,
             &mut state.buffer[..READ_BYTES],
@@ -126,31 +127,31 @@ impl Shard {
             plain,
         ) {
             None => return false,
-            Some(Taken::Some) => {
-                if lanes.has_lines() {
+            Some(ReadOutcome::Continue) => {
+                if multi_stream.has_queued() {
                     state.staged.push(connection);
                 }
             }
-            Some(Taken::End(stream)) if Some(stream) == first => {
-                client.ending = Some(Ending::Finished);
+            Some(ReadOutcome::End(stream)) if Some(stream) == first => {
+                client.end_reason = Some(EndReason::Finished);
             }
-            Some(Taken::Fault(stream)) if Some(stream) == first => {
-                client.ending = Some(Ending::GivenUp);
+            Some(ReadOutcome::Fault(stream)) if Some(stream) == first => {
+                client.end_reason = Some(EndReason::Aborted);
             }
-            Some(Taken::End(stream)) => {
-                // What is under way there still arrives, and answers to what it said.
-                lanes.finish(stream);
+            Some(ReadOutcome::End(stream)) => {
+                // In-flight deliveries and pending responses are still sent on this stream.
+                multi_stream.finish(stream);
                 state.staged.push(connection);
             }
-            Some(Taken::Fault(stream)) => {
+            Some(ReadOutcome::Fault(stream)) => {
                 debug!(code = "stream_lost", shard = self.id.0, ?connection, %stream, "Stream lost");
-                let deliveries = lanes.lose(stream);
-                let bytes = lanes.drop_unsent(stream);
+                let deliveries = multi_stream.lose(stream);
+                let bytes = multi_stream.drop_unsent(stream);
                 state.staged.push(connection);
                 endpoint.stop(quic, stream, code::STREAM_FAULT);
                 endpoint.reset(quic, stream, code::STREAM_FAULT);
-                self.tell(Input::Sent { connection, bytes });
-                self.tell(Input::StreamLost {
+                self.handle_input(Input::Sent { connection, bytes });
+                self.handle_input(Input::StreamLost {
                     connection,
                     deliveries,
                 });

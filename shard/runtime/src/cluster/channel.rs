@@ -1,4 +1,4 @@
-//! A socket to or from another node, with its seal.
+//! An encrypted socket between two nodes.
 
 use shard_uring::{Driver, ReceiveError, SocketKey};
 
@@ -6,19 +6,19 @@ use super::NodeStream;
 
 /// An open connection.
 #[derive(Debug)]
-pub(crate) struct Wire {
+pub(crate) struct SecureChannel {
     pub(crate) socket: SocketKey,
     stream: NodeStream,
     is_readable: bool,
-    /// The connection ends behind what waits.
+    /// The stream ends after the bytes that are still buffered.
     has_ended: bool,
 }
 
-/// The connection is over.
+/// The connection was closed, broke, or failed authentication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Over;
+pub(crate) struct ChannelClosed;
 
-impl Wire {
+impl SecureChannel {
     pub(crate) const fn new(socket: SocketKey, stream: NodeStream) -> Self {
         Self {
             socket,
@@ -33,7 +33,7 @@ impl Wire {
         self.has_ended |= ended;
     }
 
-    /// Bytes that are sealed as one.
+    /// Maximum plaintext size of a record.
     pub(crate) const fn record_bytes(&self) -> usize {
         self.stream.record_bytes()
     }
@@ -43,48 +43,48 @@ impl Wire {
         self.is_readable
     }
 
-    /// Receives as much as the buffer takes, and calls `take` with what was sealed in it, in order.
+    /// Reads once into `buffer`, and passes the plaintext to `consume` in order.
     pub(crate) fn receive(
         &mut self,
         driver: &mut Driver,
         buffer: &mut [u8],
-        take: impl FnMut(&[u8]),
-    ) -> Result<(), Over> {
+        consume: impl FnMut(&[u8]),
+    ) -> Result<(), ChannelClosed> {
         match driver.receive(self.socket, buffer) {
             Ok(bytes) => {
                 self.is_readable = self.has_ended || bytes == buffer.len();
-                let opened = self.stream.open_in_place(&mut buffer[..bytes], take);
-                opened.map_err(|_| Over)
+                let opened = self.stream.open_in_place(&mut buffer[..bytes], consume);
+                opened.map_err(|_| ChannelClosed)
             }
             Err(ReceiveError::Empty) if !self.has_ended => {
                 self.is_readable = false;
                 Ok(())
             }
             Err(ReceiveError::Empty | ReceiveError::Broken(_) | ReceiveError::Finished) => {
-                Err(Over)
+                Err(ChannelClosed)
             }
         }
     }
 
-    /// Has `write` append bytes to what is to be sent, where they are sealed. `expected` of them are to come, in this
-    /// call and the next ones.
+    /// Lets `write` append to the socket's outbox, and encrypts the bytes there. `expected` is a capacity hint that
+    /// covers this call and the following ones.
     pub(crate) fn send_with(
         &mut self,
         driver: &mut Driver,
         expected: usize,
         write: impl FnOnce(&mut Vec<u8>),
     ) {
-        // With the seals: one for some ten thousand bytes.
-        let room = expected + expected / 256 + 64;
-        if let Some(outbox) = driver.outbox(self.socket, room) {
+        // Allow for the overhead of each record, which holds tens of kilobytes.
+        let capacity = expected + expected / 256 + 64;
+        if let Some(outbox) = driver.outbox(self.socket, capacity) {
             outbox.push_with(|out| {
-                out.reserve(room);
+                out.reserve(capacity);
                 self.stream.seal_with(out, write);
             });
         }
     }
 
-    /// Seals what is in `plain` and has it sent.
+    /// Encrypts and queues `plain`, leaving it empty.
     pub(crate) fn send(&mut self, driver: &mut Driver, plain: &mut Vec<u8>) {
         self.send_with(driver, plain.len(), |out| out.append(plain));
     }

@@ -1,4 +1,4 @@
-//! What the layers find out about the client.
+//! Collects the client's address and identity from the transport layers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,101 +10,101 @@ use wire_framing::{ProxyAddresses, ProxyHeader, Upgrade};
 use super::{CertificateName, Transport, TransportSettings};
 use crate::limits::{ALTERNATIVE_NAME_BYTES_MAX, ALTERNATIVE_NAMES_MAX};
 
-/// Longest name that MQTT can carry, bytes.
+/// Maximum length of an MQTT string.
 const NAME_BYTES_MAX: usize = 65_535;
 
 impl Transport {
-    /// Who the client is, once: as soon as its first MQTT comes, nothing more will be found out.
-    pub(crate) fn take_introduction(&mut self) -> Option<TransportInfo> {
-        self.introduction.take().map(|introduction| *introduction)
+    /// Takes the collected information, which is complete when the first MQTT bytes arrive. Later calls return `None`.
+    pub(crate) fn take_info(&mut self) -> Option<TransportInfo> {
+        self.info.take().map(|info| *info)
     }
 
-    pub(super) fn introduce_proxied(&mut self, header: &ProxyHeader<'_>) {
+    pub(super) fn record_proxy_header(&mut self, header: &ProxyHeader<'_>) {
         if let ProxyAddresses::Internet { source, .. } = header.addresses {
-            self.locate(source);
+            self.record_address(source);
         }
         let tls = header.tls.filter(|tls| tls.certificate_verified);
         if let Some(name) = tls.and_then(|tls| tls.common_name) {
             let name = |wanted| (wanted == CertificateName::CommonName).then(|| name.to_owned());
-            self.introduce_named(self.settings.introduction(name, Vec::new()));
+            self.record_identity(self.settings.build_info(name, Vec::new()));
         }
     }
 
-    pub(super) fn introduce_certified(&mut self, peer: &Peer) {
+    pub(super) fn record_tls_peer(&mut self, peer: &Peer) {
         if let Some(identity) = &peer.identity {
-            self.introduce_named(self.settings.introduce_identity(identity));
+            self.record_identity(self.settings.psk_info(identity));
         }
         if let Some(certificate) = &peer.certificate {
-            self.introduce_named(self.settings.introduce(certificate));
+            self.record_identity(self.settings.certificate_info(certificate));
         }
-        self.note(|introduction| introduction.tls = TlsSuite::named(peer.suite));
+        self.update_info(|info| info.tls = TlsSuite::named(peer.suite));
     }
 
-    /// What a client's request for a WebSocket tells: the address, if a trusted proxy speaks for it, whose port is 0 if the proxy
-    /// does not tell; and whether it is a page from elsewhere.
-    pub(super) fn introduce_upgraded(&mut self, upgrade: Upgrade) {
+    /// Records whether a WebSocket upgrade is cross-origin, and the client address forwarded by a trusted proxy. The
+    /// port is 0 if the proxy omits it.
+    pub(super) fn record_upgrade(&mut self, upgrade: Upgrade) {
         if upgrade.is_foreign {
-            self.note(|introduction| introduction.is_foreign = true);
+            self.update_info(|info| info.is_foreign = true);
         }
         if let Some(address) = upgrade.address {
             let peer = SocketAddr::new(address, upgrade.port.unwrap_or(0));
-            self.locate(peer);
+            self.record_address(peer);
         }
     }
 
-    /// Notes where the client is.
-    fn locate(&mut self, peer: SocketAddr) {
+    /// Records the client's address and checks it against the access rules.
+    fn record_address(&mut self, peer: SocketAddr) {
         self.admitted = self.settings.access.admit(peer.ip());
-        self.note(|introduction| introduction.peer = Some(peer));
+        self.update_info(|info| info.peer = Some(peer));
     }
 
-    /// Takes what a certificate says, and the names that the listener wants from there.
-    fn introduce_named(&mut self, named: TransportInfo) {
-        self.note(|introduction| {
-            introduction.username = named.username.or(introduction.username.take());
-            introduction.client_id = named.client_id.or(introduction.client_id.take());
-            introduction.certificate = named.certificate;
+    /// Records the certificate, and the user name and client ID derived from it.
+    fn record_identity(&mut self, identity: TransportInfo) {
+        self.update_info(|info| {
+            info.username = identity.username.or(info.username.take());
+            info.client_id = identity.client_id.or(info.client_id.take());
+            info.certificate = identity.certificate;
         });
     }
 
-    fn note(&mut self, change: impl FnOnce(&mut TransportInfo)) {
-        if let Some(introduction) = &mut self.introduction {
-            change(introduction);
+    fn update_info(&mut self, change: impl FnOnce(&mut TransportInfo)) {
+        if let Some(info) = &mut self.info {
+            change(info);
         }
     }
 }
 
 impl TransportSettings {
-    /// Who a client is by the identity of its pre-shared key.
-    pub(crate) fn introduce_identity(&self, identity: &str) -> TransportInfo {
+    /// Derives a client's identity from its PSK identity.
+    pub(crate) fn psk_info(&self, identity: &str) -> TransportInfo {
         let name = |wanted| (wanted == CertificateName::CommonName).then(|| identity.to_owned());
-        self.introduction(name, Vec::new())
+        self.build_info(name, Vec::new())
     }
 
-    /// Who a client is by its certificate.
-    pub(crate) fn introduce(&self, certificate: &ClientCertificate) -> TransportInfo {
+    /// Derives a client's identity from its certificate.
+    pub(crate) fn certificate_info(&self, certificate: &ClientCertificate) -> TransportInfo {
         let others = certificate.alternative_names();
-        self.introduction(|wanted| read(certificate, wanted), others)
+        self.build_info(|wanted| read(certificate, wanted), others)
     }
 
-    fn introduction(
+    fn build_info(
         &self,
-        read_all: impl Fn(CertificateName) -> Option<String>,
+        lookup: impl Fn(CertificateName) -> Option<String>,
         alternative_names: Vec<String>,
     ) -> TransportInfo {
         let read = |wanted: Option<CertificateName>| {
-            let name = wanted.and_then(&read_all)?;
+            let name = wanted.and_then(&lookup)?;
             is_valid(&name).then(|| name.into_boxed_str())
         };
-        let shown = |wanted| read_all(wanted).unwrap_or_default().into_boxed_str();
+        let field = |wanted| lookup(wanted).unwrap_or_default().into_boxed_str();
         TransportInfo {
             username: read(self.username),
             client_id: read(self.client_id),
             certificate: Some(Arc::new(Certificate {
-                common_name: shown(CertificateName::CommonName),
-                subject: shown(CertificateName::Subject),
+                common_name: field(CertificateName::CommonName),
+                subject: field(CertificateName::Subject),
                 alternative_names: usable(alternative_names),
-                fingerprint: shown(CertificateName::Fingerprint),
+                fingerprint: field(CertificateName::Fingerprint),
             })),
             ..TransportInfo::default()
         }
@@ -120,7 +120,8 @@ fn read(certificate: &ClientCertificate, wanted: CertificateName) -> Option<Stri
     }
 }
 
-/// The names that are kept for expressions, which have commas between them.
+/// Selects the alternative names that expressions can use. They see a comma-separated list, so names with commas are
+/// dropped.
 fn usable(names: Vec<String>) -> Box<[Box<str>]> {
     let is_usable = |name: &String| {
         is_valid(name) && name.len() <= ALTERNATIVE_NAME_BYTES_MAX && !name.contains(',')
@@ -130,7 +131,7 @@ fn usable(names: Vec<String>) -> Box<[Box<str>]> {
     names.map(String::into_boxed_str).collect()
 }
 
-/// Whether MQTT can carry the name. An empty one says nothing.
+/// Whether `name` is a valid, non-empty MQTT string.
 fn is_valid(name: &str) -> bool {
     !name.is_empty() && name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control)
 }
@@ -140,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn alternative_names_are_bounded_and_can_be_told_apart() {
+    fn alternative_names_are_bounded_and_contain_no_commas() {
         let long = "x".repeat(ALTERNATIVE_NAME_BYTES_MAX + 1);
         let mut names = vec![long, "http://a/,b".to_owned(), String::new()];
         names.extend((0..100).map(|number| format!("{number}.example")));

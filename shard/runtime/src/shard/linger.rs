@@ -1,4 +1,4 @@
-//! The last moments of a socket.
+//! Lingering close of sockets.
 
 use shard_uring::{ReceiveError, SocketKey};
 
@@ -7,13 +7,12 @@ use super::receive::lingering_tag;
 use crate::limits::READ_BYTES;
 use crate::lingering::{Lingering, LingeringKey};
 
-/// Reads that throw away what a peer still sends before it is cut off.
+/// Consecutive reads of discarded input after which the socket is closed.
 const DISCARDS_MAX: usize = 16;
 
 impl Shard {
-    /// Sends what is queued for the socket, tells the peer that this is all, waits until the peer has
-    /// finished too, and closes. To close earlier would make the kernel answer bytes that are still on
-    /// their way with a reset, which can destroy the last ones sent.
+    /// Flushes the socket, shuts down its write side, and closes it when the peer has finished. After an earlier close,
+    /// the kernel would answer in-flight data with a reset, which can discard the last bytes sent.
     pub(super) fn linger(&mut self, socket: SocketKey, finished: bool) {
         let lingering = Lingering {
             socket,
@@ -22,16 +21,16 @@ impl Shard {
         };
         let key = self.state.lingering.insert(lingering, self.state.now);
         self.driver.retag(socket, lingering_tag(key));
-        self.linger_on(key);
+        self.poll_lingering(key);
     }
 
-    /// Takes a lingering socket as far as it goes now.
-    pub(super) fn linger_on(&mut self, key: LingeringKey) {
+    /// Advances the close of a lingering socket as far as possible.
+    pub(super) fn poll_lingering(&mut self, key: LingeringKey) {
         let Some(lingering) = self.state.lingering.get_mut(key) else {
             return;
         };
         let socket = lingering.socket;
-        let mut over = false;
+        let mut must_close = false;
         let flushed = self.driver.queued_bytes(socket) == 0;
         for attempt in 0..=DISCARDS_MAX {
             if lingering.finished {
@@ -41,19 +40,19 @@ impl Shard {
                 .driver
                 .receive(socket, &mut self.state.buffer[..READ_BYTES])
             {
-                Ok(_) if attempt == DISCARDS_MAX => over = true,
+                Ok(_) if attempt == DISCARDS_MAX => must_close = true,
                 Ok(_) => continue,
                 Err(ReceiveError::Empty) => {}
                 Err(ReceiveError::Finished) => lingering.finished = true,
-                Err(ReceiveError::Broken(_)) => over = true,
+                Err(ReceiveError::Broken(_)) => must_close = true,
             }
             break;
         }
-        if flushed && !lingering.shut && !lingering.finished && !over {
+        if flushed && !lingering.shut && !lingering.finished && !must_close {
             lingering.shut = true;
             self.driver.shut_down(socket);
         }
-        if over || (flushed && lingering.finished) {
+        if must_close || (flushed && lingering.finished) {
             self.state.lingering.remove(key);
             self.driver.close(socket);
         } else {

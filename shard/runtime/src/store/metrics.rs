@@ -1,4 +1,4 @@
-//! What the store did, for those who watch.
+//! Store metrics.
 
 use std::time::Duration;
 
@@ -6,87 +6,87 @@ use shard_engine::Histogram;
 use store_model::{Family, StoreState};
 use store_rocks::{Space, Stats};
 
-/// What the store did since the start.
+/// The store's state and its counters since startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StoreFigures {
-    /// How it is.
+pub struct StoreMetrics {
+    /// The store's health.
     pub state: StoreState,
-    /// Groups of shards' batches that were written.
+    /// Group commits written.
     pub groups: u64,
-    /// Batches in them.
+    /// Shard batches in those commits.
     pub batches: u64,
-    /// Bytes that they added to the log.
+    /// Bytes that they appended to the write-ahead log.
     pub group_bytes: u64,
-    /// Groups of the store's own work that were written.
+    /// Group commits for background maintenance.
     pub upkeep: u64,
-    /// Syncs.
+    /// Syncs to disk.
     pub syncs: u64,
-    /// Attempts at a group for which there was no room.
+    /// Commit attempts that failed because the disk was full.
     pub full: u64,
-    /// Questions answered.
+    /// Read requests served.
     pub answers: u64,
-    /// Questions that the disk gave no answer to.
+    /// Read requests that failed with a disk error.
     pub unreadable: u64,
-    /// Damaged records set aside.
+    /// Corrupt records quarantined.
     pub damaged: u64,
-    /// How long groups took.
+    /// Group commit latency.
     pub latency: GroupLatency,
-    /// What it takes and has left; `None` if the disk can't be read.
+    /// Space usage, or `None` if the disk cannot be read.
     pub space: Option<StoreSpace>,
 }
 
-/// What the store takes, and what it has left.
+/// The store's disk and memory usage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreSpace {
-    /// Bytes of the tables that count.
+    /// Size of the current SST files.
     pub tables_bytes: u64,
-    /// Of these, bytes that are still needed, estimated. The rest goes when tables are merged.
+    /// Estimated size of the live data in them. Compaction reclaims the rest.
     pub live_bytes: u64,
-    /// Bytes of the log.
+    /// Size of the write-ahead log.
     pub log_bytes: u64,
-    /// Bytes of memory tables.
+    /// Size of the memtables.
     pub memory_bytes: u64,
-    /// Bytes of tables that are to be merged, estimated.
+    /// Estimated bytes that await compaction.
     pub pending_compaction_bytes: u64,
-    /// Merges of tables that run now.
+    /// Running compactions.
     pub compactions: u64,
-    /// Whether nothing is written until tables are merged.
+    /// Whether writes are stalled until compaction catches up.
     pub is_write_stopped: bool,
-    /// Merges of tables and other work beside the writes that failed.
+    /// Failed compactions and other background jobs.
     pub background_errors: u64,
-    /// Records of each family by its name, estimated.
+    /// Estimated record count per column family.
     pub records: Vec<(&'static str, u64)>,
-    /// Damaged records set aside, by count.
+    /// The number of records in quarantine.
     pub quarantined: u64,
     /// Bytes that are free on the device.
     pub free_bytes: u64,
-    /// Of these, bytes that the store leaves alone.
+    /// Free bytes that the store must leave unused.
     pub reserve_bytes: u64,
 }
 
-/// How long groups took, from the first batch taken to the group written, and synced if somebody
-/// waited for it.
+/// Group commit latency, from dequeuing the first batch until the write completes, including the sync if one was
+/// awaited.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupLatency {
-    /// How many took up to so long, in ascending order.
+    /// Cumulative counts by upper bound, in ascending order.
     pub up_to: Vec<(Duration, u64)>,
-    /// How many there were.
+    /// The number of commits.
     pub count: u64,
-    /// What they took together, to two digits.
+    /// Their total duration, to two significant digits.
     pub sum: Duration,
-    /// How many took how long, told apart more finely.
+    /// The same distribution with finer buckets.
     pub steps: Histogram,
 }
 
-/// The times that are told apart, microseconds.
+/// Upper bounds of the latency buckets.
 const BOUNDS_US: [u64; 15] = [
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
     1_000_000, 5_000_000, 30_000_000,
 ];
 
-/// What the store says of itself, for others.
-pub(super) fn figures(stats: &Stats, space: Option<&Space>) -> StoreFigures {
-    StoreFigures {
+/// Converts the store's statistics to the public type.
+pub(super) fn metrics(stats: &Stats, space: Option<&Space>) -> StoreMetrics {
+    StoreMetrics {
         state: stats.state,
         groups: stats.groups,
         batches: stats.batches,

@@ -1,54 +1,54 @@
-//! What a shard counts about its links with other nodes.
+//! Metrics of a shard's cluster links.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use shard_engine::Placed;
 
-/// Written by one shard alone, in cache lines of its own; anybody may read.
+/// Link counters and gauges that one shard writes and any thread may read. Aligned to avoid false sharing.
 #[derive(Debug, Default)]
 #[repr(align(128))]
-pub struct ClusterFigures {
+pub struct ClusterMetrics {
     frames_sent: AtomicU64,
     frames_received: AtomicU64,
     dropped: AtomicU64,
     kept_bytes: AtomicU64,
     on_disk_bytes: AtomicU64,
-    /// One more than there are; 0: nobody has to leave.
+    /// The count plus one, or 0 if no evacuation is running.
     departing: AtomicU64,
 }
 
-impl ClusterFigures {
-    /// Frames for other nodes: a message, or some usual ones of one client that came together.
+impl ClusterMetrics {
+    /// Frames sent to other nodes. A frame holds one message, or a batch of fast-path messages from one client.
     #[must_use]
     pub fn frames_sent(&self) -> u64 {
         self.frames_sent.load(Ordering::Relaxed)
     }
 
-    /// Frames from other nodes.
+    /// Frames received from other nodes.
     #[must_use]
     pub fn frames_received(&self) -> u64 {
         self.frames_received.load(Ordering::Relaxed)
     }
 
-    /// Frames that were dropped because their node was out of reach.
+    /// Frames dropped because their node was unreachable.
     #[must_use]
     pub fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }
 
-    /// Bytes that wait on the disk for nodes that are away.
+    /// Bytes spooled to disk for unreachable nodes.
     #[must_use]
     pub fn on_disk_bytes(&self) -> u64 {
         self.on_disk_bytes.load(Ordering::Relaxed)
     }
 
-    /// Bytes of frames that other nodes have not said to be done with.
+    /// Bytes of frames that other nodes have not acknowledged.
     #[must_use]
     pub fn kept_bytes(&self) -> u64 {
         self.kept_bytes.load(Ordering::Relaxed)
     }
 
-    /// Sessions and delayed messages that are still to leave this node. `None`: none has to, or the shard has not begun.
+    /// Sessions and delayed messages left to evacuate, or `None` if this shard is not evacuating.
     #[must_use]
     pub fn departing(&self) -> Option<u64> {
         self.departing.load(Ordering::Relaxed).checked_sub(1)
@@ -70,7 +70,7 @@ impl ClusterFigures {
         add_one(&self.frames_received);
     }
 
-    pub(crate) fn set_kept(&self, bytes: usize) {
+    pub(crate) fn set_unacknowledged(&self, bytes: usize) {
         self.kept_bytes.store(bytes as u64, Ordering::Relaxed);
     }
 
@@ -80,7 +80,7 @@ impl ClusterFigures {
     }
 }
 
-/// Cheaper than an atomic addition, and right because there is one writer.
+/// Avoids an atomic read-modify-write, which is safe because there is a single writer.
 fn add_one(counter: &AtomicU64) {
     counter.store(counter.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
 }

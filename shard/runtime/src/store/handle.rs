@@ -1,4 +1,4 @@
-//! The running store, for those beside the shards.
+//! Access to the running store from outside the shards.
 
 use std::error::Error;
 use std::path::Path;
@@ -7,44 +7,42 @@ use std::sync::{Arc, PoisonError, RwLock};
 use store_model::{BufferKey, Number, StoreState, VisitBuffer};
 use store_rocks::{AppendListener, Store};
 
-use super::StoreFigures;
-use super::figures::figures;
-use super::opening::whole_reason;
+use super::StoreMetrics;
+use super::metrics::metrics;
+use super::opening::error_chain;
 
-/// A store that runs, shared with those who watch it; empty once it is closed. Closing waits for those
-/// who read.
+/// The running store, or `None` once it is closed. Closing waits for current readers.
 pub(crate) type SharedStore = Arc<RwLock<Option<Store>>>;
 
-/// Tells what the store does and copies it; may go to any thread.
+/// A thread-safe handle for store metrics, checkpoints and action buffers.
 #[derive(Clone, Debug)]
-pub struct StoreWatch(pub(crate) SharedStore);
+pub struct StoreHandle(pub(crate) SharedStore);
 
-/// Why there is no copy of the store; nothing of it is left.
+/// Why a checkpoint failed. No partial copy remains.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreCopyError {
-    /// The process ends.
+    /// The process is shutting down.
     #[error("the store is being closed")]
     Closed,
-    /// The disk has no room or an error. The store goes on.
+    /// The disk is full or reported an error. The store keeps running.
     #[error("{0}")]
     Store(String),
 }
 
-impl StoreWatch {
-    /// What the store did so far; `None` once it is being closed. Asks the disk, so it may take a
-    /// while.
+impl StoreHandle {
+    /// Returns the current metrics, or `None` once the store is closing. May block on disk I/O.
     #[must_use]
-    pub fn figures(&self) -> Option<StoreFigures> {
+    pub fn metrics(&self) -> Option<StoreMetrics> {
         let store = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let store = store.as_ref()?;
-        Some(figures(&store.stats(), store.space().ok().as_ref()))
+        Some(metrics(&store.stats(), store.space().ok().as_ref()))
     }
 
-    /// Shows `visit` the entries of an action's buffer from `start` on. It reads the disk.
+    /// Calls `visit` for each entry of an action buffer, beginning at `start`. Blocks on disk I/O.
     ///
     /// # Errors
     ///
-    /// Why the store can't be read.
+    /// Fails if the store is closing or cannot be read.
     pub fn walk_buffer(
         &self,
         start: BufferKey<'_>,
@@ -57,7 +55,7 @@ impl StoreWatch {
             .map_err(|error| error.to_string())
     }
 
-    /// Sets the listener for new buffer entries, and returns the position from which they are of this run.
+    /// Sets the listener for new buffer entries, and returns the first position of this run.
     #[must_use]
     pub fn on_append(&self, listener: AppendListener) -> Number {
         let store = self.0.read().unwrap_or_else(PoisonError::into_inner);
@@ -74,17 +72,16 @@ impl StoreWatch {
         store.is_ok_and(|store| store.as_ref().map(Store::state) == Some(StoreState::Failed))
     }
 
-    /// Copies everything that is stored by now into the new folder `to`, whose parent is there, while
-    /// the shards go on; how many records that are, estimated. Takes its time, and the store is not
-    /// closed before it is done.
+    /// Copies the running store to the new directory `to`, whose parent must exist, and returns the estimated record
+    /// count. Blocks until it is done, and delays closing the store.
     ///
     /// # Errors
     ///
-    /// [`StoreCopyError`].
+    /// See [`StoreCopyError`].
     pub fn checkpoint(&self, to: &Path) -> Result<u64, StoreCopyError> {
         let store = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let store = store.as_ref().ok_or(StoreCopyError::Closed)?;
-        let failed = |error: &dyn Error| StoreCopyError::Store(whole_reason(error));
+        let failed = |error: &dyn Error| StoreCopyError::Store(error_chain(error));
         store.checkpoint(to).map_err(|error| failed(&error))?;
         let space = store.space().map_err(|error| failed(&error))?;
         Ok(space.records.iter().sum())

@@ -1,0 +1,132 @@
+//! The inbound link from one shard of another node.
+
+use cluster_link::link::{Hello, LinkError, Receiver};
+use shard_engine::{Engine, InboundLinkKey, Outputs, PeerIncarnation};
+use shard_uring::Driver;
+use wire_message::Instant;
+
+use super::{ClusterMetrics, SecureChannel};
+use crate::limits::NODE_WINDOW;
+
+/// The receiving end of a link. It keeps its position in the frame sequence across reconnects.
+#[derive(Debug)]
+pub(crate) struct InboundLink {
+    pub(crate) key: InboundLinkKey,
+    pub(crate) partner: PeerIncarnation,
+    /// `None` while disconnected, and while the shard is reading from it.
+    pub(crate) channel: Option<Box<SecureChannel>>,
+    receiver: Option<Receiver>,
+    /// The connection's first bytes, buffered until the hello is complete.
+    hello_buffer: Vec<u8>,
+    is_open: bool,
+    /// The last frame that was reported to `receiver` as settled.
+    settled: u64,
+    /// The hello response and acknowledgements that wait to be sent.
+    acks: Vec<u8>,
+}
+
+impl InboundLink {
+    pub(crate) const fn new(key: InboundLinkKey, partner: PeerIncarnation) -> Self {
+        Self {
+            key,
+            partner,
+            channel: None,
+            receiver: None,
+            hello_buffer: Vec::new(),
+            is_open: false,
+            settled: 0,
+            acks: Vec::new(),
+        }
+    }
+
+    /// Installs a new channel and returns the previous one for closing.
+    pub(crate) fn connect(
+        &mut self,
+        partner: PeerIncarnation,
+        channel: SecureChannel,
+    ) -> Option<Box<SecureChannel>> {
+        let previous = self.disconnect();
+        (self.partner, self.channel) = (partner, Some(Box::new(channel)));
+        previous
+    }
+
+    /// Resets the per-connection state and returns the channel for closing.
+    pub(crate) fn disconnect(&mut self) -> Option<Box<SecureChannel>> {
+        self.hello_buffer.clear();
+        self.acks.clear();
+        self.is_open = false;
+        self.channel.take()
+    }
+
+    /// Handles decrypted bytes: first the hello, then frames.
+    pub(crate) fn handle_bytes(
+        &mut self,
+        bytes: &[u8],
+        engine: &mut Engine,
+        metrics: &ClusterMetrics,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<(), LinkError> {
+        if self.is_open {
+            return self.handle_frames(bytes, engine, metrics, now, out);
+        }
+        self.hello_buffer.extend(bytes);
+        let Some((hello, length)) = Hello::read(&self.hello_buffer)? else {
+            return Ok(());
+        };
+        let existing = self.receiver.take();
+        let existing = existing.filter(|receiver| receiver.is_for(&hello));
+        let is_new = existing.is_none();
+        let receiver = existing.unwrap_or_else(|| Receiver::new(&hello, NODE_WINDOW));
+        self.receiver
+            .insert(receiver)
+            .connect(&hello, &mut self.acks)?;
+        if is_new {
+            self.settled = hello.first - 1;
+            engine.open_inbound_link(self.partner, &hello, out);
+        } else {
+            engine.reopen_inbound_link(self.key, out);
+        }
+        self.is_open = true;
+        let hello_buffer = core::mem::take(&mut self.hello_buffer);
+        self.handle_frames(&hello_buffer[length..], engine, metrics, now, out)
+    }
+
+    fn handle_frames(
+        &mut self,
+        bytes: &[u8],
+        engine: &mut Engine,
+        metrics: &ClusterMetrics,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Result<(), LinkError> {
+        let Some(receiver) = &mut self.receiver else {
+            return Ok(());
+        };
+        let (key, mut outcome) = (self.key, Ok(()));
+        receiver.handle_bytes(bytes, |number, content| {
+            metrics.count_received();
+            let result = engine.frame_arrived(key, number, content, now, out);
+            outcome = outcome.and(result);
+        })?;
+        outcome
+    }
+
+    /// Acknowledges the frames that the engine has settled.
+    pub(crate) fn send_acks(&mut self, engine: &Engine, driver: &mut Driver) {
+        let (Some(receiver), Some(channel), true) =
+            (&mut self.receiver, &mut self.channel, self.is_open)
+        else {
+            return;
+        };
+        let done = engine.settled_frames(self.key);
+        while self.settled < done {
+            self.settled += 1;
+            receiver.settle(self.settled);
+        }
+        receiver.write(&mut self.acks);
+        if !self.acks.is_empty() {
+            channel.send(driver, &mut self.acks);
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Serves new connections within a time budget per turn, so that a connection storm does not delay connected clients.
+
+use core::time::Duration;
+use std::collections::VecDeque;
+
+use shard_engine::ConnectionKey;
+
+use super::Shard;
+use crate::limits::{NEW_CONNECTIONS_DIVISOR, NEW_CONNECTIONS_TIME_MAX};
+
+/// New connections that have not been served yet, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct PendingConnections(VecDeque<ConnectionKey>);
+
+/// Connections served between two clock reads.
+const CLOCK_CHECK_INTERVAL: usize = 16;
+
+impl PendingConnections {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl Shard {
+    /// Queues a new connection. `is_readable` means that its first bytes have probably arrived.
+    pub(super) fn queue_pending(&mut self, connection: ConnectionKey, is_readable: bool) {
+        if let Some(io) = self.state.connections.get_mut(connection) {
+            io.readable |= is_readable;
+            if !core::mem::replace(&mut io.queued, true) {
+                self.state.pending_connections.0.push_back(connection);
+            }
+        }
+    }
+
+    /// Serves pending connections until the turn's budget is spent.
+    pub(super) fn serve_pending(&mut self) {
+        let waiting = self.state.pending_connections.0.len();
+        if waiting == 0 {
+            return;
+        }
+        let (started, mut served) = (self.clock.now(), 0);
+        while let Some(connection) = self.state.pending_connections.0.pop_front() {
+            self.serve(connection);
+            served += 1;
+            if served % CLOCK_CHECK_INTERVAL == 0
+                && is_budget_spent(served, waiting, self.clock.now().since(started))
+            {
+                return;
+            }
+        }
+    }
+}
+
+/// Whether the time is used up and the minimum fraction of the queue has been served.
+const fn is_budget_spent(served: usize, waiting: usize, took: Duration) -> bool {
+    served >= waiting / NEW_CONNECTIONS_DIVISOR
+        && took.as_nanos() >= NEW_CONNECTIONS_TIME_MAX.as_nanos()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_budget_is_extended_for_a_long_queue() {
+        let ms = Duration::from_millis;
+        for (served, waiting, took, expected) in [
+            (16, 600, ms(1), false),
+            (512, 600, ms(9), false),
+            (64, 600, ms(10), true),
+            (64, 64_000, ms(10), false),
+            (992, 64_000, ms(40), false),
+            (1008, 64_000, ms(41), true),
+        ] {
+            assert_eq!(
+                is_budget_spent(served, waiting, took),
+                expected,
+                "{served} {waiting} {took:?}"
+            );
+        }
+    }
+}
