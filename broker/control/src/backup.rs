@@ -3,6 +3,6 @@
 mod archives;
 mod checkpoints;
 
-pub use self::archives::{Archive, ArchiveError, read_chosen_archive};
+pub use self::archives::{Archive, ArchiveError, restore_scheduled_archive};
 pub(crate) use self::archives::{Archives, HISTORY_FILE};
 pub use self::checkpoints::{Checkpoint, CheckpointError, Checkpoints};

@@ -1,10 +1,10 @@
-//! This process as a node of a cluster: it keeps in touch with the others and gives the shards their connections.
+//! Cluster membership, and the connections between this node's shards and other nodes.
 //!
-//! Gossip says which nodes there are (`gossip.rs`). Every shard is to have a connection to every other node, which
-//! is made here (`dial.rs`) and accepted here (`acceptor.rs`), sealed by TLS or with the cluster's key (`handshake.rs`), and then
-//! belongs to a shard: no message passes through this thread. One more connection in each direction is for users, bans and rules, which
-//! are the same everywhere (`replication.rs`). Requests
-//! for the API and for the configuration log use connections of their own (`rpc.rs`). All that these tasks know together stands in [`Nodes`].
+//! Gossip discovers the members (`gossip.rs`). Every shard needs a link to every other node. Links are opened (`dial.rs`),
+//! accepted (`acceptor.rs`) and secured with TLS or the cluster key (`handshake.rs`) here, then handed to a shard, so no
+//! message passes through this thread. One more connection in each direction replicates users, bans and rules
+//! (`replication.rs`). Requests for the API and the configuration log use separate connections (`rpc.rs`). These tasks share
+//! their state in [`Nodes`].
 
 mod acceptor;
 mod dial;
@@ -60,23 +60,23 @@ pub use self::seeds::{Discovery, read_seeds};
 pub use self::tls::{ClusterTls, TlsFailure};
 pub use self::view::{ClusterView, ConfigGroup, MemberState, MemberView};
 
-/// Commands for the gossip that wait. Full: who wants to say more waits, or does not say it.
+/// Capacity of the gossip task's command queue. Full: the sender waits, or drops the command.
 const COMMANDS_MAX: usize = 16;
 
-/// What a node is started with.
+/// The settings with which a node starts.
 #[derive(Debug)]
 pub struct ClusterStart {
     /// The cluster's name.
     pub cluster: Box<str>,
     /// The node's name.
     pub name: Box<str>,
-    /// Its id.
+    /// The node's ID.
     pub node: NodeId,
-    /// The number of this start, higher than all before.
+    /// The incarnation number, which grows with every start.
     pub run: u64,
-    /// Where it hears from other nodes, with datagrams and connections.
+    /// The address on which it listens for other nodes, over UDP and TCP.
     pub bind: SocketAddr,
-    /// Where they reach it, if not there.
+    /// The address that other nodes use, if it differs from `bind`.
     pub advertise: Option<SocketAddr>,
     /// Whether it may vote on the configuration.
     pub is_core: bool,
@@ -84,40 +84,40 @@ pub struct ClusterStart {
     pub consensus: PathBuf,
     /// Where to look for other nodes.
     pub discovery: Discovery,
-    /// The file in which it remembers the others.
+    /// The file that persists the list of peers.
     pub known_peers: PathBuf,
     /// Its share of clients, relative to others: at least 1.
     pub weight: u16,
     /// The cluster's keys.
     pub keys: Keyring,
-    /// Its certificate; `None`: connections are sealed with the cluster's key.
+    /// The TLS settings; with `None`, connections are encrypted with the cluster key.
     pub tls: Option<ClusterTls>,
     /// 16 random bytes.
     pub salt: [u8; 16],
     /// How long a client waits for its session on a node that does not answer.
     pub session_wait: Duration,
-    /// Where clients are to go that this node sends away; `None`: they have to know.
+    /// The default Server Reference for evacuated clients, if any.
     pub server_reference: Option<Box<str>>,
 }
 
-/// The node could not start; it is alone.
+/// Why the cluster node could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
-    /// The address is taken or not ours.
+    /// The address is in use or not local.
     #[error("`cluster.bind`: can't listen on {address}")]
     Bind {
-        /// Where we wanted to listen.
+        /// The configured address.
         address: SocketAddr,
-        /// What the kernel said.
+        /// The system's error.
         source: io::Error,
     },
     /// The configuration log can't be opened.
     #[error("`node.data_dir`: open the folder `consensus`")]
     Consensus(#[source] io::Error),
-    /// What the node says of itself is too long.
+    /// The node's gossip profile is too long.
     #[error("`node.name`")]
     Profile(#[from] ProfileTooLong),
-    /// The shards can't be heard.
+    /// The shards' notifier can't be registered with the runtime.
     #[error("connect to the shards")]
     Shards(#[source] io::Error),
 }
@@ -134,8 +134,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts everything on the current tokio runtime. Nothing waits for other nodes. A new configuration log begins
-    /// with `initial`, and `routes` answers the requests of other nodes.
+    /// Spawns the node's tasks on the current tokio runtime, without waiting for other nodes. A new configuration log begins
+    /// with `initial`, and `routes` serves the requests of other nodes.
     ///
     /// # Errors
     ///
@@ -149,10 +149,10 @@ impl Cluster {
     ) -> Result<Self, ClusterError> {
         let (listener, socket, address) = bind(&start).await?;
         let shards = ports.ports.len();
-        let figures = ports.ports.iter().map(ClusterPort::figures).collect();
-        let (orders, to_carry) = mpsc::unbounded_channel();
+        let metrics = ports.ports.iter().map(ClusterPort::figures).collect();
+        let (orders, order_receiver) = mpsc::unbounded_channel();
         let mut profile = Profile::new(&start.name, address);
-        profile.weight = weigh(start.weight);
+        profile.weight = scale_weight(start.weight);
         let own = LocalNode {
             cluster: start.cluster.clone(),
             name: start.name.clone(),
@@ -163,19 +163,19 @@ impl Cluster {
             keys: start.keys.clone(),
             tls: Tls::new(start.tls),
         };
-        let (replications, to_share) = mpsc::unbounded_channel();
-        let nodes = Nodes::new(own, profile.weight, shards, orders, replications, figures);
+        let (replications, replication_receiver) = mpsc::unbounded_channel();
+        let nodes = Nodes::new(own, profile.weight, shards, orders, replications, metrics);
         let nodes = Arc::new(nodes);
         nodes.begin();
-        mailbox::start(ports, to_carry, &nodes).map_err(ClusterError::Shards)?;
-        let former = start.known_peers.clone();
-        let former = spawn_blocking(move || known_peers::read(&former)).await;
-        nodes.recall(former.unwrap_or_default());
-        tokio::spawn(known_peers::keep(start.known_peers, Arc::clone(&nodes)));
+        mailbox::start(ports, order_receiver, &nodes).map_err(ClusterError::Shards)?;
+        let previous = start.known_peers.clone();
+        let previous = spawn_blocking(move || known_peers::read(&previous)).await;
+        nodes.restore_peers(previous.unwrap_or_default());
+        tokio::spawn(known_peers::persist(start.known_peers, Arc::clone(&nodes)));
         let rpc = Rpc::new(Arc::clone(&nodes));
         let consensus = replica::start(&rpc, (start.consensus, start.is_core), initial).await;
         let consensus = consensus.map_err(ClusterError::Consensus)?;
-        let (commands, to_say) = mpsc::channel(COMMANDS_MAX);
+        let (commands, command_receiver) = mpsc::channel(COMMANDS_MAX);
         let evacuations = Arc::new(Evacuations::new(
             Arc::clone(&nodes),
             commands.clone(),
@@ -193,13 +193,17 @@ impl Cluster {
             removed: Vec::new(),
         };
         let gossip = Gossip::new(settings, socket, Arc::clone(&nodes))?;
-        let (sources, to_search) = watch::channel(SeedSources::new(start.discovery));
+        let (sources, source_receiver) = watch::channel(SeedSources::new(start.discovery));
         let (found, addresses) = mpsc::channel(1);
-        tokio::spawn(SeedResolver::new(to_search, Arc::clone(&nodes)).run(found));
-        tokio::spawn(gossip.run(to_say, addresses));
+        tokio::spawn(SeedResolver::new(source_receiver, Arc::clone(&nodes)).run(found));
+        tokio::spawn(gossip.run(command_receiver, addresses));
         let routes = replica::routes(consensus.clone(), routes);
         tokio::spawn(acceptor::serve(listener, Arc::clone(&nodes), routes));
-        tokio::spawn(replication::share(to_share, Arc::clone(&nodes), access));
+        tokio::spawn(replication::run(
+            replication_receiver,
+            Arc::clone(&nodes),
+            access,
+        ));
         Ok(Self {
             nodes,
             commands,
@@ -221,16 +225,16 @@ impl Cluster {
 
     /// Whether this node has left the cluster.
     pub(crate) fn has_left(&self) -> bool {
-        self.nodes.is_parted()
+        self.nodes.has_left()
     }
 
-    /// Where other nodes reach this one.
+    /// This node's advertised address.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.nodes.own.address
     }
 
-    /// What this node knows of the cluster.
+    /// This node's view of the cluster.
     #[must_use]
     pub fn view(&self) -> ClusterView {
         let view = self.nodes.view();
@@ -241,60 +245,59 @@ impl Cluster {
         }
     }
 
-    /// Has this node give its clients away. It is not ready from here on.
+    /// Starts moving clients to other nodes. This node immediately reports that it is not ready.
     ///
     /// # Errors
     ///
-    /// [`EvacuationError`]; everybody stays.
+    /// [`EvacuationError`]; no client is moved.
     pub fn evacuate(&self, order: EvacuationOrder) -> Result<(), EvacuationError> {
         let voter = order.is_whole.then(|| self.consensus.clone());
         self.evacuations.begin(order, voter)
     }
 
-    /// Ends that; false if this node does not do it. Who has been told to go may come back.
+    /// Stops the evacuation, and returns whether there was one. Redirected clients may reconnect.
     #[must_use]
     pub fn end_evacuation(&self) -> bool {
         self.evacuations.end()
     }
 
-    /// Whether clients are to use other nodes.
+    /// Whether an evacuation or rebalance is active.
     #[must_use]
     pub fn is_evacuating(&self) -> bool {
         self.evacuations.view().is_some()
     }
 
-    /// Looks for other nodes elsewhere from now on. Those that are known stay so.
-    pub(crate) fn look_for_others(&self, discovery: Discovery) {
+    /// Replaces the discovery settings. Known members are kept.
+    pub(crate) fn set_discovery(&self, discovery: Discovery) {
         self.sources.send_if_modified(|sources| {
-            let is_news = sources.discovery != discovery;
+            let is_changed = sources.discovery != discovery;
             sources.discovery = discovery;
-            is_news
+            is_changed
         });
     }
 
     /// Changes which share of clients this node takes, relative to others.
     pub(crate) fn set_weight(&self, weight: u16) {
-        self.evacuations.set_weight(weigh(weight));
+        self.evacuations.set_weight(scale_weight(weight));
     }
 
-    /// Shows other certificates and goes by other rules from now on. Connections that have TLS go on as they are, and those
-    /// without are made anew.
+    /// Replaces the TLS settings. Connections with TLS are kept, and those without are reopened.
     pub(crate) fn set_tls(&self, tls: Option<ClusterTls>) {
         self.nodes.set_tls(tls);
     }
 
-    /// Says goodbye, so that others need not find out that this node is gone.
+    /// Announces this node's shutdown, so that the others need not detect it as a failure.
     pub async fn leave(&self) {
-        self.say(GossipCommand::Leave).await;
+        self.send_command(GossipCommand::Leave).await;
     }
 
-    /// The same for a node that goes on alone, until it is started again.
+    /// Leaves the cluster and runs standalone until the next restart.
     ///
     /// # Errors
     ///
     /// [`DepartureError::Left`].
-    pub async fn part(&self) -> Result<(), DepartureError> {
-        if self.nodes.is_parted() {
+    pub async fn detach(&self) -> Result<(), DepartureError> {
+        if self.nodes.has_left() {
             return Err(DepartureError::Left);
         }
         info!(
@@ -303,29 +306,29 @@ impl Cluster {
         );
         // Without a majority, the others remove this node when they can.
         _ = self.consensus.retire().await;
-        self.say(GossipCommand::Part).await;
+        self.send_command(GossipCommand::Detach).await;
         Ok(())
     }
 
-    /// Has all nodes forget those of this name or id that are away, and won't come back.
+    /// Removes the down nodes with this name or ID from the whole cluster.
     ///
     /// # Errors
     ///
-    /// [`DepartureError`]; they are waited for as before.
+    /// [`DepartureError`]; the membership is unchanged.
     pub fn remove(&self, name: &str) -> Result<(), DepartureError> {
         self.nodes.remove(name, wall_time())
     }
 
-    async fn say(&self, command: impl FnOnce(oneshot::Sender<()>) -> GossipCommand) {
-        let (said, is_said) = oneshot::channel();
-        if self.commands.send(command(said)).await.is_ok() {
-            // Fails only if the gossip is over already.
-            _ = is_said.await;
+    async fn send_command(&self, command: impl FnOnce(oneshot::Sender<()>) -> GossipCommand) {
+        let (reply, done) = oneshot::channel();
+        if self.commands.send(command(reply)).await.is_ok() {
+            // Fails only if the gossip task has already ended.
+            _ = done.await;
         }
     }
 }
 
-/// The node's sockets, and the address at which the others reach them.
+/// Binds the node's sockets, and returns them with the advertised address.
 async fn bind(start: &ClusterStart) -> Result<(TcpListener, UdpSocket, SocketAddr), ClusterError> {
     let address = start.bind;
     let failed = |source| ClusterError::Bind { address, source };
@@ -339,7 +342,7 @@ async fn bind(start: &ClusterStart) -> Result<(TcpListener, UdpSocket, SocketAdd
     Ok((listener, socket, advertised))
 }
 
-/// A weight as nodes tell it each other.
-const fn weigh(weight: u16) -> u16 {
+/// Scales a configured weight to the unit used in gossip.
+const fn scale_weight(weight: u16) -> u16 {
     weight.saturating_mul(Profile::WEIGHT)
 }

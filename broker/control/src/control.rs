@@ -1,4 +1,4 @@
-//! The control side as a whole.
+//! Starting and reconfiguring the control plane.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -27,69 +27,69 @@ use crate::shards::{LiveAccess, Mailboxes, Node, dispatcher, memory_limit};
 use crate::sync::{locked, write_locked};
 use crate::tasks::{publisher, sampler, warnings};
 
-/// What the control side is started with.
+/// The settings with which the control plane starts.
 pub struct ControlSettings {
-    /// Who we are.
+    /// This node's description.
     pub node: Node,
-    /// Where to serve HTTP; none: nowhere.
+    /// The address of the HTTP server; `None` disables it.
     pub api: Option<SocketAddr>,
-    /// Its certificate; none: it is plain HTTP.
+    /// The HTTP server's certificate; `None` for plain HTTP.
     pub tls: Option<SharedTls>,
-    /// Who may use it for more than looking at the state.
+    /// Adds authentication and the API's routes.
     pub guard: Guard,
-    /// Which web pages may.
+    /// The origins that may call the API from a browser.
     pub cors: CorsPolicy,
-    /// Time between two publications of figures; none: never.
+    /// The interval of `$SYS` metrics; `None` disables them.
     pub sys_msg_interval: Option<Duration>,
-    /// Time between two heartbeats; none: never.
+    /// The interval of `$SYS` heartbeats; `None` disables them.
     pub sys_heartbeat_interval: Option<Duration>,
-    /// To whom clients prove who they are.
+    /// The initial access control configuration.
     pub access_chain: AccessChain,
-    /// Where that is checked.
+    /// The settings of the authentication workers.
     pub auth: AuthSettings,
     /// The log level.
     pub log_levels: LogLevels,
-    /// Who reads the configuration again when asked.
+    /// Receives requests to reload or change the configuration.
     pub reload: mpsc::Sender<ReloadRequest>,
-    /// What tells of the store, if there is one.
+    /// A handle to the store, if there is one.
     pub store: Option<StoreWatch>,
-    /// Where copies of it go.
+    /// The directory of checkpoints.
     pub checkpoints: Checkpoints,
-    /// What is remembered and told to operators.
+    /// The settings of the metric history and the alarms.
     pub monitoring: MonitoringSettings,
 }
 
-/// The control side could not start; nothing is left running.
+/// Why the control plane could not start. Nothing is left running.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The address of the endpoint is taken or not ours.
+    /// The HTTP server's address is in use or not local.
     #[error("`api.bind`: can't listen on {address}")]
     Bind {
-        /// Where we wanted to listen.
+        /// The configured address.
         address: SocketAddr,
-        /// What the kernel said.
+        /// The system's error.
         source: std::io::Error,
     },
-    /// There can't be more threads.
+    /// An authentication thread can't be started.
     #[error("`authentication_settings.threads`: can't start a thread")]
     Thread(#[source] std::io::Error),
 }
 
-/// The running control side. It ends with the tokio runtime that it was started on.
+/// The running control plane. It ends with the tokio runtime that it was started on.
 pub struct Control {
     shared: Arc<Shared>,
     /// The tasks that push metrics and spans.
     exporters: Mutex<Vec<AbortHandle>>,
     /// The API, built when the endpoint or another node needs it.
     router: LazyRouter,
-    /// Where HTTP is served, with the real port.
+    /// The HTTP server's bound address, with the actual port.
     pub api: Option<SocketAddr>,
 }
 
 type LazyRouter = LazyLock<Router, Box<dyn FnOnce() -> Router + Send>>;
 
 impl Control {
-    /// Starts everything on the current tokio runtime. Not ready yet: see [`Self::set_ready`].
+    /// Spawns all tasks on the current tokio runtime. The broker is not ready until [`Self::set_ready`] is called.
     ///
     /// # Errors
     ///
@@ -110,7 +110,7 @@ impl Control {
             ExternalAuthorizer::new(mailboxes.to_shards.clone(), settings.auth.timeout);
         let (denials, aggregator) = Denials::new();
         tokio::spawn(aggregator.run());
-        let auth = AuthWorkers::open(
+        let auth = AuthWorkers::start(
             settings.auth,
             settings.access_chain.clone(),
             &mailboxes.to_shards,
@@ -124,7 +124,7 @@ impl Control {
         let shared = Arc::new(Shared::from(Components {
             node: RwLock::new(settings.node),
             ready: AtomicBool::new(false),
-            most: Mutex::default(),
+            peaks: Mutex::default(),
             turns,
             auth_counters,
             access: Arc::new(access),
@@ -180,44 +180,43 @@ impl Control {
         }
     }
 
-    /// A way to the running broker, for those who serve operators.
+    /// A handle to the running broker.
     #[must_use]
     pub fn broker(&self) -> BrokerHandle {
         BrokerHandle::new(Arc::clone(&self.shared))
     }
 
-    /// Says which values of the configuration hold from now on.
+    /// Records the effective configuration values.
     pub fn set_config(&self, values: Vec<Effective>) {
         *write_locked(&self.shared.config) = values.into();
     }
 
-    /// Stops the tasks that have pushed metrics and spans so far, and remembers these in their place.
+    /// Replaces the tasks that push metrics and spans, and aborts the previous ones.
     pub fn set_exporters(&self, tasks: Vec<AbortHandle>) {
         let mut exporters = locked(&self.exporters);
-        for former in core::mem::replace(&mut *exporters, tasks) {
-            former.abort();
+        for previous in core::mem::replace(&mut *exporters, tasks) {
+            previous.abort();
         }
     }
 
-    /// Says which listeners are open from now on.
+    /// Records which listeners are open.
     pub fn set_listeners(&self, listeners: Vec<BoundListener>) {
         write_locked(&self.shared.node).listeners = listeners;
     }
 
-    /// Has these decide about clients, also about those that are connected. When this is over, every shard does,
-    /// unless it has been silent for a second. While listeners change, `before` is what has held until then: see
-    /// [`broker_access::PolicyTransition`].
+    /// Applies a new access chain, also to connected clients, and waits until each shard has it or has timed out. While
+    /// listeners change, `before` is the previous policy: see [`broker_access::PolicyTransition`].
     pub async fn change_access(&self, before: Option<Arc<Policy>>, access_chain: AccessChain) {
         self.shared.access.change(before, access_chain).await;
     }
 
-    /// Has slow subscribers be kept from now on, or not. A shard that is silent for a second learns of it later.
-    pub async fn keep_slow(&self, settings: Option<SlowSettings>) {
+    /// Configures the tracking of slow subscribers; `None` disables it. An unresponsive shard applies this later.
+    pub async fn track_slow_subscribers(&self, settings: Option<SlowSettings>) {
         let broker = self.broker();
         for shard in broker.shards() {
             let query = AdminQuery::KeepSlow(settings.clone());
-            // Whatever it answers, it does so.
-            _ = broker.inquire(shard, query).await;
+            // The reply carries no information.
+            _ = broker.query_shard(shard, query).await;
         }
     }
 
@@ -226,12 +225,12 @@ impl Control {
         tokio::spawn(memory_limit::watch(self.shared.dispatcher.clone(), budget));
     }
 
-    /// Says when the certificates of listeners end.
-    pub fn set_certificates(&self, ends: Vec<(Box<str>, SystemTime)>) {
-        self.shared.alarms.set_certificates(ends);
+    /// Records when the listeners' certificates expire.
+    pub fn set_certificates(&self, expiries: Vec<(Box<str>, SystemTime)>) {
+        self.shared.alarms.set_certificates(expiries);
     }
 
-    /// Makes the process a node of a cluster. Once only. Gives the address where other nodes reach it.
+    /// Starts the cluster node, and returns its advertised address. Call it only once.
     ///
     /// # Errors
     ///
@@ -268,16 +267,16 @@ impl Control {
         }
     }
 
-    /// What this node says and does about others follows the configuration from now on. `weight` is its share of clients.
+    /// Applies reloaded cluster settings. `weight` is this node's relative share of clients.
     pub fn change_cluster(&self, discovery: Discovery, weight: u16, tls: Option<ClusterTls>) {
         if let Some(cluster) = self.shared.cluster.get() {
-            cluster.look_for_others(discovery);
+            cluster.set_discovery(discovery);
             cluster.set_weight(weight);
             cluster.set_tls(tls);
         }
     }
 
-    /// Says goodbye to the other nodes, if there are any.
+    /// Announces this node's shutdown to the cluster, if it is in one.
     pub async fn leave_cluster(&self) {
         if let Some(cluster) = self.shared.cluster.get() {
             cluster.leave().await;
@@ -285,11 +284,11 @@ impl Control {
     }
 
     /// Whether every shard has answered within a second.
-    pub async fn shards_answer(&self) -> bool {
-        self.shared.shards_answer().await
+    pub async fn are_shards_responsive(&self) -> bool {
+        self.shared.are_shards_responsive().await
     }
 
-    /// Says whether the broker takes clients.
+    /// Sets whether the broker is ready for clients.
     pub fn set_ready(&self, ready: bool) {
         self.shared.ready.store(ready, Ordering::Relaxed);
     }

@@ -1,21 +1,21 @@
-//! The HTTP endpoint.
+//! The HTTP server and its routes outside `/api/v5`.
 //!
-//! | request | answer |
+//! | Request | Response |
 //! | --- | --- |
-//! | `GET /status` | the state as text, `?format=json` as JSON; 503 while the broker is not ready or gives its clients away, and after the store has failed. To those without a key nothing else |
+//! | `GET /status` | the status as text, or as JSON with `?format=json`; 503 while not ready, during an evacuation and after a store failure. Details need authentication |
 //! | `GET /health/live`, `GET /health/ready` | probes, outside the guard: see `http/health.rs` |
-//! | `GET /metrics` | all figures as Prometheus text, or in its binary form for who accepts that |
-//! | `GET /cluster` | the nodes of the cluster as text, `?format=json` as JSON; 404 if the broker is alone |
-//! | `GET /log/level` | the log level in force |
-//! | `PUT /log/level` | the body is the new level; 400 if there is no such level |
-//! | `PUT /config/reload` | reads the configuration again and changes the listeners; says what has changed, or 409 and why nothing has |
-//! | `PUT /store/checkpoints` | copies the store; the body is the name of the copy. 201 with a JSON object |
+//! | `GET /metrics` | Prometheus metrics as text, or as protobuf if the client accepts it |
+//! | `GET /cluster` | the members as text, or as JSON with `?format=json`; 404 on a standalone broker |
+//! | `GET /log/level` | the current log level |
+//! | `PUT /log/level` | sets the level in the body; 400 if it is unknown |
+//! | `PUT /config/reload` | reloads the configuration, including listeners, and describes the changes; 409 with the reason on failure |
+//! | `PUT /store/checkpoints` | creates the checkpoint named in the body; 201 with a JSON object |
 //!
-//! This is for people with a terminal; programs find the same below `/api/v5`. What is refused is so in the form that it has there:
+//! These routes are meant for use from a terminal; `/api/v5` offers the same to programs. Errors have the same form in both:
 //! `{"code": ..., "message": ...}`.
 //!
-//! All of them are behind the guard that the control side was started with, and so is what that adds; anybody who gets here may ask the
-//! first. Web pages are kept out but for some: see `http/cors.rs`.
+//! The [`Guard`] protects these routes and those that it adds, but `/status` is public. Browser requests are restricted by
+//! origin: see `http/cors.rs`.
 
 mod connections;
 mod cors;
@@ -48,15 +48,15 @@ pub(crate) fn router(broker: BrokerHandle, guard: Guard) -> Router {
         .route("/cluster", get(cluster_page))
         .route("/log/level", get(log_level).put(change_log_level))
         .route("/config/reload", put(reload_config))
-        .route("/store/checkpoints", put(copy_store))
+        .route("/store/checkpoints", put(create_checkpoint))
         .with_state(broker.clone());
-    // What there is not is no secret: it is told to everybody, by the unguarded router.
+    // Unknown paths are no secret, so the unguarded router answers them with 404.
     guard(broker.clone(), guarded).merge(health::routes(broker))
 }
 
 /// Serves until the runtime ends.
 pub(crate) async fn serve((listener, tls): (TcpListener, Option<SharedTls>), router: Router) {
-    connections::probe(&listener);
+    connections::enable_keepalive(&listener);
     match tls {
         Some(tls) => connections::serve(TlsListener::new(listener, tls), router).await,
         None => connections::serve(listener, router).await,
@@ -82,9 +82,9 @@ async fn status_page(
         (true, None) if broker.has_store_failed() => ("application/json", status::json_failed()),
         (false, None) if broker.has_store_failed() => (TEXT, status::text_failed()),
         (true, Some(snapshot)) => ("application/json", status::json(&snapshot)),
-        (true, None) => ("application/json", status::json_for_all(is_ready)),
+        (true, None) => ("application/json", status::public_json(is_ready)),
         (false, Some(snapshot)) => (TEXT, status::text(&snapshot)),
-        (false, None) => (TEXT, status::text_for_all(is_ready)),
+        (false, None) => (TEXT, status::public_text(is_ready)),
     };
     (code, [(header::CONTENT_TYPE, kind)], body).into_response()
 }
@@ -104,7 +104,7 @@ async fn metrics_page(broker: BrokerHandle, headers: HeaderMap) -> Response {
 async fn cluster_page(broker: BrokerHandle, RawQuery(query): RawQuery) -> Response {
     let Some(view) = broker.cluster() else {
         let why = "this broker is not in a cluster: `cluster.key_file` is not set";
-        return refused(StatusCode::NOT_FOUND, "NOT_FOUND", why);
+        return error_response(StatusCode::NOT_FOUND, "NOT_FOUND", why);
     };
     let (kind, body) = if wants_json(query) {
         ("application/json", view.json())
@@ -125,29 +125,29 @@ async fn log_level(broker: BrokerHandle) -> String {
 async fn change_log_level(broker: BrokerHandle, body: String) -> Response {
     match broker.set_log_level(body.trim()) {
         Ok(()) => (broker.log_level() + "\n").into_response(),
-        Err(why) => refused(StatusCode::BAD_REQUEST, "BAD_REQUEST", &why),
+        Err(why) => error_response(StatusCode::BAD_REQUEST, "BAD_REQUEST", &why),
     }
 }
 
 async fn reload_config(broker: BrokerHandle) -> Response {
     match broker.reload_config().await {
         Ok(report) => (report + "\n").into_response(),
-        Err(why) => refused(StatusCode::CONFLICT, "UPDATE_FAILED", &why),
+        Err(why) => error_response(StatusCode::CONFLICT, "UPDATE_FAILED", &why),
     }
 }
 
-async fn copy_store(broker: BrokerHandle, name: String) -> Response {
-    match broker.copy_store(name.trim().to_owned()).await {
+async fn create_checkpoint(broker: BrokerHandle, name: String) -> Response {
+    match broker.create_checkpoint(name.trim().to_owned()).await {
         Ok(copy) => {
             let path = copy.path.display().to_string();
-            let said = json!({ "path": path, "bytes": copy.bytes, "records": copy.records });
-            let body = format!("{said:#}\n");
+            let summary = json!({ "path": path, "bytes": copy.bytes, "records": copy.records });
+            let body = format!("{summary:#}\n");
             let kind = [(header::CONTENT_TYPE, "application/json")];
             (StatusCode::CREATED, kind, body).into_response()
         }
         Err(error) => {
             let (status, code) = code(&error);
-            refused(status, code, &error.to_string())
+            error_response(status, code, &error.to_string())
         }
     }
 }
@@ -164,8 +164,8 @@ const fn code(error: &CheckpointError) -> (StatusCode, &'static str) {
     }
 }
 
-/// Why something is refused, as all of the API tells it.
-fn refused(status: StatusCode, code: &str, why: &str) -> Response {
+/// An error response in the API's format.
+fn error_response(status: StatusCode, code: &str, why: &str) -> Response {
     let problem = json!({ "code": code, "message": why });
     let kind = [(header::CONTENT_TYPE, "application/json")];
     (status, kind, format!("{problem}\n")).into_response()

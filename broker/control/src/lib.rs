@@ -1,14 +1,12 @@
-//! The control side of the broker: status, metrics, system topics, the log level, copies of the store,
-//! changes of the configuration, and who else belongs to the cluster.
+//! The broker's control plane: authentication, monitoring, backups, configuration changes and cluster membership.
 //!
-//! It lives on one thread of its own, a tokio runtime that the binary drives, and meets the shards
-//! only through their mailboxes ([`Mailboxes`], `shards/mailbox.rs`): it asks each for its counters and
-//! hands it messages to publish. Nothing here is on the path of a message, and a slow scrape delays
-//! nobody. What is shown is made by pure functions ([`metrics`], [`status`], [`sys_topics`]) of one
-//! [`Snapshot`]; the rest does the asking and the serving.
+//! It runs on a single-threaded tokio runtime that the binary drives, and talks to the shards only through their
+//! [`Mailboxes`], for example to collect counters or to publish. It is not on the message path, so a slow scrape delays no
+//! client. Pure functions ([`metrics`], [`status`], [`sys_topics`]) render the monitoring output from a [`Snapshot`].
 //!
-//! Modules in import order: the leaves (`clock`, `files`, `notified`, `process`, `rng`, `sync`), `access`, `shards`, `cluster`,
-//! `backup`, `monitoring`, `admin`, `tasks`, `http`, `control`. Start with [`Control`], then `shards/dispatcher.rs`.
+//! Modules in import order: the leaves (`clock`, `files`, `notified`, `process`, `rng`, `sync`), `access`, `shards`,
+//! `cluster`, `backup`, `monitoring`, `admin`, `tasks`, `http`, `control`. Start with [`Control`], then
+//! `shards/dispatcher.rs`.
 
 #![allow(
     clippy::disallowed_methods,
@@ -43,7 +41,7 @@ pub use admin::{
     values_of,
 };
 pub use backup::{
-    Archive, ArchiveError, Checkpoint, CheckpointError, Checkpoints, read_chosen_archive,
+    Archive, ArchiveError, Checkpoint, CheckpointError, Checkpoints, restore_scheduled_archive,
 };
 pub use broker_consensus::Values;
 pub use clock::wall_time;

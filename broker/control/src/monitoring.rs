@@ -9,5 +9,5 @@ pub mod sys_topics;
 
 pub use self::alarms::{Alarm, AlarmLimits};
 pub(crate) use self::alarms::{Alarms, Observation};
-pub(crate) use self::history::{EVERY_WATCHED, MetricHistory, Writer};
+pub(crate) use self::history::{FAST_INTERVAL, MetricHistory, Writer};
 pub use self::settings::MonitoringSettings;

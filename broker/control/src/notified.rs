@@ -1,4 +1,4 @@
-//! How a task waits for a shard's bell.
+//! Waiting asynchronously on the eventfd through which shards wake the control thread.
 
 use std::io;
 use std::os::fd::{AsFd as _, AsRawFd, RawFd};
@@ -7,7 +7,7 @@ use shard_runtime::Bell;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// A bell as tokio wants it.
+/// Adapts the eventfd for [`AsyncFd`].
 pub(crate) struct Notified(Bell);
 
 impl AsRawFd for Notified {
@@ -17,18 +17,18 @@ impl AsRawFd for Notified {
 }
 
 impl Notified {
-    /// Has the current tokio runtime look after a bell.
+    /// Registers the eventfd with the current tokio runtime.
     ///
-    /// That it can be rung is of no interest here, and would wake the thread once more each time when it has been silenced.
+    /// Only for readability: interest in writability would cause a spurious wake-up after every reset.
     #[expect(
         deprecated,
-        reason = "sound here: the bell owns its descriptor and never changes it"
+        reason = "sound here: the notifier owns its descriptor and never changes it"
     )]
     pub(crate) fn watch(notifier: Bell) -> io::Result<AsyncFd<Self>> {
         AsyncFd::with_interest(Self(notifier), Interest::READABLE)
     }
 
-    /// Waits until somebody rings, and silences the bell.
+    /// Waits for a notification, and resets the eventfd.
     pub(crate) async fn wait(notifier: &AsyncFd<Self>) -> io::Result<()> {
         let mut ready = notifier.readable().await?;
         ready.get_inner().0.silence();

@@ -1,36 +1,36 @@
-//! What the kernel says of this process, and of its machine.
+//! Process and machine metrics from `/proc` and cgroups.
 
 use core::time::Duration;
 use std::fs;
 use std::path::Path;
 
-/// What the kernel says of the machine.
+/// The resource usage of the machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MachineMetrics {
-    /// Time that processors were in use, added up, in hundredths of a second.
+    /// Busy time summed over all CPUs, in hundredths of a second.
     pub(crate) cpu_busy: u64,
-    /// The same of all time.
+    /// Busy plus idle time, in the same unit.
     pub(crate) cpu_total: u64,
-    /// Bytes of memory.
+    /// Total memory.
     pub(crate) memory_bytes: u64,
-    /// Of these, what new users can have.
+    /// Memory available for new allocations.
     pub(crate) available_bytes: u64,
-    /// Bytes that the process may have, if its group has a limit below that of the machine.
+    /// The process's memory limit: the lower of its cgroup limit and the total memory.
     pub(crate) process_bytes_max: u64,
 }
 
-/// What the kernel says of the process.
+/// The resource usage of the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProcessMetrics {
     /// Resident memory, bytes.
     pub resident_bytes: u64,
     /// Open file descriptors.
     pub open_files: u64,
-    /// Processor time used, user and system.
+    /// CPU time, user and system.
     pub cpu: Duration,
 }
 
-/// Memory, open files and processor time; what can't be read is zero.
+/// Reads the process's metrics. Unreadable values are zero.
 pub(crate) fn metrics() -> ProcessMetrics {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
@@ -47,7 +47,7 @@ pub(crate) fn anonymous_bytes() -> u64 {
     line_bytes(&status, "RssAnon:").unwrap_or_default()
 }
 
-/// Kernels from 6.2 on give the number as the folder's size; counting takes long with many files.
+/// Counts the open files. Linux 6.2 and later report the count as the directory's size, which avoids a slow listing.
 fn open_files() -> u64 {
     match fs::metadata("/proc/self/fd").map_or(0, |folder| folder.len()) {
         0 => fs::read_dir("/proc/self/fd").map_or(0, |entries| entries.count() as u64),
@@ -59,14 +59,14 @@ fn resident_bytes(status: &str) -> Option<u64> {
     line_bytes(status, "VmRSS:")
 }
 
-/// A line such as `VmRSS:     1234 kB`.
+/// Parses a line such as `VmRSS: 1234 kB` into bytes.
 fn line_bytes(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     Some(kib * 1024)
 }
 
-/// Fields 14 and 15, in ticks of which Linux always counts 100 a second for user space.
+/// Sums `utime` and `stime`, fields 14 and 15. Linux always reports them in ticks of 10 ms.
 fn cpu(stat: &str) -> Option<Duration> {
     // The second field is the program's name, in brackets, and may hold anything.
     let (_, after_name) = stat.rsplit_once(')')?;
@@ -83,15 +83,15 @@ pub(crate) fn load() -> [f64; 3] {
     [(); 3].map(|()| fields.next().and_then(Result::ok).unwrap_or_default())
 }
 
-/// Memory and processor time of the machine; what can't be read is zero.
+/// Reads the machine's metrics. Unreadable values are zero.
 pub(crate) fn machine() -> MachineMetrics {
     let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
-    let (cpu_busy, cpu_total) = processors(&stat).unwrap_or_default();
+    let (cpu_busy, cpu_total) = cpu_times(&stat).unwrap_or_default();
     let memory_bytes = line_bytes(&memory, "MemTotal:").unwrap_or_default();
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let limit = |file: &Path| fs::read_to_string(file).ok()?.trim().parse().ok();
-    let limits = groups.lines().filter_map(|line| group_limit(line, limit));
+    let limits = groups.lines().filter_map(|line| cgroup_limit(line, limit));
     MachineMetrics {
         cpu_busy,
         cpu_total,
@@ -101,8 +101,8 @@ pub(crate) fn machine() -> MachineMetrics {
     }
 }
 
-/// The first line of `/proc/stat`: user, nice, system, idle, waiting for disks, interrupts (2), stolen.
-fn processors(stat: &str) -> Option<(u64, u64)> {
+/// Busy and total CPU time from the first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq, steal.
+fn cpu_times(stat: &str) -> Option<(u64, u64)> {
     let fields = stat.lines().next()?.strip_prefix("cpu ")?;
     let fields = fields.split_whitespace().take(8).map(str::parse::<u64>);
     let fields: Vec<_> = fields.collect::<Result<_, _>>().ok()?;
@@ -111,9 +111,9 @@ fn processors(stat: &str) -> Option<(u64, u64)> {
     Some((total - idle, total))
 }
 
-/// The smallest limit on memory of a group that the process is in, and of those around it. `line` is one of
-/// `/proc/self/cgroup`, of either version; in a container the group's own folder may be at the root.
-fn group_limit(line: &str, read: impl Fn(&Path) -> Option<u64>) -> Option<u64> {
+/// The lowest memory limit of a cgroup and its ancestors. `line` is a v1 or v2 line of `/proc/self/cgroup`. In a container,
+/// the cgroup itself may be mounted at the root.
+fn cgroup_limit(line: &str, read: impl Fn(&Path) -> Option<u64>) -> Option<u64> {
     let mut fields = line.splitn(3, ':');
     let (_, controllers, path) = (fields.next()?, fields.next()?, fields.next()?);
     let (root, file) = match controllers {
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_with_brackets_and_spaces_confuses_nobody() {
+    fn a_process_name_may_contain_brackets_and_spaces() {
         let stat = "7 (a ) b) S 1 7 7 0 -1 4194560 100 0 0 0 250 50 0 0 20 0 3 0 100 0 0";
         assert_eq!(cpu(stat), Some(Duration::from_secs(3)));
     }
@@ -146,14 +146,14 @@ mod tests {
     }
 
     #[test]
-    fn waiting_for_disks_is_no_work() {
+    fn iowait_counts_as_idle() {
         let stat = "cpu  10 20 30 400 500 6 7 8 9 9\ncpu0 1 2 3 4 5 6 7 8 9 9\n";
-        assert_eq!(processors(stat), Some((81, 981)));
-        assert_eq!(processors("cpu  10 x"), None);
+        assert_eq!(cpu_times(stat), Some((81, 981)));
+        assert_eq!(cpu_times("cpu  10 x"), None);
     }
 
     #[test]
-    fn the_smallest_limit_of_all_groups_holds() {
+    fn the_lowest_cgroup_limit_applies() {
         let limits = [
             ("/sys/fs/cgroup/memory.max", 900),
             ("/sys/fs/cgroup/a/memory.max", 500),
@@ -164,29 +164,26 @@ mod tests {
             let known = limits.iter().find(|(known, _)| Path::new(known) == file);
             known.map(|(_, limit)| *limit)
         };
-        assert_eq!(group_limit("0::/a/b/c", read), Some(500));
-        assert_eq!(group_limit("4:memory:/elsewhere", read), Some(300));
-        assert_eq!(group_limit("4:memory:/elsewhere", |_| None), None);
-        assert_eq!(group_limit("9:name=systemd:/a", read), None);
+        assert_eq!(cgroup_limit("0::/a/b/c", read), Some(500));
+        assert_eq!(cgroup_limit("4:memory:/elsewhere", read), Some(300));
+        assert_eq!(cgroup_limit("4:memory:/elsewhere", |_| None), None);
+        assert_eq!(cgroup_limit("9:name=systemd:/a", read), None);
     }
 
     #[test]
     fn this_machine_has_memory_and_processors() {
-        let figures = machine();
-        assert!(
-            figures.available_bytes < figures.memory_bytes,
-            "{figures:?}"
-        );
-        assert!(figures.cpu_busy < figures.cpu_total, "{figures:?}");
-        assert!((1..=figures.memory_bytes).contains(&figures.process_bytes_max));
+        let usage = machine();
+        assert!(usage.available_bytes < usage.memory_bytes, "{usage:?}");
+        assert!(usage.cpu_busy < usage.cpu_total, "{usage:?}");
+        assert!((1..=usage.memory_bytes).contains(&usage.process_bytes_max));
     }
 
     #[test]
     fn this_process_has_memory_and_files() {
-        let figures = metrics();
+        let usage = metrics();
         assert!(
-            figures.resident_bytes > 100_000 && figures.open_files >= 3,
-            "{figures:?}"
+            usage.resident_bytes > 100_000 && usage.open_files >= 3,
+            "{usage:?}"
         );
     }
 }

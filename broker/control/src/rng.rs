@@ -1,14 +1,14 @@
-//! Chance.
+//! Cryptographically secure randomness.
 
 use std::io;
 
 use ring::rand::{SecureRandom as _, SystemRandom};
 
-/// What nobody can foresee.
+/// Returns bytes from the system's secure random number generator.
 ///
 /// # Errors
 ///
-/// If the system has none.
+/// Fails if the generator is unavailable.
 pub fn random_bytes<const SIZE: usize>() -> io::Result<[u8; SIZE]> {
     let mut random = [0; SIZE];
     let filled = SystemRandom::new().fill(&mut random);

@@ -1,8 +1,8 @@
-//! Bans that operators make while the broker runs.
+//! Tests of bans that are added at run time.
 #![allow(
     clippy::disallowed_methods,
     clippy::unwrap_used,
-    reason = "starts the control side now, and fails if it can't"
+    reason = "tests use the real clock and panic on failure"
 )]
 
 use std::sync::{Arc, Mutex};
@@ -26,8 +26,8 @@ fn settings(broker: &Arc<Mutex<Option<BrokerHandle>>>) -> ControlSettings {
 }
 
 #[tokio::test]
-async fn a_ban_holds_although_whoever_wanted_it_has_gone() {
-    let (to_shards, mut told) = mpsc::channel(16);
+async fn a_ban_takes_effect_even_if_the_request_is_cancelled() {
+    let (to_shards, mut inputs) = mpsc::channel(16);
     let (_answer, from_shards) = mpsc::unbounded_channel();
     let mailboxes = Mailboxes {
         shards: 1,
@@ -37,7 +37,7 @@ async fn a_ban_holds_although_whoever_wanted_it_has_gone() {
     };
     let broker = Arc::default();
     let _control = Control::start(settings(&broker), mailboxes).await.unwrap();
-    // It is given when the endpoint is served.
+    // The guard gets the handle when the router is built.
     let broker = loop {
         tokio::task::yield_now().await;
         if let Some(broker) = broker.lock().unwrap().take() {
@@ -52,11 +52,11 @@ async fn a_ban_holds_although_whoever_wanted_it_has_gone() {
         author: "".into(),
         reason: "".into(),
     };
-    // The connection ends as soon as the request is read.
-    let wanted = tokio::time::timeout(Duration::ZERO, broker.ban(vec![ban], UnixMillis(0)));
-    assert!(wanted.await.is_err(), "he did not wait");
+    // Cancel the call immediately, as a closed HTTP connection would.
+    let request = tokio::time::timeout(Duration::ZERO, broker.ban(vec![ban], UnixMillis(0)));
+    assert!(request.await.is_err(), "the call is cancelled");
     let access = loop {
-        match told.recv().await.unwrap() {
+        match inputs.recv().await.unwrap() {
             (_, ControlInput::Access(access)) => break access,
             (_, other) => assert!(matches!(other, ControlInput::Report(_)), "{other:?}"),
         }

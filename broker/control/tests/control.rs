@@ -1,4 +1,4 @@
-//! The control side against shards that answer as engines do.
+//! Tests of the control plane with simulated shards.
 #![allow(
     clippy::disallowed_methods,
     clippy::unwrap_used,
@@ -46,7 +46,7 @@ fn log_levels() -> LogLevels {
     let level = Arc::new(Mutex::new("info".to_owned()));
     let set = level.clone();
     LogLevels {
-        left_out: Arc::new(|| 0),
+        dropped_records: Arc::new(|| 0),
         current: Arc::new(move || level.lock().unwrap().clone()),
         change: Arc::new(move |wanted| {
             if wanted != "debug" {
@@ -81,15 +81,15 @@ pub(crate) fn settings() -> ControlSettings {
     }
 }
 
-/// Two shards that report `3 + shard` received messages and two connections; those in `silent`
-/// do so once. What is published comes out of the receiver.
+/// Two shards that report `3 + shard` received messages and two connections; those in `silent` reply only once. The receiver
+/// yields the published messages.
 fn shards(silent: &'static [u8]) -> (Mailboxes, mpsc::UnboundedReceiver<Arc<Message>>) {
-    let (to_shards, mut asked) = mpsc::channel(16);
+    let (to_shards, mut inputs) = mpsc::channel(16);
     let (answer, from_shards) = mpsc::unbounded_channel();
     let (to_test, publishes) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         let mut answered = Vec::new();
-        while let Some((shard, input)) = asked.recv().await {
+        while let Some((shard, input)) = inputs.recv().await {
             let ShardId(number) = shard;
             let is_silent = silent.contains(&number) && answered.contains(&number);
             match input {
@@ -113,7 +113,7 @@ fn shards(silent: &'static [u8]) -> (Mailboxes, mpsc::UnboundedReceiver<Arc<Mess
                 }
                 ControlInput::Publish(message) => to_test.send(message).unwrap(),
                 ControlInput::Report(_) => {}
-                other => unreachable!("nobody sends {other:?}"),
+                other => unreachable!("unexpected input: {other:?}"),
             }
         }
     });
@@ -128,7 +128,7 @@ fn shards(silent: &'static [u8]) -> (Mailboxes, mpsc::UnboundedReceiver<Arc<Mess
     )
 }
 
-/// Status code, head and body.
+/// Sends a request, and returns the status code, headers and body.
 async fn request(control: &Control, method: &str, path: &str, body: &str) -> (u16, String, String) {
     request_with("host: x", control, method, path, body).await
 }
@@ -137,7 +137,7 @@ async fn get(control: &Control, path: &str) -> (u16, String, String) {
     request(control, "GET", path, "").await
 }
 
-/// A request with other lines in the head.
+/// Like [`request`], with custom headers.
 async fn request_with(
     head: &str,
     control: &Control,
@@ -195,7 +195,7 @@ async fn status_is_503_until_ready_and_names_ports() {
 }
 
 #[tokio::test]
-async fn anybody_learns_whether_the_broker_is_ready_and_nothing_else() {
+async fn the_unauthenticated_status_shows_only_readiness() {
     let settings = ControlSettings {
         guard: Box::new(|_, routes| routes),
         ..settings()
@@ -223,7 +223,7 @@ async fn probes_tell_liveness_from_readiness() {
     }
     let stuck = Control::start(settings(), shards(&[0]).0).await.unwrap();
     // The shard answers only once.
-    stuck.shards_answer().await;
+    stuck.are_shards_responsive().await;
     assert_eq!(get(&stuck, "/health/live").await.0, 503);
 }
 
@@ -245,7 +245,7 @@ async fn metrics_add_the_shards_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_shard_delays_and_is_named_and_its_counters_stand_still() {
+async fn an_unresponsive_shard_is_reported_and_keeps_its_last_counters() {
     let control = Control::start(settings(), shards(&[0]).0).await.unwrap();
     get(&control, "/metrics").await;
     let (code, _, text) = get(&control, "/metrics").await;
@@ -263,9 +263,9 @@ async fn a_silent_shard_delays_and_is_named_and_its_counters_stand_still() {
     }
 }
 
-/// Or whoever reaches the endpoint could have all files that the process may open.
+/// Otherwise any client of the HTTP server could exhaust the process's file descriptors.
 #[tokio::test(start_paused = true)]
-async fn connections_that_ask_nothing_are_bounded_and_end() {
+async fn idle_connections_are_limited_and_time_out() {
     let control = Control::start(settings(), shards(&[]).0).await.unwrap();
     let mut silent = Vec::new();
     for _ in 0..200 {
@@ -285,7 +285,7 @@ async fn connections_that_ask_nothing_are_bounded_and_end() {
 }
 
 #[tokio::test]
-async fn askers_at_the_same_time_share_an_answer() {
+async fn concurrent_scrapes_both_succeed() {
     let control = Control::start(settings(), shards(&[]).0).await.unwrap();
     let (one, two) = tokio::join!(get(&control, "/metrics"), get(&control, "/metrics"));
     assert_eq!((one.0, two.0), (200, 200));
@@ -301,8 +301,8 @@ async fn the_log_level_changes_at_run_time() {
     );
     assert_eq!(get(&control, "/log/level").await.2, "debug\n");
     let (code, _, problem) = request(&control, "PUT", "/log/level", "loud").await;
-    let told = "{\"code\":\"BAD_REQUEST\",\"message\":\"no level `loud`\"}\n";
-    assert_eq!((code, problem.as_str()), (400, told));
+    let expected = "{\"code\":\"BAD_REQUEST\",\"message\":\"no level `loud`\"}\n";
+    assert_eq!((code, problem.as_str()), (400, expected));
     assert_eq!(
         request(&control, "POST", "/log/level", "debug").await.0,
         405
@@ -310,9 +310,9 @@ async fn the_log_level_changes_at_run_time() {
     assert_eq!(get(&control, "/").await.0, 404);
 }
 
-/// A browser on the broker's machine sends what a page wants, whoever made the page.
+/// Any web page can make a browser on the broker's machine send requests.
 #[tokio::test]
-async fn nothing_is_changed_for_a_web_page() {
+async fn requests_from_foreign_origins_are_refused() {
     let control = Control::start(settings(), shards(&[]).0).await.unwrap();
     for page in ["http://example.org", "http://127.0.0.1:18083", "null"] {
         let head = format!("host: 127.0.0.1\r\norigin: {page}");
@@ -320,16 +320,20 @@ async fn nothing_is_changed_for_a_web_page() {
             let refused = request_with(&head, &control, "PUT", path, "debug").await;
             assert_eq!(refused.0, 403, "{page} {path}");
         }
-        // What a browser asks first when a page wants to send more than a form can.
-        let asked = request_with(&head, &control, "OPTIONS", "/store/checkpoints", "").await;
-        assert_eq!(asked.0, 403);
-        assert!(!asked.1.contains("access-control-allow"), "{}", asked.1);
+        // The CORS preflight request.
+        let preflight = request_with(&head, &control, "OPTIONS", "/store/checkpoints", "").await;
+        assert_eq!(preflight.0, 403);
+        assert!(
+            !preflight.1.contains("access-control-allow"),
+            "{}",
+            preflight.1
+        );
     }
     assert_eq!(get(&control, "/log/level").await.2, "info\n");
 }
 
 #[tokio::test]
-async fn a_page_that_is_known_is_served() {
+async fn an_allowed_origin_is_served() {
     let page = "https://dashboard.example.org";
     let settings = ControlSettings {
         cors: CorsPolicy::of(&[page.to_owned()]),
@@ -337,30 +341,33 @@ async fn a_page_that_is_known_is_served() {
     };
     let control = Control::start(settings, shards(&[]).0).await.unwrap();
     let head = format!("host: 127.0.0.1\r\norigin: {page}");
-    let (code, said, _) = request_with(&head, &control, "PUT", "/log/level", "debug").await;
+    let (code, response, _) = request_with(&head, &control, "PUT", "/log/level", "debug").await;
     assert_eq!(code, 200);
     assert!(
-        said.contains(&format!("access-control-allow-origin: {page}")),
-        "{said}"
+        response.contains(&format!("access-control-allow-origin: {page}")),
+        "{response}"
     );
     let ask = format!(
         "{head}\r\naccess-control-request-method: PUT\r\naccess-control-request-headers: authorization"
     );
-    let (code, said, _) = request_with(&ask, &control, "OPTIONS", "/log/level", "").await;
+    let (code, response, _) = request_with(&ask, &control, "OPTIONS", "/log/level", "").await;
     assert_eq!(code, 200);
     assert!(
-        said.contains("access-control-allow-headers: authorization"),
-        "{said}"
+        response.contains("access-control-allow-headers: authorization"),
+        "{response}"
     );
-    assert!(!said.contains("access-control-allow-credentials"), "{said}");
-    // Whoever names two pages is no browser.
+    assert!(
+        !response.contains("access-control-allow-credentials"),
+        "{response}"
+    );
+    // A browser never sends two origins.
     let two = format!("{head}\r\norigin: https://example.org");
     let refused = request_with(&two, &control, "GET", "/log/level", "").await;
     assert_eq!(refused.0, 403);
 }
 
 #[tokio::test]
-async fn without_a_store_there_is_nothing_to_copy() {
+async fn a_checkpoint_needs_a_store() {
     let control = Control::start(settings(), shards(&[]).0).await.unwrap();
     let (code, _, why) = request(&control, "PUT", "/store/checkpoints", "a").await;
     assert!(
@@ -396,7 +403,7 @@ async fn system_topics_are_published_at_once_and_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_the_matter_is_told_to_everybody() {
+async fn an_alarm_is_published_and_exported() {
     let (mailboxes, mut publishes) = shards(&[]);
     let settings = ControlSettings {
         monitoring: MonitoringSettings {
@@ -404,7 +411,7 @@ async fn what_is_the_matter_is_told_to_everybody() {
             alarms: Some(AlarmLimits {
                 cpu: 101,
                 memory: 101,
-                // However few.
+                // Always exceeded.
                 open_files: 0,
                 store_latency: Duration::MAX,
                 certificate_expiry: Duration::ZERO,
@@ -416,9 +423,9 @@ async fn what_is_the_matter_is_told_to_everybody() {
     let message = publishes.recv().await.unwrap();
     let topic = "$SYS/brokers/skein@127.0.0.1/alarms/activate";
     assert_eq!(message.topic().as_str(), topic);
-    let said: serde_json::Value = serde_json::from_slice(message.payload()).unwrap();
+    let response: serde_json::Value = serde_json::from_slice(message.payload()).unwrap();
     assert_eq!(
-        (&said["name"], &said["details"]["limit"]),
+        (&response["name"], &response["details"]["limit"]),
         (&"too_many_open_files".into(), &0.into())
     );
     let (_, _, text) = get(&control, "/metrics").await;
@@ -429,7 +436,7 @@ async fn what_is_the_matter_is_told_to_everybody() {
 }
 
 #[test]
-fn what_happened_is_known_after_a_restart() {
+fn the_metric_history_survives_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     for _ in 0..2 {
         let settings = ControlSettings {
@@ -460,7 +467,7 @@ fn what_happened_is_known_after_a_restart() {
 }
 
 #[tokio::test]
-async fn a_taken_port_is_named() {
+async fn a_bind_error_names_the_address() {
     let first = Control::start(settings(), shards(&[]).0).await.unwrap();
     let taken = ControlSettings {
         api: first.api,

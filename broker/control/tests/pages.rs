@@ -1,8 +1,8 @@
-//! The pages that are made of a snapshot.
+//! Tests of the metrics, the status page and the `$SYS` messages rendered from a snapshot.
 #![allow(
     clippy::float_cmp,
     clippy::unwrap_used,
-    reason = "the figures are whole, and a test that can't go on fails"
+    reason = "the values are exact, and tests panic on failure"
 )]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,7 +52,7 @@ fn snapshot() -> Snapshot {
                 subscriptions_shared: 1,
                 ..Gauges::default()
             },
-            delays: Latencies::default(),
+            latencies: Latencies::default(),
         })
     };
     let started = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
@@ -66,7 +66,7 @@ fn snapshot() -> Snapshot {
             ..crate::control::node()
         },
         now: started + Duration::from_secs(93_784),
-        most: Gauges::default(),
+        peaks: Gauges::default(),
         shards: vec![shard(10), None, shard(5)],
         late: BTreeMap::new(),
         loops: vec![
@@ -105,7 +105,7 @@ fn text(snapshot: &Snapshot) -> String {
     metrics::text(&metrics::of_snapshot(snapshot))
 }
 
-/// Checks the text format line by line; gives the samples.
+/// Validates the Prometheus text format, and returns the samples.
 fn parse(text: &str) -> BTreeMap<String, f64> {
     let name_ok = |name: &str| {
         name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
@@ -144,14 +144,14 @@ fn parse(text: &str) -> BTreeMap<String, f64> {
         } else {
             name == family
         };
-        assert!(is_own, "{name} stands below {family}");
+        assert!(is_own, "{name} is listed under {family}");
         let labels = &sample[name.len()..];
         assert!(
             labels.is_empty() || labels.starts_with('{') && labels.ends_with("\"}"),
             "{line}"
         );
         let fresh = samples.insert(sample.to_owned(), value.parse::<f64>().unwrap());
-        assert_eq!(fresh, None, "{sample} stands twice");
+        assert_eq!(fresh, None, "{sample} is duplicated");
     }
     assert!(text.ends_with('\n'));
     samples
@@ -220,7 +220,7 @@ fn the_store_shows_on_the_pages() {
 }
 
 #[test]
-fn the_state_tells_who_encrypts() {
+fn the_status_shows_where_tls_is_encrypted() {
     let mut snapshot = snapshot();
     let listener = |name: &str| BoundListener {
         name: name.into(),
@@ -254,17 +254,17 @@ fn the_state_tells_who_encrypts() {
 }
 
 #[test]
-fn uptime_is_told_in_the_largest_units() {
+fn uptime_starts_with_the_largest_unit() {
     assert_eq!(status::duration(snapshot().uptime()), "1d 2h 3m 4s");
     assert_eq!(status::duration(Duration::from_mins(1)), "1m 0s");
     assert_eq!(status::duration(Duration::ZERO), "0s");
 }
 
 #[test]
-fn system_topics_have_the_names_of_the_field() {
+fn system_topics_have_the_conventional_names() {
     let mut snapshot = snapshot();
     snapshot.node.name = "n1".to_owned();
-    let messages = sys_topics::figures(&snapshot);
+    let messages = sys_topics::metrics(&snapshot);
     let message = |topic: &str| {
         messages
             .iter()

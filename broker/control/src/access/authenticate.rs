@@ -1,9 +1,9 @@
-//! Clients that have to prove who they are: checked on threads of their own.
+//! The worker pools that authenticate clients.
 //!
-//! Passwords are slow to check on purpose. Whoever waits for that keeps nobody else waiting: shards go
-//! on, and so does this side: see `authenticate/hasher.rs`. Who brings something else, such as a token, does not stand in line with them.
-//! Backends are asked on threads of theirs, and a client that waits for one has none of ours. What can't be checked in time is told to
-//! come again, and so is who has guessed too often.
+//! Password hashing is deliberately slow, so it runs neither on a shard nor on the control thread (see
+//! `authenticate/hasher.rs`). It also has its own queue, so that cheap checks such as tokens do not wait behind it. Backends
+//! have their own threads: a job that waits for one occupies no worker. A client is refused with a retryable reason code if
+//! its job times out or if it is in login back-off.
 
 mod backoff;
 mod counters;
@@ -31,7 +31,7 @@ use wire_message::{Seed, ShardId};
 use wire_mqtt::ReasonCode;
 
 use super::chain::{AccessChain, auth_request};
-use super::denials::{Denials, refused};
+use super::denials::{Denials, authentication_event};
 use crate::clock::wall_time;
 use crate::rng::random_bytes;
 use crate::sync::locked;
@@ -42,21 +42,21 @@ use hasher::Hasher;
 use hooks::HookProgress;
 use queues::Queues;
 
-/// Longest password that is looked at, and longest user name, bytes: a token may be long. More: it is wrong.
+/// Maximum length of a password, user name or authentication data; large enough for a token. Longer ones are refused.
 const SECRET_BYTES_MAX: usize = 16 << 10;
 
-/// How clients are checked.
+/// Settings of the authentication workers.
 #[derive(Clone, Debug)]
 pub struct AuthSettings {
-    /// Threads that hash passwords, and as many for all that takes less.
+    /// Number of threads in each of the two pools: one hashes passwords, the other runs all cheaper checks.
     pub threads: NonZeroUsize,
-    /// Time in which a client gets an answer.
+    /// Time limit for authenticating one client.
     pub timeout: Duration,
-    /// What wrong passwords cost.
+    /// Back-off after failed logins.
     pub backoff: BackoffSettings,
 }
 
-/// Where clients are checked.
+/// The handle through which authentication jobs are submitted.
 pub(crate) struct AuthWorkers {
     queues: Queues,
     counters: Arc<AuthCounters>,
@@ -65,62 +65,62 @@ pub(crate) struct AuthWorkers {
     timeout: Duration,
 }
 
-/// A client that waits.
+/// An authentication in progress.
 struct AuthJob {
     shard: ShardId,
     connection: ConnectionKey,
     credentials: Credentials,
-    /// What can be said of it before it has proved anything, once somebody has looked.
+    /// The client's attributes before authentication. Computed in the first step.
     attributes: Option<ClientAttributes>,
     access: AccessChain,
     progress: Progress,
     hooks: HookProgress,
-    /// Where hooks are asked.
+    /// The runtime on which hooks are called.
     runtime: Option<Handle>,
-    /// Where it waits again when a backend has answered, or a password has to be hashed.
+    /// Used to requeue the job after a backend's response, or for password hashing.
     queues: Queues,
-    /// After that it has waited too long.
+    /// The job fails with `ServerBusy` after this time.
     deadline: Instant,
 }
 
-/// Who has to look at a client before its next step.
+/// The component that must process a job before it can continue.
 enum Delegate {
     Hasher,
     Hooks,
 }
 
-type Answers = mpsc::Sender<(ShardId, ControlInput)>;
+type ReplySender = mpsc::Sender<(ShardId, ControlInput)>;
 
-/// What the threads have in common.
+/// The state that all worker threads share.
 struct Worker {
-    answers: Answers,
+    replies: ReplySender,
     denials: Denials,
     backoff: Mutex<LoginBackoff>,
-    /// The start of the back-off's clock.
-    opened: Instant,
-    /// Chance that stays the same: as long as there is a data folder, if there is one.
+    /// The origin of the back-off's clock.
+    started: Instant,
+    /// See [`crate::Secret`]. Random for each process if there is no data directory.
     secret: [u8; 32],
     counters: Arc<AuthCounters>,
 }
 
 impl AuthWorkers {
-    /// Starts the threads; they end when this is dropped.
-    pub(crate) fn open(
+    /// Starts the worker threads, which exit when the handle is dropped.
+    pub(crate) fn start(
         settings: AuthSettings,
         access: AccessChain,
-        answers: &Answers,
+        replies: &ReplySender,
         denials: Denials,
     ) -> io::Result<Self> {
         let (queues, [jobs, passwords]) = Queues::new();
         let counters = Arc::new(AuthCounters::default());
-        // Clients choose what is looked up.
+        // Clients choose the keys of the back-off table, so its hash seed must be unpredictable.
         let seed = Seed(u64::from_ne_bytes(random_bytes()?));
         let secret = access.dynamic.secret.0;
         let worker = Arc::new(Worker {
-            answers: answers.clone(),
+            replies: replies.clone(),
             denials: denials.clone(),
             backoff: Mutex::new(LoginBackoff::new(settings.backoff, seed)),
-            opened: Instant::now(),
+            started: Instant::now(),
             secret: match secret {
                 Some(secret) => secret,
                 None => random_bytes()?,
@@ -148,23 +148,23 @@ impl AuthWorkers {
         })
     }
 
-    /// Those to whom clients prove themselves now.
+    /// The access chain used for new jobs.
     pub(crate) const fn access_chain(&self) -> &AccessChain {
         &self.access
     }
 
-    /// What has come of all jobs.
+    /// The counters of authentication results.
     pub(crate) fn counters(&self) -> Arc<AuthCounters> {
         Arc::clone(&self.counters)
     }
 
-    /// Has others prove themselves to these from now on.
-    pub(crate) fn change(&mut self, access: AccessChain) {
+    /// Replaces the access chain for new jobs.
+    pub(crate) fn set_access_chain(&mut self, access: AccessChain) {
         self.access = access;
     }
 
-    /// Has a client checked; the answer goes to its shard. An answer that is due at once comes back.
-    pub(crate) fn check(
+    /// Returns the reply if it is known immediately. Otherwise queues a job, whose reply is sent to `shard`.
+    pub(crate) fn authenticate(
         &self,
         shard: ShardId,
         connection: ConnectionKey,
@@ -172,20 +172,20 @@ impl AuthWorkers {
     ) -> Option<ControlInput> {
         let username = credentials.username.as_deref().unwrap_or("");
         let password = credentials.password.as_deref().unwrap_or(&[]);
-        let said = credentials.step.as_ref().map_or(0, |step| step.data.len());
-        if username.len().max(password.len()).max(said) > SECRET_BYTES_MAX {
+        let data_bytes = credentials.step.as_ref().map_or(0, |step| step.data.len());
+        if username.len().max(password.len()).max(data_bytes) > SECRET_BYTES_MAX {
             let verdict = self.counters.count(Err(ReasonCode::BadUserNameOrPassword));
-            return Some(self.answer(connection, &credentials, verdict));
+            return Some(self.reply(connection, &credentials, verdict));
         }
-        let (access, known) = (&self.access, self.access.welcome(&credentials));
+        let (access, early) = (&self.access, self.access.early_verdict(&credentials));
         let is_hooked = access.authenticating_hooks(&credentials).is_some();
-        if let Some(known) = known.filter(|known| known.is_err() || !is_hooked) {
-            let describe =
-                |()| access.describe(&credentials, &Progress::default(), Grant::default());
-            return Some(self.answer(connection, &credentials, known.and_then(describe)));
+        if let Some(early) = early.filter(|early| early.is_err() || !is_hooked) {
+            let complete =
+                |()| access.complete_grant(&credentials, &Progress::default(), Grant::default());
+            return Some(self.reply(connection, &credentials, early.and_then(complete)));
         }
         let job = AuthJob {
-            hooks: HookProgress::new(access, &credentials, known.is_some()),
+            hooks: HookProgress::new(access, &credentials, early.is_some()),
             runtime: Handle::try_current().ok(),
             shard,
             connection,
@@ -197,21 +197,21 @@ impl AuthWorkers {
             deadline: Instant::now() + self.timeout,
         };
         let (TrySendError::Full(job) | TrySendError::Disconnected(job)) =
-            self.queues.quick.try_send(job).err()?;
+            self.queues.fast.try_send(job).err()?;
         let verdict = self.counters.count(Err(ReasonCode::ServerBusy));
-        Some(self.answer(connection, &job.credentials, verdict))
+        Some(self.reply(connection, &job.credentials, verdict))
     }
 
-    /// An answer that is due at once.
-    fn answer(
+    /// Builds an immediate reply, and reports it if it is a denial.
+    fn reply(
         &self,
         connection: ConnectionKey,
         credentials: &Credentials,
         verdict: Result<Grant, ReasonCode>,
     ) -> ControlInput {
         if let Err(reason) = &verdict {
-            let event = refused(&self.access, credentials, None, *reason);
-            self.denials.tell(event);
+            let event = authentication_event(&self.access, credentials, None, *reason);
+            self.denials.report(event);
         }
         ControlInput::Authenticated {
             connection,
@@ -221,20 +221,20 @@ impl AuthWorkers {
 }
 
 impl Worker {
-    /// The work of one thread, for those who wait in a line.
+    /// The main loop of a worker thread.
     fn serve(self: &Arc<Self>, queue: &Mutex<Receiver<AuthJob>>, hasher: Option<&Hasher>) {
         loop {
-            // Held while nothing comes: who gets it next is the next to work.
+            // One idle worker holds the lock while it waits for a job; the others wait for the lock.
             let job = locked(queue).recv();
             let Ok(mut job) = job else { return };
             let step = match self.step(&mut job, hasher) {
                 Ok(step) => step,
                 Err(Delegate::Hasher) => {
-                    self.have_wait(job, |queues| &queues.slow);
+                    self.enqueue(job, |queues| &queues.slow);
                     continue;
                 }
                 Err(Delegate::Hooks) => {
-                    self.ask_hooks(job);
+                    self.call_hooks(job);
                     continue;
                 }
             };
@@ -246,11 +246,11 @@ impl Worker {
                         progress,
                         ..
                     } = &job;
-                    let verdict = access.describe(credentials, progress, grant);
-                    self.answer(&job, None, verdict);
+                    let verdict = access.complete_grant(credentials, progress, grant);
+                    self.reply(&job, None, verdict);
                 }
                 Step::Done(Err(refusal)) => {
-                    self.answer(&job, Some(&job.progress), Err(refusal.reason));
+                    self.reply(&job, Some(&job.progress), Err(refusal.reason));
                 }
                 Step::Challenge(data, memory) => {
                     let challenge = ControlInput::Challenge {
@@ -258,15 +258,15 @@ impl Worker {
                         data,
                         memory,
                     };
-                    // Nobody hears it when the process ends.
-                    _ = self.answers.blocking_send((job.shard, challenge));
+                    // Fails only during shutdown.
+                    _ = self.replies.blocking_send((job.shard, challenge));
                 }
                 Step::Ask(backend, request) => {
                     let backends = Arc::clone(&job.access.backends);
                     let (worker, deadline) = (Arc::clone(self), job.deadline);
                     let then = Box::new(move |answer| {
                         job.progress.hear(answer);
-                        worker.have_wait(job, |queues| &queues.quick);
+                        worker.enqueue(job, |queues| &queues.fast);
                     });
                     let question = Question {
                         request,
@@ -279,18 +279,18 @@ impl Worker {
         }
     }
 
-    /// Has a client wait in another line.
-    fn have_wait(&self, job: AuthJob, queue: fn(&Queues) -> &SyncSender<AuthJob>) {
+    /// Moves `job` to the selected queue, or refuses the client if that queue is full.
+    fn enqueue(&self, job: AuthJob, queue: fn(&Queues) -> &SyncSender<AuthJob>) {
         let queue = queue(&job.queues).clone();
         if let Err(TrySendError::Full(job) | TrySendError::Disconnected(job)) = queue.try_send(job)
         {
-            self.answer(&job, Some(&job.progress), Err(ReasonCode::ServerBusy));
+            self.reply(&job, Some(&job.progress), Err(ReasonCode::ServerBusy));
         }
     }
 
-    /// Tells the client's shard. Nobody hears it when the process ends. Without progress nobody had anything against what the
-    /// client brings.
-    fn answer(
+    /// Sends the verdict to the client's shard, unless the process is shutting down. `progress` is `None` if the chain did
+    /// not cause the denial.
+    fn reply(
         &self,
         job: &AuthJob,
         progress: Option<&Progress>,
@@ -298,18 +298,18 @@ impl Worker {
     ) {
         let verdict = self.counters.count(verdict);
         if let Err(reason) = &verdict {
-            let mut event = refused(&job.access, &job.credentials, progress, *reason);
-            event.why = job.hooks.why().map_or(event.why, Into::into);
-            self.denials.tell(event);
+            let mut event = authentication_event(&job.access, &job.credentials, progress, *reason);
+            event.why = job.hooks.deny_reason().map_or(event.why, Into::into);
+            self.denials.report(event);
         }
         let answer = ControlInput::Authenticated {
             connection: job.connection,
             verdict,
         };
-        _ = self.answers.blocking_send((job.shard, answer));
+        _ = self.replies.blocking_send((job.shard, answer));
     }
 
-    /// What follows for a client.
+    /// Runs `job` until it has a verdict, or needs the client, a backend or a [`Delegate`].
     fn step(&self, job: &mut AuthJob, hasher: Option<&Hasher>) -> Result<Step, Delegate> {
         let refuse = |reason| {
             let is_guess = false;
@@ -325,14 +325,14 @@ impl Worker {
         });
         let auth = auth_request(&job.credentials, job.attributes.as_ref());
         let names = job.access.chain.names(&auth);
-        // Also if a backend has answered: whoever guesses at many passwords at once learns nothing from that.
-        if self.has_to_wait(&auth, &names) {
+        // Checked again after a backend's response, so that parallel guesses cannot bypass the back-off.
+        if self.is_backing_off(&auth, &names) {
             return refuse(ReasonCode::ConnectionRateExceeded);
         }
         let nonce = match auth.step.map(|_| random_bytes::<18>()) {
             None => String::new(),
             Some(Ok(random)) => STANDARD_NO_PAD.encode(random),
-            // What everybody could foresee would prove nothing.
+            // Fail closed: a predictable nonce would allow replay.
             Some(Err(_)) => return refuse(ReasonCode::ServerUnavailable),
         };
         let users = &job.access.dynamic.users;
@@ -349,24 +349,24 @@ impl Worker {
                     None
                 })
             },
-            kept: job.access.kept,
-            compare: &|kept, password| match hasher {
-                Some(hasher) => hasher.compare(kept, password),
-                None if kept.is_slow() => {
+            kept: job.access.hash_form,
+            compare: &|stored, password| match hasher {
+                Some(hasher) => hasher.verify(stored, password),
+                None if stored.is_slow() => {
                     is_slow.set(true);
                     false
                 }
-                None => kept.is(password),
+                None => stored.is(password),
             },
         };
-        let ask_chain = || job.access.chain.go_on(&auth, &mut job.progress, &context);
-        let step = job.hooks.step_without_chain().unwrap_or_else(ask_chain);
-        // What has come of it rests on a password that nobody has looked at.
+        let run_chain = || job.access.chain.go_on(&auth, &mut job.progress, &context);
+        let step = job.hooks.step_without_chain().unwrap_or_else(run_chain);
+        // A slow hash was skipped, so the result is meaningless. Repeat the step on a hashing thread.
         if let Some(before) = before.filter(|_| is_slow.get()) {
             job.progress = before;
             return Err(Delegate::Hasher);
         }
-        // Nobody has guessed wrong whose user could not be looked up.
+        // A database read error must not count as a failed login.
         if is_unreadable.get() && matches!(step, Step::Done(Err(_))) {
             return refuse(ReasonCode::ServerUnavailable);
         }
@@ -374,7 +374,7 @@ impl Worker {
             return Err(Delegate::Hooks);
         }
         let step = job.after_hooks(step);
-        self.note_attempt(job, (&auth, &names), &step);
+        self.record_attempt(job, (&auth, &names), &step);
         Ok(step)
     }
 }

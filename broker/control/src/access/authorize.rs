@@ -1,4 +1,4 @@
-//! What clients may do where their shards can't tell: backends are asked.
+//! External authorization: queries to backends and hooks for requests that a shard cannot decide.
 
 use core::time::Duration;
 use std::time::Instant;
@@ -17,29 +17,31 @@ use wire_message::ShardId;
 use super::chain::AccessChain;
 use super::hooks::{HookOutcome, is_unmatched};
 
-/// Those who ask. Each backend has places for so many: others wait here, with their packets unread, for as long as they would for an
-/// answer.
+/// Runs authorization jobs.
+///
+/// Each backend limits its concurrent requests. Further jobs wait here, within the same timeout, and their clients' packets
+/// stay unread.
 pub(crate) struct ExternalAuthorizer {
-    answers: mpsc::Sender<(ShardId, ControlInput)>,
-    /// Time in which a client gets an answer from those whom it has come to ask; then it may not.
+    replies: mpsc::Sender<(ShardId, ControlInput)>,
+    /// Time limit for the backend queries of a job. A query that exceeds it counts as unanswered.
     timeout: Duration,
 }
 
-/// What a client wants.
+/// The requests of one client that need external authorization.
 #[derive(Clone, Debug)]
 pub(crate) struct AuthzJob {
-    pub(crate) asker: OwnedPrincipal,
-    pub(crate) wishes: Vec<AclRequest>,
-    /// Why it is asked. What it has already it must not lose because somebody is silent.
-    pub(crate) occasion: AclTrigger,
+    pub(crate) principal: OwnedPrincipal,
+    pub(crate) requests: Vec<AclRequest>,
+    /// The cause of the check. A backend timeout must not revoke a permission that the client already has.
+    pub(crate) trigger: AclTrigger,
 }
 
 impl ExternalAuthorizer {
     pub(crate) const fn new(
-        answers: mpsc::Sender<(ShardId, ControlInput)>,
+        replies: mpsc::Sender<(ShardId, ControlInput)>,
         timeout: Duration,
     ) -> Self {
-        Self { answers, timeout }
+        Self { replies, timeout }
     }
 
     /// Waits for the verdict of a publish hook, which has its own time limit; the answer goes to the client's shard.
@@ -48,138 +50,147 @@ impl ExternalAuthorizer {
         (shard, connection): (ShardId, ConnectionKey),
         pending: PendingVerdict,
     ) {
-        let answers = self.answers.clone();
+        let replies = self.replies.clone();
         tokio::spawn(async move {
             let answer = ControlInput::Hooked {
                 connection,
                 verdict: pending.0.await,
             };
-            // Fails only when the process ends.
-            _ = answers.send((shard, answer)).await;
+            // Fails only during shutdown.
+            _ = replies.send((shard, answer)).await;
         });
     }
 
-    /// Has a client's wishes judged; the answer goes to its shard.
-    pub(crate) fn judge(
+    /// Authorizes the requests of `job` in a task, and sends the verdicts to the client's shard.
+    pub(crate) fn authorize(
         &self,
         access: AccessChain,
         (shard, connection): (ShardId, ConnectionKey),
         job: AuthzJob,
     ) {
         let AuthzJob {
-            asker,
-            wishes,
-            occasion,
+            principal,
+            requests,
+            trigger,
         } = job;
-        let (mut left, answers) = (self.timeout, self.answers.clone());
+        let (mut time_left, replies) = (self.timeout, self.replies.clone());
         let timeout = self.timeout;
         tokio::spawn(async move {
-            let mut verdicts = Vec::with_capacity(wishes.len());
-            let mut lasts = access.rights_last;
-            for acl_request in &wishes {
-                let (verdict, is_sure) = verdict(&access, &asker, acl_request, &mut left).await;
-                // One time is told for all of a packet.
-                lasts = lasts.min(access.lasts(&asker, acl_request));
-                let is_open = !is_sure
-                    && match occasion {
+            let mut verdicts = Vec::with_capacity(requests.len());
+            let mut cache_ttl = access.acl_cache_ttl;
+            for acl_request in &requests {
+                let (verdict, is_certain) =
+                    verdict(&access, &principal, acl_request, &mut time_left).await;
+                // The reply has one cache TTL for all requests of a packet.
+                cache_ttl = cache_ttl.min(access.cache_ttl(&principal, acl_request));
+                let is_undecided = !is_certain
+                    && match trigger {
                         AclTrigger::Packet => false,
                         AclTrigger::Return => verdict != Permission::Allow,
-                        // Nobody would ask again about what counts as allowed.
+                        // Even an uncertain "allow" stays undecided, or it would never be checked again.
                         AclTrigger::Review => true,
                     };
-                verdicts.push(if is_open {
+                verdicts.push(if is_undecided {
                     Permission::Undecided
                 } else {
                     verdict
                 });
-                if occasion == AclTrigger::Review {
-                    // Nobody waits for it, and there may be much to ask about. Whoever is silent is asked about the rest later.
-                    if is_open {
+                if trigger == AclTrigger::Review {
+                    // A recheck blocks no client and may be long, so each request gets the full timeout. After a backend
+                    // failure, the rest is retried later.
+                    if is_undecided {
                         break;
                     }
-                    left = timeout;
-                } else if !is_sure {
-                    lasts = Duration::ZERO;
+                    time_left = timeout;
+                } else if !is_certain {
+                    cache_ttl = Duration::ZERO;
                 }
             }
             let answer = ControlInput::Authorized {
                 connection,
-                occasion,
+                occasion: trigger,
                 verdicts,
-                lasts,
+                lasts: cache_ttl,
             };
-            // Fails only when the process ends.
-            _ = answers.send((shard, answer)).await;
+            // Fails only during shutdown.
+            _ = replies.send((shard, answer)).await;
         });
     }
 }
 
-/// Whether the client may, and whether everybody has said so who should have. What that takes is taken from what is
-/// `left`, also the time for which others stand before it: who finds no place in time has no answer.
+/// Returns the permission for one request, and whether it is certain because every source answered.
+///
+/// The time spent on backends, including the wait for a request slot, is subtracted from `time_left`. Getting no slot in time
+/// counts as no answer.
 async fn verdict(
     access: &AccessChain,
-    asker: &OwnedPrincipal,
+    principal: &OwnedPrincipal,
     acl_request: &AclRequest,
-    left: &mut Duration,
+    time_left: &mut Duration,
 ) -> (Permission, bool) {
     let (mut progress, policy) = (Progress::default(), &access.policy);
-    if access.hooks.is_some() && is_unmatched(policy, &asker.who(), &acl_request.intent()) {
-        let permission = policy.permit(&asker.who(), &acl_request.intent());
-        return ask_hooks(access, (asker, acl_request), (permission, true)).await;
+    if access.hooks.is_some() && is_unmatched(policy, &principal.who(), &acl_request.intent()) {
+        let permission = policy.permit(&principal.who(), &acl_request.intent());
+        return call_hooks(access, (principal, acl_request), (permission, true)).await;
     }
     loop {
-        let (backend, request) = match access.policy.go_on(asker, acl_request, &mut progress) {
+        let (backend, request) = match access.policy.go_on(principal, acl_request, &mut progress) {
             AuthzStep::Known(permission) => {
-                access.note_wish(&progress, permission);
+                access.record_authorization(&progress, permission);
                 let verdict = (permission, !progress.is_doubtful());
                 if policy.has_passed_all(&progress) {
-                    return ask_hooks(access, (asker, acl_request), verdict).await;
+                    return call_hooks(access, (principal, acl_request), verdict).await;
                 }
                 return verdict;
             }
             AuthzStep::Ask(backend, request) => (backend, request),
         };
-        let begun = Instant::now();
-        let place = timeout(*left, access.backends.place(backend)).await;
-        let answer = match place {
-            Ok(_place) => {
-                let (tell, told) = oneshot::channel();
+        let started = Instant::now();
+        let slot = timeout(*time_left, access.backends.place(backend)).await;
+        let answer = match slot {
+            Ok(_slot) => {
+                let (sender, response) = oneshot::channel();
                 let question = Question {
                     request,
-                    deadline: begun + *left,
-                    // Whoever asked may be gone.
-                    then: Box::new(move |answer| _ = tell.send(answer)),
+                    deadline: started + *time_left,
+                    // The receiver may have been dropped.
+                    then: Box::new(move |answer| _ = sender.send(answer)),
                 };
                 access.backends.ask(backend, question);
-                told.await.ok().flatten()
+                response.await.ok().flatten()
             }
             Err(_) => None,
         };
         progress.hear(answer);
-        *left = left.saturating_sub(begun.elapsed());
+        *time_left = time_left.saturating_sub(started.elapsed());
     }
 }
 
-/// What the hooks make of the verdict on a wish that no rule matches.
-async fn ask_hooks(
+/// Lets the hooks override the verdict on a request that no rule matches.
+async fn call_hooks(
     access: &AccessChain,
-    (asker, acl_request): (&OwnedPrincipal, &AclRequest),
-    (permission, is_sure): (Permission, bool),
+    (principal, acl_request): (&OwnedPrincipal, &AclRequest),
+    (permission, is_certain): (Permission, bool),
 ) -> (Permission, bool) {
     let Some(hooks) = access.hooks.as_ref().filter(|hooks| hooks.authorizes()) else {
-        return (permission, is_sure);
+        return (permission, is_certain);
     };
-    let mut asker = asker.clone();
-    // Where clients prove their names, one that is only claimed must not earn the rights of its user.
-    let has_chain = access.policy.proves_names() || access.policy.has_own_chain(&asker.listener);
-    if !asker.is_user && (hooks.authenticates() || has_chain) {
-        asker.username = None;
+    let mut principal = principal.clone();
+    // If authentication is enabled, an unverified user name must not get that user's permissions.
+    let has_chain =
+        access.policy.proves_names() || access.policy.has_own_chain(&principal.listener);
+    if !principal.is_user && (hooks.authenticates() || has_chain) {
+        principal.username = None;
     }
-    let decision = hooks.authorize(asker, acl_request.clone(), permission == Permission::Allow);
+    let decision = hooks.authorize(
+        principal,
+        acl_request.clone(),
+        permission == Permission::Allow,
+    );
     match decision.await.map(|decision| decision.outcome) {
-        None => (permission, is_sure),
-        Some(HookOutcome::Allow | HookOutcome::Superuser) => (Permission::Allow, is_sure),
-        Some(HookOutcome::Deny) => (access.policy.deny(), is_sure),
+        None => (permission, is_certain),
+        Some(HookOutcome::Allow | HookOutcome::Superuser) => (Permission::Allow, is_certain),
+        Some(HookOutcome::Deny) => (access.policy.deny(), is_certain),
         Some(HookOutcome::Failed) => (access.policy.deny(), false),
     }
 }
@@ -201,19 +212,19 @@ mod tests {
     use super::*;
     use crate::access::providers::{Provider, Providers};
 
-    /// A server that says yes to everything, or nothing to anybody.
-    fn server(answers: bool) -> SocketAddr {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("there is a port");
+    /// An HTTP server that either allows every request or never responds.
+    fn server(responds: bool) -> SocketAddr {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("bound");
         std::thread::spawn(move || {
-            let mut kept = Vec::new();
+            let mut unanswered = Vec::new();
             for mut stream in listener.incoming().flatten() {
-                if answers {
+                if responds {
                     _ = stream.read(&mut [0; 4096]);
                     let yes = b"HTTP/1.1 204 Yes\r\nconnection: close\r\n\r\n";
                     _ = stream.write_all(yes);
                 } else {
-                    kept.push(stream);
+                    unanswered.push(stream);
                 }
             }
         });
@@ -235,7 +246,7 @@ mod tests {
         })
     }
 
-    /// Backends that answer within five minutes, or not at all.
+    /// Backends with a timeout of five minutes.
     fn backends<const COUNT: usize>() -> Arc<Backends> {
         let settings = BackendSettings {
             name: "test".into(),
@@ -246,7 +257,7 @@ mod tests {
             remembers_denials: false,
             service: Service::Http(Site::default()),
         };
-        let open = |_| Backend::open(settings.clone()).expect("it starts");
+        let open = |_| Backend::open(settings.clone()).expect("startup succeeds");
         Arc::new(Backends((0..COUNT).map(open).collect()))
     }
 
@@ -255,11 +266,11 @@ mod tests {
         AclRequest::Subscribe { filter, qos }
     }
 
-    /// The connection, the verdicts and the lifetime of an answer.
+    /// Extracts the connection, the verdicts and the cache TTL from a reply.
     fn authorized(
-        told: Option<(ShardId, ControlInput)>,
+        response: Option<(ShardId, ControlInput)>,
     ) -> (ConnectionKey, Vec<Permission>, Duration) {
-        let (_, input) = told.expect("it answers");
+        let (_, input) = response.expect("a reply arrives");
         let ControlInput::Authorized {
             connection,
             verdicts,
@@ -272,8 +283,8 @@ mod tests {
         (connection, verdicts, lasts)
     }
 
-    fn job(occasion: AclTrigger) -> AuthzJob {
-        let asker = OwnedPrincipal {
+    fn job(trigger: AclTrigger) -> AuthzJob {
+        let principal = OwnedPrincipal {
             client: ClientId::new("c"),
             username: None,
             is_user: false,
@@ -283,45 +294,45 @@ mod tests {
             grant: None,
         };
         AuthzJob {
-            asker,
-            wishes: vec![subscribe("a"); 2],
-            occasion,
+            principal,
+            requests: vec![subscribe("a"); 2],
+            trigger,
         }
     }
 
     #[tokio::test]
-    async fn nobody_loses_what_he_has_because_somebody_is_silent() {
-        let gone = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
+    async fn a_backend_failure_revokes_no_existing_permission() {
+        let closed = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
         let access = AccessChain {
             policy: Arc::new(Policy::new(PolicySettings {
-                sources: vec![source(0, gone.expect("there was a port"))],
+                sources: vec![source(0, closed.expect("a free port"))],
                 deny_disconnects: true,
                 ..PolicySettings::default()
             })),
             backends: backends::<1>(),
-            rights_last: Duration::from_mins(1),
+            acl_cache_ttl: Duration::from_mins(1),
             ..AccessChain::default()
         };
-        let (answers, mut answered) = mpsc::channel(1);
-        let authorizer = ExternalAuthorizer::new(answers, Duration::from_mins(5));
-        let (open, no) = (Permission::Undecided, Permission::Disconnect);
+        let (replies, mut receiver) = mpsc::channel(1);
+        let authorizer = ExternalAuthorizer::new(replies, Duration::from_mins(5));
+        let (undecided, denied) = (Permission::Undecided, Permission::Disconnect);
         let (zero, minute) = (Duration::ZERO, Duration::from_mins(1));
-        for (occasion, expected, lasting) in [
-            (AclTrigger::Return, vec![open; 2], zero),
-            (AclTrigger::Packet, vec![no; 2], zero),
-            // What is known holds, and nobody is asked about the rest.
-            (AclTrigger::Review, vec![open], minute),
+        for (trigger, expected, expected_ttl) in [
+            (AclTrigger::Return, vec![undecided; 2], zero),
+            (AclTrigger::Packet, vec![denied; 2], zero),
+            // The recheck stops at the first failure, and earlier verdicts stay cacheable.
+            (AclTrigger::Review, vec![undecided], minute),
         ] {
             let scope = (ShardId(0), ConnectionKey::from_bits(1));
-            authorizer.judge(access.clone(), scope, job(occasion));
-            let (_, verdicts, lasts) = authorized(answered.recv().await);
-            assert_eq!((verdicts, lasts), (expected, lasting));
+            authorizer.authorize(access.clone(), scope, job(trigger));
+            let (_, verdicts, lasts) = authorized(receiver.recv().await);
+            assert_eq!((verdicts, lasts), (expected, expected_ttl));
         }
     }
 
-    /// The clock jumps to the end of whatever is waited for.
+    /// The clock is paused, so timeouts expire immediately.
     #[tokio::test(start_paused = true)]
-    async fn who_finds_no_place_in_time_has_no_answer() {
+    async fn a_request_that_gets_no_slot_in_time_is_denied() {
         let access = AccessChain {
             policy: Arc::new(Policy::new(PolicySettings {
                 sources: vec![source(0, server(true))],
@@ -330,23 +341,23 @@ mod tests {
             backends: backends::<1>(),
             ..AccessChain::default()
         };
-        let (second, mut places) = (Duration::from_secs(1), Vec::new());
-        while let Ok(place) = timeout(second, access.backends.place(BackendId(0))).await {
-            places.push(place);
+        let (second, mut slots) = (Duration::from_secs(1), Vec::new());
+        while let Ok(slot) = timeout(second, access.backends.place(BackendId(0))).await {
+            slots.push(slot);
         }
-        assert!(!places.is_empty());
-        let (answers, mut answered) = mpsc::channel(1);
+        assert!(!slots.is_empty());
+        let (replies, mut receiver) = mpsc::channel(1);
         let scope = (ShardId(0), ConnectionKey::from_bits(1));
-        ExternalAuthorizer::new(answers, second).judge(access, scope, job(AclTrigger::Packet));
-        let (_, verdicts, _) = authorized(answered.recv().await);
+        ExternalAuthorizer::new(replies, second).authorize(access, scope, job(AclTrigger::Packet));
+        let (_, verdicts, _) = authorized(receiver.recv().await);
         assert_eq!(verdicts, [Permission::Deny; 2]);
     }
 
     #[test]
-    fn some_topics_are_asked_about_each_time() {
+    fn excluded_topics_are_not_cached() {
         let access = AccessChain {
-            rights_last: Duration::from_mins(1),
-            asked_each_time: Some(Arc::new(AclRule {
+            acl_cache_ttl: Duration::from_mins(1),
+            acl_cache_excludes: Some(Arc::new(AclRule {
                 effect: Effect::Deny,
                 who: Vec::new(),
                 actions: Actions::ALL,
@@ -355,15 +366,15 @@ mod tests {
             })),
             ..AccessChain::default()
         };
-        let asker = job(AclTrigger::Packet).asker;
-        for (filter, is_kept) in [("a", true), ("pay/x", false), ("#", false), ("+", false)] {
-            let lasts = access.lasts(&asker, &subscribe(filter));
-            assert_eq!(!lasts.is_zero(), is_kept, "{filter}");
+        let principal = job(AclTrigger::Packet).principal;
+        for (filter, is_cached) in [("a", true), ("pay/x", false), ("#", false), ("+", false)] {
+            let lasts = access.cache_ttl(&principal, &subscribe(filter));
+            assert_eq!(!lasts.is_zero(), is_cached, "{filter}");
         }
     }
 
     #[tokio::test]
-    async fn a_slow_backend_keeps_nobody_from_asking_another() {
+    async fn a_slow_backend_does_not_block_another() {
         let backends = backends::<2>();
         let mut providers = Providers::default();
         providers.add(Purpose::Authorization, "http", "test", true);
@@ -377,25 +388,25 @@ mod tests {
             backends: Arc::clone(&backends),
             ..AccessChain::default()
         };
-        let (answers, mut answered) = mpsc::channel(1);
-        let authorizer = ExternalAuthorizer::new(answers, Duration::from_mins(5));
+        let (replies, mut receiver) = mpsc::channel(1);
+        let authorizer = ExternalAuthorizer::new(replies, Duration::from_mins(5));
         let ask = |access: &AccessChain, number| {
             let scope = (ShardId(0), ConnectionKey::from_bits(number));
-            authorizer.judge(access.clone(), scope, job(AclTrigger::Packet));
+            authorizer.authorize(access.clone(), scope, job(AclTrigger::Packet));
         };
-        let (silent, kind) = (access(0, server(false)), access(1, server(true)));
+        let (silent, responsive) = (access(0, server(false)), access(1, server(true)));
         (0..5000).for_each(|number| ask(&silent, number));
-        ask(&kind, 5000);
-        let told = timeout(Duration::from_mins(1), answered.recv()).await;
-        let (connection, verdicts, _) = authorized(told.expect("in time"));
+        ask(&responsive, 5000);
+        let response = timeout(Duration::from_mins(1), receiver.recv()).await;
+        let (connection, verdicts, _) = authorized(response.expect("in time"));
         assert_eq!(connection, ConnectionKey::from_bits(5000));
         assert_eq!(verdicts, [Permission::Allow; 2]);
-        let words = providers
+        let stats = providers
             .of(Purpose::Authorization)
             .next()
             .map(Provider::stats);
         assert_eq!(
-            words.map(|words| (words.allowed, words.denied)),
+            stats.map(|stats| (stats.allowed, stats.denied)),
             Some((2, 0))
         );
     }

@@ -1,4 +1,4 @@
-//! Everybody who decides about clients on this side.
+//! The access control configuration as the control plane uses it.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -18,46 +18,46 @@ use super::providers::Providers;
 use super::tenants::Tenants;
 use crate::clock::wall_time;
 
-/// Who knows clients and what they may do.
+/// Everything needed to authenticate and authorize clients.
 #[derive(Clone, Debug, Default)]
 pub struct AccessChain {
-    /// To whom clients prove who they are, in this order.
+    /// The authenticators, in order.
     pub chain: Arc<Chain>,
-    /// What they may do: the same that shards have.
+    /// The access policy, which the shards also have.
     pub policy: Arc<Policy>,
-    /// Those that both of them ask.
+    /// The backends that the authenticators and the policy query.
     pub backends: Arc<Backends>,
-    /// For how long a connection need not ask again whether it may do the same.
-    pub rights_last: Duration,
-    /// Fits what has to be asked each time all the same.
-    pub asked_each_time: Option<Arc<AclRule>>,
-    /// Users and bans that come and go while the broker runs.
+    /// How long a connection may cache an external authorization result.
+    pub acl_cache_ttl: Duration,
+    /// Requests that match this rule are never cached.
+    pub acl_cache_excludes: Option<Arc<AclRule>>,
+    /// The built-in database of users, bans and ACL rules.
     pub dynamic: DynamicAccess,
-    /// How passwords of such users are kept.
-    pub kept: HashForm,
-    /// How what else is known of clients is made.
+    /// The password hash format of built-in users.
+    pub hash_form: HashForm,
+    /// The rules that derive client attributes.
     pub attributes: Arc<AttributeRules>,
-    /// Limits that some of them share.
+    /// The per-tenant limits.
     pub tenants: Arc<Tenants>,
-    /// All who are asked, and what they have said.
+    /// The configured authenticators and ACL sources, with their counters.
     pub providers: Arc<Providers>,
     /// Plugins and ExHook servers. After the start, only [`crate::BrokerHandle::set_access_hooks`] changes them.
     pub hooks: Option<Arc<dyn AccessHooks>>,
 }
 
 impl AccessChain {
-    /// What a client gets that may connect: with its attributes, and a place among those of its tenant.
-    pub(crate) fn describe(
+    /// Adds the attributes and a tenant permit to the grant of an accepted client.
+    pub(crate) fn complete_grant(
         &self,
         credentials: &Credentials,
         progress: &Progress,
         mut grant: Grant,
     ) -> Result<Grant, ReasonCode> {
-        // It has all that, and keeps it.
+        // A client that re-authenticates keeps its attributes and permit.
         if credentials.known.is_some() {
             return Ok(grant);
         }
-        // A connection of QUIC moves once, and has done so: see decision 18.
+        // Another client ID would need another handover, but a QUIC connection can be handed over only once (ADR 18).
         if grant.client_id.is_some() && credentials.listener.starts_with("quic:") {
             return Err(ReasonCode::ImplementationSpecificError);
         }
@@ -67,23 +67,29 @@ impl AccessChain {
         Ok(grant)
     }
 
-    /// What holds for a client that has nothing to prove, and is asked about only because of its attributes; `None`: it has.
-    pub(crate) fn welcome(&self, credentials: &Credentials) -> Option<Result<(), ReasonCode>> {
-        let who = unauthenticated(credentials);
-        if !self.policy.knows(&who, credentials.proof, wall_time()) {
+    /// The verdict for a client that needs only its attributes; `None` if it must authenticate.
+    pub(crate) fn early_verdict(
+        &self,
+        credentials: &Credentials,
+    ) -> Option<Result<(), ReasonCode>> {
+        let principal = unauthenticated(credentials);
+        if !self
+            .policy
+            .knows(&principal, credentials.proof, wall_time())
+        {
             return None;
         }
-        // [v5 4.12.0-1]: nobody is asked who could know the method.
+        // [v5 4.12.0-1]: no authenticator runs, so the method is unsupported.
         if credentials.step.is_some() {
             return Some(Err(ReasonCode::BadAuthenticationMethod));
         }
         if self.chain.asks_unproved() && !self.policy.is_open(&credentials.listener) {
-            let known = credentials.known.clone();
-            let known =
-                known.unwrap_or_else(|| self.attributes.claimed(&auth_request(credentials, None)));
+            let attributes = credentials.known.clone();
+            let attributes = attributes
+                .unwrap_or_else(|| self.attributes.claimed(&auth_request(credentials, None)));
             if self
                 .chain
-                .forbids(&auth_request(credentials, Some(&known)), usize::MAX)
+                .forbids(&auth_request(credentials, Some(&attributes)), usize::MAX)
             {
                 return Some(Err(ReasonCode::BadUserNameOrPassword));
             }
@@ -91,57 +97,61 @@ impl AccessChain {
         Some(Ok(()))
     }
 
-    /// For how long the answer to a client's wish holds.
-    pub(crate) fn lasts(&self, asker: &OwnedPrincipal, request: &AclRequest) -> Duration {
-        let is_excluded = |rule: &Arc<AclRule>| rule.fits(&asker.who(), &request.intent());
-        if self.asked_each_time.as_ref().is_some_and(is_excluded) {
+    /// How long the verdict on `request` may be cached.
+    pub(crate) fn cache_ttl(&self, principal: &OwnedPrincipal, request: &AclRequest) -> Duration {
+        let is_excluded = |rule: &Arc<AclRule>| rule.fits(&principal.who(), &request.intent());
+        if self.acl_cache_excludes.as_ref().is_some_and(is_excluded) {
             Duration::ZERO
         } else {
-            self.rights_last
+            self.acl_cache_ttl
         }
     }
 
-    /// Counts what was said about a client by those who were asked who it is.
-    pub(crate) fn note_client(&self, progress: &Progress, is_known: bool) {
+    /// Updates the counters of the authenticators that checked a client.
+    pub(crate) fn record_authentication(&self, progress: &Progress, is_allowed: bool) {
         for name in self.chain.unsure(progress) {
-            self.providers.note(name, None);
+            self.providers.record(name, None);
         }
         if let Some(name) = self.chain.name_at(progress) {
-            self.providers.note(name, Some(is_known));
+            self.providers.record(name, Some(is_allowed));
         }
     }
 
-    /// Counts what backends have said about a client's wish.
-    pub(crate) fn note_wish(&self, progress: &Progress, permission: Permission) {
-        let (unsure, decided) = self.policy.asked(progress);
-        let note = |backend: BackendId, is_allowed| {
+    /// Updates the counters of the backends that checked an ACL request.
+    pub(crate) fn record_authorization(&self, progress: &Progress, permission: Permission) {
+        let (no_match, decided) = self.policy.asked(progress);
+        let record = |backend: BackendId, is_allowed| {
             let name = self.backends.name(backend).unwrap_or_default();
-            self.providers.note(name, is_allowed);
+            self.providers.record(name, is_allowed);
         };
-        for backend in unsure {
-            note(backend, None);
+        for backend in no_match {
+            record(backend, None);
         }
         if let Some(backend) = decided {
-            note(backend, Some(permission == Permission::Allow));
+            record(backend, Some(permission == Permission::Allow));
         }
     }
 
-    /// Has these go on where others end: with the clients that tenants have, whose limits stay as they are, and with the
-    /// published keys that come from the same place, which are better than none until somebody answers there.
-    pub fn inherit(&mut self, former: &Self) {
-        self.tenants = Arc::clone(&former.tenants);
-        Arc::make_mut(&mut self.providers).inherit(&former.providers);
+    /// Takes over the state of the chain that this one replaces.
+    ///
+    /// That is the tenants with their connections and unchanged limits, the provider counters, and the JWKS keys of unchanged
+    /// endpoints, which stay usable until the endpoint responds.
+    pub fn inherit(&mut self, previous: &Self) {
+        self.tenants = Arc::clone(&previous.tenants);
+        Arc::make_mut(&mut self.providers).inherit(&previous.providers);
         for (backend, request) in self.chain.publishers() {
-            let mut known = former.chain.publishers();
-            if let Some((other, _)) = known.find(|(_, asked)| *asked == request) {
+            let mut publishers = previous.chain.publishers();
+            if let Some((other, _)) =
+                publishers.find(|(_, previous_request)| *previous_request == request)
+            {
                 let backends = &self.backends;
-                backends.inherit_keys(backend, &former.backends, other);
+                backends.inherit_keys(backend, &previous.backends, other);
             }
         }
     }
 }
 
-/// A client that has proved nothing yet, as the policy sees it.
+/// The principal of a client before authentication.
 pub(crate) fn unauthenticated(credentials: &Credentials) -> Principal<'_> {
     Principal {
         client: credentials.client.as_str(),

@@ -1,7 +1,7 @@
-//! What clients may not, told to operators: who wanted what, and which rule or authenticator stood against it.
+//! Reports denied requests to operators, with the rule or authenticator that denied them.
 //!
-//! The first denial of a client is told at once. More of the same kind are gathered for a minute and told as one, with their
-//! number, so that a device that tries again and again hides nobody else.
+//! A client's first denial is reported immediately. Further ones for the same action are aggregated for a minute into one
+//! event with a count, so that a device in a retry loop does not drown out the others.
 
 mod digest;
 mod explain;
@@ -20,70 +20,70 @@ use super::chain::AccessChain;
 use crate::clock::wall_time;
 use digest::Digest;
 
-pub(crate) use explain::{forbidden as deciding_rule, refused};
+pub(crate) use explain::{authentication_event, deciding_rule};
 
-/// Denials that wait to be told. Full: they are counted.
-const WAITING_MAX: usize = 1024;
+/// Capacity of the aggregator's queue. Full: further reports are dropped.
+const REPORTS_MAX: usize = 1024;
 
-/// Events that wait for each who listens. Full: the oldest are lost to him.
-const HEARD_MAX: usize = 1024;
+/// Events buffered for each subscriber. Full: it misses the oldest.
+const EVENTS_MAX: usize = 1024;
 
-/// Time between two looks at what is gathered, while anything is.
-const EVERY: Duration = Duration::from_secs(1);
+/// How often the aggregator checks for expired windows while it has any.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What a client may not, once or several times.
+/// One denial, or several aggregated ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DenialEvent {
-    /// When; of several, the last time.
+    /// The time of the latest denial.
     pub at: UnixMillis,
-    /// `connect`, `stay`, `publish`, `subscribe`, `will` (to come in with one) or `keep` (a subscription or a will that it had).
-    /// `more`: denials of whatever clients, of which only the number is known.
+    /// The denied action: `connect`, `stay` (remain connected), `publish`, `subscribe`, `will` (connect with a will) or
+    /// `keep` (keep a subscription or will). `more` stands for denials of any clients that were only counted.
     pub action: &'static str,
-    /// The client id.
+    /// The client ID.
     pub client: Box<str>,
-    /// What it calls itself; empty: nothing.
+    /// The user name; empty if there is none.
     pub username: Box<str>,
-    /// Where it is.
+    /// The client's IP address.
     pub address: Option<IpAddr>,
-    /// The listener it came through: `tcp:default`.
+    /// The client's listener, such as `tcp:default`.
     pub listener: Box<str>,
-    /// What else is known of it.
+    /// The client's attributes.
     pub attributes: ClientAttributes,
-    /// The topic or filter that it wanted; empty: it is about none.
+    /// The requested topic or filter; empty if the action has none.
     pub topic: Box<str>,
-    /// What it was told, as far as its version can be.
+    /// The reason code. The client receives it only if its protocol version allows.
     pub reason_code: u8,
-    /// Why, in words: the rule and its line, the authenticator, the ban.
+    /// An explanation that names the rule and its line, the authenticator, or the ban.
     pub why: Box<str>,
-    /// How often.
+    /// The number of denials.
     pub times: u64,
-    /// On how many different topics; 100: as many or more.
+    /// The number of distinct topics, capped at 100.
     pub topics: usize,
 }
 
-/// The way for denials to operators. Clones are the same.
+/// A cloneable handle for reporting denials and subscribing to them.
 #[derive(Clone, Debug)]
 pub(crate) struct Denials {
-    told: mpsc::Sender<Report>,
-    heard: broadcast::Sender<Arc<DenialEvent>>,
+    reports: mpsc::Sender<Report>,
+    events: broadcast::Sender<Arc<DenialEvent>>,
 }
 
-/// Who gathers them.
+/// The task that aggregates, logs and broadcasts denials.
 pub(crate) struct Aggregator {
-    told: mpsc::Receiver<Report>,
-    heard: broadcast::Sender<Arc<DenialEvent>>,
+    reports: mpsc::Receiver<Report>,
+    events: broadcast::Sender<Arc<DenialEvent>>,
 }
 
 #[derive(Debug)]
 enum Report {
     Event(Box<DenialEvent>),
-    /// So many of which nothing else is known.
-    More(u64),
+    /// A number of denials without details.
+    Count(u64),
 }
 
 impl DenialEvent {
-    /// Denials of which only the number is known.
-    fn more(times: u64) -> Self {
+    /// An event for denials that were only counted.
+    fn overflow(times: u64) -> Self {
         Self {
             at: wall_time(),
             action: "more",
@@ -102,56 +102,62 @@ impl DenialEvent {
 }
 
 impl Denials {
-    /// A way that leads to the gatherer.
+    /// Creates the handle and its aggregator, which the caller must run.
     pub(crate) fn new() -> (Self, Aggregator) {
-        let (tell, told) = mpsc::channel(WAITING_MAX);
-        let (heard, _) = broadcast::channel(HEARD_MAX);
+        let (sender, reports) = mpsc::channel(REPORTS_MAX);
+        let (events, _) = broadcast::channel(EVENTS_MAX);
         let aggregator = Aggregator {
-            told,
-            heard: heard.clone(),
+            reports,
+            events: events.clone(),
         };
-        (Self { told: tell, heard }, aggregator)
+        (
+            Self {
+                reports: sender,
+                events,
+            },
+            aggregator,
+        )
     }
 
-    /// Tells of what a client may not. Never waits.
-    pub(crate) fn tell(&self, event: DenialEvent) {
-        // Whoever is told of so many knows enough.
-        _ = self.told.try_send(Report::Event(Box::new(event)));
+    /// Reports a denial without blocking.
+    pub(crate) fn report(&self, event: DenialEvent) {
+        // With a full queue, operators get enough reports already.
+        _ = self.reports.try_send(Report::Event(Box::new(event)));
     }
 
-    /// The same for a denial of a shard's, which knows what stood against it and not why.
-    pub(crate) fn pass_on(&self, access: &AccessChain, denial: &Denial) {
-        self.tell(explain::denied(access, denial));
+    /// Reports a shard's denial, after turning its reason into an explanation.
+    pub(crate) fn report_from_shard(&self, access: &AccessChain, denial: &Denial) {
+        self.report(explain::shard_event(access, denial));
     }
 
-    /// Tells of so many more.
-    pub(crate) fn tell_more(&self, count: u64) {
-        _ = self.told.try_send(Report::More(count));
+    /// Reports `count` denials without details.
+    pub(crate) fn report_count(&self, count: u64) {
+        _ = self.reports.try_send(Report::Count(count));
     }
 
-    /// Everything that is told from now on.
-    pub(crate) fn listen(&self) -> broadcast::Receiver<Arc<DenialEvent>> {
-        self.heard.subscribe()
+    /// Subscribes to future events.
+    pub(crate) fn subscribe(&self) -> broadcast::Receiver<Arc<DenialEvent>> {
+        self.events.subscribe()
     }
 }
 
 impl Aggregator {
-    /// Goes on until nobody can tell anything any more.
+    /// Runs until all handles are dropped.
     pub(crate) async fn run(mut self) {
-        let (opened, mut digest) = (Instant::now(), Digest::default());
+        let (started, mut digest) = (Instant::now(), Digest::default());
         loop {
-            let told = tokio::select! {
-                told = self.told.recv() => match told {
-                    Some(told) => Some(told),
+            let report = tokio::select! {
+                report = self.reports.recv() => match report {
+                    Some(report) => Some(report),
                     None => return,
                 },
-                () = tokio::time::sleep(EVERY), if !digest.is_empty() => None,
+                () = tokio::time::sleep(FLUSH_INTERVAL), if !digest.is_empty() => None,
             };
-            let now = wire_message::Instant::ZERO + opened.elapsed();
-            let first = match told {
+            let now = wire_message::Instant::ZERO + started.elapsed();
+            let first = match report {
                 Some(Report::Event(event)) => digest.add(*event, now),
-                Some(Report::More(count)) => {
-                    digest.add_more(count, now);
+                Some(Report::Count(count)) => {
+                    digest.add_overflow(count, now);
                     None
                 }
                 None => None,
@@ -162,7 +168,7 @@ impl Aggregator {
         }
     }
 
-    /// Names stand in the log here, and else below DEBUG only: whom it was is what an operator looks for.
+    /// Logs and broadcasts `event`. Only denials name a client above DEBUG, because operators need to know which one it was.
     fn publish(&self, event: DenialEvent) {
         let DenialEvent {
             action,
@@ -193,7 +199,7 @@ impl Aggregator {
             topics,
             "A client's request was denied"
         );
-        // Nobody need listen.
-        _ = self.heard.send(Arc::new(event));
+        // There may be no subscriber.
+        _ = self.events.send(Arc::new(event));
     }
 }

@@ -1,4 +1,4 @@
-//! Users, bans and rules that come and go while the broker runs, kept in the data folder.
+//! The built-in database: users, bans and ACL rules that change at run time, stored in the data directory.
 
 mod bans;
 mod join_gate;
@@ -28,35 +28,37 @@ pub use join_gate::JoinGate;
 pub use rules::{OnExisting, RuleStore, RulesChange, RulesDifference, RulesError};
 pub use users::{UserChange, UserStore};
 
-/// What a guess at a cluster's seed costs at the least, which has only 64 bits.
-const GUESS_ROUNDS: NonZeroU32 = NonZeroU32::new(100_000).expect("it is not zero");
+/// PBKDF2 iterations for deriving the secret. They slow down brute force against the cluster's seed, which has only 64 bits.
+const PBKDF2_ROUNDS: NonZeroU32 = NonZeroU32::new(100_000).expect("it is not zero");
 
-/// Chance that nobody else knows: what clients are told of users whom there is not is made from it. After a start, and on
-/// every node of a cluster, it has to be the same, or the difference would tell who is none.
+/// The secret from which fake authentication challenges for unknown users are derived.
+///
+/// It must be the same across restarts and on every node of a cluster, or the difference would reveal that a user does not
+/// exist.
 #[derive(Clone, Copy, Default)]
 pub struct Secret(pub(crate) Option<[u8; 32]>);
 
-/// All of them. Clones are the same. The default is kept in memory only.
+/// A cloneable handle to the built-in database. The default has no storage on disk.
 #[derive(Clone, Debug, Default)]
 pub struct DynamicAccess {
-    /// Who may come in.
+    /// The users.
     pub users: Arc<UserStore>,
-    /// Who may not.
+    /// The bans.
     pub bans: Arc<BanStore>,
-    /// What clients may do.
+    /// The ACL rules.
     pub rules: Arc<RuleStore>,
     /// See [`Secret`].
     pub secret: Secret,
-    /// Closed until a new node has them from the cluster.
+    /// Closed until a new node has replicated the database from the cluster.
     pub gate: JoinGate,
 }
 
 impl DynamicAccess {
-    /// Reads them from the data folder; there may be none.
+    /// Opens the database in the data directory, creating it if necessary.
     ///
     /// # Errors
     ///
-    /// If a file can't be read, or is not as it was written; if another process has the folder.
+    /// Fails if a file is unreadable or damaged, or if another process has the directory open.
     pub fn open(folder: &Path) -> io::Result<Self> {
         let dynamic = Self {
             users: Arc::new(legacy::users(folder)?),
@@ -71,13 +73,13 @@ impl DynamicAccess {
         Ok(dynamic)
     }
 
-    /// The policy for the shards: `rest`, with the gate and the bans before it.
+    /// The policy for the shards: it checks the join gate, then the bans, then `rest`.
     #[must_use]
-    pub fn before(&self, rest: Arc<dyn Access>) -> Arc<dyn Access> {
-        self.gate.before(self.bans.before(rest))
+    pub fn wrap(&self, rest: Arc<dyn Access>) -> Arc<dyn Access> {
+        self.gate.wrap(self.bans.wrap(rest))
     }
 
-    /// What nodes have alike. The place of each says which it is; new ones come at the end.
+    /// The replicated maps. The index identifies a map in the replication protocol, so new ones must be appended.
     pub(crate) fn maps(&self) -> io::Result<[&LwwMap; 3]> {
         let Self {
             users, bans, rules, ..
@@ -85,7 +87,7 @@ impl DynamicAccess {
         Ok([users.map()?, bans.map()?, rules.map()?])
     }
 
-    /// Takes over what another node has told of one of them. Whether that has to be made to hold.
+    /// Merges another node's changes into the map with index `kind`. Returns whether the shards need a new policy.
     pub(crate) fn merge(&self, kind: usize, remote: RemoteChanges) -> io::Result<bool> {
         match kind {
             0 => self.users.merge(remote).map(|()| false),
@@ -97,23 +99,23 @@ impl DynamicAccess {
 }
 
 impl Secret {
-    /// That of all nodes of a cluster with this seed. Takes some milliseconds.
+    /// Derives the secret that all nodes share from the cluster's seed. Takes some milliseconds.
     #[must_use]
     pub fn of_cluster(seed: Seed) -> Self {
         let mut secret = [0; 32];
         let (hash, bytes) = (pbkdf2::PBKDF2_HMAC_SHA256, seed.0.to_be_bytes());
-        pbkdf2::derive(hash, GUESS_ROUNDS, b"skein users", &bytes, &mut secret);
+        pbkdf2::derive(hash, PBKDF2_ROUNDS, b"skein users", &bytes, &mut secret);
         Self(Some(secret))
     }
 
-    /// Reads it, or makes it.
+    /// Reads the secret from `path`, or generates and stores one.
     fn open(path: &Path) -> io::Result<Self> {
         let context =
             |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
         match fs::read(path) {
             Ok(bytes) => {
-                let wrong = |_| context(io::Error::other("is damaged"));
-                bytes.try_into().map_err(wrong).map(|it| Self(Some(it)))
+                let invalid = |_| context(io::Error::other("is damaged"));
+                bytes.try_into().map_err(invalid).map(|it| Self(Some(it)))
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let secret = random_bytes()?;
@@ -125,7 +127,7 @@ impl Secret {
     }
 }
 
-/// Never shows it.
+/// Omits the value.
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secret")
@@ -138,7 +140,6 @@ mod tests {
 
     use super::*;
 
-    /// And nobody can tell the seed from it without a try for each.
     #[test]
     fn nodes_of_a_cluster_have_one_secret() {
         let secrets = [1, 1, 2].map(|seed| Secret::of_cluster(Seed(seed)).0);
@@ -147,14 +148,14 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_stays_the_same_and_is_nobody_elses() {
-        let folder = tempfile::tempdir().expect("there is a place");
-        // Left behind, and open to everybody.
+    fn the_secret_is_persistent_and_private() {
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        // A stale temporary file that is world-readable.
         fs::write(folder.path().join("secret.new"), "x").expect("written");
         let secrets = [0, 1].map(|_| DynamicAccess::open(folder.path()).expect("valid").secret.0);
         assert!(secrets[0].is_some() && secrets[0] == secrets[1]);
         let path = folder.path().join("secret");
-        let mode = fs::metadata(&path).expect("there").permissions().mode();
+        let mode = fs::metadata(&path).expect("it exists").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         fs::write(&path, "short").expect("written");
         assert!(DynamicAccess::open(folder.path()).is_err());

@@ -1,5 +1,5 @@
-//! Plugins and ExHook servers in access control. They are asked after the built-in authenticators and ACL sources, about
-//! what those leave open.
+//! Plugins and ExHook servers in access control. They decide what the built-in authenticators and ACL sources leave
+//! undecided.
 
 use core::fmt::Debug;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub trait AccessHooks: Debug + Send + Sync {
     /// Decides about a request that no ACL rule matches. Without a decision it is granted if `is_allowed`.
     async fn authorize(
         &self,
-        asker: OwnedPrincipal,
+        principal: OwnedPrincipal,
         request: AclRequest,
         is_allowed: bool,
     ) -> Option<Decision>;
@@ -39,7 +39,7 @@ pub trait AccessHooks: Debug + Send + Sync {
 /// What a hook has decided.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// The hook, for operators: ``the plugin `x` ``.
+    /// The hook's description for messages, such as ``the plugin `x` ``.
     pub by: String,
     /// The result.
     pub outcome: HookOutcome,
@@ -59,7 +59,7 @@ pub enum HookOutcome {
 }
 
 impl AccessChain {
-    /// `access`, but it leaves to the control side what the hooks decide.
+    /// Wraps `access` so that shards defer to the control plane wherever a hook may decide.
     #[must_use]
     pub fn with_hooks(&self, access: Arc<dyn Access>) -> Arc<dyn Access> {
         let hooks = self.hooks.as_ref();
@@ -74,7 +74,7 @@ impl AccessChain {
         }
     }
 
-    /// The hooks, if they have a say about this client.
+    /// The hooks, if they take part in authenticating this client.
     pub(crate) fn authenticating_hooks(
         &self,
         credentials: &Credentials,
@@ -86,9 +86,13 @@ impl AccessChain {
 }
 
 /// Whether no rule of `policy` matches, and no backend is left to ask.
-pub(crate) fn is_unmatched(policy: &Policy, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
-    let is_superuser = who.grant.is_some_and(|grant| grant.superuser);
-    !is_superuser && matches!(policy.reason(who, intent), DecisionReason::NoMatch)
+pub(crate) fn is_unmatched(
+    policy: &Policy,
+    principal: &Principal<'_>,
+    action: &AclAction<'_>,
+) -> bool {
+    let is_superuser = principal.grant.is_some_and(|grant| grant.superuser);
+    !is_superuser && matches!(policy.reason(principal, action), DecisionReason::NoMatch)
 }
 
 #[derive(Debug)]
@@ -100,29 +104,38 @@ struct Hooked {
 }
 
 impl AclRules for Hooked {
-    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
-        self.judge(who, intent).0
+    fn permit(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
+        self.judge(principal, action).0
     }
 
-    fn judge(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> (Permission, bool) {
-        if self.authorizes && is_unmatched(&self.policy, who, intent) {
+    fn judge(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
+        if self.authorizes && is_unmatched(&self.policy, principal, action) {
             return (Permission::Undecided, true);
         }
-        self.rest.judge(who, intent)
+        self.rest.judge(principal, action)
     }
 }
 
 impl Access for Hooked {
-    fn welcome(&self, who: &Principal<'_>, proof: CredentialKind, now: UnixMillis) -> AuthDecision {
-        let word = self.rest.welcome(who, proof, now);
-        let is_final = word == AuthDecision::Refuse(ReasonCode::Banned)
+    fn welcome(
+        &self,
+        principal: &Principal<'_>,
+        proof: CredentialKind,
+        now: UnixMillis,
+    ) -> AuthDecision {
+        let decision = self.rest.welcome(principal, proof, now);
+        let is_final = decision == AuthDecision::Refuse(ReasonCode::Banned)
             || !self.authenticates
-            || self.policy.is_open(who.listener);
-        if is_final { word } else { AuthDecision::Ask }
+            || self.policy.is_open(principal.listener);
+        if is_final {
+            decision
+        } else {
+            AuthDecision::Ask
+        }
     }
 
-    fn expels(&self, who: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
-        self.rest.expels(who, now)
+    fn expels(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
+        self.rest.expels(principal, now)
     }
 
     fn permits_all(&self) -> bool {
@@ -145,11 +158,11 @@ impl Access for Hooked {
         self.rest.decisions_max()
     }
 
-    fn keeps(&self, edition: u64, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
-        self.rest.keeps(edition, who, intent)
+    fn keeps(&self, edition: u64, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.rest.keeps(edition, principal, action)
     }
 
-    fn rests_on(&self, rule: &str, who: &Principal<'_>, intent: &AclAction<'_>) -> bool {
-        self.rest.rests_on(rule, who, intent)
+    fn rests_on(&self, rule: &str, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.rest.rests_on(rule, principal, action)
     }
 }

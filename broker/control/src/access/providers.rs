@@ -1,4 +1,4 @@
-//! Who is asked about clients, in this order, and what they have said.
+//! The configured authenticators and ACL sources, with their counters.
 
 mod rate_meter;
 
@@ -13,24 +13,24 @@ use rate_meter::RateMeter;
 
 pub use rate_meter::Rates;
 
-/// What somebody has said about clients, or their wishes, since the start.
+/// The results of one provider since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProviderStats {
-    /// Yes.
+    /// Requests allowed.
     pub allowed: u64,
-    /// No.
+    /// Requests denied.
     pub denied: u64,
-    /// Nothing: others were asked.
-    pub unsure: u64,
+    /// Requests passed on to the next provider.
+    pub no_match: u64,
 }
 
 #[derive(Debug)]
 struct ProviderCounters {
     allowed: AtomicU64,
     denied: AtomicU64,
-    unsure: AtomicU64,
-    /// The start of the clock of the next.
-    opened: Instant,
+    no_match: AtomicU64,
+    /// The origin of the rate meter's clock.
+    started: Instant,
     meter: Mutex<RateMeter>,
 }
 
@@ -39,55 +39,55 @@ impl Default for ProviderCounters {
         Self {
             allowed: AtomicU64::default(),
             denied: AtomicU64::default(),
-            unsure: AtomicU64::default(),
-            opened: Instant::now(),
+            no_match: AtomicU64::default(),
+            started: Instant::now(),
             meter: Mutex::default(),
         }
     }
 }
 
-/// Somebody who is asked, as the configuration has him.
+/// A configured authenticator or ACL source.
 #[derive(Clone, Debug)]
 pub struct Provider {
-    /// What he is asked for.
+    /// Whether it authenticates or authorizes.
     pub purpose: Purpose,
-    /// What scripts call him, such as `password_based:http`: of those who are asked for the same no other has it.
+    /// Its ID in the API, such as `password_based:http`. Unique among providers with the same purpose.
     pub id: Box<str>,
-    /// The same for all of his kind.
+    /// Its type: the ID without a numeric suffix.
     pub kind: Box<str>,
-    /// Where he stands in the configuration: `authentication[0]`.
+    /// Its configuration key, such as `authentication[0]`.
     pub key: Box<str>,
-    /// Whether he is asked at all.
+    /// Whether it is enabled.
     pub is_enabled: bool,
     counters: Arc<ProviderCounters>,
 }
 
-/// All of them, in the order of the configuration.
+/// All providers, in configuration order.
 #[derive(Clone, Debug, Default)]
 pub struct Providers(Vec<Provider>);
 
 impl Provider {
-    /// What he has said. Rules that shards look into are not counted.
+    /// The result counters. Rules that shards evaluate locally are not counted.
     #[must_use]
     pub fn stats(&self) -> ProviderStats {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         ProviderStats {
             allowed: read(&self.counters.allowed),
             denied: read(&self.counters.denied),
-            unsure: read(&self.counters.unsure),
+            no_match: read(&self.counters.no_match),
         }
     }
 
-    /// How often he has been asked in a second, with the same exception.
+    /// The request rates. Rules that shards evaluate locally are not counted.
     #[must_use]
     pub fn rates(&self) -> Rates {
-        let second = self.counters.opened.elapsed().as_secs();
+        let second = self.counters.started.elapsed().as_secs();
         locked(&self.counters.meter).rates(second)
     }
 }
 
 impl Providers {
-    /// Adds one who stands behind all others.
+    /// Appends a provider.
     pub fn add(&mut self, purpose: Purpose, kind: &str, key: &str, is_enabled: bool) {
         let same = |other: &&Provider| other.purpose == purpose && *other.kind == *kind;
         let id = match self.0.iter().filter(same).count() {
@@ -104,35 +104,35 @@ impl Providers {
         });
     }
 
-    /// Those who are asked for something.
+    /// The providers with this purpose.
     pub fn of(&self, purpose: Purpose) -> impl Iterator<Item = &Provider> {
         let all = self.0.iter();
         all.filter(move |provider| provider.purpose == purpose)
     }
 
-    /// Has those go on counting who were there before.
-    pub(crate) fn inherit(&mut self, former: &Self) {
+    /// Takes over the counters of the previous providers with the same purpose and ID.
+    pub(crate) fn inherit(&mut self, previous: &Self) {
         for provider in &mut self.0 {
-            let mut known = former.of(provider.purpose);
-            if let Some(known) = known.find(|known| known.id == provider.id) {
-                provider.counters = Arc::clone(&known.counters);
+            let mut old = previous.of(provider.purpose);
+            if let Some(old) = old.find(|old| old.id == provider.id) {
+                provider.counters = Arc::clone(&old.counters);
             }
         }
     }
 
-    /// Counts what somebody has said; `None`: nothing.
-    pub(crate) fn note(&self, key: &str, is_allowed: Option<bool>) {
+    /// Counts a result of the provider at the configuration key `key`; `None` means no match.
+    pub(crate) fn record(&self, key: &str, is_allowed: Option<bool>) {
         let Some(provider) = self.0.iter().find(|provider| *provider.key == *key) else {
             return;
         };
         let counter = match is_allowed {
             Some(true) => &provider.counters.allowed,
             Some(false) => &provider.counters.denied,
-            None => &provider.counters.unsure,
+            None => &provider.counters.no_match,
         };
         counter.fetch_add(1, Ordering::Relaxed);
-        let second = provider.counters.opened.elapsed().as_secs();
-        locked(&provider.counters.meter).note(second);
+        let second = provider.counters.started.elapsed().as_secs();
+        locked(&provider.counters.meter).record(second);
     }
 }
 
@@ -141,11 +141,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_stays_goes_on_counting_wherever_he_stands() {
+    fn counters_survive_a_reordering_of_providers() {
         let providers = |kinds: [&str; 3]| {
             let mut providers = Providers::default();
-            for (place, kind) in kinds.into_iter().enumerate() {
-                let key = format!("authentication[{place}]");
+            for (index, kind) in kinds.into_iter().enumerate() {
+                let key = format!("authentication[{index}]");
                 providers.add(Purpose::Authentication, kind, &key, true);
             }
             providers
@@ -156,9 +156,9 @@ mod tests {
                 .collect::<Vec<_>>()
         };
         let before = providers(["jwt", "http", "http"]);
-        before.note("authentication[0]", Some(true));
-        before.note("authentication[2]", Some(true));
-        before.note("authentication[3]", Some(true));
+        before.record("authentication[0]", Some(true));
+        before.record("authentication[2]", Some(true));
+        before.record("authentication[3]", Some(true));
         let mut after = providers(["http", "http", "jwt"]);
         assert_eq!(stats(&after), ["http 0", "http:2 0", "jwt 0"]);
         after.inherit(&before);

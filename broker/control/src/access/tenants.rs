@@ -10,30 +10,29 @@ use wire_mqtt::ReasonCode;
 
 use crate::sync::locked;
 
-/// Tenants that are known before those are forgotten that have no clients.
-const KNOWN_MIN: usize = 1024;
+/// The table size below which idle tenants are not evicted.
+const EVICTION_THRESHOLD: usize = 1024;
 
-/// Tenants without clients that are remembered because some have come lately, and others might too soon. More: they are
-/// forgotten, too.
-const LATELY_MAX: usize = 65_536;
+/// Bound on the tenants kept only for their connection rate limit. Full: all tenants without connections are evicted.
+const RECENT_MAX: usize = 65_536;
 
-/// All tenants that have clients, or had some lately. By default nobody has a tenant.
+/// The tenants with current or recent connections. By default no client has a tenant.
 #[derive(Debug)]
 pub struct Tenants {
-    /// The attribute that says whose client one is.
+    /// The client attribute that names the tenant.
     attribute: Option<Box<str>>,
     settings: TenantSettings,
-    known: Mutex<Table>,
-    /// The start of the clock by which clients come, and what it showed: wall time, as that of the shards does.
-    opened: std::time::Instant,
-    opened_at: Instant,
+    table: Mutex<Table>,
+    /// The origin of the rate limiters' clock. It starts at the wall time, like the shards' clocks.
+    started: std::time::Instant,
+    started_at: Instant,
 }
 
 #[derive(Debug, Default)]
 struct Table {
     tenants: BTreeMap<Box<str>, Arc<Tenant>>,
-    /// How many had clients when that was looked at last.
-    busy: usize,
+    /// The table size after the last eviction.
+    retained: usize,
 }
 
 impl Default for Tenants {
@@ -41,9 +40,9 @@ impl Default for Tenants {
         Self {
             attribute: None,
             settings: TenantSettings::default(),
-            known: Mutex::default(),
-            opened: std::time::Instant::now(),
-            opened_at: SystemTime::now()
+            table: Mutex::default(),
+            started: std::time::Instant::now(),
+            started_at: SystemTime::now()
                 .duration_since(UNIX_EPOCH)
                 .map_or(Instant::ZERO, |unix| Instant::ZERO + unix),
         }
@@ -51,7 +50,7 @@ impl Default for Tenants {
 }
 
 impl Tenants {
-    /// Each text of that attribute is a tenant, and each has these limits.
+    /// Treats each value of `attribute` as a tenant with these limits.
     #[must_use]
     pub fn new(attribute: &str, settings: TenantSettings) -> Self {
         Self {
@@ -61,16 +60,16 @@ impl Tenants {
         }
     }
 
-    /// A place for a client among those of its tenant, `None` if it has no tenant.
+    /// Acquires a connection permit from the client's tenant; `None` if it has no tenant.
     ///
     /// # Errors
     ///
-    /// What it is told if all are taken, or too many come at once.
+    /// The reason code for the client, if the tenant's connection limit or rate limit is reached.
     pub(crate) fn admit(
         &self,
         client: &ClientAttributes,
     ) -> Result<Option<Arc<TenantPermit>>, ReasonCode> {
-        self.admit_at(client, self.opened_at + self.opened.elapsed())
+        self.admit_at(client, self.started_at + self.started.elapsed())
     }
 
     fn admit_at(
@@ -82,31 +81,31 @@ impl Tenants {
         let Some(name) = attribute.and_then(|attribute| client.find(attribute)) else {
             return Ok(None);
         };
-        let mut known = locked(&self.known);
-        if !known.tenants.contains_key(name) {
-            known.tidy(now);
+        let mut table = locked(&self.table);
+        if !table.tenants.contains_key(name) {
+            table.evict_idle(now);
             let tenant = Arc::new(Tenant::new(self.settings));
-            known.tenants.insert(name.into(), tenant);
+            table.tenants.insert(name.into(), tenant);
         }
-        // Under the lock, so that nobody forgets it meanwhile.
-        let seat = known.tenants.get(name).map(|tenant| tenant.admit(now));
-        let seat = seat.transpose().map_err(|refused| match refused {
+        // The lock is still held, so the tenant cannot be evicted in between.
+        let permit = table.tenants.get(name).map(|tenant| tenant.admit(now));
+        let permit = permit.transpose().map_err(|refused| match refused {
             Refused::Rate => ReasonCode::ConnectionRateExceeded,
             Refused::Connections | Refused::Stopping => ReasonCode::QuotaExceeded,
         });
-        seat.map(|seat| seat.map(Arc::new))
+        permit.map(|permit| permit.map(Arc::new))
     }
 }
 
 impl Table {
-    /// Forgets tenants without clients, if there may be as many as others.
-    fn tidy(&mut self, now: Instant) {
-        if self.tenants.len() >= KNOWN_MIN.max(2 * self.busy) {
+    /// Evicts idle tenants once the table has doubled since the last eviction.
+    fn evict_idle(&mut self, now: Instant) {
+        if self.tenants.len() >= EVICTION_THRESHOLD.max(2 * self.retained) {
             self.tenants.retain(|_, tenant| !tenant.is_idle(now));
-            if self.tenants.len() > LATELY_MAX {
+            if self.tenants.len() > RECENT_MAX {
                 self.tenants.retain(|_, tenant| tenant.connections() > 0);
             }
-            self.busy = self.tenants.len();
+            self.retained = self.tenants.len();
         }
     }
 }
@@ -132,81 +131,89 @@ mod tests {
     }
 
     #[test]
-    fn each_tenant_has_places_of_its_own() {
+    fn each_tenant_has_its_own_connection_limit() {
         let tenants = two_each();
-        let mut seats = Vec::new();
+        let mut permits = Vec::new();
         for _ in 0..2 {
-            seats.extend(tenants.admit(&of("acme")).expect("there is room"));
+            permits.extend(tenants.admit(&of("acme")).expect("within the limit"));
         }
         let full = Some(ReasonCode::QuotaExceeded);
         assert_eq!(tenants.admit(&of("acme")).err(), full);
         assert!(
             tenants
                 .admit(&of("globex"))
-                .is_ok_and(|seat| seat.is_some())
+                .is_ok_and(|permit| permit.is_some())
         );
-        seats.pop();
-        assert!(tenants.admit(&of("acme")).is_ok_and(|seat| seat.is_some()));
-        let nobody = ClientAttributes::default();
-        assert!(tenants.admit(&nobody).is_ok_and(|seat| seat.is_none()));
+        permits.pop();
+        assert!(
+            tenants
+                .admit(&of("acme"))
+                .is_ok_and(|permit| permit.is_some())
+        );
+        let no_tenant = ClientAttributes::default();
+        assert!(
+            tenants
+                .admit(&no_tenant)
+                .is_ok_and(|permit| permit.is_none())
+        );
         assert!(
             Tenants::default()
                 .admit(&of("acme"))
-                .is_ok_and(|seat| seat.is_none())
+                .is_ok_and(|permit| permit.is_none())
         );
     }
 
     #[test]
-    fn clients_of_a_tenant_that_come_too_fast_are_told_so() {
+    fn each_tenant_has_its_own_rate_limit() {
         let settings = TenantSettings {
             connect_rate: Some(Rate::per_second(1, 1)),
             ..TenantSettings::default()
         };
         let tenants = Tenants::new("tenant", settings);
-        let arrive = |name, ms| {
-            let came = tenants.admit_at(&of(name), Instant::from_millis(ms));
-            came.map(|seat| seat.is_some())
+        let connect = |name, ms| {
+            let attempted = tenants.admit_at(&of(name), Instant::from_millis(ms));
+            attempted.map(|permit| permit.is_some())
         };
         let refused = Err(ReasonCode::ConnectionRateExceeded);
-        let came = [
+        let attempted = [
             ("acme", 1000),
             ("acme", 1900),
             ("globex", 1900),
             ("acme", 2000),
         ];
-        let came = came.map(|(name, ms)| arrive(name, ms));
-        assert_eq!(came, [Ok(true), refused, Ok(true), Ok(true)]);
+        let attempted = attempted.map(|(name, ms)| connect(name, ms));
+        assert_eq!(attempted, [Ok(true), refused, Ok(true), Ok(true)]);
     }
 
     #[test]
-    fn who_has_come_too_fast_is_not_forgotten_because_others_come() {
+    fn a_rate_limited_tenant_survives_eviction() {
         let settings = TenantSettings {
             connect_rate: Some(Rate::per_second(1, 1)),
             ..TenantSettings::default()
         };
         let tenants = Tenants::new("tenant", settings);
-        let arrive = |name: &str| tenants.admit_at(&of(name), Instant::from_secs(9));
-        assert!(arrive("acme").is_ok());
-        for number in 0..3 * KNOWN_MIN {
-            assert!(arrive(&number.to_string()).is_ok());
+        let connect = |name: &str| tenants.admit_at(&of(name), Instant::from_secs(9));
+        assert!(connect("acme").is_ok());
+        for number in 0..3 * EVICTION_THRESHOLD {
+            assert!(connect(&number.to_string()).is_ok());
         }
         let early = ReasonCode::ConnectionRateExceeded;
-        assert_eq!(arrive("acme").err(), Some(early));
-        for number in 0..2 * LATELY_MAX {
-            assert!(arrive(&format!("x{number}")).is_ok());
+        assert_eq!(connect("acme").err(), Some(early));
+        for number in 0..2 * RECENT_MAX {
+            assert!(connect(&format!("x{number}")).is_ok());
         }
-        assert!(locked(&tenants.known).tenants.len() <= 2 * LATELY_MAX);
+        assert!(locked(&tenants.table).tenants.len() <= 2 * RECENT_MAX);
     }
 
     #[test]
-    fn tenants_without_clients_are_forgotten() {
+    fn idle_tenants_are_evicted() {
         let tenants = two_each();
-        let kept = tenants.admit(&of("kept")).expect("there is room");
-        for number in 0..3 * KNOWN_MIN {
+        let kept = tenants.admit(&of("kept")).expect("within the limit");
+        for number in 0..3 * EVICTION_THRESHOLD {
             drop(tenants.admit(&of(&number.to_string())));
         }
-        let known = locked(&tenants.known);
-        assert!(known.tenants.len() <= KNOWN_MIN && known.tenants.contains_key("kept"));
+        let table = locked(&tenants.table);
+        assert!(table.tenants.len() <= EVICTION_THRESHOLD && table.tenants.contains_key("kept"));
         drop(kept);
     }
 }

@@ -1,7 +1,7 @@
-//! Changes of the configuration in a cluster: validated here, committed through `broker_consensus`, and confirmed by every node.
+//! Configuration changes in a cluster: validated here, committed through `broker_consensus`, and confirmed by every node.
 //!
-//! Whoever serves [`reload::ReloadRequest`]s validates values and puts them in force. A single broker, and a change for one node, need
-//! nothing else.
+//! The receiver of [`reload::ReloadRequest`]s validates and applies the values. A standalone broker, or a change for one
+//! node, needs only that step.
 
 mod confirmation;
 mod history;
@@ -24,29 +24,29 @@ use super::reload::{self, ConfigAction, ConfigChange, SharedConfig};
 use super::state::Shared;
 use crate::cluster::Cluster;
 
-/// How long a change may keep losing against concurrent ones.
-const CONTENTION_TIME: Duration = Duration::from_secs(10);
+/// How long a change is retried when it conflicts with concurrent ones.
+const CONTENTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pause before a version that could not be applied is tried again.
-const RETRY: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 const ALARM: &str = "config_not_applied";
 
-/// A change that was made.
+/// The result of a successful change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changed {
-    /// What has changed on this node, in words.
+    /// A description of what changed on this node.
     pub message: String,
     /// The nodes on which it is not in force.
     pub failed_nodes: Vec<NodeFailure>,
 }
 
-/// A node that did not answer, or did not do what it was asked.
+/// A node that did not respond, or failed a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NodeFailure {
-    /// Its name.
+    /// The node's name.
     pub node: String,
-    /// Why.
+    /// The cause of the failure.
     pub reason: String,
 }
 
@@ -61,17 +61,17 @@ pub enum ChangeError {
     Unavailable(String),
 }
 
-/// What this node has made of the cluster's configuration.
+/// This node's progress in applying the cluster's configuration.
 #[derive(Debug)]
 pub(crate) struct Configuration {
     pub(crate) data_dir: Option<PathBuf>,
     /// Held during a change, so that this node's changes don't compete.
     changing: Mutex<()>,
-    /// Held while a state is put in force.
+    /// Held while a state is applied.
     applying: Mutex<()>,
-    /// The state that was tried last.
+    /// The latest attempt to apply a state.
     attempt: watch::Sender<Option<Attempt>>,
-    /// Told when something has changed that may have kept a state from being applied.
+    /// Notified after a local change that may let a failed state be applied.
     pub(crate) retry: Notify,
 }
 
@@ -100,7 +100,7 @@ impl Configuration {
     }
 }
 
-/// Puts every committed state in force, until the runtime ends.
+/// Applies every committed state, until the runtime shuts down.
 pub(crate) async fn follow(shared: Arc<Shared>, consensus: Consensus) {
     let configuration = &shared.configuration;
     loop {
@@ -112,7 +112,7 @@ pub(crate) async fn follow(shared: Arc<Shared>, consensus: Consensus) {
         let is_retry = tokio::select! {
             _ = consensus.wait_for(|applied| !configuration.has_tried(applied)) => false,
             () = configuration.retry.notified(), if has_failed => true,
-            () = sleep(RETRY), if has_failed => true,
+            () = sleep(RETRY_DELAY), if has_failed => true,
         };
         let _applying = configuration.applying.lock().await;
         if let Some(applied) = consensus
@@ -125,7 +125,7 @@ pub(crate) async fn follow(shared: Arc<Shared>, consensus: Consensus) {
     }
 }
 
-/// `change` is the request that made this state, if this node was asked.
+/// Applies a state and records the result. `change` is the request that produced it, if this node received that request.
 async fn apply(
     shared: &Shared,
     applied: Applied,
@@ -152,7 +152,7 @@ async fn apply(
     result
 }
 
-/// Makes a change for the cluster, or for this node if it is alone or the change is only about it.
+/// Changes the cluster's configuration, or only this node's if it is standalone or the change is node-specific.
 pub(crate) async fn change(
     shared: &Arc<Shared>,
     mut change: ConfigChange,
@@ -202,15 +202,15 @@ async fn change_cluster(
         let (message, values) = plan(shared, &latest, change)
             .await
             .map_err(ChangeError::Refused)?;
-        if change.is_trial {
+        if change.is_dry_run {
             return Ok(Changed {
                 message,
                 ..Changed::default()
             });
         }
         match commit(shared, consensus, (&latest, values), change).await {
-            Ok(made) => break made?,
-            Err(ProposeError::Outdated) if started.elapsed() < CONTENTION_TIME => {
+            Ok(result) => break result?,
+            Err(ProposeError::Outdated) if started.elapsed() < CONTENTION_TIMEOUT => {
                 latest = consensus.latest().await.map_err(unavailable)?;
             }
             Err(ProposeError::Outdated) => {
@@ -226,7 +226,7 @@ async fn change_cluster(
         }
     };
     drop(changing);
-    let failed_nodes = confirmation::gather(shared, cluster, &applied, change).await;
+    let failed_nodes = confirmation::failed_nodes(shared, cluster, &applied, change).await;
     Ok(Changed {
         message,
         failed_nodes,
@@ -307,9 +307,9 @@ async fn commit(
         consensus.propose(base.lineage, &proposal).await?;
         Arc::make_mut(&mut next).apply(proposal);
     }
-    // Later versions may have come meanwhile, but none has been put in force. This node's own log may lag, though.
+    // Later versions may be committed by now, but none has been applied. This node's own log may lag, though.
     let caught_up = consensus.wait_for(|applied| applied.state.version >= next.version);
-    _ = tokio::time::timeout(RETRY, caught_up).await;
+    _ = tokio::time::timeout(RETRY_DELAY, caught_up).await;
     let applied = consensus
         .applied()
         .filter(|it| it.state.version >= next.version)
@@ -319,7 +319,7 @@ async fn commit(
         });
     let error = match apply(shared, applied.clone(), Some(change.clone())).await {
         Ok(message) => return Ok(Ok((applied, message))),
-        // Accounts are put in force on their own, and a revocation is never undone because of another setting.
+        // Accounts are applied separately, so that another setting's failure never undoes a revocation.
         Err(error) if change.is_about_accounts() => return Ok(Ok((applied, error))),
         Err(error) => error,
     };

@@ -1,4 +1,4 @@
-//! What operators may ask of the running broker, and have it do.
+//! The handle through which the API queries and controls the running broker.
 
 mod access;
 mod archives;
@@ -39,15 +39,15 @@ use crate::monitoring::Alarm;
 use crate::monitoring::metrics::Family;
 use crate::shards::{Node, Snapshot, TraceEvents};
 
-/// Puts routes that not everybody may use behind whatever tells who may, and adds its own. `/status` is for everybody: there it marks
-/// requests with an [`Authenticated`].
+/// Wraps the protected routes in authentication, and adds its own routes. `/status` stays public; there it only marks
+/// requests as [`Authenticated`].
 pub type Guard = Box<dyn FnOnce(BrokerHandle, Router) -> Router + Send>;
 
-/// In a request's extensions: whoever sends it may know more than whether the broker takes clients.
+/// A request extension: the caller is authenticated, and may see more than the broker's readiness.
 #[derive(Clone, Copy, Debug)]
 pub struct Authenticated;
 
-/// A way to the running broker, for those who serve operators.
+/// A cloneable handle to the running broker.
 #[derive(Clone)]
 pub struct BrokerHandle(Arc<Shared>);
 
@@ -56,20 +56,20 @@ impl BrokerHandle {
         Self(shared)
     }
 
-    /// Who we are.
+    /// This node's description.
     #[must_use]
     pub fn node(&self) -> Node {
         self.0.node()
     }
 
-    /// Whether the broker takes clients.
+    /// Whether the broker accepts clients.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.0.takes_clients()
     }
 
-    pub(crate) async fn shards_answer(&self) -> bool {
-        self.0.shards_answer().await
+    pub(crate) async fn are_shards_responsive(&self) -> bool {
+        self.0.are_shards_responsive().await
     }
 
     pub(crate) fn has_store_failed(&self) -> bool {
@@ -81,23 +81,23 @@ impl BrokerHandle {
         self.0.shard_ids()
     }
 
-    /// Everything that is known of the broker now. A shard that is silent delays it by a second.
+    /// A snapshot of the broker. An unresponsive shard delays it by a second.
     pub async fn snapshot(&self) -> Snapshot {
         self.0.snapshot().await
     }
 
-    /// All figures that monitoring systems are told. A shard that is silent delays them by a second.
+    /// All exported metrics. An unresponsive shard delays them by a second.
     pub async fn metrics(&self) -> Vec<Family> {
         self.0.metrics().await
     }
 
-    /// Every value of the configuration that holds, and who said so.
+    /// Every effective configuration value, with its origin.
     #[must_use]
     pub fn config(&self) -> Arc<[Effective]> {
         self.0.config()
     }
 
-    /// Changes values, all of them or none, and says what has changed.
+    /// Changes configuration values atomically, and describes the result.
     ///
     /// # Errors
     ///
@@ -106,38 +106,38 @@ impl BrokerHandle {
         crate::admin::configuration::change(&self.0, change).await
     }
 
-    /// Reads the configuration again, and says what has changed.
+    /// Reloads the configuration, and describes what changed.
     ///
     /// # Errors
     ///
-    /// In words why nothing has.
+    /// The reason why nothing changed.
     pub async fn reload_config(&self) -> Result<String, String> {
         let read = reload::request(&self.0.reload, ConfigAction::Read).await;
         self.0.configuration.retry.notify_one();
         read
     }
 
-    /// The level that the log has.
+    /// The current log level.
     #[must_use]
     pub fn log_level(&self) -> String {
         (self.0.log_levels.current)()
     }
 
-    /// Has the log have this level until the next start.
+    /// Sets the log level until the next restart.
     ///
     /// # Errors
     ///
-    /// In one sentence why it can't.
+    /// The reason why the level is refused.
     pub fn set_log_level(&self, level: &str) -> Result<(), String> {
         (self.0.log_levels.change)(level)
     }
 
-    /// Copies the store under a name, which takes its time.
+    /// Creates a named checkpoint of the store. This can be slow.
     ///
     /// # Errors
     ///
-    /// [`CheckpointError`]; nothing of the copy is left.
-    pub async fn copy_store(&self, name: String) -> Result<Checkpoint, CheckpointError> {
+    /// [`CheckpointError`]; no partial checkpoint remains.
+    pub async fn create_checkpoint(&self, name: String) -> Result<Checkpoint, CheckpointError> {
         let shared = Arc::clone(&self.0);
         let copying = tokio::task::spawn_blocking(move || shared.checkpoint(&name));
         let copied = copying.await;
@@ -147,141 +147,140 @@ impl BrokerHandle {
         Ok(copy)
     }
 
-    /// Closes a listener and opens it again, and says so.
+    /// Closes and reopens a listener, and describes the result.
     ///
     /// # Errors
     ///
-    /// In words why it can't be opened again. It stays open, if that showed in time.
+    /// The reason why it can't be reopened. It stays open if that is detected before it closes.
     pub async fn restart_listener(&self, name: Box<str>) -> Result<String, String> {
         reload::request(&self.0.reload, ConfigAction::Restart(name)).await
     }
 
-    /// What happened in the last `span`, in steps that are the longer the more that is; at the most seven days.
+    /// The metric history of the last `span`, up to seven days. Longer spans have coarser steps.
     #[must_use]
     pub fn history(&self, span: Duration) -> Stretch {
         self.0.history.last(span)
     }
 
-    /// What happened lately, and in what time: ten seconds, or one while somebody asks. `None`: the broker has just started.
+    /// The latest sample and its interval: ten seconds, or one while it is polled. `None` just after startup.
     #[must_use]
     pub fn latest(&self) -> Option<(Sample, Duration)> {
         self.0.history.latest()
     }
 
-    /// What is the matter now, by name.
+    /// The active alarms, sorted by name.
     #[must_use]
     pub fn alarms(&self) -> Vec<Alarm> {
         self.0.alarms.active()
     }
 
-    /// What was the matter and is over, the newest first.
+    /// The cleared alarms, newest first.
     #[must_use]
     pub fn past_alarms(&self) -> Vec<Alarm> {
         self.0.alarms.past()
     }
 
-    /// Forgets those that are over.
-    pub fn forget_past_alarms(&self) {
-        self.0.alarms.forget();
+    /// Deletes the history of cleared alarms.
+    pub fn clear_alarm_history(&self) {
+        self.0.alarms.clear_history();
     }
 
-    /// What this node knows of its cluster; `None`: it is alone.
+    /// This node's view of the cluster; `None` if it is standalone.
     #[must_use]
     pub fn cluster(&self) -> Option<ClusterView> {
         self.0.cluster.get().map(Cluster::view)
     }
 
-    /// Has this node give its clients to others of the cluster.
+    /// Starts moving this node's clients to other nodes.
     ///
     /// # Errors
     ///
-    /// [`EvacuationError`]; everybody stays.
+    /// [`EvacuationError`]; no client is moved.
     pub fn evacuate(&self, order: EvacuationOrder) -> Result<(), EvacuationError> {
-        let cluster = self.0.cluster.get().ok_or(EvacuationError::Alone)?;
+        let cluster = self.0.cluster.get().ok_or(EvacuationError::Standalone)?;
         cluster.evacuate(order)
     }
 
-    /// Ends that; false if this node does not do it.
+    /// Stops the evacuation, and returns whether there was one.
     #[must_use]
     pub fn end_evacuation(&self) -> bool {
         let cluster = self.0.cluster.get();
         cluster.is_some_and(Cluster::end_evacuation)
     }
 
-    /// Has this node leave its cluster and go on alone, until it is started again.
+    /// Leaves the cluster and runs standalone until the next restart.
     ///
     /// # Errors
     ///
-    /// [`DepartureError::Alone`] and [`DepartureError::Left`].
-    pub async fn part(&self) -> Result<(), DepartureError> {
-        let cluster = self.0.cluster.get().ok_or(DepartureError::Alone)?;
-        cluster.part().await
+    /// [`DepartureError::Standalone`] and [`DepartureError::Left`].
+    pub async fn detach_from_cluster(&self) -> Result<(), DepartureError> {
+        let cluster = self.0.cluster.get().ok_or(DepartureError::Standalone)?;
+        cluster.detach().await
     }
 
-    /// Has this node join the one at a name or address with a port, and with it all others that it knows.
+    /// Joins the cluster of the node at `address`, given as `host:port`.
     ///
     /// # Errors
     ///
     /// [`JoinError`].
     pub async fn join_node(&self, address: &str) -> Result<Joined, JoinError> {
-        let cluster = self.0.cluster.get().ok_or(JoinError::Alone)?;
+        let cluster = self.0.cluster.get().ok_or(JoinError::Standalone)?;
         cluster.join(address).await
     }
 
-    /// Has all nodes forget those of this name or id that are away, and won't come back.
+    /// Removes the down nodes with this name or ID from the whole cluster.
     ///
     /// # Errors
     ///
-    /// [`DepartureError`]; they are waited for as before.
+    /// [`DepartureError`]; the membership is unchanged.
     pub fn remove_node(&self, name: &str) -> Result<(), DepartureError> {
-        let cluster = self.0.cluster.get().ok_or(DepartureError::Alone)?;
+        let cluster = self.0.cluster.get().ok_or(DepartureError::Standalone)?;
         cluster.remove(name)
     }
 
-    /// What one shard finds; `None` if it was silent for a second. What it was to do it may do later.
-    pub async fn inquire(&self, shard: ShardId, query: AdminQuery) -> Option<AdminReply> {
-        self.0.dispatcher.inquire(shard, query).await
+    /// Sends a query to one shard. Returns `None` after a second without a reply; the shard may still execute it later.
+    pub async fn query_shard(&self, shard: ShardId, query: AdminQuery) -> Option<AdminReply> {
+        self.0.dispatcher.query_shard(shard, query).await
     }
 
-    /// Has everything asked for again that servers and databases have said about rights, on all nodes of a cluster. False if a shard was
-    /// silent for a second: it may do so later.
-    pub async fn clear_rights(&self) -> bool {
-        self.0.access.clear_rights().await
+    /// Invalidates the cached results of external authorization on all nodes. Returns false if a shard did not respond within
+    /// a second; it may still do so later.
+    pub async fn clear_acl_cache(&self) -> bool {
+        self.0.access.clear_acl_cache().await
     }
 
-    /// Has those forget what they have said about rights who remember that for longer than shards.
-    pub fn forget_rights(&self) {
-        self.0.access.forget_rights();
+    /// Clears the backends' authorization caches, whose entries outlive those of the shards.
+    pub fn clear_backend_caches(&self) {
+        self.0.access.clear_backend_caches();
     }
 
-    /// Who is asked about clients for that, in this order, and what has come of questions to servers elsewhere.
+    /// The providers for `purpose` in order, each with the metrics of its backend if it has one.
     pub async fn providers(&self, purpose: Purpose) -> Vec<(Provider, Option<BackendFigures>)> {
         let (providers, backends) = (
             self.0.access.providers().await,
-            self.0.access.backend_figures(),
+            self.0.access.backend_metrics(),
         );
-        let asked = |provider: &Provider| {
+        let with_metrics = |provider: &Provider| {
             let mut backends = backends.iter();
             let backend = backends.find(|(name, _)| *name == provider.key);
-            (provider.clone(), backend.map(|(_, figures)| *figures))
+            (provider.clone(), backend.map(|(_, metrics)| *metrics))
         };
-        providers.of(purpose).map(asked).collect()
+        providers.of(purpose).map(with_metrics).collect()
     }
 
-    /// Users who come and go while the broker runs, and how their passwords are kept; `None`: nobody asks whether there are any,
-    /// because `authentication` has no `backend = built_in_database`.
+    /// The built-in users and their password hash format; `None` if `authentication` has no `backend = built_in_database`.
     pub async fn users(&self) -> Option<(Arc<UserStore>, HashForm)> {
-        let kept = self.0.access.dynamic_users().await?;
-        Some((Arc::clone(&self.0.access.dynamic.users), kept))
+        let hash_form = self.0.access.user_hash_form().await?;
+        Some((Arc::clone(&self.0.access.dynamic.users), hash_form))
     }
 
-    /// Everybody whom operators have banned and whose ban holds at this time.
+    /// The operators' bans that have not expired at `now`.
     #[must_use]
     pub fn bans(&self, now: UnixMillis) -> Vec<Ban> {
         self.0.access.dynamic.bans.list(now)
     }
 
-    /// Bans these, all or none. When this is over, they are gone.
+    /// Adds bans atomically. On return, the matching clients are disconnected.
     ///
     /// # Errors
     ///
@@ -291,27 +290,26 @@ impl BrokerHandle {
         banned.await.map(|_| ())
     }
 
-    /// Ends a ban; false if there is none.
+    /// Removes a ban, and returns whether it existed.
     ///
     /// # Errors
     ///
     /// [`BanError::Io`].
     pub async fn unban(&self, by: BannedBy, who: Box<str>) -> Result<bool, BanError> {
-        let ended = self.change(move |dynamic| {
-            let ended = dynamic.bans.remove(by, &who);
-            ended.map(|ended| ended.then_some(()))
+        let removed = self.change(move |dynamic| {
+            let removed = dynamic.bans.remove(by, &who);
+            removed.map(|removed| removed.then_some(()))
         });
-        ended.await.map(|ended| ended.is_some())
+        removed.await.map(|removed| removed.is_some())
     }
 
-    /// Rules that come and go while the broker runs; `None`: they would hold for nobody, because `authorization.sources` has no
-    /// `type = built_in_database`.
+    /// The built-in ACL rules; `None` if `authorization.sources` has no `type = built_in_database`.
     pub async fn rules(&self) -> Option<Arc<RuleStore>> {
-        let are_asked = self.0.access.asks_dynamic_rules().await;
-        are_asked.then(|| Arc::clone(&self.0.access.dynamic.rules))
+        let is_used = self.0.access.uses_dynamic_rules().await;
+        is_used.then(|| Arc::clone(&self.0.access.dynamic.rules))
     }
 
-    /// Changes them; `None` if there was nothing to change. When this is over, they hold.
+    /// Changes the built-in ACL rules, which are in effect on return; `None` if there was nothing to change.
     ///
     /// # Errors
     ///
@@ -324,8 +322,8 @@ impl BrokerHandle {
         changed.await
     }
 
-    /// Changes bans or rules, and unless there was nothing to change, has it hold. To the end, also if whoever wants that goes away
-    /// meanwhile: what is written down holds.
+    /// Changes bans or rules, and updates the shards unless `change` returns `None`. It runs in its own task, so that a
+    /// stored change takes effect even if the caller is cancelled.
     async fn change<T: Send + 'static, E: From<io::Error> + Send + 'static>(
         &self,
         change: impl FnOnce(&DynamicAccess) -> Result<Option<T>, E> + Send + 'static,
@@ -343,19 +341,18 @@ impl BrokerHandle {
         changed.await.map_err(io::Error::other)?
     }
 
-    /// What clients may not, from now on.
+    /// Subscribes to denial events.
     #[must_use]
     pub fn denials(&self) -> broadcast::Receiver<Arc<DenialEvent>> {
-        self.0.denials.listen()
+        self.0.denials.subscribe()
     }
 
-    /// What goes between the broker and a client from now on, until the receiver is dropped; `None`: as many are
-    /// watched as can be.
-    pub async fn watch(&self, watched: TraceTarget) -> Option<TraceEvents> {
-        self.0.dispatcher.watch(watched).await
+    /// Traces the packets of `target` until the receiver is dropped; `None` if the limit on traces is reached.
+    pub async fn trace(&self, target: TraceTarget) -> Option<TraceEvents> {
+        self.0.dispatcher.trace(target).await
     }
 
-    /// Has messages of these topics be counted from now on, and of no others; see [`AdminQuery::TopicCounts`].
+    /// Replaces the set of topics whose messages are counted; see [`AdminQuery::TopicCounts`].
     pub async fn count_topics(&self, topics: Vec<TopicFilter>) {
         self.0.dispatcher.count_topics(topics).await;
     }

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-/// Changes the level, or says why not.
+/// Sets the log level, or returns an error message.
 pub(crate) type Change = dyn Fn(&str) -> Result<(), String> + Send + Sync;
 
-/// How the level is read and changed; the binary, which owns the log, makes it.
+/// Callbacks into the logger, provided by the binary that owns it.
 #[derive(Clone)]
 pub struct LogLevels {
-    /// The level in force, as `log.level` names it.
+    /// Returns the current level, as `log.level` names it.
     pub current: Arc<dyn Fn() -> String + Send + Sync>,
-    /// Changes it; refused with a sentence if there is no such level.
+    /// Sets the level. Returns an error message if it is unknown.
     pub change: Arc<Change>,
-    /// How many records were left out since the start, because too many of their kind came.
-    pub left_out: Arc<dyn Fn() -> u64 + Send + Sync>,
+    /// Returns the number of log records that throttling has dropped since startup.
+    pub dropped_records: Arc<dyn Fn() -> u64 + Send + Sync>,
 }
 
 impl core::fmt::Debug for LogLevels {

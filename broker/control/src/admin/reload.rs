@@ -1,4 +1,4 @@
-//! Reading the configuration again, and changing it.
+//! Requests to reload or change the configuration.
 
 use std::collections::BTreeMap;
 
@@ -6,42 +6,42 @@ use broker_config::is_account_key;
 use broker_consensus::{Revision, Values};
 use tokio::sync::{mpsc, oneshot};
 
-/// A wish about the configuration, answered with what has changed, or with why nothing has.
+/// A request to the owner of the configuration.
 #[derive(Debug)]
 pub struct ReloadRequest {
-    /// What is wanted.
-    pub wish: ConfigAction,
-    /// Where the answer goes.
+    /// The requested action.
+    pub action: ConfigAction,
+    /// Receives a description of what changed, or the reason why nothing did.
     pub answer: oneshot::Sender<Result<String, String>>,
 }
 
-/// What is to become of the configuration, and of what follows it.
+/// An operation on the configuration or on a listener.
 #[derive(Debug)]
 pub enum ConfigAction {
-    /// The cluster's values are put in force.
+    /// Apply the cluster's values.
     Apply(SharedConfig),
-    /// The node's own values are changed.
+    /// Change the node's own values.
     Change(ConfigChange),
-    /// A change of the cluster's values is validated, and the values that would follow are sent back.
+    /// Validate a change to the cluster's values, and send back the resulting values.
     Plan(SharedConfig, oneshot::Sender<Values>),
-    /// It is read again.
+    /// Reload the configuration.
     Read,
-    /// It stays as it is, and the listener of this name is closed and opened again.
+    /// Close and reopen the named listener, without changing the configuration.
     Restart(Box<str>),
 }
 
-/// New values of keys, all of them or none.
+/// An atomic change of configuration values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConfigChange {
-    /// Values as HOCON, by key; `None`: what the file says is to hold again.
+    /// The new values as HOCON, by key. `None` reverts a key to the value in the file.
     pub values: BTreeMap<String, Option<String>>,
-    /// Who wants that.
+    /// The author of the change.
     pub by: String,
-    /// When, as text.
+    /// The time of the change, as text.
     pub at: String,
-    /// Nothing is to be changed: only whether it could be, and what would follow, is wanted.
-    pub is_trial: bool,
-    /// It is for this node alone, also in a cluster.
+    /// Only validate the change and report its effect.
+    pub is_dry_run: bool,
+    /// Change only this node, even in a cluster.
     pub is_node_only: bool,
     /// The version whose values are to be restored, instead of `values`.
     pub restores: Option<u64>,
@@ -55,7 +55,7 @@ impl ConfigChange {
         self.restores.is_none() && keys.len() > 0 && keys.all(|key| is_account_key(key))
     }
 
-    /// Its entry in a history; `node` was asked.
+    /// The history entry for this change, which `node` received.
     pub(crate) fn revision(&self, node: &str) -> Revision {
         Revision {
             id: u64::from_le_bytes(crate::rng::random_bytes().unwrap_or_default()),
@@ -78,18 +78,18 @@ pub struct SharedConfig {
     pub origin: Option<u64>,
     /// The values.
     pub values: Values,
-    /// The request that changes them, if this node was asked.
+    /// The request that changes them, if this node received it.
     pub change: Option<ConfigChange>,
 }
 
-/// Asks for it, and waits.
+/// Sends a request and waits for its result.
 pub(crate) async fn request(
     to: &mpsc::Sender<ReloadRequest>,
-    wish: ConfigAction,
+    action: ConfigAction,
 ) -> Result<String, String> {
-    let (answer, answered) = oneshot::channel();
-    let is_ending = || "the broker is shutting down".to_owned();
-    let request = ReloadRequest { wish, answer };
-    to.send(request).await.map_err(|_| is_ending())?;
-    answered.await.unwrap_or_else(|_| Err(is_ending()))
+    let (answer, result) = oneshot::channel();
+    let shutting_down = || "the broker is shutting down".to_owned();
+    let request = ReloadRequest { action, answer };
+    to.send(request).await.map_err(|_| shutting_down())?;
+    result.await.unwrap_or_else(|_| Err(shutting_down()))
 }

@@ -24,7 +24,7 @@ use crate::process;
 use crate::shards::{DispatcherHandle, LiveAccess, Node, Snapshot};
 use crate::sync::{locked, read_locked};
 
-/// Gives the metrics of a component.
+/// Returns the metrics of a component.
 pub type MetricsSource = Box<dyn Fn() -> Vec<Family> + Send + Sync>;
 
 /// The state that the control plane's tasks share.
@@ -51,8 +51,8 @@ impl Deref for Shared {
 pub(crate) struct Components {
     pub(crate) node: RwLock<Node>,
     pub(crate) ready: AtomicBool,
-    /// The most that was seen of everything.
-    pub(crate) most: Mutex<Gauges>,
+    /// The highest value seen of each gauge.
+    pub(crate) peaks: Mutex<Gauges>,
     pub(crate) dispatcher: DispatcherHandle,
     pub(crate) turns: Vec<Arc<Turns>>,
     pub(crate) auth_counters: Arc<AuthCounters>,
@@ -67,10 +67,10 @@ pub(crate) struct Components {
     pub(crate) denials: Denials,
     pub(crate) log_levels: LogLevels,
     pub(crate) reload: mpsc::Sender<ReloadRequest>,
-    /// Every value that holds.
+    /// The effective configuration values.
     pub(crate) config: RwLock<Arc<[Effective]>>,
     pub(crate) configuration: Configuration,
-    /// Empty if the broker is alone.
+    /// Unset on a standalone broker.
     pub(crate) cluster: OnceLock<Cluster>,
 }
 
@@ -80,7 +80,7 @@ impl Shared {
         Arc::clone(&read_locked(&self.config))
     }
 
-    /// Asks everybody and puts the answers together.
+    /// Collects a snapshot from the shards, the store, the backends and the kernel.
     pub(crate) async fn snapshot(&self) -> Snapshot {
         let reports = self.dispatcher.reports().await;
         let mut shards = reports.shards.clone();
@@ -88,30 +88,30 @@ impl Shared {
         let mut snapshot = Snapshot {
             node: self.node(),
             now: SystemTime::now(),
-            store: self.store_figures().await,
+            store: self.store_metrics().await,
             shards,
             late: reports.late.clone(),
             loops: self.turns.iter().map(|it| (&**it).into()).collect(),
             auth_stats: self.auth_counters.stats(),
-            backends: self.access.backend_figures(),
+            backends: self.access.backend_metrics(),
             process: process::metrics(),
-            most: Gauges::default(),
+            peaks: Gauges::default(),
             ready: self.takes_clients(),
         };
-        let mut most = locked(&self.most);
-        most.raise(&snapshot.gauges());
-        snapshot.most = *most;
+        let mut peaks = locked(&self.peaks);
+        peaks.raise(&snapshot.gauges());
+        snapshot.peaks = *peaks;
         snapshot
     }
 
-    /// All figures, as operators' systems are told them.
+    /// All exported metrics.
     pub(crate) async fn metrics(&self) -> Vec<Family> {
         let snapshot = self.snapshot().await;
         let mut all = metrics::of_snapshot(&snapshot);
         all.push(metrics::of_alarms(&self.alarms.active()));
         all.extend(metrics::of_providers(&*self.access.providers().await));
         if let Some(cluster) = self.cluster.get() {
-            all.extend(metrics::of_cluster(&cluster.view(), &snapshot.delays()));
+            all.extend(metrics::of_cluster(&cluster.view(), &snapshot.latencies()));
         }
         all.extend(
             locked(&self.metrics_sources)
@@ -127,7 +127,7 @@ impl Shared {
     }
 
     /// Whether every shard answers within a second. Concurrent callers share one request.
-    pub(crate) async fn shards_answer(&self) -> bool {
+    pub(crate) async fn are_shards_responsive(&self) -> bool {
         let reports = self.dispatcher.reports().await;
         reports.shards.len() == self.shards && reports.shards.iter().all(Option::is_some)
     }
@@ -136,8 +136,7 @@ impl Shared {
         self.ready.load(Ordering::Relaxed)
     }
 
-    /// Whether clients are to come here. Not while this node gives them away: whoever distributes them is to send them
-    /// elsewhere. Nor after the store has failed.
+    /// Whether load balancers should send clients here. False during an evacuation and after a store failure.
     pub(crate) fn takes_clients(&self) -> bool {
         self.is_ready()
             && !self.cluster.get().is_some_and(Cluster::is_evacuating)
@@ -152,26 +151,27 @@ impl Shared {
         read_locked(&self.node).clone()
     }
 
-    /// What the store says; it reads the disk, which may take longer than others can wait.
-    async fn store_figures(&self) -> Option<StoreFigures> {
+    /// The store's metrics. They need disk I/O, so they are read on a blocking thread.
+    async fn store_metrics(&self) -> Option<StoreFigures> {
         let store = self.store.clone()?;
-        let figures = tokio::task::spawn_blocking(move || store.figures());
-        figures.await.ok().flatten()
+        let stats = tokio::task::spawn_blocking(move || store.figures());
+        stats.await.ok().flatten()
     }
 
-    /// Copies the store and all other state under a name; takes its time.
+    /// Creates a named checkpoint of the store and all other state. Blocks on disk I/O.
     pub(crate) fn checkpoint(&self, name: &str) -> Result<Checkpoint, CheckpointError> {
         let store = self.store.as_ref().ok_or(CheckpointError::NoStore)?;
-        self.checkpoints.make(name, |to| self.copy_data(store, to))
+        self.checkpoints
+            .create(name, |to| self.copy_data(store, to))
     }
 
-    /// Writes the same into one file; takes its time. Half of the room that it would not miss is left at the least.
-    pub(crate) fn make_archive(&self, name: &str) -> Result<Archive, ArchiveError> {
+    /// Creates an archive of all state, using at most half of the free space above the reserve. Blocks on disk I/O.
+    pub(crate) fn create_archive(&self, name: &str) -> Result<Archive, ArchiveError> {
         let store = self.store.as_ref().ok_or(ArchiveError::NoStore)?;
-        let space = store.figures().and_then(|figures| figures.space);
-        let room = space.map_or(0, |it| it.free_bytes.saturating_sub(it.reserve_bytes) / 2);
+        let space = store.figures().and_then(|stats| stats.space);
+        let bytes_max = space.map_or(0, |it| it.free_bytes.saturating_sub(it.reserve_bytes) / 2);
         self.archives
-            .make(name, room, |to| self.copy_data(store, to).map(drop))
+            .create(name, bytes_max, |to| self.copy_data(store, to).map(drop))
     }
 
     /// Copies the store into the new folder `to`, and the rest of the data directory beside that.

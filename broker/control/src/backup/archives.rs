@@ -1,4 +1,4 @@
-//! Archives of the running store: made for operators, kept in the data folder, and read in at a start.
+//! Archives: single-file backups of the running store, kept in the data directory and restored at startup.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Read as _, Seek as _, SeekFrom, Write};
@@ -13,89 +13,89 @@ use store_model::UnixMillis;
 use store_rocks::{Database, Existing, ImportError, OpenError, Options};
 use tracing::{error, info};
 
-use super::checkpoints::{NAME_BYTES_MAX, is_name, remove, sync};
+use super::checkpoints::{NAME_BYTES_MAX, is_valid_name, remove, sync};
 
-/// Archives that there may be. Full: the next is refused until one is deleted.
+/// Maximum number of archives. Full: new ones are refused until one is deleted.
 pub(crate) const ARCHIVES_MAX: usize = 10;
 
-/// The folder of archives in the data folder.
+/// The subdirectory of the data directory that holds the archives.
 const FOLDER: &str = "archives";
 
-/// The folder in that of archives where the next one is made. None can have this name.
+/// The working directory for an archive in progress. It is not a valid archive name.
 const UNFINISHED: &str = ".unfinished";
 
-/// The archive in the data folder that the next start reads in.
-const CHOSEN: &str = "import.skein";
+/// The file in the data directory that the next start restores.
+const SCHEDULED: &str = "import.skein";
 
-/// The same if its run-time settings are to replace the present ones.
-const CHOSEN_TO_REPLACE: &str = "import-replace.skein";
+/// Like [`SCHEDULED`], for an archive whose run-time settings replace the current ones.
+const SCHEDULED_REPLACE: &str = "import-replace.skein";
 
 /// The history of a node's own run-time settings, in the data folder.
 pub(crate) const HISTORY_FILE: &str = "config-history.json";
 
-/// An archive.
+/// The metadata of an archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Archive {
-    /// Its name in the folder.
+    /// The file name.
     pub name: String,
-    /// Bytes that it has.
+    /// The file size.
     pub bytes: u64,
     /// When it was written.
     pub at: UnixMillis,
 }
 
-/// Why nothing came of it; nothing has changed.
+/// Why an archive operation failed. Nothing has changed.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    /// One at a time.
+    /// Another archive is being created.
     #[error("another archive is being created")]
     Busy,
-    /// It is no archive, or not whole.
+    /// The file is not an archive, or is incomplete.
     #[error("the archive can't be restored: {0}")]
     Damaged(String),
-    /// The store or the disk says no.
+    /// The store or the file system reported an error.
     #[error("{0}")]
     Failed(String),
-    /// There are as many as there may be.
+    /// The limit on archives is reached.
     #[error("there are {ARCHIVES_MAX} archives; delete one")]
     Full,
     /// There is no such archive.
     #[error("there is no such archive")]
     Missing,
-    /// The caller would choose more than a name.
+    /// The name is not a plain file name.
     #[error(
         "a name must have at most {NAME_BYTES_MAX} letters, digits, dots, dashes and underscores, and begin with a letter or digit"
     )]
     Name,
-    /// There is nothing to write, or nowhere to.
+    /// The broker has no store or no data directory.
     #[error("this broker has no store")]
     NoStore,
 }
 
-/// The folder of archives. Whoever may use the API can have some made, so a caller chooses no more than a name.
+/// The directory of archives. API callers choose only a file name, never a path.
 #[derive(Debug)]
 pub(crate) struct Archives {
-    /// `None`: nothing is kept.
+    /// `None` if the broker persists nothing.
     data_dir: Option<PathBuf>,
-    /// Held while one is made.
-    making: Mutex<()>,
+    /// Held while an archive is created.
+    create_lock: Mutex<()>,
 }
 
-/// A file that takes so many bytes and no more.
+/// A writer that fails once a byte limit would be exceeded.
 struct Bounded<W> {
     to: W,
-    left: u64,
+    remaining: u64,
 }
 
 impl<W: Write> Write for Bounded<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let size = bytes.len() as u64;
-        if size > self.left {
+        if size > self.remaining {
             let message = "the archive would take more than half of the free disk space";
             return Err(io::Error::new(io::ErrorKind::StorageFull, message));
         }
         self.to.write_all(bytes)?;
-        self.left -= size;
+        self.remaining -= size;
         Ok(bytes.len())
     }
 
@@ -116,7 +116,7 @@ impl Archives {
     pub(crate) fn new(data_dir: Option<&Path>) -> Self {
         Self {
             data_dir: data_dir.map(Path::to_owned),
-            making: Mutex::new(()),
+            create_lock: Mutex::new(()),
         }
     }
 
@@ -130,23 +130,25 @@ impl Archives {
 
     fn path(&self, name: &str) -> Result<PathBuf, ArchiveError> {
         let folder = self.folder()?;
-        is_name(name)
+        is_valid_name(name)
             .then(|| folder.join(name))
             .ok_or(ArchiveError::Name)
     }
 
-    /// Makes the archive `name`, which takes its time; `copy` puts a store into the folder that it is given, and makes that. It
-    /// takes `room` bytes at the most, and has its name only once it is whole and on the disk.
-    pub(crate) fn make(
+    /// Creates the archive `name`, of at most `bytes_max` bytes. Blocks on disk I/O.
+    ///
+    /// `copy` must create the given directory with a copy of the store. The archive gets its name only when it is complete
+    /// and durable.
+    pub(crate) fn create(
         &self,
         name: &str,
-        room: u64,
+        bytes_max: u64,
         copy: impl FnOnce(&Path) -> Result<(), String>,
     ) -> Result<Archive, ArchiveError> {
         let path = self.path(name)?;
-        let _making = match self.making.try_lock() {
-            Ok(making) => making,
-            // Whoever panicked left an unfinished one behind, which is removed below.
+        let _guard = match self.create_lock.try_lock() {
+            Ok(guard) => guard,
+            // A panic leaves only the working directory behind, which is removed below.
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
             Err(TryLockError::WouldBlock) => return Err(ArchiveError::Busy),
         };
@@ -157,14 +159,14 @@ impl Archives {
             return Err(ArchiveError::Full);
         }
         let work = folder.join(UNFINISHED);
-        let begun = remove(&work).and_then(|()| fs::create_dir(&work));
-        begun.map_err(|error| failed(&error))?;
-        let written = copy(&work.join("store")).and_then(|()| write(&work, room));
+        let prepared = remove(&work).and_then(|()| fs::create_dir(&work));
+        prepared.map_err(|error| failed(&error))?;
+        let written = copy(&work.join("store")).and_then(|()| write(&work, bytes_max));
         let written = written.map_err(ArchiveError::Failed).and_then(|file| {
-            let named = fs::rename(file, &path).and_then(|()| sync(&folder));
-            named.map_err(|error| failed(&error))
+            let renamed = fs::rename(file, &path).and_then(|()| sync(&folder));
+            renamed.map_err(|error| failed(&error))
         });
-        // Whoever reads the first error learns more than from a second one.
+        // A cleanup error must not hide the original one.
         _ = remove(&work);
         written?;
         archive(&path).map_err(|error| failed(&error))
@@ -177,17 +179,17 @@ impl Archives {
             files => files.map_err(|error| failed(&error))?,
         };
         let files = files.flatten().map(|file| file.path());
-        // One that goes meanwhile is none.
+        // Skip files that are deleted during the listing.
         let mut all: Vec<_> = files
             .filter(|path| path.is_file())
             .filter_map(|path| archive(&path).ok())
-            .filter(|archive| is_name(&archive.name))
+            .filter(|archive| is_valid_name(&archive.name))
             .collect();
         all.sort_by(|one, other| (other.at, &other.name).cmp(&(one.at, &one.name)));
         Ok(all)
     }
 
-    /// Bytes of an archive from `position` on, `bytes` at the most; none at its end.
+    /// Reads up to `bytes` bytes from `position`. The result is empty at the end of the file.
     pub(crate) fn read(
         &self,
         name: &str,
@@ -208,34 +210,39 @@ impl Archives {
         fs::remove_file(self.path(name)?).map_err(|error| failed(&error))
     }
 
-    /// Has the next start read an archive in, if it is whole; that may be deleted meanwhile.
-    pub(crate) fn choose(&self, name: &str, replace: bool) -> Result<(), ArchiveError> {
+    /// Verifies an archive and schedules its restore for the next start. A hard link keeps it even if it is deleted before
+    /// then.
+    pub(crate) fn schedule_restore(&self, name: &str, replace: bool) -> Result<(), ArchiveError> {
         let (path, data_dir) = (self.path(name)?, self.data_dir()?);
         let file = File::open(&path).map_err(|error| failed(&error))?;
         let checked = store_rocks::verify(&mut BufReader::with_capacity(1 << 20, file));
         checked.map_err(|error| ArchiveError::Damaged(whole_reason(&error)))?;
-        self.forget_choice()?;
-        let link = data_dir.join(if replace { CHOSEN_TO_REPLACE } else { CHOSEN });
-        let chosen = fs::hard_link(path, link).and_then(|()| sync(data_dir));
-        chosen.map_err(|error| failed(&error))
+        self.cancel_restore()?;
+        let link = data_dir.join(if replace {
+            SCHEDULED_REPLACE
+        } else {
+            SCHEDULED
+        });
+        let linked = fs::hard_link(path, link).and_then(|()| sync(data_dir));
+        linked.map_err(|error| failed(&error))
     }
 
-    /// Has the next start read nothing in; false if it would not have.
-    pub(crate) fn forget_choice(&self) -> Result<bool, ArchiveError> {
-        let mut was_chosen = false;
-        for name in [CHOSEN, CHOSEN_TO_REPLACE] {
+    /// Cancels the scheduled restore, and returns whether there was one.
+    pub(crate) fn cancel_restore(&self) -> Result<bool, ArchiveError> {
+        let mut was_scheduled = false;
+        for name in [SCHEDULED, SCHEDULED_REPLACE] {
             match fs::remove_file(self.data_dir()?.join(name)) {
-                Ok(()) => was_chosen = true,
+                Ok(()) => was_scheduled = true,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(failed(&error)),
             }
         }
-        Ok(was_chosen)
+        Ok(was_scheduled)
     }
 }
 
-/// Writes an archive of the copy of a data directory in `work`, and says where.
-fn write(work: &Path, room: u64) -> Result<PathBuf, String> {
+/// Archives the copy of a data directory in `work`, and returns the archive's path.
+fn write(work: &Path, bytes_max: u64) -> Result<PathBuf, String> {
     let database = Database::open_to_read(&work.join("store"), Options::default());
     let database = database.map_err(|error| whole_reason(&error))?;
     let path = work.join(".archive");
@@ -246,7 +253,7 @@ fn write(work: &Path, room: u64) -> Result<PathBuf, String> {
         1 << 20,
         Bounded {
             to: &file,
-            left: room,
+            remaining: bytes_max,
         },
     );
     let exported = database.export_with_state(work, &mut to);
@@ -263,25 +270,32 @@ fn write(work: &Path, room: u64) -> Result<PathBuf, String> {
 }
 
 fn archive(path: &Path) -> io::Result<Archive> {
-    let found = fs::metadata(path)?;
-    let since = found.modified()?.duration_since(UNIX_EPOCH);
+    let metadata = fs::metadata(path)?;
+    let since = metadata.modified()?.duration_since(UNIX_EPOCH);
     let millis = since.unwrap_or_default().as_millis();
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     Ok(Archive {
         name: name.into_owned(),
-        bytes: found.len(),
+        bytes: metadata.len(),
         at: UnixMillis(u64::try_from(millis).unwrap_or(u64::MAX)),
     })
 }
 
-/// Reads in the archive that an operator has chosen while the broker ran, if there is one: all of it or nothing, and once. To be
-/// called before the store in `data_dir` is opened; takes its time. True if files there may have changed.
+/// Restores the scheduled archive, if any, atomically and once. Returns whether files in `data_dir` may have changed.
 ///
-/// If the broker has run-time settings that are not to be replaced, `merge` gets the content of the archive's `changes.json`.
+/// Call this before the store is opened; it can be slow. If the broker has run-time settings that are not to be replaced,
+/// `merge` gets the content of the archive's `changes.json`.
 #[must_use]
-pub fn read_chosen_archive(data_dir: &Path, merge: impl FnOnce(&[u8]) -> io::Result<()>) -> bool {
-    let replace = data_dir.join(CHOSEN_TO_REPLACE).exists();
-    let path = data_dir.join(if replace { CHOSEN_TO_REPLACE } else { CHOSEN });
+pub fn restore_scheduled_archive(
+    data_dir: &Path,
+    merge: impl FnOnce(&[u8]) -> io::Result<()>,
+) -> bool {
+    let replace = data_dir.join(SCHEDULED_REPLACE).exists();
+    let path = data_dir.join(if replace {
+        SCHEDULED_REPLACE
+    } else {
+        SCHEDULED
+    });
     let file = match File::open(&path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return false,
@@ -314,7 +328,7 @@ pub fn read_chosen_archive(data_dir: &Path, merge: impl FnOnce(&[u8]) -> io::Res
                 records, replaced, state = ?state.restored, "Archive restored"
             );
         }
-        // Another process is the broker; the next start after it reads the archive in.
+        // Another process has the store open. The restore stays scheduled for the next start.
         Err(ImportError::Open(OpenError::InUse { .. })) => return false,
         // The archive stays, so that the next start completes it.
         Err(ImportError::State(error)) => {
@@ -348,7 +362,7 @@ mod tests {
         reserve_bytes: 0,
     };
 
-    /// A store in which nothing is.
+    /// Creates an empty store.
     fn copy(to: &Path) -> Result<(), String> {
         let opened = Database::open(to, OPTIONS, Seed(1));
         opened.map(drop).map_err(|error| error.to_string())
@@ -360,60 +374,61 @@ mod tests {
     }
 
     #[test]
-    fn an_archive_is_made_read_deleted_and_taken_in_at_a_start() {
-        let folder = tempfile::tempdir().expect("there is a place");
+    fn an_archive_is_created_read_deleted_and_restored() {
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let archives = Archives::new(Some(folder.path()));
         assert!(names(&archives).is_empty());
         let made = archives
-            .make("a.skein", u64::MAX, copy)
-            .expect("there is room");
-        let listed = archives.list().expect("it is there");
+            .create("a.skein", u64::MAX, copy)
+            .expect("within the limit");
+        let listed = archives.list().expect("it exists");
         assert_eq!(listed, core::slice::from_ref(&made));
         let path = folder.path().join(FOLDER).join("a.skein");
-        let rights = fs::metadata(&path)
-            .expect("it is there")
-            .permissions()
-            .mode();
-        assert_eq!(rights & 0o777, 0o600);
+        let permissions = fs::metadata(&path).expect("it exists").permissions().mode();
+        assert_eq!(permissions & 0o777, 0o600);
         let read = |position, bytes| archives.read("a.skein", position, bytes);
-        assert_eq!(read(0, 8).expect("it is there"), b"SKEINARC");
-        assert_eq!(read(made.bytes, 8).expect("it is there"), b"");
-        archives.choose("a.skein", true).expect("it is whole");
-        archives.delete("a.skein").expect("it is there");
+        assert_eq!(read(0, 8).expect("it exists"), b"SKEINARC");
+        assert_eq!(read(made.bytes, 8).expect("it exists"), b"");
+        archives
+            .schedule_restore("a.skein", true)
+            .expect("the archive is complete");
+        archives.delete("a.skein").expect("it exists");
         assert!(names(&archives).is_empty());
         assert!(matches!(read(0, 8), Err(ArchiveError::Missing)));
-        assert!(read_chosen_archive(folder.path(), |_| Ok(())));
+        assert!(restore_scheduled_archive(folder.path(), |_| Ok(())));
         let store = Database::open_to_read(&folder.path().join("store"), OPTIONS);
         assert!(store.is_ok(), "{store:?}");
         assert!(
-            !archives.forget_choice().expect("there is a folder"),
-            "it is read once"
+            !archives.cancel_restore().expect("there is a folder"),
+            "the restore runs once"
         );
     }
 
     #[test]
-    fn what_can_not_be_leaves_nothing_behind() {
-        let folder = tempfile::tempdir().expect("there is a place");
+    fn a_failed_operation_leaves_nothing_behind() {
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let archives = Archives::new(Some(folder.path()));
-        let refused = archives.make("../a", u64::MAX, |_| unreachable!("that is no name"));
+        let refused = archives.create("../a", u64::MAX, |_| unreachable!("the name is invalid"));
         assert!(matches!(refused, Err(ArchiveError::Name)));
-        let refused = archives.make("a", 10, copy).expect_err("it has more bytes");
+        let refused = archives
+            .create("a", 10, copy)
+            .expect_err("the size limit is exceeded");
         assert!(
             refused.to_string().contains("half of the free disk space"),
             "{refused}"
         );
-        let place = folder.path().join(FOLDER);
-        assert_eq!(fs::read_dir(&place).expect("it is there").count(), 0);
-        fs::write(place.join("b"), "SKEINARC and no more").expect("written");
+        let directory = folder.path().join(FOLDER);
+        assert_eq!(fs::read_dir(&directory).expect("it exists").count(), 0);
+        fs::write(directory.join("b"), "SKEINARC and no more").expect("written");
         assert!(matches!(
-            archives.choose("b", false),
+            archives.schedule_restore("b", false),
             Err(ArchiveError::Damaged(_))
         ));
-        assert!(!archives.forget_choice().expect("there is a folder"));
+        assert!(!archives.cancel_restore().expect("there is a folder"));
         for number in 1..ARCHIVES_MAX {
-            fs::write(place.join(number.to_string()), "").expect("written");
+            fs::write(directory.join(number.to_string()), "").expect("written");
         }
-        let refused = archives.make("c", u64::MAX, |_| unreachable!("there are enough"));
+        let refused = archives.create("c", u64::MAX, |_| unreachable!("the limit is reached"));
         assert!(matches!(refused, Err(ArchiveError::Full)));
         assert!(matches!(
             Archives::new(None).list(),

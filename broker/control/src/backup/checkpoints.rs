@@ -1,4 +1,4 @@
-//! Copies of the running store that an operator asks for by name.
+//! Checkpoints: named copies of the running store.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -6,87 +6,87 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, TryLockError};
 
-/// Longest name of a copy, bytes.
+/// Maximum length of the name of a checkpoint or archive.
 pub(crate) const NAME_BYTES_MAX: usize = 64;
 
-/// Where a copy is while it is being made. No copy can have this name.
+/// The working directory for a checkpoint in progress. It is not a valid checkpoint name.
 const UNFINISHED: &str = ".unfinished";
 
-/// The folder of all copies. Whoever reaches the control endpoint can have one made, so a caller
-/// chooses no more than its name, and there are never more than `max`.
+/// The directory of checkpoints. API callers can create them, so they choose only a name, and the number is limited.
 #[derive(Debug)]
 pub struct Checkpoints {
     folder: PathBuf,
     max: usize,
-    /// Held while a copy is made.
-    making: Mutex<()>,
+    /// Held while a checkpoint is created.
+    create_lock: Mutex<()>,
 }
 
-/// A copy: a data folder as good as the broker's own.
+/// A checkpoint, which can be used as a data directory.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// Where it is, from the root.
+    /// The absolute path.
     pub path: PathBuf,
-    /// Bytes of its files. Those that it shares with the store take no room of their own.
+    /// The total size of its files. Those that it shares with the store use no extra space.
     pub bytes: u64,
-    /// Records in it, estimated.
+    /// The estimated number of records.
     pub records: u64,
 }
 
-/// Why there is no copy. Nothing of it is left, and the store goes on.
+/// Why a checkpoint was not created. No partial copy remains, and the store is unaffected.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
-    /// One at a time.
+    /// Another checkpoint is being created.
     #[error("another checkpoint is being created")]
     Busy,
     /// The name is taken.
     #[error("the checkpoint {0} already exists")]
     Exists(PathBuf),
-    /// The store or the disk says no.
+    /// The store or the file system reported an error.
     #[error("{0}")]
     Failed(String),
-    /// The caller would choose more than a name.
+    /// The name is not a plain file name.
     #[error(
         "a name must have at most {NAME_BYTES_MAX} letters, digits, dots, dashes and underscores, and begin with a letter or digit"
     )]
     Name,
-    /// There is nothing to copy.
+    /// The broker has no store.
     #[error("this broker has no store")]
     NoStore,
-    /// The operator allows no more.
+    /// The configured limit is reached.
     #[error("`store.checkpoints_max` allows {max} checkpoints in {}; delete one", folder.display())]
     TooMany {
-        /// How many there may be.
+        /// The maximum number of checkpoints.
         max: usize,
-        /// Where they are.
+        /// The directory of checkpoints.
         folder: PathBuf,
     },
 }
 
 impl Checkpoints {
-    /// Copies go into `folder`, which is made when it is needed; there are `max` of them at most.
+    /// Allows up to `max` checkpoints in `folder`, which is created on first use.
     #[must_use]
     pub const fn new(folder: PathBuf, max: usize) -> Self {
         Self {
             folder,
             max,
-            making: Mutex::new(()),
+            create_lock: Mutex::new(()),
         }
     }
 
-    /// Makes the copy `name`; `copy` puts a store into the folder that it is given, which it makes, and
-    /// says how many records it has. The copy has its name only once it is whole and on the disk.
-    pub(crate) fn make(
+    /// Creates the checkpoint `name`, which gets that name only when it is complete and durable.
+    ///
+    /// `copy` must create the given directory with a copy of the store, and return the number of records.
+    pub(crate) fn create(
         &self,
         name: &str,
         copy: impl FnOnce(&Path) -> Result<u64, String>,
     ) -> Result<Checkpoint, CheckpointError> {
-        if !is_name(name) {
+        if !is_valid_name(name) {
             return Err(CheckpointError::Name);
         }
-        let _making = match self.making.try_lock() {
-            Ok(making) => making,
-            // Whoever panicked left an unfinished copy behind, which is removed below.
+        let _guard = match self.create_lock.try_lock() {
+            Ok(guard) => guard,
+            // A panic leaves only the working directory behind, which is removed below.
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
             Err(TryLockError::WouldBlock) => return Err(CheckpointError::Busy),
         };
@@ -104,10 +104,10 @@ impl Checkpoints {
             let max = self.max;
             return Err(CheckpointError::TooMany { max, folder });
         }
-        // Password hashes and secrets will be in it.
+        // Owner-only, because it will contain password hashes and secrets.
         let created = DirBuilder::new().mode(0o700).create(&unfinished);
         let made = created.map_err(failed).and_then(|()| {
-            // The broker's own data folder has its store under this name.
+            // The same layout as a data directory.
             let records = copy(&unfinished.join("store")).map_err(CheckpointError::Failed)?;
             let bytes = bytes(&unfinished).map_err(failed)?;
             fs::rename(&unfinished, &path).map_err(failed)?;
@@ -116,7 +116,7 @@ impl Checkpoints {
             Ok((bytes, records))
         });
         if made.is_err() {
-            // Whoever reads the first error learns more than from a second one.
+            // A cleanup error must not hide the original one.
             _ = remove(&unfinished);
         }
         made.map(|(bytes, records)| Checkpoint {
@@ -127,15 +127,15 @@ impl Checkpoints {
     }
 }
 
-/// Whether this names something in a folder and nothing elsewhere.
-pub(crate) fn is_name(name: &str) -> bool {
+/// Whether `name` is a plain file name that cannot escape its directory.
+pub(crate) fn is_valid_name(name: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     name.len() <= NAME_BYTES_MAX
         && name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.bytes().all(is_plain)
 }
 
-/// Removes a folder, if there is one.
+/// Removes a directory recursively, if it exists.
 pub(crate) fn remove(folder: &Path) -> io::Result<()> {
     match fs::remove_dir_all(folder) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -143,21 +143,21 @@ pub(crate) fn remove(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Has the names in a folder outlast a loss of power.
+/// Makes the entries of a directory durable.
 pub(crate) fn sync(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-/// Bytes of all files below a folder.
+/// The total size of the files below a directory.
 fn bytes(folder: &Path) -> io::Result<u64> {
     let mut sum = 0;
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        let found = entry.metadata()?;
-        sum += if found.is_dir() {
+        let metadata = entry.metadata()?;
+        sum += if metadata.is_dir() {
             bytes(&entry.path())?
         } else {
-            found.len()
+            metadata.len()
         };
     }
     Ok(sum)
@@ -167,7 +167,7 @@ fn bytes(folder: &Path) -> io::Result<u64> {
 mod tests {
     use super::*;
 
-    /// Stands for the store: a folder with a record of three bytes.
+    /// Creates a fake store: a directory with one record of three bytes.
     fn copy(to: &Path) -> Result<u64, String> {
         let made = fs::create_dir(to).and_then(|()| fs::write(to.join("records"), "abc"));
         made.map(|()| 1).map_err(|error| error.to_string())
@@ -183,11 +183,11 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_a_data_folder_with_its_name_below_that_of_all_copies() {
+    fn a_checkpoint_is_a_named_data_directory() {
         let folder = tempfile::tempdir().unwrap();
-        let place = folder.path().join("data/checkpoints");
-        let made = Checkpoints::new(place.clone(), 2).make("2026-12-17_a.b", copy);
-        let path = place.canonicalize().unwrap().join("2026-12-17_a.b");
+        let directory = folder.path().join("data/checkpoints");
+        let made = Checkpoints::new(directory.clone(), 2).create("2026-12-17_a.b", copy);
+        let path = directory.canonicalize().unwrap().join("2026-12-17_a.b");
         assert_eq!(fs::read(path.join("store/records")).unwrap(), b"abc");
         let (bytes, records) = (3, 1);
         assert_eq!(
@@ -198,14 +198,14 @@ mod tests {
                 records
             }
         );
-        assert_eq!(names(&place), ["2026-12-17_a.b"]);
+        assert_eq!(names(&directory), ["2026-12-17_a.b"]);
     }
 
     #[test]
-    fn a_caller_chooses_a_name_and_no_place() {
+    fn paths_and_invalid_names_are_refused() {
         let folder = tempfile::tempdir().unwrap();
-        let place = folder.path().join("checkpoints");
-        let checkpoints = Checkpoints::new(place.clone(), 2);
+        let directory = folder.path().join("checkpoints");
+        let checkpoints = Checkpoints::new(directory.clone(), 2);
         let long = "a".repeat(NAME_BYTES_MAX + 1);
         for name in [
             "",
@@ -221,50 +221,53 @@ mod tests {
             "ä",
             &long,
         ] {
-            let refused = checkpoints.make(name, |_| unreachable!("{name}"));
+            let refused = checkpoints.create(name, |_| unreachable!("{name}"));
             assert!(matches!(refused, Err(CheckpointError::Name)), "{name}");
         }
-        assert!(!place.exists(), "a name that is refused leaves no trace");
-        checkpoints.make(&long[1..], copy).unwrap();
+        assert!(
+            !directory.exists(),
+            "a name that is refused leaves no trace"
+        );
+        checkpoints.create(&long[1..], copy).unwrap();
     }
 
     #[test]
-    fn no_copy_takes_the_place_of_another_and_their_number_has_a_bound() {
+    fn checkpoints_are_not_overwritten_and_their_number_is_limited() {
         let folder = tempfile::tempdir().unwrap();
         let checkpoints = Checkpoints::new(folder.path().into(), 2);
-        checkpoints.make("a", copy).unwrap();
-        let again = checkpoints.make("a", |_| unreachable!("the name is taken"));
+        checkpoints.create("a", copy).unwrap();
+        let again = checkpoints.create("a", |_| unreachable!("the name is taken"));
         assert!(matches!(again, Err(CheckpointError::Exists(_))));
-        checkpoints.make("b", copy).unwrap();
-        let refused = checkpoints.make("c", |_| unreachable!("there are two"));
+        checkpoints.create("b", copy).unwrap();
+        let refused = checkpoints.create("c", |_| unreachable!("there are two"));
         assert!(matches!(
             refused,
             Err(CheckpointError::TooMany { max: 2, .. })
         ));
         fs::remove_dir_all(folder.path().join("a")).unwrap();
-        checkpoints.make("c", copy).unwrap();
+        checkpoints.create("c", copy).unwrap();
         assert_eq!(names(folder.path()), ["b", "c"]);
     }
 
     #[test]
-    fn nothing_is_left_of_a_copy_that_failed_or_was_cut_short() {
+    fn failed_and_interrupted_checkpoints_are_cleaned_up() {
         let folder = tempfile::tempdir().unwrap();
         let checkpoints = Checkpoints::new(folder.path().into(), 1);
-        let failed = checkpoints.make("a", |to| copy(to).and(Err("no room".to_owned())));
+        let failed = checkpoints.create("a", |to| copy(to).and(Err("no room".to_owned())));
         assert_eq!(failed.unwrap_err().to_string(), "no room");
         assert!(names(folder.path()).is_empty());
-        // What a process leaves that was killed.
+        // The remains of a killed process.
         copy(&folder.path().join(UNFINISHED)).unwrap();
-        checkpoints.make("a", copy).unwrap();
+        checkpoints.create("a", copy).unwrap();
         assert_eq!(names(folder.path()), ["a"]);
     }
 
     #[test]
-    fn one_copy_is_made_at_a_time() {
+    fn a_concurrent_checkpoint_is_refused() {
         let folder = tempfile::tempdir().unwrap();
         let checkpoints = Checkpoints::new(folder.path().into(), 2);
-        let made = checkpoints.make("a", |to| {
-            let second = checkpoints.make("b", |_| unreachable!("the first goes on"));
+        let made = checkpoints.create("a", |to| {
+            let second = checkpoints.create("b", |_| unreachable!("the first is in progress"));
             assert!(matches!(second, Err(CheckpointError::Busy)));
             copy(to)
         });

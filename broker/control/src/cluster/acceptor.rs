@@ -1,4 +1,4 @@
-//! Accepts connections of other nodes.
+//! Accepts connections from other nodes.
 
 use core::time::Duration;
 use std::io;
@@ -10,34 +10,34 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tracing::debug;
 
-use super::dial::HANDSHAKE_TIME;
+use super::dial::HANDSHAKE_TIMEOUT;
 use super::handshake::{self, Purpose};
 use super::nodes::Nodes;
 use super::replication::ReplicationPeer;
 
-/// Connections that have not shown that they are nodes yet. Full: the next ones wait in the kernel.
-const STRANGERS_MAX: usize = 256;
+/// Maximum number of concurrent handshakes. Full: new connections wait in the listen backlog.
+const HANDSHAKES_MAX: usize = 256;
 
-/// How long to rest when the process is out of descriptors.
-const REST: Duration = Duration::from_millis(100);
+/// The delay after a failed accept, such as when file descriptors run out.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Serves until the runtime ends.
 pub(super) async fn serve(listener: TcpListener, nodes: Arc<Nodes>, router: Router) {
-    let strangers = Arc::new(Semaphore::new(STRANGERS_MAX));
+    let permits = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     loop {
-        let Ok(permit) = Arc::clone(&strangers).acquire_owned().await else {
+        let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
             return;
         };
         let Ok((socket, address)) = listener.accept().await else {
-            tokio::time::sleep(REST).await;
+            tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };
         let (nodes, router) = (Arc::clone(&nodes), router.clone());
         tokio::spawn(async move {
             let accepted =
-                tokio::time::timeout(HANDSHAKE_TIME, accept(socket, &nodes, router)).await;
+                tokio::time::timeout(HANDSHAKE_TIMEOUT, accept(socket, &nodes, router)).await;
             if let Ok(Err(error)) = accepted {
-                nodes.own.tls.note(address, &error);
+                nodes.own.tls.record_failure(address, &error);
                 debug!(code = "node_refused", %address, %error, "Connection from a node refused");
             }
             drop(permit);
@@ -50,15 +50,15 @@ async fn accept(socket: TcpStream, nodes: &Arc<Nodes>, router: Router) -> io::Re
         let is_admitted = nodes.admits(other);
         is_admitted.then(|| nodes.greeting(nodes.receiver(other)))
     };
-    let answered = handshake::answer(socket, &nodes.own, nodes.is_parted(), greeting).await?;
+    let answered = handshake::respond(socket, &nodes.own, nodes.has_left(), greeting).await?;
     let Some(peer) = answered else {
         return Ok(());
     };
     if peer.is_tls() {
-        nodes.secure(peer.greeting.node);
+        nodes.upgrade_to_tls(peer.greeting.node);
     }
     if peer.purpose == Purpose::Replication {
-        nodes.meet(ReplicationPeer::Reader(Box::new(peer)));
+        nodes.replicate_with(ReplicationPeer::Reader(Box::new(peer)));
         return Ok(());
     }
     if peer.purpose == Purpose::Requests {
@@ -66,7 +66,7 @@ async fn accept(socket: TcpStream, nodes: &Arc<Nodes>, router: Router) -> io::Re
         return Ok(());
     }
     let receiver = nodes.receiver(&peer.greeting);
-    let partner = nodes.partner(&peer.greeting);
+    let partner = nodes.incarnation(&peer.greeting);
     let partner =
         partner.ok_or_else(|| io::Error::other("the node can't be added to the member table"))?;
     let connection = peer.into_connection(partner)?;

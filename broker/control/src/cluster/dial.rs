@@ -1,4 +1,4 @@
-//! Connects one shard to one other node, again and again.
+//! Keeps one shard connected to one other node.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -15,41 +15,41 @@ use wire_message::ShardId;
 use super::handshake::{self, Purpose};
 use super::nodes::Nodes;
 
-/// What a connection may take to stand.
-pub(super) const HANDSHAKE_TIME: Duration = Duration::from_secs(3);
+/// Time limit for connecting and completing the handshake.
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Pause after the first attempt that failed. Each further one is twice as long.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
+/// The delay after the first failed attempt. It doubles with each further failure.
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
 
-/// The longest pause.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The maximum delay between attempts.
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// Where a node is, for those who connect to it again and again.
+/// A node's current address, with the state of the reconnect back-off.
 #[derive(Debug)]
 pub(super) struct NodeAddress {
-    /// None: it is not to be looked for.
+    /// `None` while the node should not be dialled.
     address: watch::Receiver<Option<SocketAddr>>,
-    /// Told when a connection without TLS may be one with it from now on.
-    secure: watch::Receiver<()>,
-    pause: Duration,
+    /// Signals that a connection without TLS may now be upgraded.
+    tls_upgrade: watch::Receiver<()>,
+    backoff: Duration,
 }
 
 impl NodeAddress {
     pub(super) const fn new(
         address: watch::Receiver<Option<SocketAddr>>,
-        secure: watch::Receiver<()>,
+        tls_upgrade: watch::Receiver<()>,
     ) -> Self {
-        let pause = PAUSE_MIN;
+        let backoff = BACKOFF_MIN;
         Self {
             address,
-            secure,
-            pause,
+            tls_upgrade,
+            backoff,
         }
     }
 
-    /// Waits until the node is to be looked for, and says where. `None`: nobody will know any more.
+    /// Waits until the node has an address. Returns `None` once its entry in the member table is dropped.
     pub(super) async fn next(&mut self) -> Option<SocketAddr> {
-        self.secure.mark_unchanged();
+        self.tls_upgrade.mark_unchanged();
         loop {
             let address = *self.address.borrow_and_update();
             if address.is_some() {
@@ -59,31 +59,31 @@ impl NodeAddress {
         }
     }
 
-    /// Waits after an attempt that failed, but not if the node is somewhere else from now on.
-    pub(super) async fn rest(&mut self) {
-        _ = tokio::time::timeout(self.pause, self.address.changed()).await;
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
+    /// Sleeps after a failed attempt. An update of the address ends the sleep early.
+    pub(super) async fn back_off(&mut self) {
+        _ = tokio::time::timeout(self.backoff, self.address.changed()).await;
+        self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
     }
 
-    /// Waits until it is worth while to make a connection anew that has no TLS.
-    pub(super) async fn can_be_secure(&mut self, is_tls: bool) {
-        if is_tls || self.secure.changed().await.is_err() {
+    /// Waits until reconnecting could add TLS. Never returns if the connection already has it.
+    pub(super) async fn until_tls_upgrade(&mut self, is_tls: bool) {
+        if is_tls || self.tls_upgrade.changed().await.is_err() {
             core::future::pending::<()>().await;
         }
     }
 
-    /// The node could be reached.
-    pub(super) const fn is_right(&mut self) {
-        self.pause = PAUSE_MIN;
+    /// Resets the back-off after a successful connection.
+    pub(super) const fn reset_backoff(&mut self) {
+        self.backoff = BACKOFF_MIN;
     }
 }
 
-/// Whom to connect with whom.
+/// The task that maintains the link from a shard to a node.
 pub(super) struct Dial {
     pub(super) node: NodeId,
     pub(super) shard: ShardId,
     pub(super) node_address: NodeAddress,
-    /// Told when the shard has lost its connection.
+    /// Notified when the shard has lost its connection.
     pub(super) lost: Arc<Notify>,
 }
 
@@ -91,7 +91,7 @@ impl Dial {
     pub(super) async fn run(mut self, nodes: Arc<Nodes>, peer: Peer) {
         while let Some(address) = self.node_address.next().await {
             let connecting = self.connect(&nodes, address);
-            let connected = tokio::time::timeout(HANDSHAKE_TIME, connecting).await;
+            let connected = tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting).await;
             match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                 Ok(connection) => {
                     let is_tls = connection.stream.is_tls();
@@ -102,16 +102,16 @@ impl Dial {
                     nodes.set_open(peer, self.shard, Some(is_tls));
                     tokio::select! {
                         () = self.lost.notified() => {}
-                        // The next connection takes the place of this one, and nothing is lost.
-                        () = self.node_address.can_be_secure(is_tls) => {}
+                        // The next connection replaces this one without losing messages.
+                        () = self.node_address.until_tls_upgrade(is_tls) => {}
                     }
                     nodes.set_open(peer, self.shard, None);
-                    self.node_address.is_right();
+                    self.node_address.reset_backoff();
                 }
                 Err(error) => {
-                    nodes.own.tls.note(address, &error);
+                    nodes.own.tls.record_failure(address, &error);
                     debug!(code = "node_unreachable", node = %self.node, %address, %error, "A node can't be reached");
-                    self.node_address.rest().await;
+                    self.node_address.back_off().await;
                 }
             }
         }
@@ -120,9 +120,9 @@ impl Dial {
     async fn connect(&self, nodes: &Arc<Nodes>, address: SocketAddr) -> io::Result<NodeConnection> {
         let socket = TcpStream::connect(address).await?;
         let greeting = nodes.greeting(self.shard);
-        let peer = handshake::greet(socket, &nodes.own, greeting, Purpose::Link).await?;
-        let is_right = peer.greeting.node == self.node;
-        let partner = nodes.partner(&peer.greeting).filter(|_| is_right);
+        let peer = handshake::initiate(socket, &nodes.own, greeting, Purpose::Link).await?;
+        let is_expected = peer.greeting.node == self.node;
+        let partner = nodes.incarnation(&peer.greeting).filter(|_| is_expected);
         let partner =
             partner.ok_or_else(|| io::Error::other("a different node is at this address"))?;
         peer.into_connection(partner)

@@ -1,4 +1,4 @@
-//! This node gives its clients away because an operator wants that: others hear of it first, then clients go.
+//! Evacuation and rebalancing. The node first reports that it is not ready, then moves its clients to other nodes.
 
 use core::sync::atomic::{AtomicU16, Ordering};
 use core::time::Duration;
@@ -16,59 +16,59 @@ use super::gossip::GossipCommand;
 use super::nodes::Nodes;
 use crate::sync::locked;
 
-/// How often it is looked whether everybody has left.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often progress is checked.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Bytes of the longest server reference.
+/// Maximum length of a server reference.
 const REFERENCE_BYTES_MAX: usize = 1024;
 
-/// How a node is to give its clients away.
+/// The parameters of an evacuation or rebalance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EvacuationOrder {
-    /// Whether all clients and sessions are to go, or only as many as this node has above its share.
+    /// Whether to move all clients and sessions, or only those above this node's share.
     pub is_whole: bool,
-    /// Sessions that leave in a second, with and without a client; at least 1.
+    /// Sessions moved per second, connected or not; at least 1.
     pub rate: u32,
-    /// How long whoever distributes clients has to see that this node is not ready, before the first one is told to go.
+    /// The delay before the first client is redirected, in which load balancers can notice that this node is not ready.
     pub wait: Duration,
-    /// Where clients are to go; `None`: where this node's configuration says.
+    /// The Server Reference sent to clients; `None` uses the configured one.
     pub server_reference: Option<Box<str>>,
-    /// Whether clients are to forget this node.
-    pub is_for_good: bool,
+    /// Whether clients get "Server moved" instead of "Use another server".
+    pub is_permanent: bool,
 }
 
-/// Why nobody goes.
+/// Why an evacuation did not start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EvacuationError {
-    /// This broker is no node.
+    /// The broker is standalone.
     #[error("this broker is not in a cluster: `cluster.key_file` is not set")]
-    Alone,
-    /// There is nobody to go to.
+    Standalone,
+    /// No other node can take the clients.
     #[error("no other node is up and accepting clients")]
-    NoTaker,
-    /// Clients could not be told.
+    NoTarget,
+    /// The server reference is invalid.
     #[error(
         "the server reference is longer than {REFERENCE_BYTES_MAX} bytes, or has control characters"
     )]
     Reference,
-    /// This node does that already.
+    /// An evacuation or rebalance is already active.
     #[error("an evacuation or rebalance is already in progress; stop it first")]
-    UnderWay,
+    InProgress,
 }
 
-/// How far an evacuation is.
+/// The phase of an evacuation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EvacuationState {
-    /// Everybody has left, and nothing is kept for other nodes.
+    /// All sessions have moved, and no messages for other nodes remain.
     Done,
-    /// Clients are told to go.
+    /// Clients are being redirected.
     Leaving,
-    /// The node is not ready any more, and nobody is told to go yet.
+    /// The node reports that it is not ready, but redirects no clients yet.
     Waiting,
 }
 
 impl EvacuationState {
-    /// The state in a word.
+    /// The name shown to operators.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -79,27 +79,27 @@ impl EvacuationState {
     }
 }
 
-/// An evacuation, for people and for scripts.
+/// The status of an evacuation or rebalance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EvacuationView {
-    /// Whether everybody is to go.
+    /// True for an evacuation, false for a rebalance.
     pub is_whole: bool,
-    /// How far it is.
+    /// The current phase.
     pub state: EvacuationState,
-    /// Sessions and delayed messages that are still to leave, as far as that is known.
+    /// Sessions and delayed messages still to be moved, if known.
     pub left: Option<u64>,
-    /// Since when.
+    /// The time since it started.
     pub since: Duration,
 }
 
-/// The evacuation of this node, if there is one.
+/// Runs this node's evacuations, one at a time.
 #[derive(Debug)]
 pub(super) struct Evacuations {
     nodes: Arc<Nodes>,
     commands: mpsc::Sender<GossipCommand>,
-    /// Where clients go if an order does not say.
+    /// The default for orders without a server reference.
     server_reference: Option<Box<str>>,
-    /// Of this node while it takes clients.
+    /// This node's weight when it is not being evacuated.
     weight: AtomicU16,
     current: Mutex<(u64, Option<Current>)>,
 }
@@ -128,7 +128,7 @@ impl Evacuations {
         }
     }
 
-    /// `voter` is the member that must give up its vote before the evacuation is done.
+    /// Starts an evacuation. `voter` is the member that must give up its vote before the evacuation is done.
     pub(super) fn begin(
         self: &Arc<Self>,
         order: EvacuationOrder,
@@ -141,10 +141,10 @@ impl Evacuations {
         let mut guard = locked(&self.current);
         let (last, current) = &mut *guard;
         if current.is_some() {
-            return Err(EvacuationError::UnderWay);
+            return Err(EvacuationError::InProgress);
         }
-        if !self.nodes.has_taker() {
-            return Err(EvacuationError::NoTaker);
+        if !self.nodes.has_evacuation_target() {
+            return Err(EvacuationError::NoTarget);
         }
         *last += 1;
         let is_whole = order.is_whole;
@@ -163,12 +163,12 @@ impl Evacuations {
         Ok(())
     }
 
-    /// Ends it; false if there is none. Clients may come again.
+    /// Stops the evacuation and accepts clients again. Returns whether there was one.
     pub(super) fn end(&self) -> bool {
         let mut current = locked(&self.current);
         let ended = current.1.take();
         if let Some(ended) = &ended {
-            self.stay(&ended.order);
+            self.stop_moving(&ended.order);
             info!(
                 code = "evacuation_ended",
                 "Evacuation or rebalance stopped: this node keeps its remaining clients"
@@ -190,23 +190,23 @@ impl Evacuations {
 
     async fn run(self: Arc<Self>, number: u64, wait: Duration, voter: Option<Consensus>) {
         tokio::time::sleep(wait).await;
-        self.leave(number);
+        self.start_moving(number);
         loop {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let is_leaving = self
                 .view()
                 .is_some_and(|it| it.state == EvacuationState::Leaving);
             if let Some(voter) = voter.as_ref().filter(|_| is_leaving) {
                 voter.until_complete().await;
             }
-            if self.look(number) {
+            if self.poll_progress(number) {
                 return;
             }
         }
     }
 
-    /// Has the shards begin, unless the order is over.
-    fn leave(&self, number: u64) {
+    /// Tells the shards to start moving sessions, unless evacuation `number` has been stopped.
+    fn start_moving(&self, number: u64) {
         let mut current = locked(&self.current);
         let current = current.1.as_mut();
         let Some(current) = current.filter(|current| current.number == number) else {
@@ -215,13 +215,13 @@ impl Evacuations {
         current.state = EvacuationState::Leaving;
         let order = &current.order;
         if order.is_whole {
-            // Other nodes decide about the client ids from here on, and take the sessions.
-            self.weigh(0);
+            // With weight 0, other nodes coordinate all client IDs and take the sessions.
+            self.announce_weight(0);
         }
         let reference = order.server_reference.as_ref();
-        let terms = Arc::new(Evacuation {
+        let evacuation = Arc::new(Evacuation {
             rate: order.rate,
-            reason: if order.is_for_good {
+            reason: if order.is_permanent {
                 ReasonCode::ServerMoved
             } else {
                 ReasonCode::UseAnotherServer
@@ -229,12 +229,12 @@ impl Evacuations {
             server_reference: reference.or(self.server_reference.as_ref()).cloned(),
             is_whole: order.is_whole,
         });
-        let evacuate = || ClusterOrder::Evacuate(Arc::clone(&terms));
+        let evacuate = || ClusterOrder::Evacuate(Arc::clone(&evacuation));
         self.nodes.order_all(evacuate);
     }
 
-    /// Looks whether everybody has left; true if nobody need look again.
-    fn look(&self, number: u64) -> bool {
+    /// Updates the state from the shards' progress. Returns true when polling can stop.
+    fn poll_progress(&self, number: u64) -> bool {
         let mut guard = locked(&self.current);
         let current = guard.1.as_mut();
         let Some(current) = current.filter(|current| current.number == number) else {
@@ -257,7 +257,7 @@ impl Evacuations {
             return false;
         }
         if is_empty {
-            self.stay(&current.order);
+            self.stop_moving(&current.order);
             guard.1 = None;
             info!(
                 code = "rebalance_done",
@@ -267,28 +267,28 @@ impl Evacuations {
         is_empty
     }
 
-    fn stay(&self, order: &EvacuationOrder) {
+    fn stop_moving(&self, order: &EvacuationOrder) {
         self.nodes.order_all(|| ClusterOrder::Stay);
         if order.is_whole {
-            self.weigh(self.weight.load(Ordering::Relaxed));
+            self.announce_weight(self.weight.load(Ordering::Relaxed));
         }
     }
 
-    /// Changes which share of clients this node takes, or will take again if it gives all away now.
+    /// Sets this node's weight. During a full evacuation, it takes effect when that is stopped.
     pub(super) fn set_weight(&self, weight: u16) {
-        // Nobody begins or ends it meanwhile.
+        // The lock keeps an evacuation from starting or stopping concurrently.
         let current = locked(&self.current);
-        let is_news = self.weight.swap(weight, Ordering::Relaxed) != weight;
+        let is_changed = self.weight.swap(weight, Ordering::Relaxed) != weight;
         let order = current.1.as_ref().map(|current| &current.order);
-        if is_news && !order.is_some_and(|order| order.is_whole) {
-            self.weigh(weight);
+        if is_changed && !order.is_some_and(|order| order.is_whole) {
+            self.announce_weight(weight);
         }
     }
 
-    /// Says here and elsewhere how many clients this node takes.
-    fn weigh(&self, weight: u16) {
+    /// Announces a weight to the shards and to other nodes.
+    fn announce_weight(&self, weight: u16) {
         self.nodes.set_weight(weight);
-        // Without gossip the node is about to end.
+        // If the gossip task has ended, the node is shutting down.
         _ = self.commands.try_send(GossipCommand::Weight(weight));
     }
 }

@@ -1,4 +1,4 @@
-//! Drives the gossip: datagrams, times, and what it says of other nodes.
+//! The driver of the gossip protocol: its socket, timers and membership events.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -8,44 +8,44 @@ use cluster_link::membership::{Event, Membership, Outputs, Profile, ProfileTooLo
 use shard_runtime::ClusterOrder;
 use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::Instant as Moment;
+use tokio::time::Instant as TokioInstant;
 use tracing::{debug, error};
 use wire_message::Instant;
 
 use super::nodes::Nodes;
 
-/// How long the gossip waits for the first addresses of seeds.
-const FIRST_LOOK_UP: Duration = Duration::from_secs(2);
+/// How long to wait for the first resolution of the seeds.
+const FIRST_RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often nodes compare what they know of each other's interest.
-const COMPARE: Duration = Duration::from_secs(30);
+/// The interval of anti-entropy checks on the interest of other nodes.
+const ANTI_ENTROPY_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Bytes of the largest datagram that is taken; nodes send smaller ones.
+/// The size of the receive buffer. Nodes send smaller datagrams.
 const DATAGRAM_BYTES: usize = 2048;
 
-/// Datagrams that are heard one after the other. Full: what else is due comes first, however many strangers send.
-const DATAGRAMS_AT_ONCE: usize = 1024;
+/// Maximum number of datagrams handled in a row. Then other work runs first, so that a flood cannot starve it.
+const DATAGRAM_BURST_MAX: usize = 1024;
 
-/// The gossip with its socket.
+/// The gossip task.
 pub(super) struct Gossip {
     membership: Membership,
     socket: UdpSocket,
     nodes: Arc<Nodes>,
-    start: Moment,
+    start: TokioInstant,
     profile: Profile,
     out: Outputs,
 }
 
-/// What the gossip is to say.
+/// A command for the gossip task.
 #[derive(Debug)]
 pub(super) enum GossipCommand {
-    /// That this node is there, to whoever is at an address.
+    /// Announce this node to an address.
     Greet(SocketAddr),
-    /// That this node leaves; it answers when that is said.
+    /// Announce that this node leaves, reply, and end the task.
     Leave(oneshot::Sender<()>),
-    /// The same of a node that goes on alone.
-    Part(oneshot::Sender<()>),
-    /// How many clients this node takes, relative to others.
+    /// Announce that this node leaves, reply, and continue standalone.
+    Detach(oneshot::Sender<()>),
+    /// Announce this node's relative share of clients.
     Weight(u16),
 }
 
@@ -60,33 +60,39 @@ impl Gossip {
             membership: Membership::new(settings, Instant::ZERO)?,
             socket,
             nodes,
-            start: Moment::now(),
+            start: TokioInstant::now(),
             out: Outputs::default(),
         })
     }
 
-    /// Runs until the node leaves, or the runtime ends. `addresses`: where others may be, whenever somebody has looked.
+    /// Runs until the node leaves or the runtime shuts down. `addresses` yields the seeds each time they are resolved.
     pub(super) async fn run(
         mut self,
         mut commands: mpsc::Receiver<GossipCommand>,
         mut addresses: mpsc::Receiver<Vec<SocketAddr>>,
     ) {
         let mut buffer = [0; DATAGRAM_BYTES];
-        let mut compare = tokio::time::interval_at(Moment::now() + COMPARE, COMPARE);
-        // The first look around is at once, the next one much later.
-        if let Ok(Some(seeds)) = tokio::time::timeout(FIRST_LOOK_UP, addresses.recv()).await {
+        let mut anti_entropy = tokio::time::interval_at(
+            TokioInstant::now() + ANTI_ENTROPY_INTERVAL,
+            ANTI_ENTROPY_INTERVAL,
+        );
+        // The first discovery round starts immediately and the second much later, so wait for the seeds.
+        if let Ok(Some(seeds)) = tokio::time::timeout(FIRST_RESOLVE_TIMEOUT, addresses.recv()).await
+        {
             self.membership.set_seeds(seeds);
         }
-        let mut heard = 0;
+        let mut burst = 0;
         loop {
             let due = self.membership.next_timeout();
             let due = due.map(|due| self.start + due.since(Instant::ZERO));
-            let timer = tokio::time::sleep_until(due.unwrap_or_else(|| Moment::now() + COMPARE));
+            let timer = tokio::time::sleep_until(
+                due.unwrap_or_else(|| TokioInstant::now() + ANTI_ENTROPY_INTERVAL),
+            );
             tokio::select! {
-                // What came while the process stood still is heard before others are blamed for silence.
+                // After a stall, read the queued datagrams before timeouts make other nodes suspect.
                 biased;
-                received = self.socket.recv_from(&mut buffer), if heard < DATAGRAMS_AT_ONCE => {
-                    heard += 1;
+                received = self.socket.recv_from(&mut buffer), if burst < DATAGRAM_BURST_MAX => {
+                    burst += 1;
                     if let Ok((bytes, from)) = received {
                         let now = self.now();
                         let datagram = &buffer[..bytes];
@@ -98,22 +104,22 @@ impl Gossip {
                     self.membership.handle_timeout(now, &mut self.out);
                 }
                 Some(seeds) = addresses.recv() => self.membership.set_seeds(seeds),
-                _ = compare.tick() => {
+                _ = anti_entropy.tick() => {
                     self.nodes.order_all(|| ClusterOrder::Compare);
                     self.nodes.forget_absent();
-                    self.nodes.take_missed(self.membership.members());
+                    self.nodes.add_missing(self.membership.members());
                 }
-                command = commands.recv() => if self.say(command) {
+                command = commands.recv() => if self.handle_command(command) {
                     return;
                 },
-                () = core::future::ready(()), if heard == DATAGRAMS_AT_ONCE => heard = 0,
+                () = core::future::ready(()), if burst == DATAGRAM_BURST_MAX => burst = 0,
             }
-            self.perform();
+            self.flush_outputs();
         }
     }
 
-    /// Says what is to be said; true if that was the last word.
-    fn say(&mut self, command: Option<GossipCommand>) -> bool {
+    /// Executes a command, and returns whether the task should end.
+    fn handle_command(&mut self, command: Option<GossipCommand>) -> bool {
         let now = self.now();
         if let Some(GossipCommand::Weight(weight)) = command {
             self.profile.weight = weight;
@@ -128,21 +134,21 @@ impl Gossip {
             return false;
         }
         self.membership.leave(now, &mut self.out);
-        self.perform();
-        let goes_on = matches!(command, Some(GossipCommand::Part(_)));
-        if goes_on {
-            self.nodes.part();
+        self.flush_outputs();
+        let is_detaching = matches!(command, Some(GossipCommand::Detach(_)));
+        if is_detaching {
+            self.nodes.detach();
         }
-        if let Some(GossipCommand::Leave(left) | GossipCommand::Part(left)) = command {
-            // Whoever asked may be gone.
-            _ = left.send(());
+        if let Some(GossipCommand::Leave(reply) | GossipCommand::Detach(reply)) = command {
+            // The receiver may have been dropped.
+            _ = reply.send(());
         }
-        !goes_on
+        !is_detaching
     }
 
-    fn perform(&mut self) {
+    fn flush_outputs(&mut self) {
         for (to, datagram) in self.out.datagrams() {
-            // What does not leave is as good as lost on the way.
+            // The protocol treats this like any lost datagram.
             if let Err(error) = self.socket.try_send_to(datagram, to) {
                 debug!(code = "datagram_not_sent", %to, %error, "Could not send a gossip datagram");
             }
@@ -156,7 +162,7 @@ impl Gossip {
                         code = "node_removed",
                         "This node was removed from the cluster and runs standalone"
                     );
-                    self.nodes.part();
+                    self.nodes.detach();
                 }
                 Event::Superseded { run } => {
                     error!(
@@ -164,7 +170,7 @@ impl Gossip {
                         run,
                         "Duplicate node ID: two machines have the same data directory. This node now runs standalone"
                     );
-                    self.nodes.part();
+                    self.nodes.detach();
                 }
             }
         }

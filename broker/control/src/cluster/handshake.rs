@@ -1,16 +1,16 @@
-//! How the two ends of a connection find out that both are nodes of the cluster, and which.
+//! The handshake in which two nodes authenticate and identify each other.
 //!
 //! ```text
-//! who connects                          who accepts
-//!   magic 8 | public key 32          ->
-//!                                    <- magic 8 | public key 32
-//!   sealed: Greeting                 ->
-//!                                    <- sealed: Greeting
+//! initiator                             responder
+//! magic 8 | public key 32          ->
+//!                                  <- magic 8 | public key 32
+//! sealed: Greeting                 ->
+//!                                  <- sealed: Greeting
 //! ```
 //!
-//! Where nodes have certificates all of this is inside of TLS, and what only the two ends of that connection know goes into the
-//! seal of the greetings. So they prove that both have the cluster's key to whoever showed the certificate. Behind the greetings a
-//! connection is sealed once: by TLS, or with the key.
+//! If the nodes have certificates, this runs inside TLS, and the channel binding is mixed into the keys that seal the
+//! greetings. Each side thus proves to the certificate's holder that it has the cluster key. After the greetings, traffic is
+//! encrypted only once: by TLS, or with the cluster key.
 
 use core::time::Duration;
 use std::io;
@@ -34,18 +34,18 @@ use super::tls::TlsFailure;
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// To find out who is there. Names of clusters are told, and need not be the same.
+    /// Identifying a node. The cluster names are exchanged, and may differ.
     Introduction,
     /// Messages from a shard to a node.
     Link,
-    /// To read what the other node knows of clients.
+    /// Reading the other node's users, bans and rules.
     Replication,
     /// HTTP requests to the other node.
     Requests,
 }
 
 impl Purpose {
-    /// What such a connection begins with: the last byte is the version of what follows.
+    /// The first bytes of the connection. The last of them is the protocol version.
     const fn magic(self) -> [u8; 8] {
         match self {
             Self::Link => *b"skein \x00\x01",
@@ -55,7 +55,7 @@ impl Purpose {
         }
     }
 
-    /// The name that the connection is sealed with.
+    /// The cluster name used in key derivation.
     const fn cluster(self, own: &LocalNode) -> &str {
         match self {
             Self::Introduction => "",
@@ -64,22 +64,23 @@ impl Purpose {
     }
 }
 
-/// What a node without TLS is told where nothing else is spoken.
+/// The reply to a node without TLS when TLS is required.
 const TLS_ONLY: [u8; 8] = *b"skein \xff\x01";
 
-/// How long what was sent may stay without an answer from the other machine. A connection of which one direction is cut
-/// would otherwise hold publishers back for a quarter of an hour, while other nodes say that the node is up. With the time
-/// that a node may be without a connection it is shorter than publishers wait before they are refused.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// How long sent data may stay unacknowledged (`TCP_USER_TIMEOUT`).
+///
+/// Without it, a connection that is cut in one direction would block publishers for 15 minutes while gossip reports the node
+/// as up. This plus the time allowed for reconnecting is less than publishers wait before they are refused.
+const USER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// After how much silence the other machine is asked whether it still has the connection. One end may have given it up
-/// without the other one hearing of it, which would wait for ever for word of what it has sent.
-const SILENCE_USUAL: Duration = Duration::from_secs(1);
+/// The idle time before and between TCP keepalive probes. They detect a half-open connection, whose sender would otherwise
+/// wait forever for acknowledgements.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Bytes of a sealed greeting. Full: whoever sends more is no node.
+/// Maximum size of a sealed greeting. A larger one fails the handshake.
 const GREETING_BYTES_MAX: usize = 1024;
 
-/// A connection whose ends know each other.
+/// A connection that has completed the handshake.
 #[derive(Debug)]
 pub(super) struct PeerConnection {
     pub(super) greeting: Greeting,
@@ -88,8 +89,8 @@ pub(super) struct PeerConnection {
     stream: NodeStream,
 }
 
-/// What an end offers and has been offered.
-struct Offers {
+/// The result of the key exchange: both public keys and the shared secret.
+struct KeyAgreement {
     purpose: Purpose,
     own: [u8; 32],
     other: [u8; 32],
@@ -97,18 +98,23 @@ struct Offers {
 }
 
 impl PeerConnection {
-    /// The connection for this side.
+    /// The socket and its encryption state, for use on the control thread.
     pub(super) fn into_parts(self) -> (TcpStream, NodeStream) {
         (self.socket, self.stream)
     }
 
-    /// Whether both nodes have shown certificates.
+    /// Whether the connection uses mutual TLS.
     pub(super) const fn is_tls(&self) -> bool {
         self.stream.is_tls()
     }
 
-    fn new(greeting: Greeting, purpose: Purpose, line: PeerStream, stream: SealedStream) -> Self {
-        let (socket, stream) = line.into_parts(NodeStream::Key(Box::new(stream)));
+    fn new(
+        greeting: Greeting,
+        purpose: Purpose,
+        transport: PeerStream,
+        stream: SealedStream,
+    ) -> Self {
+        let (socket, stream) = transport.into_parts(NodeStream::Key(Box::new(stream)));
         Self {
             greeting,
             purpose,
@@ -117,7 +123,7 @@ impl PeerConnection {
         }
     }
 
-    /// The connection for a shard. The other end is `partner`.
+    /// Converts the connection for use by a shard. `partner` is the remote node.
     pub(super) fn into_connection(self, partner: PeerIncarnation) -> io::Result<NodeConnection> {
         let socket = self.socket.into_std()?;
         socket.set_nonblocking(false)?;
@@ -130,159 +136,170 @@ impl PeerConnection {
     }
 }
 
-/// Greets the node at the other end of a connection that was made. Without TLS if need be and nothing forbids it.
-pub(super) async fn greet(
+/// Runs the initiator's side of the handshake. If TLS fails and is not required, reconnects without it.
+pub(super) async fn initiate(
     mut socket: TcpStream,
     own: &LocalNode,
     greeting: Greeting,
     purpose: Purpose,
 ) -> io::Result<PeerConnection> {
-    prepare(&socket)?;
+    set_socket_options(&socket)?;
     if let Some(tls) = own.tls.current() {
         let address = socket.peer_addr()?;
-        let greeted = match PeerStream::secure(socket, &tls, Side::Connected).await {
-            Ok(line) => greet_on(line, own, greeting, purpose).await,
+        let attempt = match PeerStream::secure(socket, &tls, Side::Connected).await {
+            Ok(transport) => initiate_on(transport, own, greeting, purpose).await,
             Err(error) => Err(error),
         };
-        if !own.tls.is_in_vain(&tls, address, &greeted) {
-            return greeted;
+        if !own.tls.should_fall_back(&tls, address, &attempt) {
+            return attempt;
         }
         socket = TcpStream::connect(address).await?;
-        prepare(&socket)?;
+        set_socket_options(&socket)?;
     }
-    greet_on(PeerStream::bare(socket), own, greeting, purpose).await
+    initiate_on(PeerStream::plain(socket), own, greeting, purpose).await
 }
 
-async fn greet_on(
-    mut line: PeerStream,
+async fn initiate_on(
+    mut transport: PeerStream,
     own: &LocalNode,
     greeting: Greeting,
     purpose: Purpose,
 ) -> io::Result<PeerConnection> {
-    let offers = offer(&mut line, Some(purpose)).await?;
+    let agreement = exchange_keys(&mut transport, Some(purpose)).await?;
     let exchange = Exchange {
         cluster: &own.cluster,
-        offers: [&offers.own, &offers.other],
-        secret: &offers.secret,
+        offers: [&agreement.own, &agreement.other],
+        secret: &agreement.secret,
     };
     let mut stream = SealedStream::new(&own.keys.sending, &exchange, End::Connected);
-    send(&mut line, &mut stream, |out| greeting.write(out)).await?;
-    let sealed = receive(&mut line).await?;
-    let plain = open(&mut stream, &sealed).ok_or_else(stranger)?;
-    let greeting = Greeting::read(&plain).ok_or_else(stranger)?;
-    Ok(PeerConnection::new(greeting, purpose, line, stream))
+    send(&mut transport, &mut stream, |out| greeting.write(out)).await?;
+    let sealed = receive(&mut transport).await?;
+    let plain = open(&mut stream, &sealed).ok_or_else(invalid_peer)?;
+    let greeting = Greeting::read(&plain).ok_or_else(invalid_peer)?;
+    Ok(PeerConnection::new(greeting, purpose, transport, stream))
 }
 
-/// Asks the node at the other end of a connection that was made who it is; `None` if it has another key.
+/// Asks the remote node for its identity; `None` if it has a different cluster key.
 ///
 /// # Errors
 ///
-/// If no node is there.
-pub(super) async fn ask(
+/// Fails if the remote end is not a node.
+pub(super) async fn identify(
     mut socket: TcpStream,
     own: &LocalNode,
 ) -> io::Result<Option<Introduction>> {
     if let Some(tls) = own.tls.current() {
         let address = socket.peer_addr()?;
-        let asked = match PeerStream::secure(socket, &tls, Side::Connected).await {
-            Ok(line) => ask_on(line, own).await,
+        let attempt = match PeerStream::secure(socket, &tls, Side::Connected).await {
+            Ok(transport) => identify_on(transport, own).await,
             Err(error) => Err(error),
         };
-        if !own.tls.is_in_vain(&tls, address, &asked) {
-            return asked;
+        if !own.tls.should_fall_back(&tls, address, &attempt) {
+            return attempt;
         }
         socket = TcpStream::connect(address).await?;
     }
-    ask_on(PeerStream::bare(socket), own).await
+    identify_on(PeerStream::plain(socket), own).await
 }
 
-async fn ask_on(mut line: PeerStream, own: &LocalNode) -> io::Result<Option<Introduction>> {
+async fn identify_on(
+    mut transport: PeerStream,
+    own: &LocalNode,
+) -> io::Result<Option<Introduction>> {
     let purpose = Purpose::Introduction;
-    let offers = offer(&mut line, Some(purpose)).await?;
+    let agreement = exchange_keys(&mut transport, Some(purpose)).await?;
     let exchange = Exchange {
         cluster: purpose.cluster(own),
-        offers: [&offers.own, &offers.other],
-        secret: &offers.secret,
+        offers: [&agreement.own, &agreement.other],
+        secret: &agreement.secret,
     };
     let mut stream = SealedStream::new(&own.keys.sending, &exchange, End::Connected);
     let introduction = own.introduction(false);
-    let sent = send(&mut line, &mut stream, |out| introduction.write(out)).await;
-    // Whoever can't read that closes the connection.
-    let Ok(sealed) = sent.and(receive(&mut line).await) else {
+    let sent = send(&mut transport, &mut stream, |out| introduction.write(out)).await;
+    // A node that cannot decrypt the request closes the connection.
+    let Ok(sealed) = sent.and(receive(&mut transport).await) else {
         return Ok(None);
     };
-    let plain = open(&mut stream, &sealed).ok_or_else(stranger)?;
-    Introduction::read(&plain).map(Some).ok_or_else(stranger)
+    let plain = open(&mut stream, &sealed).ok_or_else(invalid_peer)?;
+    Introduction::read(&plain)
+        .map(Some)
+        .ok_or_else(invalid_peer)
 }
 
-/// Answers the node at the other end of a connection that was accepted; `None` if it only wanted to know who is there. One that
-/// gets no greeting takes that for a failure, and tries again later.
-pub(super) async fn answer(
+/// Runs the responder's side of the handshake; `None` if the peer only asked for this node's identity.
+///
+/// If `greeting` returns `None`, the handshake fails and the peer retries later.
+pub(super) async fn respond(
     socket: TcpStream,
     own: &LocalNode,
     has_left: bool,
     greeting: impl FnOnce(&Greeting) -> Option<Greeting>,
 ) -> io::Result<Option<PeerConnection>> {
-    prepare(&socket)?;
+    set_socket_options(&socket)?;
     let tls = own.tls.current();
-    let mut line = PeerStream::accept(socket, tls.as_ref()).await?;
-    if !line.is_tls() && tls.is_some_and(|tls| tls.required) {
-        line.refuse(&TLS_ONLY).await;
+    let mut transport = PeerStream::accept(socket, tls.as_ref()).await?;
+    if !transport.is_tls() && tls.is_some_and(|tls| tls.required) {
+        transport.refuse(&TLS_ONLY).await;
         return Err(TlsFailure::OtherWithout.into());
     }
-    let offers = offer(&mut line, None).await?;
+    let agreement = exchange_keys(&mut transport, None).await?;
     let exchange = Exchange {
-        cluster: offers.purpose.cluster(own),
-        offers: [&offers.other, &offers.own],
-        secret: &offers.secret,
+        cluster: agreement.purpose.cluster(own),
+        offers: [&agreement.other, &agreement.own],
+        secret: &agreement.secret,
     };
-    let sealed = receive(&mut line).await?;
-    // While the cluster's key changes, either may be the other one's.
+    let sealed = receive(&mut transport).await?;
+    // During a key rotation, the peer may use either key.
     let keys: [Option<&ClusterKey>; 2] = [Some(&own.keys.sending), own.keys.accepted.as_ref()];
     let opened = keys.into_iter().flatten().find_map(|key| {
         let mut stream = SealedStream::new(key, &exchange, End::Accepted);
         Some((open(&mut stream, &sealed)?, stream))
     });
-    let (plain, mut stream) = opened.ok_or_else(stranger)?;
-    if offers.purpose == Purpose::Introduction {
+    let (plain, mut stream) = opened.ok_or_else(invalid_peer)?;
+    if agreement.purpose == Purpose::Introduction {
         let introduction = own.introduction(has_left);
-        send(&mut line, &mut stream, |out| introduction.write(out)).await?;
+        send(&mut transport, &mut stream, |out| introduction.write(out)).await?;
         return Ok(None);
     }
-    let other = Greeting::read(&plain).ok_or_else(stranger)?;
+    let other = Greeting::read(&plain).ok_or_else(invalid_peer)?;
     let greeting = greeting(&other);
     let greeting =
         greeting.ok_or_else(|| io::Error::other("the node was forgotten or replaced"))?;
-    send(&mut line, &mut stream, |out| greeting.write(out)).await?;
+    send(&mut transport, &mut stream, |out| greeting.write(out)).await?;
     Ok(Some(PeerConnection::new(
         other,
-        offers.purpose,
-        line,
+        agreement.purpose,
+        transport,
         stream,
     )))
 }
 
-fn prepare(socket: &TcpStream) -> io::Result<()> {
+fn set_socket_options(socket: &TcpStream) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let socket = SockRef::from(socket);
-    let probes = TcpKeepalive::new().with_time(SILENCE_USUAL);
-    socket.set_tcp_keepalive(&probes.with_interval(SILENCE_USUAL))?;
-    socket.set_tcp_user_timeout(Some(SILENCE_MAX))
+    let probes = TcpKeepalive::new().with_time(KEEPALIVE_INTERVAL);
+    socket.set_tcp_keepalive(&probes.with_interval(KEEPALIVE_INTERVAL))?;
+    socket.set_tcp_user_timeout(Some(USER_TIMEOUT))
 }
 
-/// Draws a pair of keys, exchanges the public halves, and finds what follows from both pairs. Who connects says what for.
-async fn offer(line: &mut PeerStream, purpose: Option<Purpose>) -> io::Result<Offers> {
+/// Performs an ephemeral X25519 key exchange. The initiator passes the `purpose`, and the responder `None`.
+async fn exchange_keys(
+    transport: &mut PeerStream,
+    purpose: Option<Purpose>,
+) -> io::Result<KeyAgreement> {
     let private = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new());
     let private =
         private.map_err(|_| io::Error::other("the system's random number generator failed"))?;
     let public = private.compute_public_key();
     let public = public.map_err(|_| io::Error::other("there is no public key"))?;
-    let own: [u8; 32] = public.as_ref().try_into().map_err(|_| stranger())?;
+    let own: [u8; 32] = public.as_ref().try_into().map_err(|_| invalid_peer())?;
     if let Some(purpose) = purpose {
-        line.send(&[&purpose.magic()[..], &own].concat()).await?;
+        transport
+            .send(&[&purpose.magic()[..], &own].concat())
+            .await?;
     }
     let mut magic = [0; 8];
-    line.receive(&mut magic).await?;
+    transport.receive(&mut magic).await?;
     if purpose.is_some() && magic == TLS_ONLY {
         return Err(TlsFailure::OwnWithout.into());
     }
@@ -292,21 +309,22 @@ async fn offer(line: &mut PeerStream, purpose: Option<Purpose>) -> io::Result<Of
         Purpose::Replication,
         Purpose::Requests,
     ];
-    let mut said = purposes.into_iter();
-    let said = said.find(|purpose| purpose.magic() == magic);
-    let said = said.filter(|said| purpose.is_none_or(|purpose| purpose == *said));
-    let said = said.ok_or_else(stranger)?;
+    let mut announced = purposes.into_iter();
+    let announced = announced.find(|purpose| purpose.magic() == magic);
+    let announced =
+        announced.filter(|announced| purpose.is_none_or(|purpose| purpose == *announced));
+    let announced = announced.ok_or_else(invalid_peer)?;
     if purpose.is_none() {
-        line.send(&[&magic[..], &own].concat()).await?;
+        transport.send(&[&magic[..], &own].concat()).await?;
     }
     let mut other = [0; 32];
-    line.receive(&mut other).await?;
+    transport.receive(&mut other).await?;
     let theirs = UnparsedPublicKey::new(&X25519, other);
     let secret = agree_ephemeral(private, &theirs, <[u8]>::to_vec);
-    let mut secret = secret.map_err(|_| stranger())?;
-    secret.extend(line.binding());
-    Ok(Offers {
-        purpose: said,
+    let mut secret = secret.map_err(|_| invalid_peer())?;
+    secret.extend(transport.binding());
+    Ok(KeyAgreement {
+        purpose: announced,
         own,
         other,
         secret,
@@ -314,27 +332,27 @@ async fn offer(line: &mut PeerStream, purpose: Option<Purpose>) -> io::Result<Of
 }
 
 async fn send(
-    line: &mut PeerStream,
+    transport: &mut PeerStream,
     stream: &mut SealedStream,
     write: impl FnOnce(&mut Vec<u8>),
 ) -> io::Result<()> {
     let (mut plain, mut sealed) = (Vec::new(), Vec::new());
     write(&mut plain);
     stream.seal(&plain, &mut sealed);
-    line.send(&sealed).await
+    transport.send(&sealed).await
 }
 
-/// Reads one sealed record, and no byte more: what follows is the shard's.
-async fn receive(line: &mut PeerStream) -> io::Result<Vec<u8>> {
+/// Reads exactly one sealed record, because the following bytes belong to the shard.
+async fn receive(transport: &mut PeerStream) -> io::Result<Vec<u8>> {
     let mut head = [0; 4];
-    line.receive(&mut head).await?;
-    let length = usize::try_from(u32::from_le_bytes(head)).map_err(|_| stranger())?;
+    transport.receive(&mut head).await?;
+    let length = usize::try_from(u32::from_le_bytes(head)).map_err(|_| invalid_peer())?;
     if length > GREETING_BYTES_MAX {
-        return Err(stranger());
+        return Err(invalid_peer());
     }
     let mut record = head.to_vec();
     record.resize(head.len() + length, 0);
-    line.receive(&mut record[head.len()..]).await?;
+    transport.receive(&mut record[head.len()..]).await?;
     Ok(record)
 }
 
@@ -344,6 +362,6 @@ fn open(stream: &mut SealedStream, sealed: &[u8]) -> Option<Vec<u8>> {
     Some(plain)
 }
 
-fn stranger() -> io::Error {
+fn invalid_peer() -> io::Error {
     io::Error::other("the peer is not a node of this cluster, or has a different cluster key")
 }

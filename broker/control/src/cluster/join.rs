@@ -1,4 +1,4 @@
-//! An operator names a node of the cluster that this one has not found by itself.
+//! Joining a node that an operator names, instead of one found by discovery.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -9,73 +9,73 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use tracing::info;
 
-use super::dial::HANDSHAKE_TIME;
+use super::dial::HANDSHAKE_TIMEOUT;
 use super::gossip::GossipCommand;
 use super::tls::TlsFailure;
 use super::{Cluster, handshake};
 
-/// How long a node that has answered may take to be up. Datagrams get lost, and are sent again after some seconds.
-const MEETING_TIME: Duration = Duration::from_secs(12);
+/// How long gossip may take to report a reachable node as up. Lost datagrams are resent after some seconds.
+const GOSSIP_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// Addresses of a name that are tried.
+/// Maximum number of addresses tried for a host name.
 const ADDRESSES_MAX: usize = 4;
 
-/// Why this node has not joined another one.
+/// Why joining another node failed.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// This broker is no node.
+    /// The broker is standalone.
     #[error("this broker is not in a cluster: `cluster.key_file` is not set")]
-    Alone,
-    /// It is called otherwise than the other one's.
+    Standalone,
+    /// The cluster names differ.
     #[error("the node at {address} belongs to the cluster `{theirs}`, and this one to `{own}`")]
     Cluster {
-        /// Where it is.
+        /// The other node's address.
         address: SocketAddr,
-        /// The name of its cluster.
+        /// The other node's cluster name.
         theirs: Box<str>,
-        /// The name of this node's.
+        /// This node's cluster name.
         own: Box<str>,
     },
-    /// It would have to look for others itself.
+    /// The other node has left its cluster.
     #[error("the node at {0} has left its cluster; restart it first")]
     HasLeft(SocketAddr),
-    /// The nodes can't trust each other.
+    /// The cluster keys differ.
     #[error("the node at {0} has a different cluster key: both need the same `cluster.key_file`")]
     Key(SocketAddr),
-    /// This node is none any more.
+    /// This node has left the cluster.
     #[error("this node has left the cluster; it rejoins when it is restarted")]
     Left,
-    /// Something is there, but nothing that can be joined.
+    /// The server does not speak the cluster protocol.
     #[error("the server at {0} is not a cluster node, or runs an earlier version")]
     NoNode(SocketAddr),
-    /// Nobody can join himself.
+    /// The address is this node's own.
     #[error("{0} is this node itself")]
     Own(SocketAddr),
-    /// One of the nodes has no certificate that the other one takes.
-    #[error("TLS with the node at {address} failed: {trouble}")]
+    /// The TLS handshake failed.
+    #[error("TLS with the node at {address} failed: {failure}")]
     Tls {
-        /// Where it is.
+        /// The other node's address.
         address: SocketAddr,
-        /// What is wrong.
-        trouble: TlsFailure,
+        /// The cause of the failure.
+        failure: TlsFailure,
     },
-    /// Only half of what is sent arrives.
+    /// TCP works, but gossip datagrams do not arrive.
     #[error("the node at {0} is reachable over TCP but not over UDP: open the port for both")]
-    Silent(SocketAddr),
-    /// The name is none, or has no address.
+    UdpUnreachable(SocketAddr),
+    /// The address is malformed or does not resolve.
     #[error("`{address}` can't be resolved as a host with a port, such as 10.0.0.2:7946: {source}")]
     Unknown {
-        /// What was to be joined.
+        /// The address as it was given.
         address: String,
-        /// What the system says.
+        /// The resolver's error.
         source: io::Error,
     },
-    /// Nobody is there.
+    /// The TCP connection failed.
     #[error("no connection to {address}: {source}")]
     Unreachable {
-        /// Where a node was to be.
+        /// The address that was dialled.
         address: SocketAddr,
-        /// What the system says.
+        /// The system's error.
         source: io::Error,
     },
 }
@@ -83,22 +83,22 @@ pub enum JoinError {
 /// A node that was joined.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Joined {
-    /// Its id.
+    /// Its ID.
     pub id: NodeId,
     /// Its name.
     pub name: Box<str>,
-    /// Where it was found.
+    /// The address at which it was reached.
     pub address: SocketAddr,
 }
 
 impl Cluster {
-    /// Joins the node at a name or address with a port, and with it all others that it knows. When this is over, it is up.
+    /// Joins the cluster of the node at `address`, given as `host:port`. Returns when gossip reports that node as up.
     ///
     /// # Errors
     ///
-    /// [`JoinError`]; nothing has changed, but for [`JoinError::Silent`]: it is looked for from now on.
+    /// [`JoinError`]. Nothing changes, except that after [`JoinError::UdpUnreachable`] the address remains a seed.
     pub async fn join(&self, address: &str) -> Result<Joined, JoinError> {
-        if self.nodes.is_parted() {
+        if self.nodes.has_left() {
             return Err(JoinError::Left);
         }
         let unknown = |source| JoinError::Unknown {
@@ -108,7 +108,7 @@ impl Cluster {
         let addresses = lookup_host(address).await.map_err(unknown)?;
         let mut error = unknown(io::Error::other("the name resolves to no address"));
         for address in addresses.take(ADDRESSES_MAX) {
-            match self.meet(address).await {
+            match self.join_address(address).await {
                 Ok(joined) => return Ok(joined),
                 Err(problem) => error = problem,
             }
@@ -116,24 +116,24 @@ impl Cluster {
         Err(error)
     }
 
-    async fn meet(&self, address: SocketAddr) -> Result<Joined, JoinError> {
+    async fn join_address(&self, address: SocketAddr) -> Result<Joined, JoinError> {
         let own = &self.nodes.own;
         if address == own.address {
             return Err(JoinError::Own(address));
         }
         let unreachable = |source| JoinError::Unreachable { address, source };
-        let connected = timeout(HANDSHAKE_TIME, TcpStream::connect(address)).await;
+        let connected = timeout(HANDSHAKE_TIMEOUT, TcpStream::connect(address)).await;
         let socket = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        let asking = handshake::ask(socket.map_err(unreachable)?, own);
-        let asked = timeout(HANDSHAKE_TIME, asking).await;
-        // Whoever says nothing speaks something else.
-        let said = asked.map_err(|_| JoinError::NoNode(address))?;
-        let other = match said {
+        let identifying = handshake::identify(socket.map_err(unreachable)?, own);
+        let outcome = timeout(HANDSHAKE_TIMEOUT, identifying).await;
+        // A server that does not reply speaks another protocol.
+        let identity = outcome.map_err(|_| JoinError::NoNode(address))?;
+        let other = match identity {
             Ok(Some(other)) => other,
             Ok(None) => return Err(JoinError::Key(address)),
             Err(error) => {
-                let trouble = TlsFailure::of(&error).cloned();
-                let error = trouble.map(|trouble| JoinError::Tls { address, trouble });
+                let failure = TlsFailure::of(&error).cloned();
+                let error = failure.map(|failure| JoinError::Tls { address, failure });
                 return Err(error.unwrap_or(JoinError::NoNode(address)));
             }
         };
@@ -151,16 +151,19 @@ impl Cluster {
         if other.has_left {
             return Err(JoinError::HasLeft(address));
         }
-        self.sources.send_modify(|sources| sources.name(address));
-        // Without gossip this node is about to end.
+        self.sources
+            .send_modify(|sources| sources.add_manual(address));
+        // If the gossip task has ended, the node is shutting down.
         _ = self.commands.send(GossipCommand::Greet(address)).await;
         let mut known_peers = self.nodes.known_peers();
         let is_up = known_peers.wait_for(|known_peers| {
             let mut up = known_peers.iter().filter(|peer| peer.is_up);
             up.any(|peer| peer.id == other.node)
         });
-        let is_up = timeout(MEETING_TIME, is_up).await;
-        is_up.map_err(|_| JoinError::Silent(address)).map(drop)?;
+        let is_up = timeout(GOSSIP_TIMEOUT, is_up).await;
+        is_up
+            .map_err(|_| JoinError::UdpUnreachable(address))
+            .map(drop)?;
         let (id, name) = (other.node, other.name);
         info!(code = "node_joined", node = %id, %name, %address, "Joined another node at an operator's request");
         Ok(Joined { id, name, address })

@@ -1,4 +1,4 @@
-//! Who this node is.
+//! This node's identity and credentials.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -24,7 +24,7 @@ pub(super) struct LocalNode {
 }
 
 impl LocalNode {
-    /// What is told to nodes that may belong to another cluster.
+    /// The identity sent to a node that may belong to another cluster.
     pub(super) fn introduction(&self, has_left: bool) -> Introduction {
         Introduction {
             node: self.node,

@@ -1,4 +1,4 @@
-//! Where this side meets the shards' links with other nodes.
+//! The task that connects the control plane to the shards' cluster ports.
 
 use std::collections::VecDeque;
 use std::io;
@@ -13,72 +13,74 @@ use wire_message::ShardId;
 use super::nodes::Nodes;
 use crate::notified::Notified;
 
-/// Pause before a shard that has too many orders is tried again.
-const RETRY: Duration = Duration::from_millis(10);
+/// The delay before a full port is tried again.
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// One shard's port, and what found no room there.
+/// A shard's port, with the orders that did not fit into it.
 struct ShardPort {
     port: ClusterPort,
     waiting: VecDeque<ClusterOrder>,
 }
 
-/// Carries orders to the shards, and what they say to those who make connections.
+/// Spawns the task that forwards orders to the shards, and reports their lost links to the dial tasks.
 pub(super) fn start(
     ports: ClusterPorts,
     orders: mpsc::UnboundedReceiver<(ShardId, ClusterOrder)>,
     nodes: &Arc<Nodes>,
 ) -> io::Result<()> {
     let notifier = Notified::watch(ports.bell)?;
-    let outlet = |port| ShardPort {
+    let shard_port = |port| ShardPort {
         port,
         waiting: VecDeque::new(),
     };
-    let outlets = ports.ports.into_iter().map(outlet).collect();
-    tokio::spawn(carry(outlets, notifier, orders, Arc::clone(nodes)));
+    let shard_ports = ports.ports.into_iter().map(shard_port).collect();
+    tokio::spawn(forward(shard_ports, notifier, orders, Arc::clone(nodes)));
     Ok(())
 }
 
-async fn carry(
-    mut outlets: Vec<ShardPort>,
+async fn forward(
+    mut shard_ports: Vec<ShardPort>,
     notifier: AsyncFd<Notified>,
     mut orders: mpsc::UnboundedReceiver<(ShardId, ClusterOrder)>,
     nodes: Arc<Nodes>,
 ) {
     loop {
-        let waits = outlets.iter().any(|outlet| !outlet.waiting.is_empty());
+        let has_backlog = shard_ports
+            .iter()
+            .any(|shard_port| !shard_port.waiting.is_empty());
         tokio::select! {
             order = orders.recv() => match order {
                 Some((shard, order)) => {
-                    if let Some(outlet) = outlets.get_mut(shard.index()) {
-                        outlet.waiting.push_back(order);
-                        outlet.deliver();
+                    if let Some(shard_port) = shard_ports.get_mut(shard.index()) {
+                        shard_port.waiting.push_back(order);
+                        shard_port.deliver();
                     }
                 }
                 None => return,
             },
-            rung = Notified::wait(&notifier) => {
-                if rung.is_err() {
+            wakeup = Notified::wait(&notifier) => {
+                if wakeup.is_err() {
                     return;
                 }
-                for (shard, outlet) in (0..=u8::MAX).map(ShardId).zip(&mut outlets) {
-                    while let Some(peer) = outlet.port.lost() {
+                for (shard, shard_port) in (0..=u8::MAX).map(ShardId).zip(&mut shard_ports) {
+                    while let Some(peer) = shard_port.port.lost() {
                         nodes.lost(peer, shard);
                     }
                 }
             }
-            () = tokio::time::sleep(RETRY), if waits => {
-                outlets.iter_mut().for_each(ShardPort::deliver);
+            () = tokio::time::sleep(RETRY_DELAY), if has_backlog => {
+                shard_ports.iter_mut().for_each(ShardPort::deliver);
             }
         }
     }
 }
 
 impl ShardPort {
-    /// Gives the shard what waits, in order, as far as there is room.
+    /// Sends the waiting orders in order, until the port is full.
     fn deliver(&mut self) {
         while let Some(order) = self.waiting.pop_front() {
             if let Err(order) = self.port.send(order) {
-                // A shard that has ended will never have room again.
+                // A stopped shard never drains its port.
                 if self.port.is_abandoned() {
                     self.waiting.clear();
                 } else {

@@ -1,4 +1,4 @@
-//! What the tasks of a node know together: which other nodes there are, and which connections stand.
+//! The member table and the link states, shared by the cluster tasks.
 
 mod absent;
 pub(super) mod known_peers;
@@ -37,22 +37,22 @@ pub(super) struct Nodes {
     shards: usize,
     orders: mpsc::UnboundedSender<(ShardId, ClusterOrder)>,
     replications: mpsc::UnboundedSender<ReplicationPeer>,
-    figures: Vec<Arc<ClusterFigures>>,
-    /// Those that operators have removed.
+    metrics: Vec<Arc<ClusterFigures>>,
+    /// The nodes that operators have removed.
     removals: watch::Sender<Vec<Removal>>,
-    /// Whether the others go on without this node. Changes while the table is held.
-    parted: watch::Sender<bool>,
-    /// The other nodes that are there or waited for.
+    /// Whether this node has left the cluster. Changed only under the table's lock.
+    detached: watch::Sender<bool>,
+    /// The other nodes that are up or expected back.
     known_peers: watch::Sender<Vec<KnownPeer>>,
     table: Mutex<Table>,
 }
 
 #[derive(Debug)]
 struct Table {
-    /// That of this node.
+    /// This node's weight.
     weight: u16,
     numbers: BTreeMap<NodeId, Peer>,
-    /// By number.
+    /// Indexed by peer number.
     nodes: Vec<Node>,
 }
 
@@ -65,17 +65,17 @@ struct Node {
     name: Box<str>,
     state: MemberState,
     since: Instant,
-    /// Where to connect to; none while that makes no sense.
+    /// The address to dial; `None` while the node should not be dialled.
     address: watch::Sender<Option<SocketAddr>>,
-    /// Tells connections without TLS that there may be one with it.
-    secure: watch::Sender<()>,
-    /// By shard of this process.
+    /// Signals that connections without TLS may now be upgraded.
+    tls_upgrade: watch::Sender<()>,
+    /// Indexed by local shard.
     links: Vec<LinkState>,
 }
 
 #[derive(Debug, Default)]
 struct LinkState {
-    /// `Some`: it stands, and whether with TLS.
+    /// Whether the link uses TLS; `None` while it is closed.
     open: Option<bool>,
     lost: Arc<Notify>,
 }
@@ -87,16 +87,16 @@ impl Nodes {
         shards: usize,
         orders: mpsc::UnboundedSender<(ShardId, ClusterOrder)>,
         replications: mpsc::UnboundedSender<ReplicationPeer>,
-        figures: Vec<Arc<ClusterFigures>>,
+        metrics: Vec<Arc<ClusterFigures>>,
     ) -> Self {
         Self {
             own,
             shards,
             orders,
             replications,
-            figures,
+            metrics,
             removals: watch::Sender::default(),
-            parted: watch::Sender::default(),
+            detached: watch::Sender::default(),
             known_peers: watch::Sender::default(),
             table: Mutex::new(Table {
                 weight,
@@ -106,7 +106,7 @@ impl Nodes {
         }
     }
 
-    /// The greeting of this node's end of a connection for one of its shards.
+    /// This node's greeting on a connection of `shard`.
     pub(super) fn greeting(&self, shard: ShardId) -> Greeting {
         Greeting {
             node: self.own.node,
@@ -116,25 +116,25 @@ impl Nodes {
         }
     }
 
-    /// The shard that receives from a shard of another node.
+    /// The local shard that receives from the remote shard in `greeting`.
     pub(super) fn receiver(&self, greeting: &Greeting) -> ShardId {
         let shard = usize::from(greeting.shard) % self.shards;
         ShardId(u8::try_from(shard).unwrap_or_default())
     }
 
-    /// Has one shard do something.
+    /// Sends an order to one shard.
     pub(super) fn order(&self, shard: ShardId, order: ClusterOrder) {
-        // Fails only when the process ends.
+        // Fails only during shutdown.
         _ = self.orders.send((shard, order));
     }
 
-    /// Tells those who share what all nodes are to know alike.
-    pub(super) fn meet(&self, replication: ReplicationPeer) {
-        // Fails only when the process ends.
+    /// Hands a peer to the replication task.
+    pub(super) fn replicate_with(&self, replication: ReplicationPeer) {
+        // Fails only during shutdown.
         _ = self.replications.send(replication);
     }
 
-    /// Has each shard do something.
+    /// Sends an order to every shard.
     pub(super) fn order_all(&self, order: impl Fn() -> ClusterOrder) {
         for shard in self.shards() {
             self.order(shard, order());
@@ -145,20 +145,20 @@ impl Nodes {
         (0..=u8::MAX).map(ShardId).take(self.shards)
     }
 
-    /// Has one shard use a connection to another node, unless they have parted while it was made; false then.
+    /// Hands a new connection to a shard. Returns false if this node has left the cluster in the meantime.
     pub(super) fn connect(&self, shard: ShardId, order: ClusterOrder) -> bool {
         let _table = self.table();
-        let is_parted = self.is_parted();
-        if !is_parted {
+        let has_left = self.has_left();
+        if !has_left {
             self.order(shard, order);
         }
-        !is_parted
+        !has_left
     }
 
-    /// Whether a node may connect. One that was forgotten has to be heard of by gossip first, which alone forgets it again;
-    /// of two processes that are the same node the later one stays.
+    /// Whether a node may connect. Older incarnations are refused. So is a forgotten node until gossip reports it again,
+    /// because only gossip would notice its next failure.
     pub(super) fn admits(&self, greeting: &Greeting) -> bool {
-        if self.is_parted() {
+        if self.has_left() {
             return false;
         }
         let table = self.table();
@@ -170,9 +170,9 @@ impl Nodes {
         })
     }
 
-    /// The node that greets, as shards know it; `None` if it is this one, or there are too many. Only gossip, which tells
-    /// where it is, gives it a number that another one had.
-    pub(super) fn partner(self: &Arc<Self>, greeting: &Greeting) -> Option<PeerIncarnation> {
+    /// The shards' identifier for the sender of `greeting`; `None` if that is this node, or the table is full. Peer numbers
+    /// are not reused here, only for nodes that gossip reports with an address.
+    pub(super) fn incarnation(self: &Arc<Self>, greeting: &Greeting) -> Option<PeerIncarnation> {
         Some(PeerIncarnation {
             peer: self.number(greeting.node, false)?,
             run: greeting.run,
@@ -180,7 +180,8 @@ impl Nodes {
         })
     }
 
-    /// The number of another node; a new one if it was never heard of, and a former one's if it is up.
+    /// The peer number of `node`. An unknown node is added to the table and dialled; if `is_up`, it may reuse a forgotten
+    /// node's number.
     fn number(self: &Arc<Self>, node: NodeId, is_up: bool) -> Option<Peer> {
         if node == self.own.node {
             return None;
@@ -189,7 +190,7 @@ impl Nodes {
         if let Some(peer) = table.numbers.get(&node) {
             return Some(*peer);
         }
-        // Behind the shards there is room for so many.
+        // Peers and local shards share one range of numbers.
         let most = (PEERS_MAX - 1).min(254_usize.saturating_sub(self.shards));
         let Some(peer) = table.free_number(most, is_up) else {
             if is_up {
@@ -198,7 +199,7 @@ impl Nodes {
             return None;
         };
         let (address, addresses) = watch::channel(None);
-        let (secure, securing) = watch::channel(());
+        let (tls_upgrade, upgrades) = watch::channel(());
         let links = self.shards().map(|_| LinkState::default());
         let links: Vec<LinkState> = links.collect();
         table.numbers.insert(node, peer);
@@ -206,7 +207,7 @@ impl Nodes {
         let dials = dials.map(|(shard, link)| dial::Dial {
             node,
             shard,
-            node_address: NodeAddress::new(addresses.clone(), securing.clone()),
+            node_address: NodeAddress::new(addresses.clone(), upgrades.clone()),
             lost: Arc::clone(&link.lost),
         });
         let dials: Vec<dial::Dial> = dials.collect();
@@ -215,17 +216,17 @@ impl Nodes {
             run: 0,
             weight: 0,
             name: Box::default(),
-            // Until gossip knows better, or it is forgotten.
+            // Until gossip reports it as up, or it is forgotten.
             state: MemberState::Down,
             since: Instant::now(),
             address,
-            secure,
+            tls_upgrade,
             links,
         };
-        if let Some(former) = table.nodes.get_mut(usize::from(peer.0)) {
-            *former = new;
-            // Nothing that concerns the new one may be taken for the former one's.
-            self.tell_roster(&table);
+        if let Some(previous) = table.nodes.get_mut(usize::from(peer.0)) {
+            *previous = new;
+            // Shards must learn the number's new owner before any order that uses it.
+            self.publish_members(&table);
         } else {
             table.nodes.push(new);
         }
@@ -233,14 +234,14 @@ impl Nodes {
         for dial in dials {
             tokio::spawn(dial.run(Arc::clone(self), peer));
         }
-        self.meet(ReplicationPeer::Known(
+        self.replicate_with(ReplicationPeer::Known(
             node,
-            NodeAddress::new(addresses, securing),
+            NodeAddress::new(addresses, upgrades),
         ));
         Some(peer)
     }
 
-    /// A node is up, perhaps under another address or name than before.
+    /// Marks a node as up, and updates its address, name and weight.
     pub(super) fn up(self: &Arc<Self>, member: &Member) {
         let Some(peer) = self.number(member.node, true) else {
             return;
@@ -248,80 +249,80 @@ impl Nodes {
         let mut table = self.table();
         let node = &mut table.nodes[usize::from(peer.0)];
         if node.state != MemberState::Up {
-            self.is_back(member.node);
+            self.cancel_removal(member.node);
             info!(code = "node_up", node = %member.node, name = %member.profile.name, address = %member.profile.address, "A node is up");
             (node.state, node.since) = (MemberState::Up, Instant::now());
         }
         (node.run, node.weight) = (member.run, member.profile.weight);
         node.name.clone_from(&member.profile.name);
         node.address.send_replace(Some(member.profile.address));
-        self.tell_roster(&table);
+        self.publish_members(&table);
     }
 
-    /// Tells all shards which nodes there are.
-    fn tell_roster(&self, table: &Table) {
+    /// Sends the member set to all shards, and publishes the known peers.
+    fn publish_members(&self, table: &Table) {
         let own = MemberInfo {
             node: self.own.node,
             run: self.own.run,
             weight: table.weight,
         };
         let others = table.nodes.iter().map(|node| {
-            let voter = MemberInfo {
+            let member = MemberInfo {
                 node: node.id,
                 run: node.run,
                 weight: node.weight,
             };
-            (voter, node.state == MemberState::Up)
+            (member, node.state == MemberState::Up)
         });
         let others: Vec<_> = others.collect();
-        let source = Arc::new(MemberSet::new(own, &others, self.own.session_wait));
-        self.order_all(|| ClusterOrder::Roster(Arc::clone(&source)));
+        let members = Arc::new(MemberSet::new(own, &others, self.own.session_wait));
+        self.order_all(|| ClusterOrder::Roster(Arc::clone(&members)));
         self.publish_known_peers(table);
     }
 
-    /// Tells all shards that they belong to a cluster, before anybody else is known.
+    /// Sends the initial member set, from which the shards learn that they are in a cluster.
     pub(super) fn begin(&self) {
-        self.tell_roster(&self.table());
+        self.publish_members(&self.table());
     }
 
-    /// Changes how many clients this node takes, relative to others.
+    /// Sets this node's relative share of clients.
     pub(super) fn set_weight(&self, weight: u16) {
         let mut table = self.table();
         table.weight = weight;
-        self.tell_roster(&table);
+        self.publish_members(&table);
     }
 
-    /// Whether this node is giving all its clients away.
+    /// Whether this node is being fully evacuated.
     pub(super) fn is_draining(&self) -> bool {
         self.table().weight == 0
     }
 
-    /// Whether another node is up that takes clients.
-    pub(super) fn has_taker(&self) -> bool {
+    /// Whether any other node is up and accepts clients.
+    pub(super) fn has_evacuation_target(&self) -> bool {
         let table = self.table();
         let mut nodes = table.nodes.iter();
         nodes.any(|node| node.state == MemberState::Up && node.weight > 0)
     }
 
-    /// Sessions and delayed messages that are still to leave this node; `None` until all shards have begun.
+    /// Sessions and delayed messages still to be moved off this node; `None` until all shards have started.
     pub(super) fn departing(&self) -> Option<u64> {
-        let figures = self.figures.iter();
-        figures.map(|figures| figures.departing()).sum()
+        let metrics = self.metrics.iter();
+        metrics.map(|metrics| metrics.departing()).sum()
     }
 
-    /// Bytes that other nodes have not said to be done with.
+    /// Bytes sent to peers and not yet acknowledged.
     pub(super) fn kept_bytes(&self) -> u64 {
-        let figures = self.figures.iter();
-        figures.map(|figures| figures.kept_bytes()).sum()
+        let metrics = self.metrics.iter();
+        metrics.map(|metrics| metrics.kept_bytes()).sum()
     }
 
-    /// Bytes that wait on the disk for nodes that are away.
+    /// Bytes spooled on disk for unreachable nodes.
     pub(super) fn disk_bytes(&self) -> u64 {
-        let figures = self.figures.iter();
-        figures.map(|figures| figures.on_disk_bytes()).sum()
+        let metrics = self.metrics.iter();
+        metrics.map(|metrics| metrics.on_disk_bytes()).sum()
     }
 
-    /// A node left or died.
+    /// Marks a node as down after it has left or failed.
     pub(super) fn down(&self, id: NodeId) {
         let mut table = self.table();
         let Some(peer) = table.numbers.get(&id).copied() else {
@@ -331,12 +332,12 @@ impl Nodes {
         warn!(code = "node_down", node = %id, name = %node.name, "A node is down; its QoS 1 and 2 messages are spooled for a limited time");
         (node.state, node.since) = (MemberState::Down, Instant::now());
         self.order_all(|| ClusterOrder::Down(peer));
-        self.tell_roster(&table);
+        self.publish_members(&table);
         drop(table);
         self.forget_absent();
     }
 
-    /// A connection of a shard to another node stands, with TLS or without, or stands no more.
+    /// Records the state of a link: `Some(is_tls)` if it is open, `None` if it is closed.
     pub(super) fn set_open(&self, peer: Peer, shard: ShardId, open: Option<bool>) {
         let mut table = self.table();
         let node = table.nodes.get_mut(usize::from(peer.0));
@@ -345,7 +346,7 @@ impl Nodes {
         }
     }
 
-    /// A shard has lost its connection to another node.
+    /// Wakes the dial task after `shard` has lost its link to `peer`.
     pub(super) fn lost(&self, peer: Peer, shard: ShardId) {
         let table = self.table();
         let node = table.nodes.get(usize::from(peer.0));

@@ -20,10 +20,10 @@ use super::{Cluster, ClusterView, ConfigGroup, MemberState};
 use crate::clock::wall_time;
 use crate::rng::random_bytes;
 
-/// Takes the requests of `broker_consensus`.
+/// The route for the requests of `broker_consensus`.
 const CONSENSUS: &str = "/node/consensus";
 
-/// Answers when a version of the configuration is in force, or says why it is not.
+/// The route that replies once a configuration version is applied, or with the reason why it is not.
 pub(crate) const APPLIED: &str = "/node/applied";
 
 /// Starts the member. A new one begins with `initial`.
@@ -115,9 +115,13 @@ async fn call(rpc: &Arc<Rpc>, node: NodeId, path: &str, body: Vec<u8>) -> io::Re
 }
 
 impl Cluster {
-    /// Passes `question` to [`APPLIED`] on `node`.
-    pub(crate) async fn ask_applied(&self, node: NodeId, question: Vec<u8>) -> io::Result<Bytes> {
-        call(&self.rpc, node, APPLIED, question).await
+    /// Posts `request` to [`APPLIED`] on `node`.
+    pub(crate) async fn confirm_applied(
+        &self,
+        node: NodeId,
+        request: Vec<u8>,
+    ) -> io::Result<Bytes> {
+        call(&self.rpc, node, APPLIED, request).await
     }
 }
 

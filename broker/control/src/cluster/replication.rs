@@ -1,5 +1,6 @@
-//! Users, bans and rules that all nodes have alike: this node reads those of the others, and shows them its own. So it gets around, too,
-//! which nodes operators have removed, and that rights are to be asked for again.
+//! Replication of users, bans and ACL rules: each node pulls the changes of all others and serves its own.
+//!
+//! The same connections carry node removals and invalidations of the ACL cache.
 
 use core::convert::Infallible;
 use core::net::SocketAddr;
@@ -18,26 +19,26 @@ use tokio::time::timeout;
 use tracing::debug;
 use wire_message::ShardId;
 
-use super::dial::{HANDSHAKE_TIME, NodeAddress};
+use super::dial::{HANDSHAKE_TIMEOUT, NodeAddress};
 use super::handshake::{self, PeerConnection, Purpose};
 use super::nodes::{Nodes, Removal};
 use crate::access::{ChangeLogId, LwwMap, RemoteChanges};
 use crate::shards::LiveAccess;
 
-/// Bytes that are read from the kernel at once.
+/// The size of a socket read.
 const READ_BYTES: usize = 64 << 10;
 
-/// Another node comes into it.
+/// A node to replicate with.
 #[derive(Debug)]
 pub(super) enum ReplicationPeer {
-    /// It was heard of, and is there or nowhere.
+    /// A newly discovered node to pull from. It may have no address yet.
     Known(NodeId, NodeAddress),
-    /// It reads what this node has.
+    /// An accepted connection from a node that pulls from this one.
     Reader(Box<PeerConnection>),
 }
 
-/// Reads from every node, and shows every node what it asks for, until the runtime ends.
-pub(super) async fn share(
+/// Spawns a task for each replication peer, until the runtime shuts down.
+pub(super) async fn run(
     mut replications: mpsc::UnboundedReceiver<ReplicationPeer>,
     nodes: Arc<Nodes>,
     access: Arc<LiveAccess>,
@@ -46,11 +47,11 @@ pub(super) async fn share(
         let (nodes, access) = (Arc::clone(&nodes), Arc::clone(&access));
         match replication {
             ReplicationPeer::Known(node, node_address) => {
-                tokio::spawn(read(node, node_address, nodes, access));
+                tokio::spawn(pull(node, node_address, nodes, access));
             }
             ReplicationPeer::Reader(peer) => {
                 tokio::spawn(async move {
-                    let Err(error) = show(&nodes, &access, ReplicationStream::new(*peer)).await;
+                    let Err(error) = serve(&nodes, &access, ReplicationStream::new(*peer)).await;
                     debug!(code = "registers_not_shown", %error, "Replication of users, bans and ACL rules to a node has stopped");
                 });
             }
@@ -58,25 +59,25 @@ pub(super) async fn share(
     }
 }
 
-async fn read(
+async fn pull(
     node: NodeId,
     mut node_address: NodeAddress,
     nodes: Arc<Nodes>,
     access: Arc<LiveAccess>,
 ) {
     while let Some(address) = node_address.next().await {
-        let connected = timeout(HANDSHAKE_TIME, connect(node, address, &nodes)).await;
+        let connected = timeout(HANDSHAKE_TIMEOUT, connect(node, address, &nodes)).await;
         let error = match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(stream) => {
-                let secure = node_address.can_be_secure(stream.stream.is_tls());
-                let Err(error) = listen(&nodes, &access, (node, stream), secure).await;
+                let upgrade = node_address.until_tls_upgrade(stream.stream.is_tls());
+                let Err(error) = apply_changes(&nodes, &access, (node, stream), upgrade).await;
                 error
             }
             Err(error) => error,
         };
-        nodes.own.tls.note(address, &error);
+        nodes.own.tls.record_failure(address, &error);
         debug!(code = "registers_not_read", %node, %error, "Could not replicate users, bans and ACL rules from a node");
-        node_address.rest().await;
+        node_address.back_off().await;
     }
 }
 
@@ -87,7 +88,7 @@ async fn connect(
 ) -> io::Result<ReplicationStream> {
     let socket = TcpStream::connect(address).await?;
     let greeting = nodes.greeting(ShardId(0));
-    let peer = handshake::greet(socket, &nodes.own, greeting, Purpose::Replication).await?;
+    let peer = handshake::initiate(socket, &nodes.own, greeting, Purpose::Replication).await?;
     if peer.greeting.node == node {
         Ok(ReplicationStream::new(peer))
     } else {
@@ -95,15 +96,15 @@ async fn connect(
     }
 }
 
-/// Takes over what another node knows, as it comes, until the connection is to be made anew with TLS.
-async fn listen(
+/// Applies another node's changes as they arrive, until the connection ends or `upgrade` asks to reopen it with TLS.
+async fn apply_changes(
     nodes: &Nodes,
     access: &Arc<LiveAccess>,
     (node, mut stream): (NodeId, ReplicationStream),
-    secure: impl Future<Output = ()>,
+    upgrade: impl Future<Output = ()>,
 ) -> io::Result<Infallible> {
-    let RegisterWord::Feeds(Feeds { feeds: logs }) = stream.hear().await? else {
-        return Err(disorder());
+    let RegisterWord::Feeds(Feeds { feeds: logs }) = stream.receive().await? else {
+        return Err(out_of_order());
     };
     let maps = access.dynamic.maps()?;
     let own = maps.map(LwwMap::log);
@@ -111,7 +112,7 @@ async fn listen(
     let (places, logs) = blocking(move || {
         let maps = dynamic.maps()?.into_iter();
         let places = maps.zip(&logs);
-        let places = places.map(|(map, log)| map.place_in(log));
+        let places = places.map(|(map, log)| map.read_position(log));
         Ok((places.collect::<io::Result<_>>()?, logs))
     })
     .await?;
@@ -119,99 +120,99 @@ async fn listen(
         places,
         own: own.to_vec(),
     };
-    stream.say(&RegisterWord::Places(places)).await?;
-    let (mut end, mut secure) = (pin!(end(nodes, maps, own)), pin!(secure));
+    stream.send(&RegisterWord::Places(places)).await?;
+    let (mut closed, mut upgrade) = (pin!(until_closed(nodes, maps, own)), pin!(upgrade));
     loop {
-        let word = tokio::select! {
-            word = stream.hear() => word?,
-            error = &mut end => return Err(error),
-            () = &mut secure => return Err(io::Error::other("reconnecting with TLS")),
+        let message = tokio::select! {
+            message = stream.receive() => message?,
+            error = &mut closed => return Err(error),
+            () = &mut upgrade => return Err(io::Error::other("reconnecting with TLS")),
         };
-        match word {
-            RegisterWord::Changes(word) => {
-                let kind = usize::from(word.kind);
-                let (log, own) = logs.get(kind).zip(own.get(kind)).ok_or_else(disorder)?;
+        match message {
+            RegisterWord::Changes(message) => {
+                let kind = usize::from(message.kind);
+                let (log, own) = logs.get(kind).zip(own.get(kind)).ok_or_else(out_of_order)?;
                 let remote = RemoteChanges {
                     log: *log,
-                    place: word.place,
+                    position: message.place,
                     own: *own,
-                    changes: word.changes,
+                    changes: message.changes,
                 };
                 access.merge(kind, remote).await?;
             }
-            RegisterWord::Removed(removed) => nodes.give_up(removed),
-            RegisterWord::Clearance(Clearance { time }) => access.heed_clearance(time).await,
+            RegisterWord::Removed(removed) => nodes.record_removal(removed),
+            RegisterWord::Clearance(Clearance { time }) => access.apply_invalidation(time).await,
             RegisterWord::CaughtUp => access.dynamic.gate.add_source(node),
-            RegisterWord::Feeds(_) | RegisterWord::Places(_) => return Err(disorder()),
+            RegisterWord::Feeds(_) | RegisterWord::Places(_) => return Err(out_of_order()),
         }
     }
 }
 
-/// Shows another node what this one knows, and what is new of it whenever there is something.
-async fn show(
+/// Sends another node the changes that it lacks, then each new one.
+async fn serve(
     nodes: &Nodes,
     access: &Arc<LiveAccess>,
     mut stream: ReplicationStream,
 ) -> io::Result<Infallible> {
     let maps = access.dynamic.maps()?;
     let logs = maps.map(LwwMap::log);
-    let [mut users, mut bans, mut rules] = maps.map(LwwMap::places);
+    let [mut users, mut bans, mut rules] = maps.map(LwwMap::positions);
     let (mut removals, mut removed) = (nodes.removals(), Vec::new());
-    let mut end = pin!(end(nodes, maps, logs));
+    let mut closed = pin!(until_closed(nodes, maps, logs));
     stream
-        .say(&RegisterWord::Feeds(Feeds {
+        .send(&RegisterWord::Feeds(Feeds {
             feeds: logs.to_vec(),
         }))
         .await?;
-    let RegisterWord::Places(Places { mut places, own }) = stream.hear().await? else {
-        return Err(disorder());
+    let RegisterWord::Places(Places { mut places, own }) = stream.receive().await? else {
+        return Err(out_of_order());
     };
-    compare(access, logs, places.clone()).await?;
+    detect_rollback(access, logs, places.clone()).await?;
     let own: Arc<[ChangeLogId]> = own.into();
-    let (mut clearances, mut heeded) = (access.clearances(), 0);
+    let (mut invalidations, mut last_sent) = (access.invalidations(), 0);
     let (gate, mut is_caught_up) = (&access.dynamic.gate, false);
     loop {
         // Before the changes are read, so that they include all that this node has waited for.
         let is_complete = !gate.is_closed();
-        let time = *clearances.borrow_and_update();
-        if time > heeded {
-            heeded = time;
+        let time = *invalidations.borrow_and_update();
+        if time > last_sent {
+            last_sent = time;
             stream
-                .say(&RegisterWord::Clearance(Clearance { time }))
+                .send(&RegisterWord::Clearance(Clearance { time }))
                 .await?;
         }
         for remote in [&mut users, &mut bans, &mut rules] {
             remote.mark_unchanged();
         }
-        let gone = removals.borrow_and_update().clone();
-        let gone: Vec<Removed> = gone.into_iter().filter_map(Removal::word).collect();
-        for word in gone.iter().filter(|word| !removed.contains(*word)) {
-            stream.say(&RegisterWord::Removed(*word)).await?;
+        let current = removals.borrow_and_update().clone();
+        let current: Vec<Removed> = current.into_iter().filter_map(Removal::message).collect();
+        for message in current.iter().filter(|message| !removed.contains(*message)) {
+            stream.send(&RegisterWord::Removed(*message)).await?;
         }
-        removed = gone;
+        removed = current;
         if send_changes(access, &own, &mut places, &mut stream).await? {
             continue;
         }
         if is_complete && !is_caught_up {
-            stream.say(&RegisterWord::CaughtUp).await?;
+            stream.send(&RegisterWord::CaughtUp).await?;
             is_caught_up = true;
         }
-        // The senders are as old as the process.
+        // The senders live as long as the process.
         tokio::select! {
             _ = users.changed() => {}
             _ = bans.changed() => {}
             _ = rules.changed() => {}
             _ = removals.changed() => {}
-            error = &mut end => return Err(error),
-            _ = clearances.changed() => {}
+            error = &mut closed => return Err(error),
+            _ = invalidations.changed() => {}
             () = gate.until_open(), if !is_caught_up => {}
-            // Nothing is to be heard but the end.
-            heard = stream.hear() => return Err(heard.err().unwrap_or_else(disorder)),
+            // The peer sends nothing more, so this only detects the end of the connection.
+            result = stream.receive() => return Err(result.err().unwrap_or_else(out_of_order)),
         }
     }
 }
 
-/// Sends the next changes behind `places`, except those from the reader's logs `own`. True if there may be more.
+/// Sends the next changes after `places`, except those from the reader's logs `own`. Returns true if there may be more.
 async fn send_changes(
     access: &LiveAccess,
     own: &Arc<[ChangeLogId]>,
@@ -221,65 +222,69 @@ async fn send_changes(
     let (kinds, mut has_advanced) = (access.dynamic.maps()?.len(), false);
     for (kind, place) in (0..).zip(places).take(kinds) {
         let (dynamic, own, after) = (access.dynamic.clone(), Arc::clone(own), *place);
-        let since = move || dynamic.maps()?[usize::from(kind)].since(after, &own);
-        let (told, changes) = blocking(since).await?;
-        has_advanced |= told != after;
-        *place = told;
+        let since = move || dynamic.maps()?[usize::from(kind)].changes_since(after, &own);
+        let (reached, changes) = blocking(since).await?;
+        has_advanced |= reached != after;
+        *place = reached;
         if !changes.is_empty() {
             let changes = Changes {
                 kind,
-                place: told,
+                place: reached,
                 changes,
             };
-            stream.say(&RegisterWord::Changes(changes)).await?;
+            stream.send(&RegisterWord::Changes(changes)).await?;
         }
     }
     Ok(has_advanced)
 }
 
-/// Does what may wait for the disk.
+/// Runs disk I/O on a blocking thread.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
-/// Has change logs of which another node has read more than there is begin anew: see [`LwwMap::compare`].
-async fn compare(access: &LiveAccess, logs: [ChangeLogId; 3], read: Vec<u64>) -> io::Result<()> {
+/// Calls [`LwwMap::reset_if_rolled_back`] on each map with the peer's read position.
+async fn detect_rollback(
+    access: &LiveAccess,
+    logs: [ChangeLogId; 3],
+    read: Vec<u64>,
+) -> io::Result<()> {
     let dynamic = access.dynamic.clone();
-    let compare = move || {
+    let check = move || {
         let maps = dynamic.maps()?.into_iter().zip(logs);
         let mut maps = maps.zip(read);
-        maps.try_for_each(|((map, log), place)| map.compare(&log, place))
+        maps.try_for_each(|((map, log), place)| map.reset_if_rolled_back(&log, place))
     };
-    blocking(compare).await
+    blocking(check).await
 }
 
-/// Waits until there is no more to be told on a connection, and says why.
-async fn end(
+/// Waits until this node leaves or a change log is reset, and returns that as the connection's error.
+async fn until_closed(
     nodes: &Nodes,
     [users, bans, rules]: [&LwwMap; 3],
     logs: [ChangeLogId; 3],
 ) -> io::Error {
     let reason = tokio::select! {
-        () = nodes.until_parted() => "this node has left the cluster",
-        () = users.until_anew(logs[0]) => "users need a full resynchronization",
-        () = bans.until_anew(logs[1]) => "bans need a full resynchronization",
-        () = rules.until_anew(logs[2]) => "rules need a full resynchronization",
+        () = nodes.until_left() => "this node has left the cluster",
+        () = users.until_reset(logs[0]) => "users need a full resynchronization",
+        () = bans.until_reset(logs[1]) => "bans need a full resynchronization",
+        () = rules.until_reset(logs[2]) => "rules need a full resynchronization",
     };
     io::Error::other(reason)
 }
 
-fn disorder() -> io::Error {
+fn out_of_order() -> io::Error {
     io::Error::other("the other node sent a message out of order")
 }
 
-/// A connection on which nodes tell each other words.
+/// An encrypted connection that carries replication messages.
 struct ReplicationStream {
     socket: TcpStream,
     stream: NodeStream,
-    /// What has come of the next words.
-    heard: Vec<u8>,
+    /// Decrypted bytes that are not parsed yet.
+    buffer: Vec<u8>,
 }
 
 impl ReplicationStream {
@@ -288,26 +293,26 @@ impl ReplicationStream {
         Self {
             socket,
             stream,
-            heard: Vec::new(),
+            buffer: Vec::new(),
         }
     }
 
-    async fn say(&mut self, word: &RegisterWord) -> io::Result<()> {
+    async fn send(&mut self, message: &RegisterWord) -> io::Result<()> {
         let (mut plain, mut sealed) = (Vec::new(), Vec::new());
-        word.write(&mut plain);
+        message.write(&mut plain);
         self.stream
             .seal_with(&mut sealed, |out| out.append(&mut plain));
         self.socket.write_all(&sealed).await
     }
 
-    /// The next word that is understood. May be given up at any time.
-    async fn hear(&mut self) -> io::Result<RegisterWord> {
+    /// Receives the next message, skipping unknown kinds. Cancel-safe.
+    async fn receive(&mut self) -> io::Result<RegisterWord> {
         loop {
-            let word = RegisterWord::read(&self.heard).map_err(io::Error::other)?;
-            if let Some((word, length)) = word {
-                self.heard.drain(..length);
-                match word {
-                    Some(word) => return Ok(word),
+            let message = RegisterWord::read(&self.buffer).map_err(io::Error::other)?;
+            if let Some((message, length)) = message {
+                self.buffer.drain(..length);
+                match message {
+                    Some(message) => return Ok(message),
                     None => continue,
                 }
             }
@@ -315,7 +320,7 @@ impl ReplicationStream {
             if self.socket.read_buf(&mut sealed).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            let opened = self.stream.open(&sealed, &mut self.heard);
+            let opened = self.stream.open(&sealed, &mut self.buffer);
             opened.map_err(io::Error::other)?;
         }
     }

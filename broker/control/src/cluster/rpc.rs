@@ -21,7 +21,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use wire_message::ShardId;
 
-use super::dial::HANDSHAKE_TIME;
+use super::dial::HANDSHAKE_TIMEOUT;
 use super::handshake::{self, PeerConnection, Purpose};
 use super::nodes::Nodes;
 use crate::sync::locked;
@@ -32,10 +32,10 @@ const IDLE_MAX: usize = 2;
 /// Bytes that are buffered in each direction.
 const BUFFER_BYTES: usize = 32 << 10;
 
-/// How long sent bytes may stay unread. A download waits for whoever asked the other node.
+/// How long sent bytes may stay unread. A proxied download is only as fast as the other node's client.
 const UNREAD_TIME: Duration = Duration::from_mins(1);
 
-/// In a request's extensions: it comes from another node of the cluster.
+/// A request extension: the request comes from another node of the cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct FromNode;
 
@@ -58,7 +58,7 @@ impl Rpc {
         Arc::new(Self { nodes, idle })
     }
 
-    /// Returns when the head of the response has come.
+    /// Sends a request, and returns when the response headers have arrived.
     pub(super) async fn send(
         self: &Arc<Self>,
         node: NodeId,
@@ -67,7 +67,7 @@ impl Rpc {
         let mut connection = if let Some(connection) = self.take(node) {
             connection
         } else {
-            timeout(HANDSHAKE_TIME, self.connect(node)).await??
+            timeout(HANDSHAKE_TIMEOUT, self.connect(node)).await??
         };
         let response = connection.sender.send_request(request).await;
         let response = response.map_err(io::Error::other)?;
@@ -102,7 +102,7 @@ impl Rpc {
             .and_then(|member| member.address);
         let socket = TcpStream::connect(address.ok_or(io::ErrorKind::HostUnreachable)?).await?;
         let greeting = self.nodes.greeting(ShardId(0));
-        let peer = handshake::greet(socket, &self.nodes.own, greeting, Purpose::Requests).await;
+        let peer = handshake::initiate(socket, &self.nodes.own, greeting, Purpose::Requests).await;
         let peer = peer.map_err(|error| {
             if matches!(
                 error.kind(),
@@ -120,7 +120,7 @@ impl Rpc {
         let is_tls = peer.is_tls();
         let stream = TokioIo::new(plaintext(peer, Arc::clone(&self.nodes)));
         let (mut sender, connection) = client::handshake(stream).await.map_err(io::Error::other)?;
-        // A failure reaches whoever sent the request.
+        // The sender of the request also gets any error.
         tokio::spawn(async { _ = connection.await });
         sender.ready().await.map_err(io::Error::other)?;
         Ok(Connection { sender, is_tls })
@@ -135,7 +135,7 @@ pub(super) async fn serve(peer: PeerConnection, nodes: Arc<Nodes>, router: Route
         service.call(request)
     });
     let stream = TokioIo::new(plaintext(peer, nodes));
-    // How it ends is the other node's business.
+    // The other node handles connection errors.
     _ = server::Builder::new()
         .serve_connection(stream, service)
         .await;
@@ -176,7 +176,7 @@ fn plaintext(peer: PeerConnection, nodes: Arc<Nodes>) -> DuplexStream {
         tokio::select! {
             _ = receive => {}
             _ = send => {}
-            () = nodes.until_parted() => {}
+            () = nodes.until_left() => {}
         }
     });
     outer

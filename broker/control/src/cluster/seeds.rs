@@ -1,4 +1,4 @@
-//! Where other nodes are looked for: in the configuration, in SRV records, in a file, and where operators have said.
+//! Seed discovery from the configuration, SRV records, a file, and manual joins.
 
 mod file;
 mod services;
@@ -11,23 +11,23 @@ use std::sync::Arc;
 
 use tokio::net::lookup_host;
 use tokio::sync::{mpsc, watch};
-use tokio::time::Instant as Moment;
+use tokio::time::Instant as TokioInstant;
 use tracing::warn;
 
 use self::file::SeedsFile;
 pub use self::file::read_seeds;
 use super::nodes::Nodes;
 
-/// How often names are looked up again.
-const LOOK_UP: Duration = Duration::from_secs(30);
+/// How often names are resolved again.
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// How often the file is looked at.
-const LOOK: Duration = Duration::from_secs(2);
+/// How often the seed file is read.
+const FILE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Addresses that operators have named and that are remembered. Full: the first one is forgotten.
-const NAMED_MAX: usize = 64;
+/// Maximum number of addresses remembered from manual joins. Full: the oldest is dropped.
+const MANUAL_MAX: usize = 64;
 
-/// Where other nodes are to be looked for.
+/// The configured sources of seeds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Discovery {
     /// Names or addresses, with ports.
@@ -38,30 +38,30 @@ pub struct Discovery {
     pub file: Option<PathBuf>,
 }
 
-/// The same with what operators have said since the start.
+/// The configured sources, and the addresses joined manually since startup.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SeedSources {
     pub(super) discovery: Discovery,
-    named: Vec<SocketAddr>,
+    manual: Vec<SocketAddr>,
 }
 
 impl SeedSources {
     pub(super) const fn new(discovery: Discovery) -> Self {
-        let named = Vec::new();
-        Self { discovery, named }
+        let manual = Vec::new();
+        Self { discovery, manual }
     }
 
-    /// Remembers where an operator has found another node.
-    pub(super) fn name(&mut self, address: SocketAddr) {
-        self.named.retain(|known| *known != address);
-        if self.named.len() == NAMED_MAX {
-            self.named.remove(0);
+    /// Remembers the address of a manual join.
+    pub(super) fn add_manual(&mut self, address: SocketAddr) {
+        self.manual.retain(|known| *known != address);
+        if self.manual.len() == MANUAL_MAX {
+            self.manual.remove(0);
         }
-        self.named.push(address);
+        self.manual.push(address);
     }
 }
 
-/// Looks up where other nodes may be, again and again.
+/// The task that periodically resolves the seeds to addresses.
 pub(super) struct SeedResolver {
     sources: watch::Receiver<SeedSources>,
     nodes: Arc<Nodes>,
@@ -81,25 +81,25 @@ impl SeedResolver {
         }
     }
 
-    /// Tells what it finds for as long as somebody listens.
+    /// Sends the addresses of each round to `found`, until that channel closes.
     pub(super) async fn run(mut self, found: mpsc::Sender<Vec<SocketAddr>>) {
         loop {
             let addresses = self.look_up().await;
-            if found.send(addresses).await.is_err() || !self.rest().await {
+            if found.send(addresses).await.is_err() || !self.until_due().await {
                 return;
             }
         }
     }
 
     async fn look_up(&mut self) -> Vec<SocketAddr> {
-        let SeedSources { discovery, named } = self.sources.borrow_and_update().clone();
+        let SeedSources { discovery, manual } = self.sources.borrow_and_update().clone();
         let path = discovery.file;
         if self.file.as_ref().map(SeedsFile::path) != path.as_deref() {
             self.file = path.map(SeedsFile::new);
         }
         let mut seeds = discovery.seeds;
         if let Some(file) = &mut self.file {
-            file.look().await;
+            file.poll().await;
             seeds.extend_from_slice(file.seeds());
         }
         let logged = core::mem::take(&mut self.unresolved);
@@ -114,11 +114,11 @@ impl SeedResolver {
                 Err(_) => {}
             }
         }
-        // Those that an earlier run of this process knew; of others gossip knows.
+        // Include the peers that are down: gossip does not know those of the previous incarnation.
         let known_peers = self.nodes.known_peers().borrow().clone();
-        let away = known_peers.into_iter().filter(|peer| !peer.is_up);
-        let mut addresses = named;
-        addresses.extend(away.map(|peer| peer.address));
+        let down = known_peers.into_iter().filter(|peer| !peer.is_up);
+        let mut addresses = manual;
+        addresses.extend(down.map(|peer| peer.address));
         for seed in &seeds {
             match lookup_host(seed).await {
                 Ok(more) => addresses.extend(more),
@@ -131,20 +131,20 @@ impl SeedResolver {
         addresses
     }
 
-    /// Waits until somebody may be elsewhere; false if nobody wants to know any more.
-    async fn rest(&mut self) -> bool {
-        let due = Moment::now() + LOOK_UP;
+    /// Waits until the next round is due or a source changes. Returns false if the sources' sender is dropped.
+    async fn until_due(&mut self) -> bool {
+        let due = TokioInstant::now() + RESOLVE_INTERVAL;
         loop {
-            let look = due.min(Moment::now() + LOOK);
+            let next_poll = due.min(TokioInstant::now() + FILE_POLL_INTERVAL);
             tokio::select! {
                 changed = self.sources.changed() => return changed.is_ok(),
-                () = tokio::time::sleep_until(look) => {}
+                () = tokio::time::sleep_until(next_poll) => {}
             }
             let has_changed = match &mut self.file {
-                Some(file) => file.look().await,
+                Some(file) => file.poll().await,
                 None => false,
             };
-            if has_changed || Moment::now() >= due {
+            if has_changed || TokioInstant::now() >= due {
                 return true;
             }
         }

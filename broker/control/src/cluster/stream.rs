@@ -1,4 +1,4 @@
-//! The way to another node while both ends find out who is there: with TLS or without.
+//! The transport of the cluster handshake: TCP with optional TLS.
 
 use core::time::Duration;
 use std::io;
@@ -11,65 +11,65 @@ use tokio::time::timeout;
 
 use super::tls::{ClusterTls, TlsFailure};
 
-/// Bytes of the header of a TLS record.
+/// The size of a TLS record header.
 const HEADER: usize = 5;
 
-/// The first byte of whoever begins with TLS: a record of a handshake.
+/// The content type of a TLS handshake record, which is the first byte that a TLS client sends.
 const HANDSHAKE: u8 = 22;
 
-/// What whoever begins with TLS is told by a node that has none.
+/// The reply to a TLS client from a node without TLS.
 const NO_TLS: [u8; 8] = *b"skein \xfe\x01";
 
-/// How long the other end may take to hear why it is refused.
-const LAST_WORDS: Duration = Duration::from_millis(500);
+/// How long a refused peer has to read the reason.
+const LINGER: Duration = Duration::from_millis(500);
 
-/// A connection that reads no byte more than it is asked for: what follows is somebody else's.
+/// A connection that never reads ahead, because the socket changes owner after the handshake.
 pub(super) struct PeerStream {
     socket: TcpStream,
-    tls: Option<Secured>,
+    tls: Option<TlsState>,
 }
 
-/// What TLS adds.
-struct Secured {
+/// The TLS state of a connection.
+struct TlsState {
     stream: TlsStream,
     binding: [u8; 32],
-    /// Text of a record that nobody has asked for yet.
-    text: Vec<u8>,
+    /// Decrypted bytes that are not consumed yet.
+    plaintext: Vec<u8>,
 }
 
 impl PeerStream {
-    /// A connection as it is.
-    pub(super) const fn bare(socket: TcpStream) -> Self {
+    /// Wraps a socket without TLS.
+    pub(super) const fn plain(socket: TcpStream) -> Self {
         Self { socket, tls: None }
     }
 
-    /// A connection that was accepted, with TLS if the other end wants it.
+    /// Wraps an accepted socket, with TLS if the peer starts a TLS handshake.
     pub(super) async fn accept(socket: TcpStream, tls: Option<&ClusterTls>) -> io::Result<Self> {
         let mut first = [0];
         socket.peek(&mut first).await?;
         match tls {
-            _ if first != [HANDSHAKE] => Ok(Self::bare(socket)),
+            _ if first != [HANDSHAKE] => Ok(Self::plain(socket)),
             Some(tls) => Self::secure(socket, tls, Side::Accepted).await,
             None => {
-                part(socket, &NO_TLS).await;
+                send_and_close(socket, &NO_TLS).await;
                 Err(TlsFailure::OwnWithout.into())
             }
         }
     }
 
-    /// Has both ends show their certificates.
+    /// Performs a mutual TLS handshake.
     pub(super) async fn secure(
         mut socket: TcpStream,
         tls: &ClusterTls,
         side: Side,
     ) -> io::Result<Self> {
-        let replication = tls.certificates.current().meet(side);
-        let useless =
+        let handshake = tls.certificates.current().meet(side);
+        let unusable =
             || TlsFailure::Broken("these certificates can't be used between nodes".to_owned());
-        let mut replication = replication.ok_or_else(useless)?;
+        let mut handshake = handshake.ok_or_else(unusable)?;
         let (mut record, mut wire) = (Vec::new(), Vec::new());
         let (mut is_first, mut is_done) = (side == Side::Connected, false);
-        replication.write(&mut wire);
+        handshake.write(&mut wire);
         loop {
             socket.write_all(&wire).await?;
             wire.clear();
@@ -77,30 +77,30 @@ impl PeerStream {
                 break;
             }
             let read = read_record(&mut socket, &mut record).await;
-            let is_other = |error: &io::Error| TlsFailure::of(error).is_some();
-            if is_first && read.as_ref().is_err_and(is_other) {
+            let is_tls_failure = |error: &io::Error| TlsFailure::of(error).is_some();
+            if is_first && read.as_ref().is_err_and(is_tls_failure) {
                 return Err(TlsFailure::OtherWithout.into());
             }
             read?;
             is_first = false;
-            match replication.receive(&record, &mut wire) {
-                Ok(is_over) => is_done = is_over,
+            match handshake.receive(&record, &mut wire) {
+                Ok(is_finished) => is_done = is_finished,
                 Err(error) => {
-                    part(socket, &wire).await;
+                    send_and_close(socket, &wire).await;
                     return Err(TlsFailure::from(error).into());
                 }
             }
         }
-        let met = replication.finish().map_err(TlsFailure::from)?;
-        let tls = Some(Secured {
-            stream: met.stream,
-            binding: met.binding,
-            text: Vec::new(),
+        let established = handshake.finish().map_err(TlsFailure::from)?;
+        let tls = Some(TlsState {
+            stream: established.stream,
+            binding: established.binding,
+            plaintext: Vec::new(),
         });
         Ok(Self { socket, tls })
     }
 
-    /// What only the two ends of this connection know; nothing without TLS.
+    /// The TLS channel binding; empty without TLS.
     pub(super) fn binding(&self) -> &[u8] {
         self.tls.as_ref().map_or(&[], |tls| tls.binding.as_slice())
     }
@@ -118,38 +118,36 @@ impl PeerStream {
         self.socket.write_all(&wire).await
     }
 
-    /// Fills `bytes` with what came.
+    /// Reads exactly enough to fill `bytes`.
     pub(super) async fn receive(&mut self, bytes: &mut [u8]) -> io::Result<()> {
         let Some(tls) = &mut self.tls else {
             return self.socket.read_exact(bytes).await.map(drop);
         };
         let mut record = Vec::new();
-        while tls.text.len() < bytes.len() {
+        while tls.plaintext.len() < bytes.len() {
             read_record(&mut self.socket, &mut record).await?;
-            let opened = tls.stream.open(&record, &mut tls.text);
+            let opened = tls.stream.open(&record, &mut tls.plaintext);
             opened.map_err(TlsFailure::from)?;
         }
-        let rest = tls.text.split_off(bytes.len());
-        bytes.copy_from_slice(&tls.text);
-        tls.text = rest;
+        let rest = tls.plaintext.split_off(bytes.len());
+        bytes.copy_from_slice(&tls.plaintext);
+        tls.plaintext = rest;
         Ok(())
     }
 
-    /// Closes the connection behind the last words.
-    pub(super) async fn refuse(self, words: &[u8]) {
-        part(self.socket, words).await;
+    /// Sends `message` and closes the connection.
+    pub(super) async fn refuse(self, message: &[u8]) {
+        send_and_close(self.socket, message).await;
     }
 
-    /// The connection for those who go on with it. `otherwise` seals it if TLS does not.
-    pub(super) fn into_parts(self, otherwise: NodeStream) -> (TcpStream, NodeStream) {
-        let stream = self
-            .tls
-            .map_or(otherwise, |tls| NodeStream::Tls(tls.stream));
+    /// The socket and its encryption state: that of TLS, or else `fallback`.
+    pub(super) fn into_parts(self, fallback: NodeStream) -> (TcpStream, NodeStream) {
+        let stream = self.tls.map_or(fallback, |tls| NodeStream::Tls(tls.stream));
         (self.socket, stream)
     }
 }
 
-/// Reads one record of TLS.
+/// Reads one TLS record.
 async fn read_record(socket: &mut TcpStream, record: &mut Vec<u8>) -> io::Result<()> {
     let mut header = [0; HEADER];
     socket.read_exact(&mut header).await?;
@@ -160,15 +158,15 @@ async fn read_record(socket: &mut TcpStream, record: &mut Vec<u8>) -> io::Result
     socket.read_exact(&mut record[HEADER..]).await.map(drop)
 }
 
-/// Says something last, and waits until the other end has gone: what it has not read would be lost otherwise.
-async fn part(mut socket: TcpStream, words: &[u8]) {
-    let said = async {
-        socket.write_all(words).await?;
+/// Sends `message` and waits for the peer to close. Closing first could reset the connection and discard the message.
+async fn send_and_close(mut socket: TcpStream, message: &[u8]) {
+    let close = async {
+        socket.write_all(message).await?;
         socket.shutdown().await?;
         let mut rest = [0; 1024];
         while socket.read(&mut rest).await? > 0 {}
         io::Result::Ok(())
     };
-    // Whoever does not listen is not told.
-    _ = timeout(LAST_WORDS, said).await;
+    // Best effort: the peer may not read it.
+    _ = timeout(LINGER, close).await;
 }

@@ -1,4 +1,4 @@
-//! TLS between nodes: what this one shows and asks for, and what goes wrong with it.
+//! The TLS settings for connections between nodes, and the reporting of TLS failures.
 
 use core::net::{IpAddr, SocketAddr};
 use core::sync::atomic::{AtomicU64, Ordering};
@@ -14,52 +14,52 @@ use tracing::warn;
 
 use crate::sync::locked;
 
-/// How long nothing more is said of a machine with which something is wrong.
-const SILENCE: Duration = Duration::from_mins(1);
+/// The minimum time between warnings for the same address and reason.
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
-/// Machines of which something is remembered that was said. Full: of further ones nothing is said, but all is counted.
-const TOLD_MAX: usize = 256;
+/// Maximum number of remembered warnings. Full: further failures are counted but not logged.
+const WARNED_MAX: usize = 256;
 
-/// This node's certificate, and what holds for nodes without one.
+/// The TLS settings of a node.
 #[derive(Clone, Debug)]
 pub struct ClusterTls {
     /// The certificate and the authorities, made with [`TlsSettings::for_peers`](shard_tls::TlsSettings::for_peers).
     pub certificates: SharedTls,
-    /// Whether there are no connections without TLS.
+    /// Whether connections without TLS are refused.
     pub required: bool,
 }
 
-/// The TLS of a node, which can change.
+/// A node's reloadable TLS settings and failure counters.
 #[derive(Debug, Default)]
 pub(super) struct Tls {
     settings: Mutex<Option<ClusterTls>>,
-    /// By [`TlsFailure::place`].
+    /// Indexed by [`TlsFailure::index`].
     failures: [AtomicU64; TlsFailure::NAMES.len()],
-    told: Mutex<BTreeMap<(IpAddr, usize), Instant>>,
+    warned: Mutex<BTreeMap<(IpAddr, usize), Instant>>,
 }
 
-/// Why there is no TLS between two nodes.
+/// Why TLS between two nodes failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TlsFailure {
-    /// One of them breaks the rules, or this node's own settings are of no use.
+    /// A protocol violation, or unusable local settings.
     #[error("the handshake failed: {0}")]
     Broken(String),
-    /// The other one's certificate is missing, has expired, or is a stranger's.
+    /// The peer's certificate is missing, expired or untrusted.
     #[error("the other node's certificate is refused: {0}")]
     Certificate(String),
-    /// The other one has none.
+    /// The peer has no TLS configured.
     #[error("the other node has no TLS; set `cluster.tls` there")]
     OtherWithout,
-    /// This one has none.
+    /// This node has no TLS configured.
     #[error("the other node requires TLS, and this one has none; set `cluster.tls` here")]
     OwnWithout,
-    /// The other one says that of this node's.
+    /// The peer rejected this node's certificate.
     #[error("the other node refuses the certificate of this one: {0}")]
     Refused(String),
 }
 
 impl TlsFailure {
-    /// In the order of [`Self::place`].
+    /// The metric labels, in the order of [`Self::index`].
     const NAMES: [&str; 5] = [
         "broken",
         "certificate",
@@ -68,7 +68,7 @@ impl TlsFailure {
         "refused",
     ];
 
-    const fn place(&self) -> usize {
+    const fn index(&self) -> usize {
         match self {
             Self::Broken(_) => 0,
             Self::Certificate(_) => 1,
@@ -78,7 +78,7 @@ impl TlsFailure {
         }
     }
 
-    /// What an error has to do with TLS, if anything.
+    /// The TLS failure inside `error`, if there is one.
     pub(super) fn of(error: &io::Error) -> Option<&Self> {
         error.get_ref()?.downcast_ref()
     }
@@ -99,8 +99,8 @@ impl From<TlsError> for TlsFailure {
 }
 
 impl From<TlsFailure> for io::Error {
-    fn from(trouble: TlsFailure) -> Self {
-        Self::other(trouble)
+    fn from(failure: TlsFailure) -> Self {
+        Self::other(failure)
     }
 }
 
@@ -112,7 +112,7 @@ impl Tls {
         }
     }
 
-    /// What new connections go by; `None`: this node has no certificate.
+    /// The settings for new connections; `None` if this node has no certificate.
     pub(super) fn current(&self) -> Option<ClusterTls> {
         locked(&self.settings).clone()
     }
@@ -121,8 +121,9 @@ impl Tls {
         *locked(&self.settings) = settings;
     }
 
-    /// Whether an attempt with TLS has failed, and one without may follow: nodes of earlier versions just close the connection.
-    pub(super) fn is_in_vain<T>(
+    /// Whether `attempt` failed and may be repeated without TLS. Any error counts, because older nodes just close the
+    /// connection.
+    pub(super) fn should_fall_back<T>(
         &self,
         tls: &ClusterTls,
         address: SocketAddr,
@@ -130,42 +131,42 @@ impl Tls {
     ) -> bool {
         match attempt {
             Err(error) if !tls.required => {
-                self.note(address, error);
+                self.record_failure(address, error);
                 true
             }
             _ => false,
         }
     }
 
-    /// Counts a failure if it has to do with TLS, and tells the operator, once a minute for each machine.
-    pub(super) fn note(&self, address: SocketAddr, error: &io::Error) {
-        let Some(trouble) = TlsFailure::of(error) else {
+    /// If `error` is a TLS failure, counts it and logs it at most once a minute per address and reason.
+    pub(super) fn record_failure(&self, address: SocketAddr, error: &io::Error) {
+        let Some(failure) = TlsFailure::of(error) else {
             return;
         };
-        let place = trouble.place();
-        self.failures[place].fetch_add(1, Ordering::Relaxed);
+        let index = failure.index();
+        self.failures[index].fetch_add(1, Ordering::Relaxed);
         let address = address.ip();
-        if self.is_news((address, place), Instant::now()) {
-            let reason = TlsFailure::NAMES[place];
-            warn!(code = "node_tls_failed", %address, reason, error = %trouble, "TLS with another node failed");
+        if self.should_warn((address, index), Instant::now()) {
+            let reason = TlsFailure::NAMES[index];
+            warn!(code = "node_tls_failed", %address, reason, error = %failure, "TLS with another node failed");
         }
     }
 
-    fn is_news(&self, what: (IpAddr, usize), now: Instant) -> bool {
-        let mut told = locked(&self.told);
-        told.retain(|_, at| now.saturating_duration_since(*at) < SILENCE);
-        let is_news = told.len() < TOLD_MAX && !told.contains_key(&what);
-        if is_news {
-            told.insert(what, now);
+    fn should_warn(&self, key: (IpAddr, usize), now: Instant) -> bool {
+        let mut warned = locked(&self.warned);
+        warned.retain(|_, at| now.saturating_duration_since(*at) < WARNING_INTERVAL);
+        let should_warn = warned.len() < WARNED_MAX && !warned.contains_key(&key);
+        if should_warn {
+            warned.insert(key, now);
         }
-        is_news
+        should_warn
     }
 
-    /// How often there was no TLS, by the reason.
+    /// The number of failures for each reason.
     pub(super) fn failures(&self) -> [(&'static str, u64); TlsFailure::NAMES.len()] {
-        core::array::from_fn(|place| {
-            let count = self.failures[place].load(Ordering::Relaxed);
-            (TlsFailure::NAMES[place], count)
+        core::array::from_fn(|index| {
+            let count = self.failures[index].load(Ordering::Relaxed);
+            (TlsFailure::NAMES[index], count)
         })
     }
 }
@@ -175,22 +176,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_operator_is_told_once_a_minute_of_each_machine_and_reason() {
+    fn warnings_are_limited_per_address_and_reason() {
         let (tls, now) = (Tls::default(), Instant::now());
         let machine = |last| IpAddr::from([10, 0, 0, last]);
-        assert!(tls.is_news((machine(1), 0), now));
-        assert!(!tls.is_news((machine(1), 0), now + SILENCE / 2));
-        assert!(tls.is_news((machine(1), 1), now) && tls.is_news((machine(2), 0), now));
-        assert!(tls.is_news((machine(1), 0), now + SILENCE));
+        assert!(tls.should_warn((machine(1), 0), now));
+        assert!(!tls.should_warn((machine(1), 0), now + WARNING_INTERVAL / 2));
+        assert!(tls.should_warn((machine(1), 1), now) && tls.should_warn((machine(2), 0), now));
+        assert!(tls.should_warn((machine(1), 0), now + WARNING_INTERVAL));
     }
 
     #[test]
-    fn failures_are_counted_by_what_went_wrong() {
+    fn failures_are_counted_by_reason() {
         let (tls, address) = (Tls::default(), SocketAddr::from(([10, 0, 0, 1], 7946)));
         let expired = TlsError::ClientCertificate("it expired".to_owned());
-        tls.note(address, &TlsFailure::from(expired).into());
-        tls.note(address, &TlsFailure::OtherWithout.into());
-        tls.note(address, &io::ErrorKind::ConnectionRefused.into());
+        tls.record_failure(address, &TlsFailure::from(expired).into());
+        tls.record_failure(address, &TlsFailure::OtherWithout.into());
+        tls.record_failure(address, &io::ErrorKind::ConnectionRefused.into());
         let failures = tls.failures().into_iter().filter(|(_, count)| *count > 0);
         let failures: Vec<_> = failures.collect();
         assert_eq!(failures, [("certificate", 1), ("other_without", 1)]);

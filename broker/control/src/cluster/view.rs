@@ -1,4 +1,4 @@
-//! What a node knows of its cluster, for people and for scripts.
+//! A node's view of the cluster, and its rendering as text and JSON.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -15,27 +15,27 @@ pub struct ClusterView {
     pub cluster: Box<str>,
     /// This node's name.
     pub name: Box<str>,
-    /// This node's id.
+    /// This node's ID.
     pub id: NodeId,
-    /// Where others reach it.
+    /// This node's advertised address.
     pub address: SocketAddr,
-    /// The other nodes, in the order in which they were first heard of.
+    /// The other nodes, in order of discovery.
     pub members: Vec<MemberView>,
-    /// Frames for other nodes.
+    /// Frames sent to other nodes.
     pub frames_sent: u64,
-    /// Frames from other nodes.
+    /// Frames received from other nodes.
     pub frames_received: u64,
-    /// Frames dropped because their node was out of reach.
+    /// Frames dropped because their node was unreachable.
     pub frames_dropped: u64,
-    /// Bytes that other nodes have not said to be done with.
+    /// Bytes sent to peers and not yet acknowledged.
     pub kept_bytes: u64,
-    /// Bytes that wait on the disk for nodes that are away.
+    /// Bytes spooled on disk for unreachable nodes.
     pub disk_bytes: u64,
-    /// The others go on without this node.
+    /// Whether this node has left the cluster.
     pub has_left: bool,
-    /// How often there was no TLS with another node, by the reason.
+    /// The number of TLS failures with other nodes, by reason.
     pub tls_failures: [(&'static str, u64); 5],
-    /// `Some`: this node gives its clients away.
+    /// This node's evacuation or rebalance, if one is active.
     pub evacuation: Option<EvacuationView>,
     /// The nodes that share the configuration.
     pub configuration: ConfigGroup,
@@ -57,25 +57,25 @@ pub struct ConfigGroup {
 /// Another node.
 #[derive(Clone, Debug)]
 pub struct MemberView {
-    /// Its id.
+    /// Its ID.
     pub id: NodeId,
     /// Its name.
     pub name: Box<str>,
-    /// Where it is looked for, if it is.
+    /// The address at which it is dialled, if any.
     pub address: Option<SocketAddr>,
-    /// Whether it is there.
+    /// Its membership state.
     pub state: MemberState,
-    /// For how long that has been so.
+    /// The time since the state last changed.
     pub since: Duration,
-    /// Shards of this node that are connected to it.
+    /// The number of open links from this node's shards to it.
     pub links_open: usize,
-    /// Those of them whose connection has TLS.
+    /// The number of open links that use TLS.
     pub links_tls: usize,
-    /// Shards of this node.
+    /// The expected number of links: one per local shard.
     pub links: usize,
-    /// Whether it takes clients.
+    /// Whether it accepts clients.
     pub takes_clients: bool,
-    /// Its share of them, relative to other nodes.
+    /// Its share of clients, relative to other nodes.
     pub weight: u16,
     /// Whether it is unreachable and another node runs under its name, as after the loss of its disk.
     pub is_replaced: bool,
@@ -89,19 +89,19 @@ impl MemberView {
     }
 }
 
-/// Whether another node is there.
+/// The membership state of another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberState {
-    /// It left or died, and is waited for.
+    /// It has left or failed, and is expected back.
     Down,
-    /// Nothing is kept for it.
+    /// It is forgotten: no messages are spooled for it.
     Gone,
-    /// It is there.
+    /// It is alive.
     Up,
 }
 
 impl MemberState {
-    /// The state in a word.
+    /// The name shown to operators.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -113,14 +113,14 @@ impl MemberState {
 }
 
 impl ClusterView {
-    /// Other nodes in a state.
+    /// The number of other nodes in `state`.
     #[must_use]
     pub fn count(&self, state: MemberState) -> usize {
         let members = self.members.iter();
         members.filter(|member| member.state == state).count()
     }
 
-    /// The cluster in a few lines: this node first.
+    /// Renders the view as text, with this node first.
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = format!("cluster {}\n", self.cluster);
@@ -203,7 +203,7 @@ impl ClusterView {
 }
 
 impl EvacuationView {
-    /// What is done: `evacuation` if everybody is to go, else `rebalance`.
+    /// The kind of operation: `evacuation` or `rebalance`.
     #[must_use]
     pub const fn process(self) -> &'static str {
         if self.is_whole {

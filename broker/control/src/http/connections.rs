@@ -1,4 +1,4 @@
-//! Connections to the endpoint: a bounded number, and none that stays without asking anything.
+//! The HTTP accept loop, with a connection limit and an idle timeout.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -17,22 +17,22 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpListener;
 use tokio::task::AbortHandle;
 
-/// Connections at the same time; they use descriptors that are reserved from clients of the broker. Full: the oldest
-/// is ended, so that clients that say nothing keep nobody out.
+/// Maximum number of connections; their file descriptors are reserved from those for MQTT clients. Full: the oldest is
+/// closed, so that idle connections cannot lock others out.
 const CONNECTIONS_MAX: usize = 128;
 
-/// How long the head of a request may take, counted from the answer before it. A monitoring system that asks every
-/// minute keeps its connection.
-const HEAD_TIME: Duration = Duration::from_secs(75);
+/// Time limit for a request's headers, counted from the previous response. A scraper that polls every minute keeps its
+/// connection.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(75);
 
-/// How long a connection may be silent before the kernel asks whether there still is somebody.
-const PROBED_AFTER: Duration = Duration::from_mins(1);
+/// The idle time before TCP keepalive probes start.
+const KEEPALIVE_TIME: Duration = Duration::from_mins(1);
 
-/// Has the kernel find out which clients of this listener have gone without a word.
-pub(crate) fn probe(listener: &TcpListener) {
-    let probes = TcpKeepalive::new().with_time(PROBED_AFTER);
-    let probes = probes.with_interval(PROBED_AFTER / 6).with_retries(6);
-    // Connections have it from their listener. Without it, those of clients that have gone end later.
+/// Enables TCP keepalive for the listener's connections, to detect dead clients.
+pub(crate) fn enable_keepalive(listener: &TcpListener) {
+    let probes = TcpKeepalive::new().with_time(KEEPALIVE_TIME);
+    let probes = probes.with_interval(KEEPALIVE_TIME / 6).with_retries(6);
+    // Accepted sockets inherit the option. If it fails, dead connections only last longer.
     _ = SockRef::from(listener).set_tcp_keepalive(&probes);
 }
 
@@ -40,8 +40,9 @@ pub(crate) fn probe(listener: &TcpListener) {
 pub(crate) async fn serve(mut listener: impl Listener<Addr = SocketAddr>, router: Router) -> ! {
     let service = TowerToHyperService::new(router.with_state::<()>(()));
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIME);
-    // In the order in which they began, and some that are over.
+    http.timer(TokioTimer::new())
+        .header_read_timeout(HEADER_TIMEOUT);
+    // Oldest first. May include finished tasks.
     let mut open = VecDeque::<AbortHandle>::new();
     loop {
         let (stream, address) = listener.accept().await;
@@ -57,7 +58,7 @@ pub(crate) async fn serve(mut listener: impl Listener<Addr = SocketAddr>, router
             service.call(request)
         });
         let connection = http.serve_connection(TokioIo::new(stream), service);
-        // How it ends is the client's business.
+        // Connection errors concern only the client.
         open.push_back(tokio::spawn(async { _ = connection.await }).abort_handle());
     }
 }

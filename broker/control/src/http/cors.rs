@@ -1,5 +1,5 @@
-//! Which web pages may use the endpoint. A browser sends whatever any page wants to any address, this machine's among
-//! them, but it names the page's origin.
+//! The CORS policy. Any web page can make a browser send requests to any address, including local ones, so the `Origin`
+//! header is checked.
 
 use core::net::IpAddr;
 use core::time::Duration;
@@ -13,36 +13,36 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use tower_http::cors::{AllowOrigin, CorsLayer};
 
-/// For how long a browser need not ask again what a page may send.
-const REMEMBERED: Duration = Duration::from_mins(10);
+/// How long a browser may cache a preflight response.
+const PREFLIGHT_MAX_AGE: Duration = Duration::from_mins(10);
 
-/// Origins of pages that are let in, such as `https://dashboard.example.org`, beside those of the endpoint itself.
+/// The allowed origins besides the server's own, such as `https://dashboard.example.org`.
 #[derive(Clone, Debug, Default)]
 pub struct CorsPolicy(Arc<[String]>);
 
 impl CorsPolicy {
-    /// Lets in pages of these origins, as browsers write them.
+    /// Allows these origins, spelled as in the `Origin` header.
     #[must_use]
     pub fn of(origins: &[String]) -> Self {
         Self(origins.into())
     }
 
-    /// Whether a request that names this origin is served.
-    fn admits(&self, origin: &HeaderValue, headers: &HeaderMap) -> bool {
+    /// Whether a request from `origin` is allowed.
+    fn allows(&self, origin: &HeaderValue, headers: &HeaderMap) -> bool {
         let Ok(origin) = origin.to_str() else {
             return false;
         };
-        self.0.iter().any(|known| known == origin) || is_own(origin, headers)
+        self.0.iter().any(|allowed| allowed == origin) || is_same_origin(origin, headers)
     }
 
-    /// Keeps all other pages out, and tells browsers what these may do.
+    /// Adds the layers that reject other origins and set the CORS headers.
     pub(crate) fn guard(self, routes: Router) -> Router {
-        let pages = self.clone();
-        let known = move |origin: &HeaderValue, parts: &axum::http::request::Parts| {
-            pages.admits(origin, &parts.headers)
+        let policy = self.clone();
+        let allowed = move |origin: &HeaderValue, parts: &axum::http::request::Parts| {
+            policy.allows(origin, &parts.headers)
         };
         let cors = CorsLayer::new()
-            .allow_origin(AllowOrigin::predicate(known))
+            .allow_origin(AllowOrigin::predicate(allowed))
             .allow_methods([Method::GET, Method::POST, Method::PUT, Method::DELETE])
             .allow_headers([header::AUTHORIZATION, header::CONTENT_TYPE])
             .expose_headers([
@@ -50,29 +50,29 @@ impl CorsPolicy {
                 header::RETRY_AFTER,
                 header::HeaderName::from_static("skein-failed-nodes"),
             ])
-            // A page from elsewhere may be meant for brokers in private networks.
+            // A publicly hosted page may manage brokers in private networks.
             .allow_private_network(true)
-            .max_age(REMEMBERED);
+            .max_age(PREFLIGHT_MAX_AGE);
         let refuse = middleware::from_fn_with_state(self, refuse);
         routes.layer(cors).layer(refuse)
     }
 }
 
-async fn refuse(State(pages): State<CorsPolicy>, request: Request, next: Next) -> Response {
+async fn refuse(State(policy): State<CorsPolicy>, request: Request, next: Next) -> Response {
     let headers = request.headers();
     let mut origins = headers.get_all(header::ORIGIN).iter();
-    // Browsers name the origin when they load the dashboard's own scripts, which are public.
+    // Browsers also send `Origin` when they load the dashboard's own scripts, which are public.
     let is_public = request.method() == Method::GET && request.uri().path().starts_with("/assets/");
-    if is_public || origins.all(|origin| pages.admits(origin, headers)) {
+    if is_public || origins.all(|origin| policy.allows(origin, headers)) {
         return next.run(request).await;
     }
     let why = "this origin is not allowed: see `api.allowed_origins`\n";
     (StatusCode::FORBIDDEN, why).into_response()
 }
 
-/// Whether a page came from this endpoint. Without TLS only if it was asked for by its address, or as `localhost`:
-/// any other name may be an attacker's (DNS rebinding).
-fn is_own(origin: &str, headers: &HeaderMap) -> bool {
+/// Whether `origin` is this server. Without TLS the host must be an IP address or `localhost`, because any other name may be
+/// an attacker's (DNS rebinding).
+fn is_same_origin(origin: &str, headers: &HeaderMap) -> bool {
     let host = headers.get(header::HOST).and_then(|it| it.to_str().ok());
     let page = origin
         .split_once("://")
@@ -92,8 +92,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_are_let_in_by_name_or_if_they_are_our_own() {
-        let pages = CorsPolicy::of(&["https://dash.example.org".to_owned()]);
+    fn only_configured_origins_and_the_same_origin_are_allowed() {
+        let policy = CorsPolicy::of(&["https://dash.example.org".to_owned()]);
         for (origin, host, is_admitted) in [
             ("https://dash.example.org", "10.0.0.1:18083", true),
             ("http://dash.example.org", "10.0.0.1:18083", false),
@@ -105,7 +105,7 @@ mod tests {
             ("http://[::1]:18083", "[::1]:18083", true),
             ("http://localhost:18083", "localhost:18083", true),
             ("http://127.0.0.1:80", "127.0.0.1:18083", false),
-            // A stranger's name that leads here.
+            // DNS rebinding: a foreign name that resolves to this server.
             (
                 "http://evil.example.org:18083",
                 "evil.example.org:18083",
@@ -127,7 +127,7 @@ mod tests {
             let mut headers = HeaderMap::new();
             headers.insert(header::HOST, host.parse().expect("a value"));
             let origin = HeaderValue::from_static(origin);
-            assert_eq!(pages.admits(&origin, &headers), is_admitted, "{origin:?}");
+            assert_eq!(policy.allows(&origin, &headers), is_admitted, "{origin:?}");
         }
     }
 }

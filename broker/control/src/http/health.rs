@@ -15,7 +15,7 @@ pub(crate) fn routes(broker: BrokerHandle) -> Router {
 
 /// Fails only if a shard is stuck, so that a node is not restarted while it is drained.
 async fn live(broker: BrokerHandle) -> (StatusCode, &'static str) {
-    if broker.shards_answer().await {
+    if broker.are_shards_responsive().await {
         (StatusCode::OK, "live\n")
     } else {
         (

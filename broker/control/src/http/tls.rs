@@ -1,4 +1,4 @@
-//! TLS for the endpoint: clients are accepted while others still shake hands.
+//! The HTTPS listener, which runs TLS handshakes concurrently.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -14,22 +14,22 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-/// Handshakes at the same time. One more: the oldest is given up, so that clients that say nothing keep nobody out.
+/// Maximum number of concurrent handshakes. Full: the oldest is aborted, so that idle connections cannot lock others out.
 const HANDSHAKES_MAX: usize = 256;
 
 /// How long a handshake may take.
-const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A connection that has been made safe.
+/// A connection that has completed its handshake.
 type Accepted = (TlsStream<TcpStream>, SocketAddr);
 
-/// Accepts clients, and gives those whose handshakes are done; slow ones hold nobody up.
+/// Yields connections as their handshakes complete, so that a slow client delays no other.
 pub(crate) struct TlsListener {
     listener: TcpListener,
     tls: SharedTls,
     handshakes: JoinSet<Option<Accepted>>,
-    /// The same in the order in which they began, and some that are over.
-    begun: VecDeque<AbortHandle>,
+    /// The handshake tasks, oldest first. May include finished ones.
+    pending: VecDeque<AbortHandle>,
 }
 
 impl TlsListener {
@@ -38,24 +38,24 @@ impl TlsListener {
             listener,
             tls,
             handshakes: JoinSet::new(),
-            begun: VecDeque::new(),
+            pending: VecDeque::new(),
         }
     }
 
-    fn shake_hands(&mut self, socket: TcpStream, address: SocketAddr) {
-        // Shared keys would come with clients of their own; the endpoint has certificates.
+    fn start_handshake(&mut self, socket: TcpStream, address: SocketAddr) {
+        // Only PSK listeners lack this configuration; the HTTP server always uses certificates.
         let Some(config) = self.tls.current().config().cloned() else {
             return;
         };
-        self.begun.retain(|handshake| !handshake.is_finished());
-        if self.begun.len() == HANDSHAKES_MAX
-            && let Some(oldest) = self.begun.pop_front()
+        self.pending.retain(|handshake| !handshake.is_finished());
+        if self.pending.len() == HANDSHAKES_MAX
+            && let Some(oldest) = self.pending.pop_front()
         {
             oldest.abort();
         }
         let acceptor = TlsAcceptor::from(Arc::new(config));
-        self.begun.push_back(self.handshakes.spawn(async move {
-            let stream = timeout(HANDSHAKE_TIME, acceptor.accept(socket)).await;
+        self.pending.push_back(self.handshakes.spawn(async move {
+            let stream = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(socket)).await;
             Some((stream.ok()?.ok()?, address))
         }));
     }
@@ -74,7 +74,7 @@ impl Listener for TlsListener {
                     }
                 }
                 (socket, address) = Listener::accept(&mut self.listener) => {
-                    self.shake_hands(socket, address);
+                    self.start_handshake(socket, address);
                 }
             }
         }

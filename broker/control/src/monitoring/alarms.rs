@@ -1,8 +1,7 @@
-//! What is the matter with the broker: told to the log, to subscribers of `$SYS`, and to whoever asks.
+//! Alarms, which are logged, published under `$SYS` and served by the API.
 //!
-//! Conditions (`alarms/conditions.rs`) say how everything is at a look, the table (`alarms/table.rs`) makes alarms of what
-//! stays bad and ends them when all has been well for a while. They outlast the process, so that one can see in the
-//! morning what was the matter before it died.
+//! Each sample is evaluated into conditions (`alarms/conditions.rs`). The table (`alarms/table.rs`) activates an alarm when a
+//! condition stays bad, and clears it when it stays good. Alarms are persisted, so that they can be inspected after a crash.
 
 mod conditions;
 mod damage;
@@ -32,33 +31,33 @@ pub use conditions::AlarmLimits;
 pub(crate) use conditions::Observation;
 pub use table::Alarm;
 
-/// The file in the data folder that outlasts the process.
+/// The file in the data directory that persists the alarms.
 const FILE: &str = "alarms.json";
 
-/// Changes of alarms that wait for their rules. Full: the oldest raises no event.
+/// Alarm changes buffered for the rule engine. Full: the oldest raises no event.
 const CHANGES_MAX: usize = 1024;
 
-/// All alarms, and from when on something is one.
+/// The alarms and their thresholds.
 #[derive(Debug)]
 pub(crate) struct Alarms {
-    /// None: nothing ever is.
+    /// `None` disables alarms.
     limits: Option<AlarmLimits>,
     table: Arc<Mutex<AlarmTable>>,
     certificates: Mutex<Vec<(Box<str>, SystemTime)>>,
-    /// The machine at the last look.
+    /// The machine's metrics at the previous check.
     machine: Mutex<MachineMetrics>,
     damage: Damage,
     /// The problems that other components report, by name.
     external: Mutex<BTreeMap<Box<str>, String>>,
     pub(crate) changes: broadcast::Sender<Alarm>,
     file: Option<PathBuf>,
-    /// Held while the file is written, so that the last change holds.
+    /// Serializes writes of the file, so that the latest state wins.
     writing: Arc<Mutex<()>>,
     start: Instant,
 }
 
 impl Alarms {
-    /// Those that an earlier process has left in this folder.
+    /// Loads the alarms stored in `folder`, if any.
     pub(crate) fn open(folder: Option<&Path>, limits: Option<AlarmLimits>) -> Self {
         let file = folder.map(|folder| folder.join(FILE));
         let table = file.as_deref().map(read).unwrap_or_default();
@@ -76,12 +75,12 @@ impl Alarms {
         }
     }
 
-    /// Says when the certificates of listeners end.
-    pub(crate) fn set_certificates(&self, ends: Vec<(Box<str>, SystemTime)>) {
-        *locked(&self.certificates) = ends;
+    /// Records when the listeners' certificates expire.
+    pub(crate) fn set_certificates(&self, expiries: Vec<(Box<str>, SystemTime)>) {
+        *locked(&self.certificates) = expiries;
     }
 
-    /// Notes a problem of another component, or that it is over.
+    /// Records another component's problem, or clears it with `None`.
     pub(crate) fn set_external(&self, name: &str, message: Option<String>) {
         let mut external = locked(&self.external);
         match message {
@@ -90,8 +89,8 @@ impl Alarms {
         };
     }
 
-    /// Takes in how everything is. Gives what is to be published of it.
-    pub(crate) fn judge(&self, observation: &Observation<'_>) -> Vec<SysMessage> {
+    /// Evaluates all conditions, and returns the `$SYS` messages for the alarms that were activated or cleared.
+    pub(crate) fn evaluate(&self, observation: &Observation<'_>) -> Vec<SysMessage> {
         let Some(limits) = &self.limits else {
             return Vec::new();
         };
@@ -108,41 +107,42 @@ impl Alarms {
                 .map(|(name, message)| Condition {
                     name: name.clone(),
                     state: State::Bad,
-                    patience: Duration::ZERO,
+                    delay: Duration::ZERO,
                     message: message.clone(),
                     details: BTreeMap::new(),
                 }),
         );
-        let remote = locked(&self.table).judge(conditions, UnixMillis(now), self.start.elapsed());
-        if !remote.is_empty() {
-            self.keep();
+        let changed =
+            locked(&self.table).evaluate(conditions, UnixMillis(now), self.start.elapsed());
+        if !changed.is_empty() {
+            self.persist();
         }
-        for alarm in &remote {
-            // Nobody needs to listen.
+        for alarm in &changed {
+            // There may be no subscriber.
             _ = self.changes.send(alarm.clone());
         }
         let node = &observation.now.node.name;
-        remote.iter().map(|alarm| tell(alarm, node)).collect()
+        changed.iter().map(|alarm| announce(alarm, node)).collect()
     }
 
-    /// Those that are there.
+    /// The active alarms.
     pub(crate) fn active(&self) -> Vec<Alarm> {
         locked(&self.table).active()
     }
 
-    /// Those that are over, the newest first.
+    /// The cleared alarms, newest first.
     pub(crate) fn past(&self) -> Vec<Alarm> {
         locked(&self.table).past()
     }
 
-    /// Forgets those that are over.
-    pub(crate) fn forget(&self) {
-        locked(&self.table).forget();
-        self.keep();
+    /// Deletes the history of cleared alarms.
+    pub(crate) fn clear_history(&self) {
+        locked(&self.table).clear_history();
+        self.persist();
     }
 
-    /// Writes them down away from this thread. They are few, and seldom change.
-    fn keep(&self) {
+    /// Rewrites the whole file on a blocking thread. Alarms are few and rarely change.
+    fn persist(&self) {
         let Some(file) = self.file.clone() else {
             return;
         };
@@ -158,7 +158,7 @@ impl Alarms {
     }
 }
 
-/// Reads what is there. Alarms of the past are worth no refusal to start.
+/// Reads the stored alarms. An unreadable file gives an empty table and does not prevent startup.
 fn read(file: &Path) -> AlarmTable {
     let text = match fs::read(file) {
         Ok(text) => text,
@@ -176,8 +176,8 @@ fn read(file: &Path) -> AlarmTable {
     })
 }
 
-/// Logs an alarm that has begun or ended, and puts it into words for subscribers.
-fn tell(alarm: &Alarm, node: &str) -> SysMessage {
+/// Logs that an alarm was activated or cleared, and returns its `$SYS` message.
+fn announce(alarm: &Alarm, node: &str) -> SysMessage {
     let (name, message) = (&alarm.name, &alarm.message);
     let event = if alarm.until.is_none() {
         warn!(code = "alarm_begun", %name, what = message, "Alarm activated");

@@ -1,6 +1,6 @@
-//! The metric history: samples of the broker, and when the next is due.
+//! The metric history and its sampling schedule.
 //!
-//! Every ten seconds, at whole ones of the clock; every second while somebody wants to see the last minute.
+//! Samples are taken every ten seconds, aligned to the wall clock, or every second while the last minute is being polled.
 
 pub(crate) mod difference;
 
@@ -17,23 +17,23 @@ use tracing::{info, warn};
 
 use crate::sync::locked;
 
-/// The file in the data folder that outlasts the process.
+/// The file in the data directory that persists the history.
 const FILE: &str = "history";
 
-/// Time between two looks.
-const EVERY: Duration = Duration::from_secs(10);
+/// The normal sampling interval.
+const INTERVAL: Duration = Duration::from_secs(10);
 
-/// The same while somebody wants to know it more exactly.
-pub(crate) const EVERY_WATCHED: Duration = Duration::from_secs(1);
+/// The sampling interval while recent samples are being polled.
+pub(crate) const FAST_INTERVAL: Duration = Duration::from_secs(1);
 
-/// For how long he does after he has asked.
-const WATCHED_FOR: Duration = Duration::from_mins(1);
+/// How long the fast interval lasts after a request.
+const FAST_PERIOD: Duration = Duration::from_mins(1);
 
-/// What was seen, and who looks at it.
+/// The recorded samples and the sampling schedule.
 #[derive(Debug)]
 pub(crate) struct MetricHistory {
-    seen: Mutex<State>,
-    /// Somebody has begun to look.
+    state: Mutex<State>,
+    /// Notified when fast sampling starts.
     wake: Notify,
 }
 
@@ -42,67 +42,67 @@ struct State {
     history: History,
     /// The newest sample, and the time it covers.
     latest: Option<(Sample, Duration)>,
-    watched_until: Option<Instant>,
+    fast_until: Option<Instant>,
 }
 
 impl MetricHistory {
-    /// What an earlier process has left in this folder; without one it begins now and ends with the process.
+    /// Opens the history in `folder`. Without a folder it is kept in memory only.
     pub(crate) fn open(folder: Option<&Path>) -> Self {
         let history = folder.map_or_else(History::default, |folder| {
             let file = folder.join(FILE);
             let (history, opening) = History::open(&file);
-            tell(&opening, &file);
+            log_opening(&opening, &file);
             history
         });
-        let seen = State {
+        let state = State {
             history,
             latest: None,
-            watched_until: None,
+            fast_until: None,
         };
         Self {
-            seen: Mutex::new(seen),
+            state: Mutex::new(state),
             wake: Notify::new(),
         }
     }
 
-    /// The last `span`.
+    /// The samples of the last `span`.
     pub(crate) fn last(&self, span: Duration) -> Stretch {
-        if span <= WATCHED_FOR {
-            self.watch();
+        if span <= FAST_PERIOD {
+            self.sample_faster();
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        locked(&self.seen)
+        locked(&self.state)
             .history
             .last(span, now.unwrap_or_default())
     }
 
-    /// What happened lately, and in what time; none before the first look.
+    /// The latest sample and the interval that it covers; `None` before the first.
     pub(crate) fn latest(&self) -> Option<(Sample, Duration)> {
-        self.watch();
-        locked(&self.seen).latest
+        self.sample_faster();
+        locked(&self.state).latest
     }
 
-    /// Has the broker be looked at more often for a while.
-    fn watch(&self) {
-        let until = Instant::now() + WATCHED_FOR;
-        let before = locked(&self.seen).watched_until.replace(until);
+    /// Starts or extends fast sampling.
+    fn sample_faster(&self) {
+        let until = Instant::now() + FAST_PERIOD;
+        let before = locked(&self.state).fast_until.replace(until);
         if before.is_none() {
             self.wake.notify_one();
         }
     }
 
-    /// Waits until it is time to look.
+    /// Waits until the next sample is due.
     pub(crate) async fn next(&self) {
         loop {
-            let is_watched = {
-                let mut seen = locked(&self.seen);
-                seen.watched_until = seen.watched_until.filter(|until| Instant::now() < *until);
-                seen.watched_until.is_some()
+            let is_fast = {
+                let mut state = locked(&self.state);
+                state.fast_until = state.fast_until.filter(|until| Instant::now() < *until);
+                state.fast_until.is_some()
             };
-            let every = if is_watched { EVERY_WATCHED } else { EVERY };
+            let every = if is_fast { FAST_INTERVAL } else { INTERVAL };
             let now = SystemTime::now().duration_since(UNIX_EPOCH);
             tokio::select! {
-                () = tokio::time::sleep(until_whole(every, now.unwrap_or_default())) => return,
+                () = tokio::time::sleep(until_aligned(every, now.unwrap_or_default())) => return,
                 () = self.wake.notified() => {}
             }
         }
@@ -110,20 +110,20 @@ impl MetricHistory {
 
     pub(crate) fn record(&self, end: SystemTime, covers: Duration, sample: Sample) -> Changes {
         let end = end.duration_since(UNIX_EPOCH).unwrap_or_default();
-        let mut seen = locked(&self.seen);
-        seen.latest = Some((sample, covers));
-        seen.history.record(end, covers, &sample)
+        let mut state = locked(&self.state);
+        state.latest = Some((sample, covers));
+        state.history.record(end, covers, &sample)
     }
 }
 
-/// Time until the clock shows a multiple of `every`; never nothing.
-fn until_whole(every: Duration, now: Duration) -> Duration {
+/// The time until the next multiple of `every`; never zero.
+fn until_aligned(every: Duration, now: Duration) -> Duration {
     let every = every.as_millis();
     let left = every - now.as_millis() % every;
     Duration::from_millis(u64::try_from(left).unwrap_or_default())
 }
 
-fn tell(opening: &Opening, file: &Path) {
+fn log_opening(opening: &Opening, file: &Path) {
     let file = file.display();
     match opening {
         Opening::Read(0) | Opening::New { is_replaced: false } => {}
@@ -139,7 +139,7 @@ fn tell(opening: &Opening, file: &Path) {
     }
 }
 
-/// Writes changes away from this thread, one after the other.
+/// Writes history changes on a blocking thread, one batch at a time.
 #[derive(Default)]
 pub(crate) struct Writer {
     writing: Option<JoinHandle<std::io::Result<()>>>,
@@ -147,7 +147,7 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Writes them, unless the disk is still busy with former ones: then they are left out.
+    /// Starts writing `changes`, or drops them if the previous write is still running.
     pub(crate) async fn write(&mut self, changes: Changes) {
         if self.writing.as_ref().is_some_and(|it| !it.is_finished()) {
             return;
@@ -171,8 +171,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn looks_are_at_whole_times() {
-        let left = |millis| until_whole(EVERY, Duration::from_millis(millis)).as_millis();
+    fn samples_are_aligned_to_the_interval() {
+        let left = |millis| until_aligned(INTERVAL, Duration::from_millis(millis)).as_millis();
         assert_eq!(
             (left(20_000), left(20_001), left(29_999)),
             (10_000, 9999, 1)
@@ -180,15 +180,15 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_looks_has_the_broker_looked_at_more_often() {
+    async fn polling_speeds_up_sampling() {
         let history = MetricHistory::open(None);
         assert!(history.latest().is_none());
         let start = Instant::now();
         history.next().await;
-        assert!(start.elapsed() <= EVERY_WATCHED);
-        // For a while only.
-        tokio::time::sleep(WATCHED_FOR).await;
+        assert!(start.elapsed() <= FAST_INTERVAL);
+        // Fast sampling expires.
+        tokio::time::sleep(FAST_PERIOD).await;
         history.next().await;
-        assert!(locked(&history.seen).watched_until.is_none());
+        assert!(locked(&history.state).fast_until.is_none());
     }
 }

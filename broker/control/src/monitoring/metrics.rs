@@ -1,9 +1,8 @@
-//! All figures, as they are told to Prometheus and to others.
+//! The metrics for Prometheus and other exporters.
 //!
-//! Names are those of the engine's counters and gauges with `mqtt_` in front, dots as underscores
-//! and, for counters, `_total` behind: `packets.publish.received` is
-//! `mqtt_packets_publish_received_total`; `connections.count` is `mqtt_connections`. Figures of the
-//! process have the names that Prometheus itself gives them.
+//! Names are derived from the engine's counters and gauges: they get the prefix `mqtt_`, dots become underscores, and
+//! counters get the suffix `_total`. So `packets.publish.received` is `mqtt_packets_publish_received_total`, and
+//! `connections.count` is `mqtt_connections`. Process metrics have Prometheus's standard names.
 
 mod access;
 mod cluster;
@@ -47,26 +46,26 @@ const PER_SHARD: [(&str, &str); 4] = [
     ),
 ];
 
-/// All figures in the text format 0.0.4.
+/// Renders metrics in the Prometheus text format 0.0.4.
 #[must_use]
 pub fn text(families: &[Family]) -> String {
     families.iter().map(ToString::to_string).collect()
 }
 
-/// All figures of a snapshot, shards added up.
+/// The metrics of a snapshot, summed over the shards.
 #[must_use]
 pub fn of_snapshot(snapshot: &Snapshot) -> Vec<Family> {
     let mut all = Families::default();
     for (name, help, value) in snapshot.counters().iter() {
-        all.alone(&counter_name(name), Kind::Counter, help, value);
+        all.single(&counter_name(name), Kind::Counter, help, value);
     }
-    for (name, help, value) in snapshot.gauges().iter().chain(snapshot.most.highest()) {
-        all.alone(&gauge_name(name), Kind::Gauge, help, value);
+    for (name, help, value) in snapshot.gauges().iter().chain(snapshot.peaks.highest()) {
+        all.single(&gauge_name(name), Kind::Gauge, help, value);
     }
-    delays(snapshot, &mut all);
+    latencies(snapshot, &mut all);
     shards(snapshot, &mut all);
-    if let Some(figures) = &snapshot.store {
-        store::write(figures, &mut all);
+    if let Some(metrics) = &snapshot.store {
+        store::write(metrics, &mut all);
     }
     listeners(snapshot, &mut all);
     gateways::write(snapshot, &mut all);
@@ -75,12 +74,12 @@ pub fn of_snapshot(snapshot: &Snapshot) -> Vec<Family> {
     all.0
 }
 
-/// Alarms that are there.
+/// A gauge with one sample per active alarm.
 #[must_use]
 pub fn of_alarms(alarms: &[Alarm]) -> Family {
     let sample = |alarm: &Alarm| Sample {
         labels: vec![("name", alarm.name.to_string())],
-        figure: SampleValue::Whole(1),
+        value: SampleValue::Integer(1),
     };
     Family {
         name: "skein_alarm".to_owned(),
@@ -108,43 +107,43 @@ pub fn gauge_name(dotted: &str) -> String {
     )
 }
 
-fn delays(snapshot: &Snapshot, all: &mut Families) {
-    let delays = snapshot.delays();
-    for (name, about, times) in [
+fn latencies(snapshot: &Snapshot, all: &mut Families) {
+    let latencies = snapshot.latencies();
+    for (name, help, times) in [
         (
             "skein_connect_seconds",
             "Time from accepting a connection to a successful CONNECT",
-            &delays.connect,
+            &latencies.connect,
         ),
         (
             "skein_delivery_seconds",
             "Time from receiving a message to handing it to a subscriber's connection",
-            &delays.delivery,
+            &latencies.delivery,
         ),
         (
             "skein_ring_seconds",
             "Time from receiving a message to its arrival at another shard with subscribers",
-            &delays.ring,
+            &latencies.ring,
         ),
     ] {
-        spread(name, about, times, all);
+        histogram(name, help, times, all);
     }
 }
 
-fn spread(name: &str, about: &str, times: &Durations, all: &mut Families) {
-    all.family(name, Kind::Histogram, about);
-    let spread = Distribution::of(&times.up_to(), times.total(), times.sum(), times.steps());
-    all.sample(&[], SampleValue::Distribution(spread));
+fn histogram(name: &str, help: &str, times: &Durations, all: &mut Families) {
+    all.family(name, Kind::Histogram, help);
+    let distribution = Distribution::of(&times.up_to(), times.total(), times.sum(), times.steps());
+    all.sample(&[], SampleValue::Distribution(distribution));
 }
 
 fn shards(snapshot: &Snapshot, all: &mut Families) {
-    let about = "1 if the shard responded in time";
-    all.family("skein_shard_up", Kind::Gauge, about);
+    let help = "1 if the shard responded in time";
+    all.family("skein_shard_up", Kind::Gauge, help);
     for (index, shard) in snapshot.shards.iter().enumerate() {
         all.sample(&[("shard", &index.to_string())], shard.is_some());
     }
-    let about = "Connections of the shard";
-    all.family("skein_shard_connections", Kind::Gauge, about);
+    let help = "Connections of the shard";
+    all.family("skein_shard_connections", Kind::Gauge, help);
     for (index, shard) in snapshot.shards.iter().enumerate() {
         if let Some(shard) = shard {
             let connections = shard.gauges.connections;
@@ -152,10 +151,10 @@ fn shards(snapshot: &Snapshot, all: &mut Families) {
         }
     }
     loops(snapshot, all);
-    for (wanted, about) in PER_SHARD {
+    for (wanted, help) in PER_SHARD {
         let name = format!("skein_shard_{}_total", wanted.replace('.', "_"));
-        all.family(name, Kind::Counter, about);
-        for (index, shard) in snapshot.known() {
+        all.family(name, Kind::Counter, help);
+        for (index, shard) in snapshot.latest_reports() {
             let mut counters = shard.counters.iter();
             let found = counters.find(|(dotted, _, _)| *dotted == wanted);
             let found = found.map_or(0, |(_, _, value)| value);
@@ -164,83 +163,83 @@ fn shards(snapshot: &Snapshot, all: &mut Families) {
     }
 }
 
-/// A counter of a shard's loop: name, meaning, and where it stands.
+/// The name, help text and accessor of an event loop counter.
 type LoopCounter = (&'static str, &'static str, fn(&LoopMetrics) -> u64);
 
 const LOOPS: [LoopCounter; 9] = [
     (
         "skein_shard_turns_total",
         "Iterations of the shard's event loop",
-        |figures| figures.turns,
+        |metrics| metrics.turns,
     ),
     (
         "skein_shard_sleeps_total",
         "Event-loop iterations after which the shard was idle",
-        |figures| figures.sleeps,
+        |metrics| metrics.sleeps,
     ),
     (
         "skein_tls_handshakes_total",
         "TLS handshakes answered",
-        |figures| figures.handshakes,
+        |metrics| metrics.handshakes,
     ),
     (
         "skein_tls_handshakes_refused_total",
         "TLS handshakes refused because too many were pending",
-        |figures| figures.handshakes_refused,
+        |metrics| metrics.handshakes_refused,
     ),
     (
         "skein_quic_handshakes_total",
         "QUIC handshakes started",
-        |figures| figures.quic.handshakes,
+        |metrics| metrics.quic.handshakes,
     ),
     (
         "skein_quic_handshakes_failed_total",
         "QUIC handshakes that failed or timed out",
-        |figures| figures.quic.handshakes_failed,
+        |metrics| metrics.quic.handshakes_failed,
     ),
     (
         "skein_quic_handshakes_refused_total",
         "New QUIC connections refused because there were too many",
-        |figures| figures.quic.handshakes_refused,
+        |metrics| metrics.quic.handshakes_refused,
     ),
     (
         "skein_quic_retries_total",
         "QUIC Retry packets sent to validate a new client's address",
-        |figures| figures.quic.retries,
+        |metrics| metrics.quic.retries,
     ),
     (
         "skein_quic_datagrams_dropped_total",
         "Datagrams dropped between shards; clients retransmit them",
-        |figures| figures.quic.datagrams_dropped,
+        |metrics| metrics.quic.datagrams_dropped,
     ),
 ];
 
 fn loops(snapshot: &Snapshot, all: &mut Families) {
-    for (name, about, figure) in LOOPS {
-        all.family(name, Kind::Counter, about);
-        for (index, figures) in snapshot.loops.iter().enumerate() {
-            all.sample(&[("shard", &index.to_string())], figure(figures));
+    for (name, help, value) in LOOPS {
+        all.family(name, Kind::Counter, help);
+        for (index, metrics) in snapshot.loops.iter().enumerate() {
+            all.sample(&[("shard", &index.to_string())], value(metrics));
         }
     }
-    let about = "1 while the shard is overloaded and refuses new clients";
-    all.family("skein_shard_overloaded", Kind::Gauge, about);
-    for (index, figures) in snapshot.loops.iter().enumerate() {
-        all.sample(&[("shard", &index.to_string())], figures.is_overloaded);
+    let help = "1 while the shard is overloaded and refuses new clients";
+    all.family("skein_shard_overloaded", Kind::Gauge, help);
+    for (index, metrics) in snapshot.loops.iter().enumerate() {
+        all.sample(&[("shard", &index.to_string())], metrics.is_overloaded);
     }
-    let about = "Duration of the shard's event-loop iterations (event-loop lag)";
-    all.family("skein_shard_turn_seconds", Kind::Histogram, about);
+    let help = "Duration of the shard's event-loop iterations (event-loop lag)";
+    all.family("skein_shard_turn_seconds", Kind::Histogram, help);
     for (index, LoopMetrics { times, .. }) in snapshot.loops.iter().enumerate() {
-        let spread = Distribution::of(&times.up_to, times.count, times.sum, &times.steps);
+        let distribution = Distribution::of(&times.up_to, times.count, times.sum, &times.steps);
         all.sample(
             &[("shard", &index.to_string())],
-            SampleValue::Distribution(spread),
+            SampleValue::Distribution(distribution),
         );
     }
 }
 
 fn listeners(snapshot: &Snapshot, all: &mut Families) {
-    let about = "Current connections of the listener";
-    all.family("skein_listener_connections", Kind::Gauge, about);
+    let help = "Current connections of the listener";
+    all.family("skein_listener_connections", Kind::Gauge, help);
     for listener in &snapshot.node.listeners {
         let connections = u64::from(listener.door.connections());
         all.sample(&[("listener", &listener.name)], connections);
@@ -283,14 +282,14 @@ fn process(snapshot: &Snapshot, all: &mut Families) {
             snapshot.ready.into(),
         ),
     ];
-    for (name, about, value) in gauges {
-        all.alone(name, Kind::Gauge, about, value);
+    for (name, help, value) in gauges {
+        all.single(name, Kind::Gauge, help, value);
     }
-    let about = "CPU time, user and system";
+    let help = "CPU time, user and system";
     let cpu = process.cpu.as_secs_f64();
-    all.alone("process_cpu_seconds_total", Kind::Counter, about, cpu);
-    let about = "Version and node, always 1";
-    all.family("skein_info", Kind::Gauge, about);
+    all.single("process_cpu_seconds_total", Kind::Counter, help, cpu);
+    let help = "Version and node, always 1";
+    all.family("skein_info", Kind::Gauge, help);
     let labels = [
         ("version", node.version),
         ("node", &*node.name),

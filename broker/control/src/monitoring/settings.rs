@@ -1,14 +1,14 @@
-//! What the control side needs to tell operators what is and was the matter.
+//! The monitoring settings.
 
 use std::path::PathBuf;
 
 use super::alarms::AlarmLimits;
 
-/// Where it is remembered, and from when on something is the matter.
+/// The settings of the metric history and the alarms.
 #[derive(Clone, Debug, Default)]
 pub struct MonitoringSettings {
-    /// Folder for what is remembered; none: it ends with the process.
+    /// The directory that persists them; `None` keeps them in memory only.
     pub data_dir: Option<PathBuf>,
-    /// From when on there is an alarm; none: never.
+    /// The alarm thresholds; `None` disables alarms.
     pub alarms: Option<AlarmLimits>,
 }

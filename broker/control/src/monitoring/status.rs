@@ -1,4 +1,4 @@
-//! The state of the broker, for people and for scripts.
+//! The status page, as text and as JSON.
 
 use core::time::Duration;
 
@@ -8,14 +8,14 @@ use store_model::StoreState;
 
 use crate::shards::Snapshot;
 
-/// The state in a few lines.
+/// The full status as text.
 #[must_use]
 pub fn text(snapshot: &Snapshot) -> String {
     let (node, gauges) = (&snapshot.node, snapshot.gauges());
     let answered = snapshot.shards.iter().flatten().count();
     let mut lines = vec![
         line("node", &node.name),
-        text_for_all(snapshot.ready),
+        public_text(snapshot.ready),
         line("version", &node.version),
         line("uptime", &duration(snapshot.uptime())),
         line(
@@ -34,7 +34,7 @@ pub fn text(snapshot: &Snapshot) -> String {
         )
     };
     lines.extend(node.listeners.iter().map(listener));
-    if node.listeners.iter().any(has_records) {
+    if node.listeners.iter().any(uses_tls_records) {
         let kernel = if node.kernel_tls { "could" } else { "can't" };
         let mode = format!("encrypted by the broker; the kernel {kernel} do it");
         lines.push(line("tls", &mode));
@@ -42,24 +42,24 @@ pub fn text(snapshot: &Snapshot) -> String {
     lines.concat()
 }
 
-/// Whether clients of a listener speak TLS with records, which a kernel could make. QUIC has packets instead.
+/// Whether a listener uses TLS records, which kernel TLS could encrypt. QUIC has no records.
 #[must_use]
-pub fn has_records(listener: &BoundListener) -> bool {
+pub fn uses_tls_records(listener: &BoundListener) -> bool {
     matches!(listener.name.split_once(':'), Some(("ssl" | "wss", _)))
 }
 
-/// What anybody may know of it.
+/// The status for unauthenticated callers, as text.
 #[must_use]
-pub fn text_for_all(is_ready: bool) -> String {
+pub fn public_text(is_ready: bool) -> String {
     line("status", &if is_ready { "running" } else { "not ready" })
 }
 
-/// What anybody may know after the store has failed.
+/// The status for unauthenticated callers after a store failure, as text.
 pub(crate) fn text_failed() -> String {
-    text_for_all(false) + &line("store", &"failed")
+    public_text(false) + &line("store", &"failed")
 }
 
-/// The same as a JSON object.
+/// Like [`text_failed`], as JSON.
 pub(crate) fn json_failed() -> String {
     format!("{:#}\n", json!({ "ready": false, "store": "failed" }))
 }
@@ -68,7 +68,7 @@ fn line(name: &str, value: &dyn core::fmt::Display) -> String {
     format!("{name:<13}{value}\n")
 }
 
-/// The state of the store in a word.
+/// The name of the store's state.
 fn store(snapshot: &Snapshot) -> &'static str {
     match snapshot.store.as_ref().map(|store| store.state) {
         None => "none",
@@ -78,7 +78,7 @@ fn store(snapshot: &Snapshot) -> &'static str {
     }
 }
 
-/// The state as a JSON object.
+/// The full status as JSON.
 #[must_use]
 pub fn json(snapshot: &Snapshot) -> String {
     let (node, gauges) = (&snapshot.node, snapshot.gauges());
@@ -88,7 +88,7 @@ pub fn json(snapshot: &Snapshot) -> String {
             "address": listener.address.to_string(),
             "port": listener.address.internet().map(|address| address.port()),
             "connections": listener.door.connections(),
-            "tls_records_by": has_records(listener).then_some("broker"),
+            "tls_records_by": uses_tls_records(listener).then_some("broker"),
         })
     });
     let object = json!({
@@ -112,13 +112,13 @@ pub fn json(snapshot: &Snapshot) -> String {
     format!("{object:#}\n")
 }
 
-/// What anybody may know of it, as a JSON object.
+/// The status for unauthenticated callers, as JSON.
 #[must_use]
-pub fn json_for_all(is_ready: bool) -> String {
+pub fn public_json(is_ready: bool) -> String {
     format!("{:#}\n", json!({ "ready": is_ready }))
 }
 
-/// As in `1d 2h 3m 4s`.
+/// Formats a duration like `1d 2h 3m 4s`.
 #[must_use]
 pub fn duration(time: Duration) -> String {
     let seconds = time.as_secs();

@@ -1,8 +1,8 @@
-//! What the broker publishes about itself below `$SYS/brokers`.
+//! The messages that the broker publishes about itself under `$SYS/brokers`.
 //!
-//! Names as in the field: `$SYS/brokers` (the nodes), and below `$SYS/brokers/<node>/` the topics
-//! `version`, `sysdescr`, `uptime`, `datetime`, `stats/<a/b>` and `metrics/<a/b>`. The nodes, the
-//! version and the description are retained; an old figure is worth nothing.
+//! The topics are the conventional ones: `$SYS/brokers` (the nodes), and under `$SYS/brokers/<node>/` the topics `version`,
+//! `sysdescr`, `uptime`, `datetime`, `stats/<a/b>` and `metrics/<a/b>`. Only the nodes, the version and the description are
+//! retained, because the other values go stale.
 
 use std::time::SystemTime;
 
@@ -12,14 +12,14 @@ use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, Topic
 use super::status::duration;
 use crate::shards::Snapshot;
 
-/// A topic and its text.
+/// A message for a `$SYS` topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SysMessage {
-    /// Where it is published.
+    /// The topic name.
     pub topic: String,
     /// The payload.
     pub payload: String,
-    /// Whether new subscribers get it at once.
+    /// The retain flag.
     pub retain: bool,
 }
 
@@ -53,7 +53,7 @@ impl SysMessage {
             qos: Qos::AtMostOnce,
             retain: self.retain,
             expiry: Expiry::NEVER,
-            // The shard that publishes it knows when.
+            // The publishing shard sets the time.
             received_at: Instant::ZERO,
             publisher: PublisherId::BROKER,
         };
@@ -73,7 +73,7 @@ pub fn heartbeat(snapshot: &Snapshot) -> Vec<SysMessage> {
 
 /// Nodes, version, description, statistics and metrics: every `sys_msg_interval`.
 #[must_use]
-pub fn figures(snapshot: &Snapshot) -> Vec<SysMessage> {
+pub fn metrics(snapshot: &Snapshot) -> Vec<SysMessage> {
     let node = &snapshot.node;
     let topic = |name: &str| format!("$SYS/brokers/{}/{name}", node.name);
     let path = |dotted: &str| dotted.replace('.', "/");
@@ -83,7 +83,7 @@ pub fn figures(snapshot: &Snapshot) -> Vec<SysMessage> {
         SysMessage::retained(topic("sysdescr"), "Skein, an MQTT broker"),
     ];
     let gauges = snapshot.gauges();
-    let gauges = gauges.iter().chain(snapshot.most.highest());
+    let gauges = gauges.iter().chain(snapshot.peaks.highest());
     messages.extend(gauges.map(|(name, _, value)| {
         SysMessage::new(topic(&format!("stats/{}", path(name))), value.to_string())
     }));
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates_are_those_of_the_calendar() {
+    fn dates_are_formatted_as_rfc_3339() {
         let at = |seconds| rfc3339(UNIX_EPOCH + Duration::from_secs(seconds));
         assert_eq!(at(0), "1970-01-01T00:00:00Z");
         assert_eq!(at(951_827_696), "2000-02-29T12:34:56Z");

@@ -1,7 +1,7 @@
-//! The one task that talks with the shards.
+//! The task through which the control plane talks to the shards.
 //!
-//! Everybody who wants figures asks the dispatcher. It has at most one question for them out to the shards, and
-//! whoever asks meanwhile gets the same answer. What operators want is passed on to the shard that they name.
+//! At most one request for metrics is outstanding, and concurrent callers share its result. Admin queries are forwarded to
+//! the shard that they name.
 
 mod reports;
 
@@ -26,26 +26,26 @@ use crate::sync::locked;
 
 pub(crate) use reports::Reports;
 
-/// Time in which a shard answers or is shown as silent.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// A shard that does not reply within this time counts as unresponsive.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Requests from this side that wait for the dispatcher. Full: the asker waits.
+/// Capacity of the dispatcher's request queue. Full: the caller waits.
 const REQUESTS_MAX: usize = 64;
 
 enum Request {
     Access(Arc<dyn Access>, AccessChain),
     Count(Vec<TopicFilter>),
     Effects(ShardId, RuleEffects, oneshot::Sender<AdminReply>),
-    Inquire(ShardId, AdminQuery, oneshot::Sender<AdminReply>),
+    Query(ShardId, AdminQuery, oneshot::Sender<AdminReply>),
     MemoryPressure(MemoryPressure),
     Publish(Arc<Message>),
     Release(Box<Release>),
     Rules(Arc<RuleSet>),
     Report(oneshot::Sender<Arc<Reports>>),
-    Watch(TraceTarget, oneshot::Sender<Option<TraceEvents>>),
+    Trace(TraceTarget, oneshot::Sender<Option<TraceEvents>>),
 }
 
-/// A way to the dispatcher.
+/// A cloneable handle to the dispatcher.
 #[derive(Clone)]
 pub(crate) struct DispatcherHandle {
     requests: mpsc::Sender<Request>,
@@ -59,46 +59,50 @@ impl DispatcherHandle {
     }
 
     /// Sends a request and waits for its reply; `None` if the dispatcher is gone.
-    async fn ask<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
-        let (answer, answered) = oneshot::channel();
-        self.send(request(answer)).await;
-        answered.await.ok()
+    async fn call<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
+        let (reply, response) = oneshot::channel();
+        self.send(request(reply)).await;
+        response.await.ok()
     }
 
-    /// Sends a request for all shards, and waits until each has it or is silent.
+    /// Sends a request for all shards, and waits until each has processed it or has timed out.
     async fn announce(&self, request: Request) {
         self.send(request).await;
-        // Shards hear everything in order. The first question may have been out before.
+        // Shards process inputs in order, so a report is a barrier. The first one may predate the request.
         for _ in 0..2 {
             self.reports().await;
         }
     }
 
-    /// The figures of all shards; empty if the dispatcher is gone, which only happens at the end.
+    /// The metrics of all shards; empty during shutdown, when the dispatcher is gone.
     pub(crate) async fn reports(&self) -> Arc<Reports> {
-        self.ask(Request::Report).await.unwrap_or_default()
+        self.call(Request::Report).await.unwrap_or_default()
     }
 
-    /// What one shard finds; `None` if it did not answer in time. What it was to do it may do later.
-    pub(crate) async fn inquire(&self, shard: ShardId, query: AdminQuery) -> Option<AdminReply> {
-        let asked = self.ask(|answer| Request::Inquire(shard, query, answer));
-        tokio::time::timeout(ANSWER_TIMEOUT, asked).await.ok()?
+    /// Sends a query to one shard. Returns `None` on timeout; the shard may still execute it later.
+    pub(crate) async fn query_shard(
+        &self,
+        shard: ShardId,
+        query: AdminQuery,
+    ) -> Option<AdminReply> {
+        let response = self.call(|reply| Request::Query(shard, query, reply));
+        tokio::time::timeout(REPLY_TIMEOUT, response).await.ok()?
     }
 
-    /// Has these decide about clients, and waits until every shard knows, or is silent.
+    /// Installs a policy and an access chain, and waits until each shard has the policy or has timed out.
     pub(crate) async fn change_access(&self, access: Arc<dyn Access>, access_chain: AccessChain) {
         self.announce(Request::Access(access, access_chain)).await;
     }
 
-    /// Gives all shards these rules, and waits until each has them or is silent.
+    /// Installs these rules, and waits until each shard has them or has timed out.
     pub(crate) async fn set_rules(&self, set: Arc<RuleSet>) {
         self.announce(Request::Rules(set)).await;
     }
 
     /// Waits until a shard has applied `effects` durably; false if the dispatcher is gone.
     pub(crate) async fn apply_effects(&self, shard: ShardId, effects: RuleEffects) -> bool {
-        let asked = self.ask(|answer| Request::Effects(shard, effects, answer));
-        asked.await.is_some()
+        let response = self.call(|reply| Request::Effects(shard, effects, reply));
+        response.await.is_some()
     }
 
     pub(crate) async fn release(&self, release: Release) {
@@ -110,22 +114,22 @@ impl DispatcherHandle {
         locked(&self.rule_reports).take()
     }
 
-    /// What goes between the broker and a client, until the receiver is dropped; `None` if too many are watched.
-    pub(crate) async fn watch(&self, watched: TraceTarget) -> Option<TraceEvents> {
-        self.ask(|answer| Request::Watch(watched, answer)).await?
+    /// Traces the packets of `target` until the receiver is dropped; `None` if the limit on traces is reached.
+    pub(crate) async fn trace(&self, target: TraceTarget) -> Option<TraceEvents> {
+        self.call(|reply| Request::Trace(target, reply)).await?
     }
 
-    /// Has messages of these topics be counted, and of no others.
+    /// Replaces the set of topics whose messages are counted.
     pub(crate) async fn count_topics(&self, topics: Vec<TopicFilter>) {
         self.send(Request::Count(topics)).await;
     }
 
-    /// Tells all shards how near the memory limit is.
+    /// Sends the memory pressure to all shards.
     pub(crate) async fn set_memory_pressure(&self, pressure: MemoryPressure) {
         self.send(Request::MemoryPressure(pressure)).await;
     }
 
-    /// Publishes in the broker's name.
+    /// Publishes a message with the broker as its publisher.
     pub(crate) async fn publish(&self, message: Message) {
         self.send(Request::Publish(Arc::new(message))).await;
     }
@@ -147,11 +151,11 @@ pub(crate) fn start(
             auth,
             authorizer,
             denials,
-            question: QuestionId(0),
-            open: None,
+            report_id: QuestionId(0),
+            pending: None,
             last: Arc::default(),
-            inquiry: QuestionId(0),
-            inquiries: BTreeMap::new(),
+            last_query: QuestionId(0),
+            queries: BTreeMap::new(),
             subscribers: TraceSubscribers::default(),
             rule_reports,
         }
@@ -168,30 +172,29 @@ struct Dispatcher {
     auth: AuthWorkers,
     authorizer: ExternalAuthorizer,
     denials: Denials,
-    question: QuestionId,
-    open: Option<PendingReport>,
-    /// The last answer to one.
+    report_id: QuestionId,
+    pending: Option<PendingReport>,
+    /// The result of the last request for metrics.
     last: Arc<Reports>,
-    /// The last inquiry. They are numbered apart from questions for figures.
-    inquiry: QuestionId,
-    /// Who waits for which. As many as there are operators' requests under way: who went away is forgotten
-    /// when the next one comes.
-    inquiries: BTreeMap<QuestionId, oneshot::Sender<AdminReply>>,
+    /// The ID of the last admin query. Requests for metrics are numbered separately.
+    last_query: QuestionId,
+    /// The reply channels of pending queries, one per API request in progress. Each new query removes the cancelled ones.
+    queries: BTreeMap<QuestionId, oneshot::Sender<AdminReply>>,
     subscribers: TraceSubscribers,
     rule_reports: mpsc::UnboundedSender<RuleReport>,
 }
 
-/// The question that is out.
+/// The outstanding request for metrics.
 struct PendingReport {
     deadline: Instant,
     reports: Vec<Option<ShardMetrics>>,
-    askers: Vec<oneshot::Sender<Arc<Reports>>>,
+    callers: Vec<oneshot::Sender<Arc<Reports>>>,
 }
 
 impl Dispatcher {
     async fn run(mut self, mut inbox: mpsc::Receiver<Request>) {
         loop {
-            let deadline = self.open.as_ref().map(|open| open.deadline);
+            let deadline = self.pending.as_ref().map(|pending| pending.deadline);
             let expired = async {
                 match deadline {
                     Some(deadline) => tokio::time::sleep_until(deadline).await,
@@ -201,101 +204,102 @@ impl Dispatcher {
             tokio::select! {
                 request = inbox.recv() => match request {
                     Some(Request::Access(access, access_chain)) => {
-                        self.auth.change(access_chain);
-                        self.tell_all(|| ControlInput::Access(Arc::clone(&access))).await;
+                        self.auth.set_access_chain(access_chain);
+                        self.broadcast(|| ControlInput::Access(Arc::clone(&access))).await;
                     }
                     Some(Request::MemoryPressure(pressure)) => {
-                        self.tell_all(|| ControlInput::MemoryPressure(pressure)).await;
+                        self.broadcast(|| ControlInput::MemoryPressure(pressure)).await;
                     }
                     Some(Request::Count(topics)) => {
                         self.subscribers.count(topics);
-                        self.tell_watched().await;
+                        self.update_traces().await;
                     }
-                    Some(Request::Inquire(shard, inquiry, asker)) => {
-                        let question = self.expect_answer(asker);
-                        self.tell(shard, ControlInput::Inquire { question, inquiry }).await;
+                    Some(Request::Query(shard, inquiry, caller)) => {
+                        let question = self.register_query(caller);
+                        self.send(shard, ControlInput::Inquire { question, inquiry }).await;
                     }
-                    Some(Request::Effects(shard, effects, asker)) => {
-                        let question = self.expect_answer(asker);
-                        self.tell(shard, ControlInput::RuleEffects(question, effects)).await;
+                    Some(Request::Effects(shard, effects, caller)) => {
+                        let question = self.register_query(caller);
+                        self.send(shard, ControlInput::RuleEffects(question, effects)).await;
                     }
                     Some(Request::Release(release)) => {
-                        self.tell(ShardId(0), ControlInput::Release(release)).await;
+                        self.send(ShardId(0), ControlInput::Release(release)).await;
                     }
                     Some(Request::Rules(set)) => {
-                        self.tell_all(|| ControlInput::Rules(Arc::clone(&set))).await;
+                        self.broadcast(|| ControlInput::Rules(Arc::clone(&set))).await;
                     }
-                    Some(Request::Report(asker)) => {
-                        self.tell_watched().await;
-                        self.ask(asker).await;
+                    Some(Request::Report(caller)) => {
+                        self.update_traces().await;
+                        self.request_reports(caller).await;
                     }
-                    Some(Request::Watch(watched, asker)) => {
-                        // Whoever went away leaves his place when the next one comes.
-                        let _ = asker.send(self.subscribers.add(watched));
-                        self.tell_watched().await;
+                    Some(Request::Trace(target, caller)) => {
+                        // If the caller is gone, its slot is freed with the next update.
+                        let _ = caller.send(self.subscribers.add(target));
+                        self.update_traces().await;
                     }
                     // One shard publishes for the broker; its engine routes to all others.
                     Some(Request::Publish(message)) => {
-                        self.tell(ShardId(0), ControlInput::Publish(message)).await;
+                        self.send(ShardId(0), ControlInput::Publish(message)).await;
                     }
                     None => return,
                 },
                 Some((shard, output)) = self.mailboxes.from_shards.recv() => {
-                    self.heard(shard, output).await;
+                    self.handle_output(shard, output).await;
                 }
-                () = expired => self.answer(),
+                () = expired => self.complete_reports(),
             }
         }
     }
 
-    async fn ask(&mut self, asker: oneshot::Sender<Arc<Reports>>) {
-        if let Some(open) = &mut self.open {
-            open.askers.push(asker);
+    async fn request_reports(&mut self, caller: oneshot::Sender<Arc<Reports>>) {
+        if let Some(pending) = &mut self.pending {
+            pending.callers.push(caller);
             return;
         }
-        self.question.0 += 1;
-        let deadline = Instant::now() + ANSWER_TIMEOUT;
+        self.report_id.0 += 1;
+        let deadline = Instant::now() + REPLY_TIMEOUT;
         let reports = vec![None; self.mailboxes.shards];
-        self.open = Some(PendingReport {
+        self.pending = Some(PendingReport {
             deadline,
             reports,
-            askers: vec![asker],
+            callers: vec![caller],
         });
-        let question = self.question;
-        self.tell_all(|| ControlInput::Report(question)).await;
+        let question = self.report_id;
+        self.broadcast(|| ControlInput::Report(question)).await;
     }
 
-    async fn tell_all(&mut self, input: impl Fn() -> ControlInput) {
+    async fn broadcast(&mut self, input: impl Fn() -> ControlInput) {
         for shard in (0..=u8::MAX).take(self.mailboxes.shards) {
-            self.tell(ShardId(shard), input()).await;
+            self.send(ShardId(shard), input()).await;
         }
     }
 
-    fn expect_answer(&mut self, asker: oneshot::Sender<AdminReply>) -> QuestionId {
-        self.inquiries.retain(|_, asker| !asker.is_closed());
-        self.inquiry.0 += 1;
-        self.inquiries.insert(self.inquiry, asker);
-        self.inquiry
+    fn register_query(&mut self, caller: oneshot::Sender<AdminReply>) -> QuestionId {
+        self.queries.retain(|_, caller| !caller.is_closed());
+        self.last_query.0 += 1;
+        self.queries.insert(self.last_query, caller);
+        self.last_query
     }
 
-    /// Tells the shards whom to watch, if that has changed.
-    async fn tell_watched(&mut self) {
-        if let Some(watched) = self.subscribers.changed() {
-            self.tell_all(|| ControlInput::Watch(Arc::clone(&watched)))
+    /// Sends the trace targets to the shards if they have changed.
+    async fn update_traces(&mut self) {
+        if let Some(targets) = self.subscribers.changed() {
+            self.broadcast(|| ControlInput::Watch(Arc::clone(&targets)))
                 .await;
         }
     }
 
-    async fn heard(&mut self, shard: ShardId, output: ControlOutput) {
+    async fn handle_output(&mut self, shard: ShardId, output: ControlOutput) {
         match output {
             ControlOutput::Denied(denial) => {
-                self.denials.pass_on(self.auth.access_chain(), &denial);
+                self.denials
+                    .report_from_shard(self.auth.access_chain(), &denial);
             }
-            ControlOutput::DeniedMore(count) => self.denials.tell_more(count),
+            ControlOutput::DeniedMore(count) => self.denials.report_count(count),
             ControlOutput::Found { question, finding } => {
-                if let Some(asker) = self.inquiries.remove(&question) {
-                    // An asker that went away needs no answer.
-                    let _ = asker.send(finding);
+                if let Some(caller) = self.queries.remove(&question) {
+                    // The caller may be gone.
+                    let _ = caller.send(finding);
                 }
             }
             ControlOutput::Report {
@@ -303,37 +307,38 @@ impl Dispatcher {
                 counters,
                 gauges,
                 delays,
-            } if question == self.question => {
-                let Some(open) = &mut self.open else { return };
-                if let Some(report) = open.reports.get_mut(shard.index()) {
+            } if question == self.report_id => {
+                let Some(pending) = &mut self.pending else {
+                    return;
+                };
+                if let Some(report) = pending.reports.get_mut(shard.index()) {
                     *report = Some(ShardMetrics {
                         counters: *counters,
                         gauges,
-                        delays: *delays,
+                        latencies: *delays,
                     });
                 }
-                if open.reports.iter().all(Option::is_some) {
-                    self.answer();
+                if pending.reports.iter().all(Option::is_some) {
+                    self.complete_reports();
                 }
             }
-            // Nobody listens only when the process ends.
+            // Fails only during shutdown.
             ControlOutput::Rule(report) => _ = self.rule_reports.send(report),
             ControlOutput::Seen(event) => {
-                self.subscribers.show(&Arc::from(event));
-                self.tell_watched().await;
+                self.subscribers.publish(&Arc::from(event));
+                self.update_traces().await;
             }
             ControlOutput::Replaced(access) => {
                 tokio::task::spawn_blocking(move || drop(access));
             }
-            // Too late: the question was answered without this shard. And that a shard stopped
-            // shows when its thread ends.
+            // A late report is ignored. A stopped shard is detected when its thread ends.
             ControlOutput::Report { .. } | ControlOutput::Stopped => {}
             ControlOutput::Authenticate {
                 connection,
                 credentials,
             } => {
-                if let Some(answer) = self.auth.check(shard, connection, credentials) {
-                    self.tell(shard, answer).await;
+                if let Some(reply) = self.auth.authenticate(shard, connection, credentials) {
+                    self.send(shard, reply).await;
                 }
             }
             ControlOutput::Hook {
@@ -348,33 +353,35 @@ impl Dispatcher {
             } => {
                 let access_chain = self.auth.access_chain().clone();
                 let job = AuthzJob {
-                    asker,
-                    wishes,
-                    occasion,
+                    principal: asker,
+                    requests: wishes,
+                    trigger: occasion,
                 };
                 self.authorizer
-                    .judge(access_chain, (shard, connection), job);
+                    .authorize(access_chain, (shard, connection), job);
             }
         }
     }
 
-    async fn tell(&self, shard: ShardId, input: ControlInput) {
-        // Fails only when the process ends.
+    async fn send(&self, shard: ShardId, input: ControlInput) {
+        // Fails only during shutdown.
         let _ = self.mailboxes.to_shards.send((shard, input)).await;
     }
 
-    fn answer(&mut self) {
-        let Some(open) = self.open.take() else { return };
-        let silent = open.reports.iter().enumerate();
+    fn complete_reports(&mut self) {
+        let Some(pending) = self.pending.take() else {
+            return;
+        };
+        let silent = pending.reports.iter().enumerate();
         let silent = silent.filter(|(_, report)| report.is_none());
         let late = silent.filter_map(|(shard, _)| Some((shard, self.last.of(shard)?.clone())));
         self.last = Arc::new(Reports {
             late: late.collect(),
-            shards: open.reports,
+            shards: pending.reports,
         });
-        for asker in open.askers {
-            // An asker that went away needs no answer.
-            let _ = asker.send(Arc::clone(&self.last));
+        for caller in pending.callers {
+            // The caller may be gone.
+            let _ = caller.send(Arc::clone(&self.last));
         }
     }
 }

@@ -17,18 +17,18 @@ use crate::sync::{read_locked, write_locked};
 /// Combines the configured access chain with the dynamic users, bans and rules.
 pub(crate) struct LiveAccess {
     backends: RwLock<Arc<Backends>>,
-    /// Held while what decides about clients changes, so that the last change holds.
+    /// Held until a change has reached the shards, so that the latest change wins.
     active: Mutex<ActiveChain>,
     pub(crate) dynamic: DynamicAccess,
-    /// When an operator last had all rights asked for again, on any node: milliseconds since 1970; 0: never.
-    clearances: watch::Sender<u64>,
+    /// When an operator last cleared the ACL cache on any node, in Unix milliseconds; 0 if never.
+    invalidations: watch::Sender<u64>,
     dispatcher: DispatcherHandle,
     shards: usize,
 }
 
-/// What decides about clients, but for what operators change while the broker runs.
+/// The configured access chain, without the dynamic bans and rules.
 struct ActiveChain {
-    /// What has held before, while listeners change.
+    /// The previous policy, while listeners change.
     before: Option<Arc<Policy>>,
     chain: AccessChain,
 }
@@ -40,7 +40,7 @@ impl LiveAccess {
             backends: RwLock::new(Arc::clone(&chain.backends)),
             dynamic: chain.dynamic.clone(),
             active: Mutex::new(ActiveChain { before, chain }),
-            clearances: watch::Sender::new(0),
+            invalidations: watch::Sender::new(0),
             dispatcher,
             shards,
         }
@@ -52,11 +52,11 @@ impl LiveAccess {
         let mut active = self.active.lock().await;
         chain.hooks = active.chain.hooks.take();
         *active = ActiveChain { before, chain };
-        self.judge(&active).await;
+        self.install(&active).await;
     }
 
-    /// Has these decide about clients, with the rules of operators among theirs and the bans before them.
-    async fn judge(&self, ActiveChain { before, chain }: &ActiveChain) {
+    /// Adds the dynamic rules, hooks, bans and join gate to the configured policy, and installs it on the shards.
+    async fn install(&self, ActiveChain { before, chain }: &ActiveChain) {
         let rules = &self.dynamic.rules;
         let policy = Arc::new(chain.policy.with_dynamic_acl(rules.dynamic_acl()));
         let chain = AccessChain {
@@ -70,29 +70,29 @@ impl LiveAccess {
             }),
             None => policy,
         };
-        let access = self.dynamic.before(chain.with_hooks(access));
+        let access = self.dynamic.wrap(chain.with_hooks(access));
         self.dispatcher.change_access(access, chain).await;
     }
 
     /// See [`crate::BrokerHandle::set_access_hooks`].
     pub(crate) async fn set_access_hooks(&self, hooks: Arc<dyn AccessHooks>) {
         let mut active = self.active.lock().await;
-        let former = active.chain.hooks.replace(hooks);
-        self.judge(&active).await;
-        let mut both = former.iter().chain(&active.chain.hooks);
+        let previous = active.chain.hooks.replace(hooks);
+        self.install(&active).await;
+        let mut both = previous.iter().chain(&active.chain.hooks);
         if both.any(|hooks| hooks.authorizes()) {
-            // A shard that is silent does it later.
-            self.ask_all_again().await;
+            // An unresponsive shard clears its cache later.
+            self.clear_local_caches().await;
         }
     }
 
-    /// Has the bans and rules of operators hold as they are now.
+    /// Installs the current dynamic bans and rules on the shards.
     pub(crate) async fn apply_dynamic(&self) {
         let active = self.active.lock().await;
-        self.judge(&active).await;
+        self.install(&active).await;
     }
 
-    /// Takes over what another node knows of clients: see [`DynamicAccess::merge`]. When this is over, it holds.
+    /// Merges another node's changes, which are in effect on return. See [`DynamicAccess::merge`].
     pub(crate) async fn merge(&self, kind: usize, remote: RemoteChanges) -> io::Result<()> {
         let dynamic = self.dynamic.clone();
         let merged = tokio::task::spawn_blocking(move || dynamic.merge(kind, remote)).await;
@@ -102,19 +102,21 @@ impl LiveAccess {
         Ok(())
     }
 
-    /// Whether it matters to any client which rules there are that come and go.
-    pub(crate) async fn asks_dynamic_rules(&self) -> bool {
+    /// Whether the built-in database is an ACL source.
+    pub(crate) async fn uses_dynamic_rules(&self) -> bool {
         self.active.lock().await.chain.policy.asks_dynamic_acl()
     }
 
-    /// How passwords of users are kept that come and go; `None`: they matter to no client.
-    pub(crate) async fn dynamic_users(&self) -> Option<HashForm> {
+    /// The password hash format of built-in users; `None` if no authenticator uses them.
+    pub(crate) async fn user_hash_form(&self) -> Option<HashForm> {
         let active = self.active.lock().await;
-        let AccessChain { chain, kept, .. } = &active.chain;
-        chain.has_dynamic().then_some(*kept)
+        let AccessChain {
+            chain, hash_form, ..
+        } = &active.chain;
+        chain.has_dynamic().then_some(*hash_form)
     }
 
-    /// What decides about clients now, with the rules of operators.
+    /// The current access chain, including the dynamic rules.
     pub(crate) async fn chain(&self) -> AccessChain {
         let chain = self.active.lock().await.chain.clone();
         let policy = Arc::new(
@@ -125,64 +127,63 @@ impl LiveAccess {
         AccessChain { policy, ..chain }
     }
 
-    /// Who is asked about clients.
+    /// The configured authenticators and ACL sources.
     pub(crate) async fn providers(&self) -> Arc<Providers> {
         Arc::clone(&self.active.lock().await.chain.providers)
     }
 
-    /// Has everything asked for again that backends have said about rights, here and on all nodes of a cluster; false if a shard is
-    /// silent.
-    pub(crate) async fn clear_rights(&self) -> bool {
+    /// Invalidates the cached results of external authorization on all nodes. Returns false if a local shard timed out.
+    pub(crate) async fn clear_acl_cache(&self) -> bool {
         let now = wall_time().0;
-        self.clearances
+        self.invalidations
             .send_modify(|last| *last = now.max(last.saturating_add(1)));
-        self.ask_all_again().await
+        self.clear_local_caches().await
     }
 
-    /// The same for an operator of another node, unless it is done.
-    pub(crate) async fn heed_clearance(&self, time: u64) {
-        let is_later = self.clearances.send_if_modified(|last| {
+    /// Applies an invalidation from another node, unless it is no newer than the last one.
+    pub(crate) async fn apply_invalidation(&self, time: u64) {
+        let is_later = self.invalidations.send_if_modified(|last| {
             let is_later = time > *last;
             *last = time.max(*last);
             is_later
         });
         if is_later {
-            // A shard that is silent does it later.
-            self.ask_all_again().await;
+            // An unresponsive shard clears its cache later.
+            self.clear_local_caches().await;
         }
     }
 
-    /// Tells when that is wanted.
-    pub(crate) fn clearances(&self) -> watch::Receiver<u64> {
-        self.clearances.subscribe()
+    /// Subscribes to the time of the latest invalidation.
+    pub(crate) fn invalidations(&self) -> watch::Receiver<u64> {
+        self.invalidations.subscribe()
     }
 
-    async fn ask_all_again(&self) -> bool {
-        self.forget_rights();
+    async fn clear_local_caches(&self) -> bool {
+        self.clear_backend_caches();
         let mut have_answered = true;
         for shard in (0..=u8::MAX).take(self.shards).map(ShardId) {
             let answer = self
                 .dispatcher
-                .inquire(shard, AdminQuery::ForgetRights(None))
+                .query_shard(shard, AdminQuery::ForgetRights(None))
                 .await;
             have_answered &= answer.is_some();
         }
         have_answered
     }
 
-    /// Has backends forget what they have said about rights.
-    pub(crate) fn forget_rights(&self) {
+    /// Clears the backends' authorization caches.
+    pub(crate) fn clear_backend_caches(&self) {
         read_locked(&self.backends)
             .0
             .iter()
             .for_each(Backend::forget_rights);
     }
 
-    pub(crate) fn backend_figures(&self) -> Vec<(Box<str>, BackendFigures)> {
+    pub(crate) fn backend_metrics(&self) -> Vec<(Box<str>, BackendFigures)> {
         let backends = read_locked(&self.backends);
-        let figures = backends.figures();
-        figures
-            .map(|(name, figures)| (name.into(), figures))
+        let metrics = backends.figures();
+        metrics
+            .map(|(name, metrics)| (name.into(), metrics))
             .collect()
     }
 }

@@ -1,4 +1,4 @@
-//! Where this side meets the shards' threads.
+//! The bridge between tokio channels and the shards' mailboxes.
 
 use std::collections::VecDeque;
 use std::io;
@@ -13,54 +13,54 @@ use wire_message::ShardId;
 
 use crate::notified::Notified;
 
-/// Messages on their way to the mailboxes. Full: whoever sends waits.
+/// Maximum number of messages queued for the mailboxes. Full: the sender waits.
 const TO_SHARDS_MAX: usize = 256;
 
 /// Pause before a full mailbox is tried again; its shard is busy, and nothing here is urgent.
-const RETRY: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// Channels to and from all shards.
 #[derive(Debug)]
 pub struct Mailboxes {
-    /// How many shards there are.
+    /// The number of shards.
     pub shards: usize,
-    /// For which shard, and what.
+    /// Inputs, each with its destination shard.
     pub to_shards: mpsc::Sender<(ShardId, ControlInput)>,
-    /// Who said what. Without a bound of its own: shards answer one question at a time, and ask one
-    /// for each connection that waits for the answer.
+    /// Outputs, each with its source shard. Bounded indirectly: a shard sends one reply per request, and one request per
+    /// waiting connection.
     pub from_shards: mpsc::UnboundedReceiver<(ShardId, ControlOutput)>,
-    /// What the loop of each shard counts.
+    /// The event loop counters of each shard.
     pub turns: Vec<Arc<Turns>>,
 }
 
 impl Mailboxes {
-    /// Connects channels with the mailboxes of running shards, on the current tokio runtime.
+    /// Connects channels to the mailboxes of running shards, on the current tokio runtime.
     ///
     /// # Errors
     ///
-    /// If the bell can't be waited for.
+    /// Fails if `notifier` can't be registered with the runtime.
     pub fn connect(mailboxes: Vec<Mailbox>, notifier: Bell) -> io::Result<Self> {
         let shards = mailboxes.len();
         let turns = mailboxes.iter().map(Mailbox::turns).collect();
         let notifier = Notified::watch(notifier)?;
         let (to_shards, to_send) = mpsc::channel(TO_SHARDS_MAX);
-        let (heard, from_shards) = mpsc::unbounded_channel();
-        let outlet = |(shard, mailbox)| ShardPort {
+        let (outputs, from_shards) = mpsc::unbounded_channel();
+        let port = |(shard, mailbox)| ShardPort {
             shard,
             mailbox,
             waiting: VecDeque::new(),
         };
-        let outlets = (0..=u8::MAX)
+        let ports = (0..=u8::MAX)
             .map(ShardId)
             .zip(mailboxes)
-            .map(outlet)
+            .map(port)
             .collect();
-        let carrier = Forwarder {
-            outlets,
+        let forwarder = Forwarder {
+            ports,
             notifier,
-            heard,
+            outputs,
         };
-        tokio::spawn(carrier.run(to_send));
+        tokio::spawn(forwarder.run(to_send));
         Ok(Self {
             shards,
             to_shards,
@@ -74,64 +74,64 @@ impl Mailboxes {
 struct ShardPort {
     shard: ShardId,
     mailbox: Mailbox,
-    /// What found no room in the mailbox; [`TO_SHARDS_MAX`] for all of them, see [`Forwarder::run`].
+    /// Inputs that did not fit into the mailbox. [`Forwarder::run`] limits them to [`TO_SHARDS_MAX`] over all shards.
     waiting: VecDeque<Box<ControlInput>>,
 }
 
 /// Carries messages between the channels and the mailboxes.
 struct Forwarder {
-    outlets: Vec<ShardPort>,
+    ports: Vec<ShardPort>,
     notifier: AsyncFd<Notified>,
-    heard: mpsc::UnboundedSender<(ShardId, ControlOutput)>,
+    outputs: mpsc::UnboundedSender<(ShardId, ControlOutput)>,
 }
 
 impl Forwarder {
     async fn run(mut self, mut to_send: mpsc::Receiver<(ShardId, ControlInput)>) {
         loop {
-            let waiting: usize = self.outlets.iter().map(|outlet| outlet.waiting.len()).sum();
+            let waiting: usize = self.ports.iter().map(|port| port.waiting.len()).sum();
             tokio::select! {
                 sent = to_send.recv(), if waiting < TO_SHARDS_MAX => match sent {
                     Some((shard, input)) => self.send(shard, input),
                     None => return,
                 },
-                rung = Notified::wait(&self.notifier) => match rung {
-                    Ok(()) => self.hear(),
+                wakeup = Notified::wait(&self.notifier) => match wakeup {
+                    Ok(()) => self.receive_outputs(),
                     Err(_) => return,
                 },
-                () = tokio::time::sleep(RETRY), if waiting > 0 => self.retry(),
+                () = tokio::time::sleep(RETRY_DELAY), if waiting > 0 => self.retry(),
             }
         }
     }
 
     fn send(&mut self, shard: ShardId, input: ControlInput) {
-        if let Some(outlet) = self.outlets.get_mut(shard.index()) {
-            outlet.waiting.push_back(Box::new(input));
-            outlet.deliver();
+        if let Some(port) = self.ports.get_mut(shard.index()) {
+            port.waiting.push_back(Box::new(input));
+            port.deliver();
         }
     }
 
     fn retry(&mut self) {
-        for outlet in &mut self.outlets {
-            outlet.deliver();
+        for port in &mut self.ports {
+            port.deliver();
         }
     }
 
-    fn hear(&mut self) {
-        for outlet in &mut self.outlets {
-            while let Some(output) = outlet.mailbox.receive() {
-                // Nobody listens only when the process ends.
-                let _ = self.heard.send((outlet.shard, *output));
+    fn receive_outputs(&mut self) {
+        for port in &mut self.ports {
+            while let Some(output) = port.mailbox.receive() {
+                // Fails only during shutdown.
+                let _ = self.outputs.send((port.shard, *output));
             }
         }
     }
 }
 
 impl ShardPort {
-    /// Puts what waits into the mailbox, in order, as far as there is room.
+    /// Sends the waiting inputs in order, until the mailbox is full.
     fn deliver(&mut self) {
         while let Some(input) = self.waiting.pop_front() {
             if let Err(input) = self.mailbox.send(input) {
-                // A shard that has ended will never have room again.
+                // A stopped shard never drains its mailbox.
                 if self.mailbox.is_abandoned() {
                     self.waiting.clear();
                 } else {

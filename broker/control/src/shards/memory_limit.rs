@@ -1,4 +1,4 @@
-//! The task that compares the process's memory with its budget, and tells the shards how near that is.
+//! The task that compares the process's memory with its budget, and reports the pressure to the shards.
 
 use core::time::Duration;
 
@@ -8,14 +8,14 @@ use tracing::{info, warn};
 use super::dispatcher::DispatcherHandle;
 use crate::process;
 
-/// Percent of the budget at which each pressure begins, the higher first.
+/// The percentage of the budget at which each pressure level begins, highest first.
 const THRESHOLDS: [(MemoryPressure, u64); 2] =
     [(MemoryPressure::Critical, 90), (MemoryPressure::High, 80)];
 
-/// A pressure ends this many percent below where it began.
+/// A level ends this many percentage points below its threshold.
 const HYSTERESIS: u64 = 5;
 
-/// How fast memory is assumed to grow at the most. The next sample is due before a threshold could be passed.
+/// The assumed maximum growth rate. The next sample is due before a threshold could be passed.
 const GROWTH_BYTES_PER_MS: u64 = 4 << 20;
 
 /// The shortest and the longest time between samples.

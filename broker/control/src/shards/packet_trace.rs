@@ -1,4 +1,4 @@
-//! Who watches which client.
+//! The subscribers of packet traces.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,126 +7,133 @@ use shard_engine::{TraceEvent, TraceTarget};
 use tokio::sync::mpsc;
 use wire_message::TopicFilter;
 
-/// Clients, or addresses, that can be watched at once. More: refused.
+/// Maximum number of concurrent traces. Full: new ones are refused.
 const SUBSCRIBERS_MAX: usize = 16;
 
-/// Sights that wait for whoever watches. Full: more are dropped until he has caught up.
+/// Events buffered for each subscriber. Full: new ones are dropped until it catches up.
 const EVENTS_MAX: usize = 1024;
 
-/// Bytes of packets in them when the last one comes, which may be as large as a packet can be. Full: as above.
+/// Packet bytes buffered for each subscriber, which one event of any size may overshoot. Full: new events are dropped.
 const EVENTS_BYTES_MAX: usize = 4 << 20;
 
-/// What is seen of a client, as it happens.
+/// The receiving end of a packet trace.
 #[derive(Debug)]
 pub struct TraceEvents {
-    seen: mpsc::Receiver<Arc<TraceEvent>>,
-    /// Bytes of packets that wait.
-    waiting: Arc<AtomicUsize>,
+    channel: mpsc::Receiver<Arc<TraceEvent>>,
+    /// The packet bytes in the channel.
+    queued_bytes: Arc<AtomicUsize>,
 }
 
-/// What shows it.
+/// The sending end of a packet trace.
 #[derive(Debug)]
 pub struct TraceSender {
-    seen: mpsc::Sender<Arc<TraceEvent>>,
-    waiting: Arc<AtomicUsize>,
+    channel: mpsc::Sender<Arc<TraceEvent>>,
+    queued_bytes: Arc<AtomicUsize>,
 }
 
 impl TraceEvents {
-    /// Both ends.
+    /// Creates a trace channel.
     #[must_use]
     pub fn channel() -> (TraceSender, Self) {
-        let (sender, seen) = mpsc::channel(EVENTS_MAX);
-        let waiting = Arc::<AtomicUsize>::default();
+        let (sender, channel) = mpsc::channel(EVENTS_MAX);
+        let queued_bytes = Arc::<AtomicUsize>::default();
         let sender = TraceSender {
-            seen: sender,
-            waiting: Arc::clone(&waiting),
+            channel: sender,
+            queued_bytes: Arc::clone(&queued_bytes),
         };
-        (sender, Self { seen, waiting })
+        (
+            sender,
+            Self {
+                channel,
+                queued_bytes,
+            },
+        )
     }
 
-    /// The next one; `None`: nobody shows anything any more.
+    /// Receives the next event; `None` once the sender is dropped.
     pub async fn recv(&mut self) -> Option<Arc<TraceEvent>> {
-        let event = self.seen.recv().await?;
-        self.waiting
+        let event = self.channel.recv().await?;
+        self.queued_bytes
             .fetch_sub(event.packets.len(), Ordering::Relaxed);
         Some(event)
     }
 
-    /// Whether nobody shows anything any more.
+    /// Whether the sender is dropped.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        self.seen.is_closed()
+        self.channel.is_closed()
     }
 }
 
 impl TraceSender {
-    /// Shows something; false: too much waits already, and it is missed.
+    /// Queues an event. Returns false if it is dropped because the buffer is full.
     #[must_use]
-    pub fn show(&self, event: &Arc<TraceEvent>) -> bool {
+    pub fn try_send(&self, event: &Arc<TraceEvent>) -> bool {
         let bytes = event.packets.len();
-        let waiting = self.waiting.fetch_add(bytes, Ordering::Relaxed);
-        let is_shown = waiting < EVENTS_BYTES_MAX && self.seen.try_send(Arc::clone(event)).is_ok();
-        if !is_shown {
-            self.waiting.fetch_sub(bytes, Ordering::Relaxed);
+        let queued_bytes = self.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let is_sent =
+            queued_bytes < EVENTS_BYTES_MAX && self.channel.try_send(Arc::clone(event)).is_ok();
+        if !is_sent {
+            self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
         }
-        is_shown
+        is_sent
     }
 
-    /// Whether nobody watches any more.
+    /// Whether the receiver is dropped.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        self.seen.is_closed()
+        self.channel.is_closed()
     }
 }
 
-/// All who watch. Those who have gone are forgotten when something is seen or asked.
+/// All active traces. Closed ones are removed with the next event or request.
 #[derive(Debug, Default)]
 pub(crate) struct TraceSubscribers {
     all: Vec<(TraceTarget, TraceSender)>,
     /// Topics whose messages are counted.
     counted: Vec<TopicFilter>,
-    /// What the shards were told last.
-    told: Arc<[TraceTarget]>,
+    /// The targets last sent to the shards.
+    installed: Arc<[TraceTarget]>,
 }
 
 impl TraceSubscribers {
-    /// Takes in another one, if there is a place.
-    pub(crate) fn add(&mut self, whom: TraceTarget) -> Option<TraceEvents> {
+    /// Adds a trace; `None` if the limit is reached.
+    pub(crate) fn add(&mut self, target: TraceTarget) -> Option<TraceEvents> {
         self.all.retain(|(_, sender)| !sender.is_closed());
         if self.all.len() >= SUBSCRIBERS_MAX {
             return None;
         }
         let (sender, events) = TraceEvents::channel();
-        self.all.push((whom, sender));
+        self.all.push((target, sender));
         Some(events)
     }
 
-    /// Has messages of these topics be counted, and of no others.
+    /// Replaces the set of topics whose messages are counted.
     pub(crate) fn count(&mut self, topics: Vec<TopicFilter>) {
         self.counted = topics;
     }
 
-    /// Shows something to everybody who wants to see it.
-    pub(crate) fn show(&self, event: &Arc<TraceEvent>) {
-        for (whom, sender) in &self.all {
-            if whom.wants(event) {
-                // Who is too slow misses it.
-                let _ = sender.show(event);
+    /// Sends an event to every subscriber whose target matches.
+    pub(crate) fn publish(&self, event: &Arc<TraceEvent>) {
+        for (target, sender) in &self.all {
+            if target.wants(event) {
+                // A slow subscriber misses the event.
+                let _ = sender.try_send(event);
             }
         }
     }
 
-    /// Whom the shards are to watch from now on, if that is not what they were told last.
+    /// The current targets, if they differ from those last sent to the shards.
     pub(crate) fn changed(&mut self) -> Option<Arc<[TraceTarget]>> {
         self.all.retain(|(_, sender)| !sender.is_closed());
         let counted = self.counted.iter().cloned().map(TraceTarget::Counted);
-        let wanted = self.all.iter().map(|(whom, _)| whom.clone());
-        let wanted: Arc<[_]> = wanted.chain(counted).collect();
-        if wanted == self.told {
+        let targets = self.all.iter().map(|(target, _)| target.clone());
+        let targets: Arc<[_]> = targets.chain(counted).collect();
+        if targets == self.installed {
             return None;
         }
-        self.told = Arc::clone(&wanted);
-        Some(wanted)
+        self.installed = Arc::clone(&targets);
+        Some(targets)
     }
 }
 
@@ -138,7 +145,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn large_packets_that_wait_for_a_slow_watcher_are_few() {
+    async fn buffered_trace_events_are_limited_by_size() {
         let (sender, mut events) = TraceEvents::channel();
         let event = Arc::new(TraceEvent {
             client: "c".into(),
@@ -151,14 +158,14 @@ mod tests {
             acl_trace: None,
             missed: 0,
         });
-        let show = || (0..5).filter(|_| sender.show(&event)).count();
-        assert_eq!(show(), 2);
+        let try_send = || (0..5).filter(|_| sender.try_send(&event)).count();
+        assert_eq!(try_send(), 2);
         assert!(events.recv().await.is_some());
-        assert_eq!(show(), 1);
+        assert_eq!(try_send(), 1);
     }
 
     #[test]
-    fn places_are_free_again_when_their_watchers_have_gone() {
+    fn a_dropped_receiver_frees_its_slot() {
         let mut subscribers = TraceSubscribers::default();
         let client = |number: usize| TraceTarget::Client(number.to_string().into());
         assert!(subscribers.changed().is_none());

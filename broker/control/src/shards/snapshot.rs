@@ -1,4 +1,4 @@
-//! Everything that is known of the broker at one moment.
+//! A snapshot of the broker's state and metrics.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use shard_runtime::{
 use crate::access::AuthStats;
 use crate::process::ProcessMetrics;
 
-/// What does not change while the process runs, but for the listeners.
+/// The description of this node. Only the listeners change at run time.
 #[derive(Clone, Debug)]
 pub struct Node {
     /// Name, as configured.
@@ -22,13 +22,13 @@ pub struct Node {
     pub version: &'static str,
     /// Kernel release.
     pub kernel: String,
-    /// Whether it could make the records of TLS (`CONFIG_TLS`), which the broker makes all the same.
+    /// Whether the kernel supports TLS offload (`CONFIG_TLS`). The broker does not use it.
     pub kernel_tls: bool,
     /// Wall time of the start.
     pub started: SystemTime,
     /// The open listeners.
     pub listeners: Vec<BoundListener>,
-    /// Open files that the process may have, which bounds connections.
+    /// The process's limit on open files, which bounds connections.
     pub open_files_max: u64,
     /// The I/O backend of the shards.
     pub io: IoBackend,
@@ -41,28 +41,28 @@ pub struct ShardMetrics {
     pub counters: Counters,
     /// Gauges of its engine.
     pub gauges: Gauges,
-    /// How long its clients and messages waited.
-    pub delays: Latencies,
+    /// Latency histograms of its engine.
+    pub latencies: Latencies,
 }
 
-/// What the loop of one shard counts.
+/// The event loop metrics of one shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LoopMetrics {
     /// Turns since the start.
     pub turns: u64,
-    /// How many of them ended asleep.
+    /// Turns after which the shard slept.
     pub sleeps: u64,
     /// TLS handshakes that were answered.
     pub handshakes: u64,
-    /// TLS handshakes that were refused because too many waited.
+    /// TLS handshakes refused because too many were pending.
     pub handshakes_refused: u64,
-    /// What QUIC listeners count.
+    /// The counters of QUIC listeners.
     pub quic: QuicFigures,
-    /// What gateways count.
+    /// The counters of gateways.
     pub gateways: GatewayFigures,
-    /// How long turns took.
+    /// The histogram of turn durations.
     pub times: TurnTimes,
-    /// Whether the shard takes no new clients because it can't keep up.
+    /// Whether the shard is overloaded and refuses new clients.
     pub is_overloaded: bool,
 }
 
@@ -81,30 +81,30 @@ impl From<&Turns> for LoopMetrics {
     }
 }
 
-/// Everything that is known of the broker at one moment.
+/// The broker's state and metrics at one moment.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
-    /// Who we are.
+    /// This node's description.
     pub node: Node,
     /// Wall time of the snapshot.
     pub now: SystemTime,
-    /// The shards in order; a shard that did not answer in time is none.
+    /// Indexed by shard; `None` for one that did not reply in time.
     pub shards: Vec<Option<ShardMetrics>>,
-    /// What shards that did not answer had said the last time, by their numbers: their counters go on from there.
+    /// The previous reports of the shards that did not reply, by index. They keep the summed counters monotonic.
     pub late: BTreeMap<usize, ShardMetrics>,
-    /// The loops of the shards, in order; known of a silent shard too.
+    /// The event loop metrics of each shard, available even if it is unresponsive.
     pub loops: Vec<LoopMetrics>,
-    /// What came of those who had to prove who they are.
+    /// The authentication results.
     pub auth_stats: AuthStats,
-    /// The backends by name, and what came of questions to them.
+    /// The name and metrics of each backend.
     pub backends: Vec<(Box<str>, BackendFigures)>,
-    /// What the kernel says.
+    /// The resource usage of the process.
     pub process: ProcessMetrics,
-    /// What the store says; none if there is none, or it is being closed.
+    /// The store's metrics; `None` if there is no store or it is closing.
     pub store: Option<StoreFigures>,
-    /// The most that there was of what there is now.
-    pub most: Gauges,
-    /// Whether the broker takes clients: not before all listeners are open nor once it stops.
+    /// The highest value seen of each gauge.
+    pub peaks: Gauges,
+    /// Whether the broker accepts clients. False until all listeners are open, and during shutdown.
     pub ready: bool,
 }
 
@@ -117,14 +117,14 @@ impl Snapshot {
             .unwrap_or_default()
     }
 
-    /// Whether every shard has answered, so that sums are those of this moment.
+    /// Whether every shard replied, so that the sums are current.
     #[must_use]
-    pub fn is_whole(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.shards.iter().all(Option::is_some)
     }
 
-    /// The last that is known of each shard, with its number. Counters of this never fall.
-    pub fn known(&self) -> impl Iterator<Item = (usize, &ShardMetrics)> {
+    /// The most recent report of each shard, with its index. These counters never decrease.
+    pub fn latest_reports(&self) -> impl Iterator<Item = (usize, &ShardMetrics)> {
         let shards = self.shards.iter().enumerate();
         shards.filter_map(|(number, shard)| {
             let shard = shard.as_ref().or_else(|| self.late.get(&number));
@@ -136,18 +136,18 @@ impl Snapshot {
     #[must_use]
     pub fn counters(&self) -> Counters {
         let mut sum = Counters::default();
-        for (_, shard) in self.known() {
+        for (_, shard) in self.latest_reports() {
             sum.add(&shard.counters);
         }
         sum
     }
 
-    /// How long clients and messages of all shards waited.
+    /// Latency histograms of all shards, added up.
     #[must_use]
-    pub fn delays(&self) -> Latencies {
+    pub fn latencies(&self) -> Latencies {
         let mut sum = Latencies::default();
-        for (_, shard) in self.known() {
-            sum.add(&shard.delays);
+        for (_, shard) in self.latest_reports() {
+            sum.add(&shard.latencies);
         }
         sum
     }

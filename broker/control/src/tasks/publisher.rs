@@ -9,14 +9,14 @@ use crate::admin::Shared;
 use crate::monitoring::sys_topics::{self, SysMessage};
 use crate::shards::Snapshot;
 
-/// What is published of a snapshot.
+/// Builds the messages for a snapshot.
 type Messages = fn(&Snapshot) -> Vec<SysMessage>;
 
-/// Starts one task for each kind of message that is wanted; the first goes out at once.
-pub(crate) fn start(shared: &Arc<Shared>, heartbeat: Option<Duration>, figures: Option<Duration>) {
+/// Starts a task for each enabled kind of message. Each publishes immediately, then at its interval.
+pub(crate) fn start(shared: &Arc<Shared>, heartbeat: Option<Duration>, metrics: Option<Duration>) {
     let kinds: [(_, Messages); 2] = [
         (heartbeat, sys_topics::heartbeat),
-        (figures, sys_topics::figures),
+        (metrics, sys_topics::metrics),
     ];
     for (every, messages) in kinds {
         if let Some(every) = every {

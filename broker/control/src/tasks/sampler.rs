@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use crate::admin::Shared;
 use crate::cluster::Cluster;
 use crate::monitoring::history::difference;
-use crate::monitoring::{EVERY_WATCHED, Observation, Writer};
+use crate::monitoring::{FAST_INTERVAL, Observation, Writer};
 use crate::shards::Snapshot;
 
 /// Starts the task.
@@ -21,14 +21,14 @@ async fn run(shared: Arc<Shared>) {
     let mut writer = Writer::default();
     loop {
         shared.history.next().await;
-        // A clock that is set may make two looks of one, and the rates of a moment mean nothing.
-        if since.elapsed() < EVERY_WATCHED / 2 {
+        // A clock adjustment can trigger two samples in quick succession, which would give meaningless rates.
+        if since.elapsed() < FAST_INTERVAL / 2 {
             continue;
         }
         let now = shared.snapshot().await;
-        judge(&shared, before.as_ref(), &now).await;
-        // Without one of them the sums would fall. The next look covers this time, too.
-        if !now.is_whole() {
+        check_alarms(&shared, before.as_ref(), &now).await;
+        // The sums would be too low without every shard. The next sample covers this interval too.
+        if !now.is_complete() {
             continue;
         }
         let covers = since.elapsed();
@@ -40,15 +40,15 @@ async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// Tells everybody what is the matter, if that has changed.
-async fn judge(shared: &Shared, before: Option<&Snapshot>, now: &Snapshot) {
+/// Evaluates the alarms and publishes their changes.
+async fn check_alarms(shared: &Shared, before: Option<&Snapshot>, now: &Snapshot) {
     let cluster = shared.cluster.get().map(Cluster::view);
-    let look = Observation {
+    let observation = Observation {
         before,
         now,
         cluster: cluster.as_ref(),
     };
-    for message in shared.alarms.judge(&look) {
+    for message in shared.alarms.evaluate(&observation) {
         shared.dispatcher.publish(message.to_message()).await;
     }
 }

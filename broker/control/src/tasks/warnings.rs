@@ -1,4 +1,4 @@
-//! The task that warns an operator of limits at which something is left out without anybody being told.
+//! The task that logs warnings when limits silently drop retained messages or log records.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -9,8 +9,8 @@ use tracing::warn;
 
 use crate::admin::Shared;
 
-/// How often the figures are looked at.
-const EVERY: Duration = Duration::from_mins(1);
+/// How often the counters are checked.
+const INTERVAL: Duration = Duration::from_mins(1);
 
 /// Starts the task.
 pub(crate) fn start(shared: &Arc<Shared>) {
@@ -18,14 +18,14 @@ pub(crate) fn start(shared: &Arc<Shared>) {
 }
 
 async fn watch(shared: Arc<Shared>) {
-    let mut ticks = interval_at(Instant::now() + EVERY, EVERY);
+    let mut ticks = interval_at(Instant::now() + INTERVAL, INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut told = Unretained::default();
-    let mut left_out = 0;
+    let mut reported = Unretained::default();
+    let mut dropped_records = 0;
     loop {
         ticks.tick().await;
-        let seen = Unretained::of(&shared.snapshot().await.counters());
-        let messages = seen.full.saturating_sub(told.full);
+        let current = Unretained::of(&shared.snapshot().await.counters());
+        let messages = current.full.saturating_sub(reported.full);
         if messages > 0 {
             warn!(
                 code = "retained_full",
@@ -33,7 +33,7 @@ async fn watch(shared: Arc<Shared>) {
                 "Messages were not retained: `retainer.max_retained_messages` or `retainer.max_retained_bytes` is reached"
             );
         }
-        let messages = seen.too_large.saturating_sub(told.too_large);
+        let messages = current.too_large.saturating_sub(reported.too_large);
         if messages > 0 {
             warn!(
                 code = "retained_too_large",
@@ -41,16 +41,16 @@ async fn watch(shared: Arc<Shared>) {
                 "Messages were not retained: they are larger than `retainer.max_payload_size`"
             );
         }
-        told = told.max(seen);
-        let all = (shared.log_levels.left_out)();
-        if all > left_out {
-            let records = all - left_out;
+        reported = reported.max(current);
+        let all = (shared.log_levels.dropped_records)();
+        if all > dropped_records {
+            let records = all - dropped_records;
             warn!(
                 code = "log_throttled",
                 records,
                 "Log records were dropped: too many similar ones at once, or they could not be written"
             );
-            left_out = all;
+            dropped_records = all;
         }
     }
 }
@@ -70,7 +70,7 @@ impl Unretained {
         }
     }
 
-    /// A shard that does not answer in time is missing in a sum.
+    /// The maximum of each counter, because a sum may lack an unresponsive shard.
     fn max(self, other: Self) -> Self {
         Self {
             full: self.full.max(other.full),

@@ -1,4 +1,4 @@
-//! Counting wrong passwords.
+//! Login back-off: recording attempts and blocking repeated failures.
 
 use std::borrow::Cow;
 
@@ -7,8 +7,8 @@ use broker_access::{Attempt, AuthRequest, Step};
 use super::{AuthJob, Worker, locked};
 
 impl Worker {
-    /// Counts the verdict and a right or wrong password, if `step` is the last.
-    pub(super) fn note_attempt(
+    /// If `step` is a verdict, records it in the provider counters and the login back-off.
+    pub(super) fn record_attempt(
         &self,
         job: &AuthJob,
         (auth, names): (&AuthRequest<'_>, &[Cow<'_, str>]),
@@ -18,7 +18,8 @@ impl Worker {
             return;
         }
         if let (Step::Done(verdict), None) = (step, job.hooks.without_chain) {
-            job.access.note_client(&job.progress, verdict.is_ok());
+            job.access
+                .record_authentication(&job.progress, verdict.is_ok());
         }
         match step {
             Step::Done(Ok(grant)) => {
@@ -26,23 +27,23 @@ impl Worker {
                     locked(&self.backoff).note_right(&attempt(auth, &name));
                 }
             }
-            // Without a password nothing was guessed.
+            // An attempt without a password is not a guess.
             Step::Done(Err(refusal)) if refusal.is_guess && auth.has_secret() => {
-                self.note_guess(auth, names);
+                self.record_failure(auth, names);
             }
             Step::Done(Err(_)) | Step::Ask(..) | Step::Challenge(..) => {}
         }
     }
 
-    /// Whether wrong passwords came before.
-    pub(super) fn has_to_wait(&self, auth: &AuthRequest<'_>, names: &[Cow<'_, str>]) -> bool {
+    /// Whether earlier failed logins still block this attempt.
+    pub(super) fn is_backing_off(&self, auth: &AuthRequest<'_>, names: &[Cow<'_, str>]) -> bool {
         let (mut backoff, now) = (locked(&self.backoff), self.now());
         let mut names = names.iter();
         names.any(|name| !backoff.wait(&attempt(auth, name), now).is_zero())
     }
 
-    /// Counts a wrong password for each name that it may have been for.
-    fn note_guess(&self, auth: &AuthRequest<'_>, names: &[Cow<'_, str>]) {
+    /// Records a failed login for every account name that the password may have been checked against.
+    fn record_failure(&self, auth: &AuthRequest<'_>, names: &[Cow<'_, str>]) {
         let (mut backoff, now) = (locked(&self.backoff), self.now());
         backoff.note_wrong(&attempt(auth, &names[0]), now);
         for name in &names[1..] {
@@ -51,7 +52,7 @@ impl Worker {
     }
 
     fn now(&self) -> wire_message::Instant {
-        wire_message::Instant::ZERO + self.opened.elapsed()
+        wire_message::Instant::ZERO + self.started.elapsed()
     }
 }
 

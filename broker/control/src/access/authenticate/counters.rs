@@ -1,24 +1,24 @@
-//! What has come of those who had to prove themselves.
+//! Counters of authentication results.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use shard_engine::Grant;
 use wire_mqtt::ReasonCode;
 
-/// Clients that had to prove who they are, since the start.
+/// Authentication results since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AuthStats {
-    /// They may connect.
+    /// Clients that authenticated successfully.
     pub allowed: u64,
-    /// They brought the wrong thing, or nobody knows them.
+    /// Clients that had invalid credentials or were unknown.
     pub refused: u64,
-    /// They were not looked at because of wrong passwords before.
+    /// Clients refused without a check because of login back-off.
     pub delayed: u64,
-    /// Nobody had time for them, or who knows them was silent.
+    /// Clients refused because the workers were busy or a backend did not respond.
     pub unanswered: u64,
 }
 
-/// Counts them.
+/// The atomic counters behind [`AuthStats`].
 #[derive(Debug, Default)]
 pub(crate) struct AuthCounters {
     allowed: AtomicU64,
@@ -28,7 +28,7 @@ pub(crate) struct AuthCounters {
 }
 
 impl AuthCounters {
-    /// Counts a verdict and gives it back.
+    /// Counts `verdict` and returns it unchanged.
     pub(super) fn count(&self, verdict: Result<Grant, ReasonCode>) -> Result<Grant, ReasonCode> {
         let counter = match &verdict {
             Ok(_) => &self.allowed,
@@ -40,7 +40,7 @@ impl AuthCounters {
         verdict
     }
 
-    /// Where the counters stand.
+    /// The current values.
     pub(crate) fn stats(&self) -> AuthStats {
         let [allowed, refused, delayed, unanswered] = [
             &self.allowed,

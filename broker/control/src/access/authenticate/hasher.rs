@@ -1,8 +1,8 @@
-//! Passwords compared while nobody else wants the processor.
+//! Password verification at idle priority.
 //!
-//! A hash that is slow on purpose takes a processor for tens of milliseconds, in which clients that are connected would wait
-//! for their messages. So a thread makes it that steps back for everybody. On a machine that is busy all the time it would
-//! never end: then whoever waits for it makes it himself.
+//! A password hash occupies a CPU for tens of milliseconds, which would delay the messages of connected clients. It is
+//! therefore computed on an idle-priority thread. That thread can starve on a saturated machine, so after a timeout the
+//! caller computes the hash itself.
 
 use core::cell::Cell;
 use core::time::Duration;
@@ -12,90 +12,90 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TryRecvError, sync
 use broker_access::{HashMemory, Password};
 use shard_uring::run_when_idle;
 
-/// Time that a hash may take in the background, some fifty times as long as one does on a quiet machine.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// How long to wait for the idle-priority thread: about fifty times the duration of a hash on an idle machine.
+const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Time without a password after which the thread gives back the memory that it keeps for the next one.
-const MEMORY_KEPT: Duration = Duration::from_secs(10);
+/// Idle time after which the thread frees its hashing memory.
+const MEMORY_TTL: Duration = Duration::from_secs(10);
 
-/// One thread's way to another that compares for it.
+/// A worker's handle to its idle-priority thread.
 pub(super) struct Hasher {
     jobs: SyncSender<Job>,
-    /// The answer that was not waited for, while there is none.
-    owed: Cell<Option<Receiver<bool>>>,
+    /// The reply channel of a job that timed out and is still running.
+    overdue: Cell<Option<Receiver<bool>>>,
 }
 
 struct Job {
-    kept: Password,
+    stored: Password,
     password: Box<[u8]>,
-    told: SyncSender<bool>,
+    reply: SyncSender<bool>,
 }
 
 impl Hasher {
-    /// Starts the thread in the background; it ends with this.
+    /// Starts the idle-priority thread, which exits when the handle is dropped.
     pub(super) fn start(number: usize) -> io::Result<Self> {
-        let (jobs, waiting) = sync_channel::<Job>(1);
+        let (jobs, queue) = sync_channel::<Job>(1);
         std::thread::Builder::new()
             .name(format!("hash-{number}"))
             .spawn(move || {
-                // Where that is not allowed, it is a thread as others are.
+                // If this is not permitted, the thread keeps its normal priority.
                 _ = run_when_idle();
-                compare_all(&waiting);
+                run(&queue);
             })?;
         Ok(Self {
             jobs,
-            owed: Cell::new(None),
+            overdue: Cell::new(None),
         })
     }
 
-    /// The same as [`Password::is`].
-    pub(super) fn compare(&self, kept: &Password, password: &[u8]) -> bool {
-        self.compare_within(PATIENCE, kept, password)
+    /// Whether `password` matches `stored`.
+    pub(super) fn verify(&self, stored: &Password, password: &[u8]) -> bool {
+        self.verify_within(TIMEOUT, stored, password)
     }
 
-    fn compare_within(&self, patience: Duration, kept: &Password, password: &[u8]) -> bool {
-        if !kept.is_slow() || self.is_behind() {
-            return kept.is(password);
+    fn verify_within(&self, timeout: Duration, stored: &Password, password: &[u8]) -> bool {
+        if !stored.is_slow() || self.is_busy() {
+            return stored.is(password);
         }
-        let (told, answer) = sync_channel(1);
+        let (reply, result) = sync_channel(1);
         let job = Job {
-            kept: kept.clone(),
+            stored: stored.clone(),
             password: password.into(),
-            told,
+            reply,
         };
         if self.jobs.try_send(job).is_err() {
-            return kept.is(password);
+            return stored.is(password);
         }
-        answer.recv_timeout(patience).unwrap_or_else(|_| {
-            self.owed.set(Some(answer));
-            kept.is(password)
+        result.recv_timeout(timeout).unwrap_or_else(|_| {
+            self.overdue.set(Some(result));
+            stored.is(password)
         })
     }
 
-    /// Whether the thread is still at something that took too long.
-    fn is_behind(&self) -> bool {
-        let owed = self.owed.take();
-        let owed = owed.filter(|owed| owed.try_recv() == Err(TryRecvError::Empty));
-        let is_behind = owed.is_some();
-        self.owed.set(owed);
-        is_behind
+    /// Whether the thread is still running a job that timed out.
+    fn is_busy(&self) -> bool {
+        let overdue = self.overdue.take();
+        let overdue = overdue.filter(|overdue| overdue.try_recv() == Err(TryRecvError::Empty));
+        let is_busy = overdue.is_some();
+        self.overdue.set(overdue);
+        is_busy
     }
 }
 
-/// The work of the thread in the background.
-fn compare_all(waiting: &Receiver<Job>) {
+/// The main loop of the idle-priority thread.
+fn run(queue: &Receiver<Job>) {
     let mut memory = HashMemory::default();
     loop {
         let job = if memory.is_empty() {
-            waiting.recv().map_err(RecvTimeoutError::from)
+            queue.recv().map_err(RecvTimeoutError::from)
         } else {
-            waiting.recv_timeout(MEMORY_KEPT)
+            queue.recv_timeout(MEMORY_TTL)
         };
         match job {
             Ok(job) => {
-                let is_right = job.kept.is_with(&mut memory, &job.password);
-                // Nobody may wait for it any more.
-                _ = job.told.try_send(is_right);
+                let is_match = job.stored.is_with(&mut memory, &job.password);
+                // The caller may have stopped waiting.
+                _ = job.reply.try_send(is_match);
             }
             Err(RecvTimeoutError::Timeout) => memory = HashMemory::default(),
             Err(RecvTimeoutError::Disconnected) => return,
@@ -108,15 +108,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn passwords_are_compared_wherever_there_is_time() {
-        let hasher = Hasher::start(0).expect("it starts");
+    fn verification_gives_the_same_result_after_a_timeout() {
+        let hasher = Hasher::start(0).expect("startup succeeds");
         let slow = broker_access::hash_password(b"open", b"0123456789abcdef").expect("valid");
-        for kept in [&slow, "$plain$open"] {
-            let kept = Password::new(kept).expect("valid");
-            // Without patience the thread is behind from the first one on, and again when it has caught up.
-            for patience in [Duration::from_mins(5), Duration::ZERO, Duration::ZERO] {
-                assert!(hasher.compare_within(patience, &kept, b"open"));
-                assert!(!hasher.compare_within(patience, &kept, b"shut"));
+        for stored in [&slow, "$plain$open"] {
+            let stored = Password::new(stored).expect("valid");
+            // A zero timeout forces the fallback, both while the thread is busy and after it has caught up.
+            for timeout in [Duration::from_mins(5), Duration::ZERO, Duration::ZERO] {
+                assert!(hasher.verify_within(timeout, &stored, b"open"));
+                assert!(!hasher.verify_within(timeout, &stored, b"shut"));
             }
         }
     }

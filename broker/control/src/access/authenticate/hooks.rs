@@ -1,4 +1,4 @@
-//! The last step of a job: asking the hooks about a client that no authenticator knows.
+//! The last step of authentication: calling the hooks for a client that no authenticator recognizes.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use crate::access::chain::{AccessChain, unauthenticated};
 use crate::access::hooks::{Decision, HookOutcome};
 use crate::clock::wall_time;
 
-/// How far a job has come with the hooks.
+/// The hook-related state of a job.
 #[derive(Debug, Default)]
 pub(super) struct HookProgress {
-    /// What the policy says without the chain; `None`: the chain is asked.
+    /// The policy's verdict if the authenticator chain is skipped; `None` if the chain runs.
     pub(super) without_chain: Option<Result<(), ReasonCode>>,
     /// Whether the hooks have answered.
     is_answered: bool,
@@ -22,17 +22,20 @@ pub(super) struct HookProgress {
 }
 
 impl HookProgress {
-    /// That of a new job. `is_known`: the policy has accepted the client, and asks only for its attributes.
-    pub(super) fn new(access: &AccessChain, credentials: &Credentials, is_known: bool) -> Self {
-        let word = || {
-            let who = unauthenticated(credentials);
-            access.policy.welcome(&who, credentials.proof, wall_time())
+    /// The state of a new job. `is_accepted` means that the policy has accepted the client, and the shard needs only its
+    /// attributes.
+    pub(super) fn new(access: &AccessChain, credentials: &Credentials, is_accepted: bool) -> Self {
+        let verdict = || {
+            let principal = unauthenticated(credentials);
+            access
+                .policy
+                .welcome(&principal, credentials.proof, wall_time())
         };
-        // Without hooks, shards ask only about clients for the chain.
+        // Without hooks, every other job that a shard submits needs the chain.
         let is_hooked = access.hooks.is_some() && credentials.known.is_none();
-        let without_chain = match is_hooked.then(word) {
-            _ if is_known => Some(Ok(())),
-            // [v5 4.12.0-1]: nobody is asked who could know the method.
+        let without_chain = match is_hooked.then(verdict) {
+            _ if is_accepted => Some(Ok(())),
+            // [v5 4.12.0-1]: no authenticator runs, so the method is unsupported.
             Some(AuthDecision::Accept) if credentials.step.is_some() => {
                 Some(Err(ReasonCode::BadAuthenticationMethod))
             }
@@ -46,7 +49,7 @@ impl HookProgress {
         }
     }
 
-    /// The step that stands for the chain's, if that is not asked.
+    /// The policy's verdict as a final step, if the chain is skipped.
     pub(super) fn step_without_chain(&self) -> Option<Step> {
         let verdict = self.without_chain?.map(|()| Grant::default());
         Some(Step::Done(verdict.map_err(|reason| Refusal {
@@ -55,13 +58,13 @@ impl HookProgress {
         })))
     }
 
-    /// Whether nobody has looked at the client's credentials.
+    /// Whether neither the chain nor a hook has checked the credentials.
     pub(super) const fn is_unchecked(&self) -> bool {
         self.without_chain.is_some() && self.decision.is_none()
     }
 
-    /// Why the client is refused, if the chain does not explain it.
-    pub(super) fn why(&self) -> Option<String> {
+    /// The reason for a denial that did not come from the chain.
+    pub(super) fn deny_reason(&self) -> Option<String> {
         match &self.decision {
             Some(Decision { by, outcome }) if *outcome == HookOutcome::Deny => {
                 Some(format!("{by} refuses it"))
@@ -77,18 +80,18 @@ impl HookProgress {
 }
 
 impl AuthJob {
-    /// Whether the hooks have to be asked before `step` counts.
+    /// Whether the hooks must be called before `step` takes effect.
     pub(super) fn awaits_hooks(&self, step: &Step) -> bool {
-        let is_open = match (self.hooks.without_chain, step) {
-            (Some(word), _) => word != Err(ReasonCode::Banned),
+        let is_undecided = match (self.hooks.without_chain, step) {
+            (Some(verdict), _) => verdict != Err(ReasonCode::Banned),
             (None, Step::Done(Err(_))) => self.access.chain.name_at(&self.progress).is_none(),
             (None, Step::Done(Ok(_)) | Step::Ask(..) | Step::Challenge(..)) => false,
         };
         let hooks = self.access.authenticating_hooks(&self.credentials);
-        is_open && !self.hooks.is_answered && hooks.is_some()
+        is_undecided && !self.hooks.is_answered && hooks.is_some()
     }
 
-    /// `step`, or what the hooks have decided instead.
+    /// Replaces `step` with the hooks' decision, if there is one.
     pub(super) fn after_hooks(&self, step: Step) -> Step {
         let Some(Decision { outcome, .. }) = self.hooks.decision else {
             return step;
@@ -108,28 +111,28 @@ impl AuthJob {
 }
 
 impl Worker {
-    /// Asks the hooks, and then has the client wait in line again.
-    pub(super) fn ask_hooks(self: &Arc<Self>, mut job: AuthJob) {
+    /// Calls the hooks in a task, then requeues the job.
+    pub(super) fn call_hooks(self: &Arc<Self>, mut job: AuthJob) {
         let worker = Arc::clone(self);
         let runtime = job.runtime.clone();
-        let asked = async move {
+        let task = async move {
             if let Some(hooks) = job.access.hooks.clone() {
                 let is_allowed = job.hooks.without_chain == Some(Ok(()));
-                let asked = hooks.authenticate(job.credentials.clone(), is_allowed);
-                job.hooks.decision = asked.await;
+                let decision = hooks.authenticate(job.credentials.clone(), is_allowed);
+                job.hooks.decision = decision.await;
             }
             job.hooks.is_answered = true;
-            worker.pass_on(job).await;
+            worker.requeue(job).await;
         };
-        drop(runtime.map(|runtime| runtime.spawn(asked)));
+        drop(runtime.map(|runtime| runtime.spawn(task)));
     }
 
-    /// A full line is answered by a blocking send, which a task must not make.
-    async fn pass_on(self: Arc<Self>, job: AuthJob) {
-        if let Err(error) = job.queues.quick.clone().try_send(job) {
+    /// Requeues `job` from a task. The refusal for a full queue is a blocking send, so it runs on a blocking thread.
+    async fn requeue(self: Arc<Self>, job: AuthJob) {
+        if let Err(error) = job.queues.fast.clone().try_send(job) {
             let (super::TrySendError::Full(job) | super::TrySendError::Disconnected(job)) = error;
-            let refuse = move || self.answer(&job, None, Err(ReasonCode::ServerBusy));
-            // It fails only when the process ends.
+            let refuse = move || self.reply(&job, None, Err(ReasonCode::ServerBusy));
+            // Fails only during shutdown.
             _ = tokio::task::spawn_blocking(refuse).await;
         }
     }

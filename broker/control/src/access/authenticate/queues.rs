@@ -1,31 +1,31 @@
-//! Where clients wait to be checked.
+//! The job queues of the authentication workers.
 
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 
 use super::AuthJob;
 
-/// Clients that wait in each line. Full: the next is told that the server is busy.
-pub(super) const WAITING_MAX: usize = 4096;
+/// Capacity of each queue. Full: the client is refused with `ServerBusy`.
+pub(super) const QUEUED_MAX: usize = 4096;
 
-/// The end of a line, where threads take clients.
+/// The receiving end of a queue, shared by the threads of a pool.
 type QueueReceiver = Arc<Mutex<Receiver<AuthJob>>>;
 
-/// Both lines. Clones are the same.
+/// The sending ends of both queues.
 #[derive(Clone)]
 pub(super) struct Queues {
-    /// For somebody to look at them.
-    pub(super) quick: SyncSender<AuthJob>,
-    /// For somebody to hash their passwords.
+    /// Jobs that are not known to need a slow hash.
+    pub(super) fast: SyncSender<AuthJob>,
+    /// Jobs that need a slow password hash.
     pub(super) slow: SyncSender<AuthJob>,
 }
 
 impl Queues {
-    /// New ones, and their ends in this order.
+    /// Creates the queues. The receivers are returned as `[fast, slow]`.
     pub(super) fn new() -> (Self, [QueueReceiver; 2]) {
-        let (quick, jobs) = sync_channel(WAITING_MAX);
-        let (slow, passwords) = sync_channel(WAITING_MAX);
-        let ends = [jobs, passwords].map(|end| Arc::new(Mutex::new(end)));
-        (Self { quick, slow }, ends)
+        let (fast, jobs) = sync_channel(QUEUED_MAX);
+        let (slow, passwords) = sync_channel(QUEUED_MAX);
+        let receivers = [jobs, passwords].map(|end| Arc::new(Mutex::new(end)));
+        (Self { fast, slow }, receivers)
     }
 }

@@ -1,4 +1,4 @@
-//! Answers in time, or a word that there is none.
+//! Tests of the authentication workers: replies, timeouts, overload and login back-off.
 
 use broker_access::{
     Anonymous, AttributeRules, Authenticator, Chain, Link, Passwords, Policy, PolicySettings,
@@ -8,7 +8,7 @@ use shard_engine::{CredentialKind, TenantSettings};
 use wire_message::{ClientId, Seed};
 use wire_mqtt::Version;
 
-use super::queues::WAITING_MAX;
+use super::queues::QUEUED_MAX;
 use super::*;
 use crate::access::providers::{Provider, ProviderStats, Providers};
 use crate::access::tenants::Tenants;
@@ -29,7 +29,7 @@ fn access_of(key: UserKey, users: &str) -> AccessChain {
     }
 }
 
-fn start(access: AccessChain, timeout: Duration, answers: &Answers) -> AuthWorkers {
+fn start(access: AccessChain, timeout: Duration, replies: &ReplySender) -> AuthWorkers {
     let settings = AuthSettings {
         threads: NonZeroUsize::MIN,
         timeout,
@@ -40,7 +40,7 @@ fn start(access: AccessChain, timeout: Duration, answers: &Answers) -> AuthWorke
             shared: Vec::new(),
         },
     };
-    AuthWorkers::open(settings, access, answers, Denials::new().0).expect("starts")
+    AuthWorkers::start(settings, access, replies, Denials::new().0).expect("starts")
 }
 
 pub(in crate::access) fn credentials(password: &str) -> Credentials {
@@ -68,53 +68,56 @@ fn verdict(input: ControlInput) -> (ConnectionKey, Result<bool, ReasonCode>) {
         verdict,
     } = input
     else {
-        panic!("{input:?} is no answer");
+        panic!("unexpected input: {input:?}");
     };
     (connection, verdict.map(|grant| grant.superuser))
 }
 
 #[test]
-fn answers_go_to_the_shard_that_asked() {
-    let (answers, mut answered) = mpsc::channel(8);
-    let auth = start(access(), Duration::from_mins(1), &answers);
+fn replies_go_to_the_requesting_shard() {
+    let (replies, mut receiver) = mpsc::channel(8);
+    let auth = start(access(), Duration::from_mins(1), &replies);
     let wrong = Err(ReasonCode::BadUserNameOrPassword);
     for (shard, password, expected) in [(0, "open", Ok(true)), (3, "shut", wrong)] {
         let connection = ConnectionKey::from_bits(shard);
         let shard = ShardId(u8::try_from(shard).expect("small"));
         assert!(
-            auth.check(shard, connection, credentials(password))
+            auth.authenticate(shard, connection, credentials(password))
                 .is_none()
         );
-        let (to, input) = answered.blocking_recv().expect("it answers");
+        let (to, input) = receiver.blocking_recv().expect("a reply arrives");
         assert_eq!((to, verdict(input)), (shard, (connection, expected)));
     }
 }
 
 #[test]
-fn who_is_known_quickly_does_not_wait_for_others_passwords() {
+fn fast_checks_do_not_wait_for_slow_hashes() {
     const SLOW: u64 = 20;
     let slow = broker_access::hash_password(b"open", b"0123456789abcdef").expect("valid");
     let lines = format!("alice:{slow}\nbob:$plain$open");
     let access = access_of(UserKey::Username, &lines);
-    let (answers, mut answered) = mpsc::channel(32);
-    let auth = start(access, Duration::from_mins(5), &answers);
+    let (replies, mut receiver) = mpsc::channel(32);
+    let auth = start(access, Duration::from_mins(5), &replies);
     for number in 0..=SLOW {
         let name = if number == SLOW { "bob" } else { "alice" };
         let credentials = Credentials {
             username: Some(name.into()),
             ..credentials("open")
         };
-        auth.check(ShardId(0), ConnectionKey::from_bits(number), credentials);
+        auth.authenticate(ShardId(0), ConnectionKey::from_bits(number), credentials);
     }
-    let told = (0..=SLOW).map(|_| verdict(answered.blocking_recv().expect("it answers").1));
-    let told: Vec<_> = told.collect();
-    assert!(told.iter().all(|(_, verdict)| verdict.is_ok()), "{told:?}");
-    let last = told.last().map(|(connection, _)| *connection);
+    let result = (0..=SLOW).map(|_| verdict(receiver.blocking_recv().expect("a reply arrives").1));
+    let result: Vec<_> = result.collect();
+    assert!(
+        result.iter().all(|(_, verdict)| verdict.is_ok()),
+        "{result:?}"
+    );
+    let last = result.last().map(|(connection, _)| *connection);
     assert_ne!(last, Some(ConnectionKey::from_bits(SLOW)));
 }
 
 #[test]
-fn what_authenticators_say_is_counted() {
+fn authenticator_results_are_counted() {
     let link = |name: &str, line| Link {
         name: name.into(),
         ..passwords(UserKey::Username, line).into()
@@ -131,26 +134,26 @@ fn what_authenticators_say_is_counted() {
         providers: Arc::new(providers),
         ..AccessChain::default()
     };
-    let (answers, mut answered) = mpsc::channel(8);
-    let auth = start(access.clone(), Duration::from_mins(1), &answers);
+    let (replies, mut receiver) = mpsc::channel(8);
+    let auth = start(access.clone(), Duration::from_mins(1), &replies);
     for password in ["open", "shut", "open"] {
         let connection = ConnectionKey::from_bits(1);
-        auth.check(ShardId(0), connection, credentials(password));
-        answered.blocking_recv().expect("it answers");
+        auth.authenticate(ShardId(0), connection, credentials(password));
+        receiver.blocking_recv().expect("a reply arrives");
     }
     let all = access.providers.of(Purpose::Authentication);
     let stats: Vec<_> = all.map(Provider::stats).collect();
-    let stats_of = |allowed, denied, unsure| ProviderStats {
+    let stats_of = |allowed, denied, no_match| ProviderStats {
         allowed,
         denied,
-        unsure,
+        no_match,
     };
     assert_eq!(stats, [stats_of(0, 0, 3), stats_of(2, 1, 0)]);
 }
 
-/// And has a place among those of its tenant, if there is one.
+/// Both kinds of client also count towards their tenant's connection limit.
 #[test]
-fn a_client_comes_with_its_attributes_whether_it_proves_anything_or_not() {
+fn authenticated_and_anonymous_clients_get_attributes() {
     let mut attributes = AttributeRules::default();
     for (name, expression) in [("tenant", "user_property.tenant"), ("user", "username")] {
         attributes.add(name, expression).expect("valid");
@@ -170,34 +173,34 @@ fn a_client_comes_with_its_attributes_whether_it_proves_anything_or_not() {
         tenants: Arc::new(Tenants::new("tenant", limits)),
         ..access()
     };
-    let (answers, mut answered) = mpsc::channel(8);
-    let auth = start(access, Duration::from_mins(1), &answers);
+    let (replies, mut receiver) = mpsc::channel(8);
+    let auth = start(access, Duration::from_mins(1), &replies);
     let known = Credentials {
         user_properties: [("tenant".into(), "acme".into())].into(),
         ..credentials("open")
     };
-    let nobody = Credentials {
+    let anonymous = Credentials {
         username: None,
         password: None,
         proof: CredentialKind::Nothing,
         ..known.clone()
     };
-    let again = Credentials {
+    let reauthenticating = Credentials {
         known: Some(ClientAttributes::default()),
         ..known.clone()
     };
     let mut grants = Vec::new();
     for (credentials, expected) in [
         (known.clone(), Ok(vec!["acme", "alice"])),
-        (nobody.clone(), Ok(vec!["acme"])),
-        (nobody, Err(ReasonCode::QuotaExceeded)),
+        (anonymous.clone(), Ok(vec!["acme"])),
+        (anonymous, Err(ReasonCode::QuotaExceeded)),
         (known, Err(ReasonCode::QuotaExceeded)),
-        (again, Ok(vec![])),
+        (reauthenticating, Ok(vec![])),
     ] {
-        let told = auth.check(ShardId(0), ConnectionKey::from_bits(1), credentials);
-        let told = told.unwrap_or_else(|| answered.blocking_recv().expect("it answers").1);
-        let ControlInput::Authenticated { verdict, .. } = told else {
-            panic!("{told:?} is no answer");
+        let result = auth.authenticate(ShardId(0), ConnectionKey::from_bits(1), credentials);
+        let result = result.unwrap_or_else(|| receiver.blocking_recv().expect("a reply arrives").1);
+        let ControlInput::Authenticated { verdict, .. } = result else {
+            panic!("unexpected input: {result:?}");
         };
         let texts = verdict.as_ref().map(|grant| {
             let texts = grant.attributes.iter().map(|(_, text)| text);
@@ -209,18 +212,18 @@ fn a_client_comes_with_its_attributes_whether_it_proves_anything_or_not() {
 }
 
 #[test]
-fn who_guesses_too_often_is_not_looked_at() {
-    let (answers, mut answered) = mpsc::channel(1);
-    let auth = start(access(), Duration::from_mins(1), &answers);
+fn repeated_failures_trigger_the_login_backoff() {
+    let (replies, mut receiver) = mpsc::channel(1);
+    let auth = start(access(), Duration::from_mins(1), &replies);
     let mut verdicts = Vec::new();
-    // The last one is right, and comes too early.
+    // The last password is correct, but arrives during the back-off.
     for password in ["a", "b", "c", "d", "open"] {
-        auth.check(
+        auth.authenticate(
             ShardId(0),
             ConnectionKey::from_bits(1),
             credentials(password),
         );
-        let (_, input) = answered.blocking_recv().expect("it answers");
+        let (_, input) = receiver.blocking_recv().expect("a reply arrives");
         verdicts.push(verdict(input).1);
     }
     let (wrong, early) = (
@@ -228,26 +231,26 @@ fn who_guesses_too_often_is_not_looked_at() {
         Err(ReasonCode::ConnectionRateExceeded),
     );
     assert_eq!(verdicts, [wrong, wrong, wrong, early, early]);
-    let figures = auth.counters().stats();
-    assert_eq!((figures.refused, figures.delayed), (3, 2));
+    let stats = auth.counters().stats();
+    assert_eq!((stats.refused, stats.delayed), (3, 2));
 }
 
-/// Another user name each time does not help who guesses at a client's password.
+/// Varying the user name must not bypass the back-off.
 #[test]
-fn guesses_count_for_the_client_id_that_the_password_is_for() {
+fn failures_count_against_the_client_id_if_it_is_the_account_name() {
     let access = access_of(UserKey::ClientId, "c:$plain$open");
-    let (answers, mut answered) = mpsc::channel(1);
-    let auth = start(access, Duration::from_mins(1), &answers);
+    let (replies, mut receiver) = mpsc::channel(1);
+    let auth = start(access, Duration::from_mins(1), &replies);
     let mut verdicts = Vec::new();
     for (name, password) in [("a", "a"), ("b", "b"), ("c", "c"), ("d", "open")] {
         let credentials = Credentials {
             username: Some(name.into()),
-            // From everywhere.
+            // Each attempt comes from a different address.
             peer: ([192, 0, 2, password.as_bytes()[0]], 5).into(),
             ..credentials(password)
         };
-        auth.check(ShardId(0), ConnectionKey::from_bits(1), credentials);
-        let (_, input) = answered.blocking_recv().expect("it answers");
+        auth.authenticate(ShardId(0), ConnectionKey::from_bits(1), credentials);
+        let (_, input) = receiver.blocking_recv().expect("a reply arrives");
         verdicts.push(verdict(input).1);
     }
     let wrong = Err(ReasonCode::BadUserNameOrPassword);
@@ -256,38 +259,41 @@ fn guesses_count_for_the_client_id_that_the_password_is_for() {
 }
 
 #[test]
-fn who_waited_too_long_is_told_to_come_again() {
-    let (answers, mut answered) = mpsc::channel(1);
-    let auth = start(access(), Duration::ZERO, &answers);
+fn a_job_that_times_out_gets_server_busy() {
+    let (replies, mut receiver) = mpsc::channel(1);
+    let auth = start(access(), Duration::ZERO, &replies);
     let connection = ConnectionKey::from_bits(1);
     assert!(
-        auth.check(ShardId(0), connection, credentials("open"))
+        auth.authenticate(ShardId(0), connection, credentials("open"))
             .is_none()
     );
-    let (_, input) = answered.blocking_recv().expect("it answers");
+    let (_, input) = receiver.blocking_recv().expect("a reply arrives");
     assert_eq!(verdict(input).1, Err(ReasonCode::ServerBusy));
 }
 
 #[test]
-fn who_finds_no_place_to_wait_is_told_at_once() {
-    // Nobody takes the answers, so the thread stands still after two.
-    let (answers, _unread) = mpsc::channel(1);
-    let auth = start(access(), Duration::from_mins(1), &answers);
+fn a_full_queue_gets_server_busy_immediately() {
+    // The replies are never read, so the worker blocks after two jobs.
+    let (replies, _unread) = mpsc::channel(1);
+    let auth = start(access(), Duration::from_mins(1), &replies);
     let connection = ConnectionKey::from_bits(1);
-    let busy = (0..WAITING_MAX + 3)
-        .filter_map(|_| auth.check(ShardId(0), connection, credentials("open")))
+    let busy = (0..QUEUED_MAX + 3)
+        .filter_map(|_| auth.authenticate(ShardId(0), connection, credentials("open")))
         .map(|input| verdict(input).1);
     let busy: Vec<_> = busy.collect();
     assert!(!busy.is_empty() && busy.len() <= 3, "{}", busy.len());
-    assert!(busy.iter().all(|told| *told == Err(ReasonCode::ServerBusy)));
+    assert!(
+        busy.iter()
+            .all(|result| *result == Err(ReasonCode::ServerBusy))
+    );
 }
 
 #[test]
-fn nobody_hashes_a_password_that_is_too_long() {
-    let (answers, _) = mpsc::channel(1);
-    let auth = start(access(), Duration::from_mins(1), &answers);
+fn an_oversized_password_is_refused_without_hashing() {
+    let (replies, _) = mpsc::channel(1);
+    let auth = start(access(), Duration::from_mins(1), &replies);
     let long = credentials(&"x".repeat(SECRET_BYTES_MAX + 1));
-    let told = auth.check(ShardId(0), ConnectionKey::from_bits(1), long);
-    let told = told.map(|input| verdict(input).1);
-    assert_eq!(told, Some(Err(ReasonCode::BadUserNameOrPassword)));
+    let result = auth.authenticate(ShardId(0), ConnectionKey::from_bits(1), long);
+    let result = result.map(|input| verdict(input).1);
+    assert_eq!(result, Some(Err(ReasonCode::BadUserNameOrPassword)));
 }

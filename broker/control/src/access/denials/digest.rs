@@ -1,4 +1,4 @@
-//! Many denials alike are one with a number.
+//! Aggregation of repeated denials.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,90 +7,92 @@ use wire_message::{Instant, Seed};
 
 use super::DenialEvent;
 
-/// How long denials of one client and kind are gathered.
+/// The aggregation window for one client and action.
 const WINDOW: Duration = Duration::from_mins(1);
 
-/// Clients and kinds that are gathered at a time. Full: others are counted together.
-const KNOWN_MAX: usize = 1024;
+/// Maximum number of open windows. Full: other denials go into one overflow count.
+const WINDOWS_MAX: usize = 1024;
 
-/// Different topics that are counted for one client and kind. More: as many.
+/// Maximum number of distinct topics counted in a window. Full: the count stops growing.
 const TOPICS_MAX: usize = 100;
 
 /// Denials of the last minute.
 #[derive(Debug, Default)]
 pub(super) struct Digest {
-    /// By client and action.
-    known: BTreeMap<(Box<str>, &'static str), Aggregate>,
-    /// Those for which there was no room, and until when they are counted.
-    others: Option<(u64, Instant)>,
+    /// Keyed by client and action.
+    windows: BTreeMap<(Box<str>, &'static str), Aggregate>,
+    /// The number of denials without a window of their own, and when it is reported.
+    overflow: Option<(u64, Instant)>,
 }
 
 #[derive(Debug)]
 struct Aggregate {
     until: Instant,
-    /// The last one, with the number of those that came after the first.
+    /// The latest denial. Its count excludes the first, which was reported immediately.
     last: Option<DenialEvent>,
-    /// Hashes of the topics that they were about. Who makes two alike deceives nobody but in their number.
+    /// Hashes of the topics. A forced collision only lowers the count.
     topics: BTreeSet<u64>,
 }
 
 impl Digest {
-    /// Whether nothing is gathered.
+    /// Whether no window is open.
     pub(super) fn is_empty(&self) -> bool {
-        self.known.is_empty() && self.others.is_none()
+        self.windows.is_empty() && self.overflow.is_none()
     }
 
-    /// Takes a denial in, and gives it back if it is to be told at once.
+    /// Adds a denial. Returns it if it opens a window, and so must be reported immediately.
     pub(super) fn add(&mut self, event: DenialEvent, now: Instant) -> Option<DenialEvent> {
-        let key = (scope(&event), event.action);
-        if let Some(gathered) = self.known.get_mut(&key) {
-            let before = gathered.last.as_ref().map_or(0, |last| last.times);
+        let key = (group_key(&event), event.action);
+        if let Some(aggregate) = self.windows.get_mut(&key) {
+            let before = aggregate.last.as_ref().map_or(0, |last| last.times);
             let times = before + event.times;
-            if !event.topic.is_empty() && gathered.topics.len() < TOPICS_MAX {
-                gathered.topics.insert(Seed(0).hash(event.topic.as_bytes()));
+            if !event.topic.is_empty() && aggregate.topics.len() < TOPICS_MAX {
+                aggregate
+                    .topics
+                    .insert(Seed(0).hash(event.topic.as_bytes()));
             }
-            let topics = gathered.topics.len();
-            gathered.last = Some(DenialEvent {
+            let topics = aggregate.topics.len();
+            aggregate.last = Some(DenialEvent {
                 times,
                 topics,
                 ..event
             });
             return None;
         }
-        if self.known.len() >= KNOWN_MAX {
-            self.add_more(event.times, now);
+        if self.windows.len() >= WINDOWS_MAX {
+            self.add_overflow(event.times, now);
             return None;
         }
         let until = now + WINDOW;
-        let gathered = Aggregate {
+        let aggregate = Aggregate {
             until,
             last: None,
             topics: BTreeSet::new(),
         };
-        self.known.insert(key, gathered);
+        self.windows.insert(key, aggregate);
         Some(event)
     }
 
-    /// Takes so many in of which nothing is known.
-    pub(super) fn add_more(&mut self, count: u64, now: Instant) {
-        let (others, _) = self.others.get_or_insert((0, now + WINDOW));
-        *others += count;
+    /// Adds `count` denials to the overflow count.
+    pub(super) fn add_overflow(&mut self, count: u64, now: Instant) {
+        let (overflow, _) = self.overflow.get_or_insert((0, now + WINDOW));
+        *overflow += count;
     }
 
-    /// What has been gathered for long enough.
+    /// Closes the expired windows and returns their events.
     pub(super) fn take_due(&mut self, now: Instant) -> Vec<DenialEvent> {
-        let is_due = |_: &_, gathered: &mut Aggregate| gathered.until <= now;
-        let due = self.known.extract_if(.., is_due);
-        let mut due: Vec<_> = due.filter_map(|(_, gathered)| gathered.last).collect();
-        let others = self.others.take_if(|(_, until)| *until <= now);
-        due.extend(others.map(|(count, _)| DenialEvent::more(count)));
+        let is_due = |_: &_, aggregate: &mut Aggregate| aggregate.until <= now;
+        let due = self.windows.extract_if(.., is_due);
+        let mut due: Vec<_> = due.filter_map(|(_, aggregate)| aggregate.last).collect();
+        let overflow = self.overflow.take_if(|(_, until)| *until <= now);
+        due.extend(overflow.map(|(count, _)| DenialEvent::overflow(count)));
         due
     }
 }
 
-/// Whose denials go together. Clients that were not heard have no names and may have many addresses: those of one listener do, as far
-/// as their reason is the same.
-fn scope(event: &DenialEvent) -> Box<str> {
+/// The key by which denials are grouped. Connections refused before CONNECT have no client ID and may have many addresses, so
+/// they are grouped by listener and reason code.
+fn group_key(event: &DenialEvent) -> Box<str> {
     if event.client.is_empty() {
         return format!("{} {}", event.listener, event.reason_code).into();
     }
@@ -107,12 +109,12 @@ mod tests {
             client: client.into(),
             topic: topic.into(),
             times: 1,
-            ..DenialEvent::more(1)
+            ..DenialEvent::overflow(1)
         }
     }
 
     #[test]
-    fn the_first_is_told_at_once_and_the_rest_with_their_number() {
+    fn the_first_denial_is_reported_and_repeats_are_aggregated() {
         let mut digest = Digest::default();
         let at = |s| Instant::from_secs(s);
         assert_eq!(
@@ -124,7 +126,7 @@ mod tests {
         }
         assert!(
             digest.add(denial("b", "1"), at(3)).is_some(),
-            "nobody is hidden by another"
+            "each client has its own window"
         );
         assert!(digest.take_due(at(60)).is_empty());
         let due = digest.take_due(at(61));
@@ -150,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_without_names_are_told_apart_by_listener_and_reason() {
+    fn denials_without_a_client_id_are_grouped_by_listener_and_reason() {
         let mut digest = Digest::default();
         let closed = |listener: &str, reason_code| DenialEvent {
             listener: listener.into(),
@@ -158,32 +160,33 @@ mod tests {
             ..denial("", "")
         };
         let now = Instant::from_secs(1);
-        let came = [
+        let denials = [
             ("tcp:a", 0x97),
             ("tcp:a", 0x9f),
             ("tcp:b", 0x97),
             ("tcp:a", 0x97),
         ];
-        let told = came.map(|(listener, code)| digest.add(closed(listener, code), now).is_some());
-        assert_eq!(told, [true, true, true, false]);
+        let reported =
+            denials.map(|(listener, code)| digest.add(closed(listener, code), now).is_some());
+        assert_eq!(reported, [true, true, true, false]);
     }
 
     #[test]
-    fn none_is_lost_however_many_clients_there_are() {
+    fn denials_beyond_the_window_limit_are_still_counted() {
         let mut digest = Digest::default();
         let now = Instant::from_secs(1);
-        let (mut told, sent) = (0, 3 * KNOWN_MAX);
+        let (mut reported, sent) = (0, 3 * WINDOWS_MAX);
         for client in 0..sent {
             for topic in ["1", "2"] {
                 let first = digest.add(denial(&client.to_string(), topic), now);
-                told += first.map_or(0, |it| it.times);
+                reported += first.map_or(0, |it| it.times);
             }
         }
-        digest.add_more(5, now);
-        assert!(digest.known.len() <= KNOWN_MAX);
+        digest.add_overflow(5, now);
+        assert!(digest.windows.len() <= WINDOWS_MAX);
         let due = digest.take_due(now + WINDOW);
-        told += due.iter().map(|it| it.times).sum::<u64>();
-        assert_eq!(told, 2 * sent as u64 + 5);
+        reported += due.iter().map(|it| it.times).sum::<u64>();
+        assert_eq!(reported, 2 * sent as u64 + 5);
         assert_eq!(due.last().map(|it| it.action), Some("more"));
     }
 }

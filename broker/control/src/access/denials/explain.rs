@@ -1,4 +1,4 @@
-//! Why something was denied, in words.
+//! Human-readable explanations of denials.
 
 use broker_access::{AclRule, DecisionReason, Progress, RuleScope};
 use shard_engine::{
@@ -10,23 +10,23 @@ use super::DenialEvent;
 use crate::access::chain::AccessChain;
 use crate::clock::wall_time;
 
-/// Bytes of a name, a topic or a reason that are told. More: the rest is cut off, or a few clients would fill memory and push
-/// what is known of all others out.
+/// Maximum length of a name, topic or reason in an event. Longer ones are truncated, so that a few clients cannot fill memory
+/// and evict the events of all others.
 const TEXT_BYTES_MAX: usize = 1024;
 
-/// The beginning of a text that a client may have chosen.
-fn cut(text: &str) -> Box<str> {
+/// Truncates client-controlled text at a character boundary.
+fn truncate(text: &str) -> Box<str> {
     text[..text.floor_char_boundary(TEXT_BYTES_MAX)].into()
 }
 
-/// What a client calls itself. Where that may be a token instead, only what is proved is a name, and all else a secret.
-fn name(access: &AccessChain, username: Option<&str>, is_user: bool) -> Box<str> {
-    let is_told = is_user || !access.chain.takes_tokens_for_names();
-    cut(username.filter(|_| is_told).unwrap_or_default())
+/// The user name to report. If that field may carry a token, it is treated as a secret unless it is authenticated.
+fn reportable_username(access: &AccessChain, username: Option<&str>, is_user: bool) -> Box<str> {
+    let is_safe = is_user || !access.chain.takes_tokens_for_names();
+    truncate(username.filter(|_| is_safe).unwrap_or_default())
 }
 
-/// What a shard has denied. Why is found out now: a moment ago it may have been another rule.
-pub(super) fn denied(access: &AccessChain, denial: &Denial) -> DenialEvent {
+/// The event for a shard's denial. It is explained with the current rules, which may have changed since the denial.
+pub(super) fn shard_event(access: &AccessChain, denial: &Denial) -> DenialEvent {
     let Denial {
         asker, act, reason, ..
     } = denial;
@@ -38,7 +38,7 @@ pub(super) fn denied(access: &AccessChain, denial: &Denial) -> DenialEvent {
         DeniedAction::Wish(request @ AclRequest::Publish { .. }) => ("publish", Some(request)),
         DeniedAction::Wish(request @ AclRequest::Subscribe { .. }) => ("subscribe", Some(request)),
     };
-    let why = why(access, denial, request);
+    let why = explain(access, denial, request);
     let topic = match request {
         Some(AclRequest::Publish { topic, .. } | AclRequest::Subscribe { filter: topic, .. }) => {
             &**topic
@@ -49,31 +49,31 @@ pub(super) fn denied(access: &AccessChain, denial: &Denial) -> DenialEvent {
     DenialEvent {
         at: wall_time(),
         action,
-        client: cut(asker.client.as_str()),
-        username: name(access, asker.username.as_deref(), asker.is_user),
+        client: truncate(asker.client.as_str()),
+        username: reportable_username(access, asker.username.as_deref(), asker.is_user),
         address: Some(asker.peer.ip().to_canonical()),
         listener: asker.listener.clone(),
         attributes: attributes.unwrap_or_default(),
-        topic: cut(topic),
+        topic: truncate(topic),
         reason_code: reason.byte(),
-        why: cut(&why),
+        why: truncate(&why),
         times: 1,
         topics: usize::from(!topic.is_empty()),
     }
 }
 
-/// What stands against a client, or against its `request`.
-fn why(access: &AccessChain, denial: &Denial, request: Option<&AclRequest>) -> String {
+/// Explains why the client, or its `request`, was denied.
+fn explain(access: &AccessChain, denial: &Denial, request: Option<&AclRequest>) -> String {
     let (asker, reason) = (&denial.asker, denial.reason);
     let why = match (denial.deny_reason, request) {
-        (DenyReason::Access, None) => return outside(access, asker, reason),
-        (DenyReason::Access, Some(request)) => return forbidden(access, asker, request),
-        (DenyReason::Door, _) => closed(reason),
+        (DenyReason::Access, None) => return admission_reason(access, asker, reason),
+        (DenyReason::Access, Some(request)) => return deciding_rule(access, asker, request),
+        (DenyReason::Door, _) => listener_reason(reason),
         (DenyReason::Expiry, _) => {
             "its credentials have expired: the token's `exp`, or the backend's `expire_at`"
         }
         (DenyReason::Flapping, _) => "it disconnected too often (`flapping_detect`)",
-        (DenyReason::Limit, _) => limit(&denial.act, reason),
+        (DenyReason::Limit, _) => limit_reason(&denial.act, reason),
         (DenyReason::Load, _) => "the broker or its disk is overloaded (`overload_protection`)",
         (DenyReason::Method, _) => {
             "it requested an authentication method, but its listener has no authentication"
@@ -99,8 +99,8 @@ fn why(access: &AccessChain, denial: &Denial, request: Option<&AclRequest>) -> S
     why.to_owned()
 }
 
-/// Why a listener has closed a connection before its client said anything.
-fn closed(reason: ReasonCode) -> &'static str {
+/// Explains why a listener closed a connection before CONNECT.
+fn listener_reason(reason: ReasonCode) -> &'static str {
     if reason == ReasonCode::ConnectionRateExceeded {
         "its listener's connection rate limit is exceeded (`max_conn_rate`)"
     } else if reason == ReasonCode::QuotaExceeded {
@@ -110,8 +110,8 @@ fn closed(reason: ReasonCode) -> &'static str {
     }
 }
 
-/// Of what there is as much as there may be.
-const fn limit(act: &DeniedAction, reason: ReasonCode) -> &'static str {
+/// Names the limit that was reached.
+const fn limit_reason(act: &DeniedAction, reason: ReasonCode) -> &'static str {
     match (act, reason) {
         (DeniedAction::Connect, ReasonCode::ConnectionRateExceeded) => {
             "its zone's connection rate limit is exceeded (`zones.NAME.limits.max_conn_rate`)"
@@ -125,12 +125,16 @@ const fn limit(act: &DeniedAction, reason: ReasonCode) -> &'static str {
     }
 }
 
-/// What stands against a client that its shard does not let in, or has sent away.
-fn outside(access: &AccessChain, asker: &OwnedPrincipal, reason: ReasonCode) -> String {
+/// Explains why the policy refused or disconnected a client.
+fn admission_reason(
+    access: &AccessChain,
+    principal: &OwnedPrincipal,
+    reason: ReasonCode,
+) -> String {
     if reason == ReasonCode::ServerUnavailable {
         return "this node is waiting for the cluster's settings (`cluster.join_wait`)".to_owned();
     }
-    if reason != ReasonCode::Banned && asker.peer.ip().is_unspecified() {
+    if reason != ReasonCode::Banned && principal.peer.ip().is_unspecified() {
         return "it is anonymous, and is a web page of a non-local origin in a browser on this machine (`websocket.check_origins` of its listener)"
             .to_owned();
     }
@@ -138,21 +142,21 @@ fn outside(access: &AccessChain, asker: &OwnedPrincipal, reason: ReasonCode) -> 
         return "anonymous clients are not allowed from its address (`authentication_settings.allow_anonymous`)"
             .to_owned();
     }
-    let listed = access.policy.bans().find(&asker.who(), wall_time());
-    let dynamic = || access.dynamic.bans.about(asker);
+    let listed = access.policy.bans().find(&principal.who(), wall_time());
+    let dynamic = || access.dynamic.bans.describe_match(principal);
     match listed.map(ToOwned::to_owned).or_else(dynamic) {
         Some(ban) => format!("the ban `{ban}`"),
         None => "a ban of a network, or by regular expression".to_owned(),
     }
 }
 
-/// What stands against a client's wish.
-pub(crate) fn forbidden(
+/// Names the rule or ACL source that decides `request`.
+pub(crate) fn deciding_rule(
     access: &AccessChain,
-    asker: &OwnedPrincipal,
+    principal: &OwnedPrincipal,
     request: &AclRequest,
 ) -> String {
-    match access.policy.reason(&asker.who(), &request.intent()) {
+    match access.policy.reason(&principal.who(), &request.intent()) {
         DecisionReason::Backend(backend) => {
             let name = access.backends.name(backend).unwrap_or("authorization");
             format!("the decision of `{name}`, or of a later ACL source")
@@ -160,8 +164,8 @@ pub(crate) fn forbidden(
         DecisionReason::Dynamic(scope, rule) => {
             let name = match scope {
                 RuleScope::All => "",
-                RuleScope::Client => asker.who().client,
-                RuleScope::User => asker.username.as_deref().unwrap_or_default(),
+                RuleScope::Client => principal.who().client,
+                RuleScope::User => principal.username.as_deref().unwrap_or_default(),
             };
             format!("built_in_database: `{}`", rule.line(scope, name))
         }
@@ -177,9 +181,8 @@ pub(crate) fn forbidden(
     }
 }
 
-/// What has come of a client that had to prove itself; without progress: nobody has looked at what it brings, or nobody had
-/// anything against that.
-pub(crate) fn refused(
+/// The event for a failed authentication. `progress` is `None` if the chain did not run, or accepted the credentials.
+pub(crate) fn authentication_event(
     access: &AccessChain,
     credentials: &Credentials,
     progress: Option<&Progress>,
@@ -214,8 +217,8 @@ pub(crate) fn refused(
     DenialEvent {
         at: wall_time(),
         action: if is_connected { "stay" } else { "connect" },
-        client: cut(credentials.client.as_str()),
-        username: name(
+        client: truncate(credentials.client.as_str()),
+        username: reportable_username(
             access,
             credentials.username.as_deref(),
             credentials.is_named,

@@ -1,4 +1,6 @@
-//! Bans: few, so that all of them are in memory, too. On the disk each is a JSON object, under the kind of its name and that.
+//! The built-in ban list.
+//!
+//! Bans are few, so all of them are also in memory. On disk each is a JSON object, keyed by its kind and value.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,69 +18,70 @@ use wire_message::Seed;
 use super::lww_map::{LwwMap, RemoteChanges};
 use crate::sync::{locked, read_locked, write_locked};
 
-/// Bytes of bans, indexes and filters that are kept in memory beside the bans themselves.
+/// Size of the table's cache, which comes on top of the in-memory list.
 const CACHE_BYTES: usize = 256 << 10;
 
-/// How bans are written down.
+/// The version of the storage format.
 const FORMAT: &[u8] = b"1";
 
-/// Bans that there may be. Full: the next is refused, unless another node has it; more belong into the file that `banned.file` names.
+/// Maximum number of bans. Full: new ones are refused, unless replicated from another node. Larger lists belong in
+/// `banned.file`.
 const BANS_MAX: usize = 10_000;
 
-/// Those by regular expression: each is compared with every client that comes, and may take megabytes. Full: the next is
-/// refused, unless another node has it.
+/// Maximum number of bans by regular expression; each is matched against every new client and may take megabytes. Full: new
+/// ones are refused, unless replicated from another node.
 const PATTERNS_MAX: usize = 100;
 
-/// Somebody who is banned.
+/// An entry of the ban list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ban {
-    /// By what.
+    /// The property of a client that is matched.
     pub by: BannedBy,
-    /// Who.
+    /// The banned value or pattern.
     pub who: Box<str>,
-    /// Not from then on; `None`: for ever.
+    /// The expiry time; `None` for a permanent ban.
     pub until: Option<UnixMillis>,
-    /// Since when.
+    /// The creation time.
     pub since: UnixMillis,
-    /// Who wanted it, if anybody said.
+    /// Who created the ban; may be empty.
     pub author: Box<str>,
-    /// Why, if anybody said.
+    /// The reason for the ban; may be empty.
     pub reason: Box<str>,
 }
 
-/// A ban that can't be; nothing has changed.
+/// Why a change to the ban list failed. The list is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum BanError {
-    /// There are too many.
+    /// The limit on bans is reached.
     #[error("the limit of {BANS_MAX} bans is reached; put further ones in `banned.file`")]
     Full,
-    /// There are too many by regular expression.
+    /// The limit on bans by regular expression is reached.
     #[error("the limit of {PATTERNS_MAX} bans by regular expression is reached")]
-    FullOfPatterns,
+    TooManyPatterns,
     /// The list can't be written.
     #[error("the list of bans can't be written: {0}")]
     Io(#[from] io::Error),
-    /// Nobody is like that.
+    /// The banned value or pattern is invalid.
     #[error("{0}")]
-    Who(String),
+    Invalid(String),
 }
 
-/// Bans that come and go.
+/// The bans that operators manage at run time.
 #[derive(Debug, Default)]
 pub struct BanStore {
-    /// Replaced whole, so that nobody who looks waits for the disk.
-    held: RwLock<Held>,
-    /// Held while it changes.
-    changing: Mutex<()>,
-    /// None: nothing is kept.
+    /// Replaced as a whole, so that readers never wait for the disk.
+    compiled: RwLock<Compiled>,
+    /// Serializes changes.
+    write_lock: Mutex<()>,
+    /// `None` if the bans are not persisted.
     map: Option<LwwMap>,
 }
 
 type List = BTreeMap<(BannedBy, Box<str>), Ban>;
 
-/// A list, and how clients are looked for in it.
+/// The ban list and the matcher built from it.
 #[derive(Clone, Debug, Default)]
-struct Held {
+struct Compiled {
     list: Arc<List>,
     bans: Arc<Bans>,
 }
@@ -110,19 +113,19 @@ impl Ban {
         })
     }
 
-    fn is_over(&self, now: UnixMillis) -> bool {
+    fn is_expired(&self, now: UnixMillis) -> bool {
         self.until.is_some_and(|until| until <= now)
     }
 
-    /// Whether clients can be compared with it.
-    fn is_sound(&self) -> bool {
+    /// Whether the value or pattern is valid for its kind.
+    fn is_valid(&self) -> bool {
         Bans::new(Seed(0))
             .add(self.by, &self.who, self.until)
             .is_ok()
     }
 }
 
-/// Where a ban stands on the disk.
+/// The storage key of a ban.
 fn key(by: BannedBy, who: &str) -> Vec<u8> {
     format!("{} {who}", by.name()).into_bytes()
 }
@@ -132,32 +135,32 @@ fn split_key(key: &[u8]) -> Option<(BannedBy, Box<str>)> {
     Some((BannedBy::named(by)?, who.into()))
 }
 
-/// Bans in their places; of several in one the last.
+/// Indexes bans by kind and value. The last of any duplicates wins.
 fn list(bans: Vec<Ban>) -> List {
     let bans = bans.into_iter();
     bans.map(|ban| ((ban.by, ban.who.clone()), ban)).collect()
 }
 
-/// Bans as they stand on the disk, and where.
-fn written(bans: &List) -> Vec<(Vec<u8>, String)> {
+/// Encodes bans as storage keys and values.
+fn encode(bans: &List) -> Vec<(Vec<u8>, String)> {
     let bans = bans.values();
     bans.map(|ban| (key(ban.by, &ban.who), ban.to_json().to_string()))
         .collect()
 }
 
-fn entries(texts: &[(Vec<u8>, String)]) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
-    let texts = texts.iter();
-    texts.map(|(key, text)| (&key[..], Some(text.as_bytes())))
+fn entries(encoded: &[(Vec<u8>, String)]) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+    let encoded = encoded.iter();
+    encoded.map(|(key, text)| (&key[..], Some(text.as_bytes())))
 }
 
 impl BanStore {
-    /// Reads them from a folder; there may be none.
+    /// Opens the store in `folder`, creating it if necessary.
     pub(super) fn open(folder: &Path) -> io::Result<Self> {
         let map = LwwMap::open(folder, CACHE_BYTES)?;
-        let wrong = |why: &str| io::Error::other(format!("{}: {why}", folder.display()));
+        let invalid = |why: &str| io::Error::other(format!("{}: {why}", folder.display()));
         let format = map.find(b"")?;
         if format.is_some_and(|format| format != FORMAT) {
-            return Err(wrong("has an unsupported format version"));
+            return Err(invalid("has an unsupported format version"));
         }
         let (mut list, mut is_damaged) = (List::new(), false);
         map.walk(b"", &mut |_, text| {
@@ -169,33 +172,33 @@ impl BanStore {
             ControlFlow::Continue(())
         })?;
         if is_damaged {
-            return Err(wrong("a stored ban is damaged"));
+            return Err(invalid("a stored ban is damaged"));
         }
         Ok(Self {
-            held: RwLock::new(Held::new(list).map_err(|why| wrong(&why))?),
-            changing: Mutex::default(),
+            compiled: RwLock::new(Compiled::new(list).map_err(|why| invalid(&why))?),
+            write_lock: Mutex::default(),
             map: Some(map),
         })
     }
 
-    /// All that hold at this time.
+    /// The bans that have not expired at `now`.
     #[must_use]
     pub fn list(&self, now: UnixMillis) -> Vec<Ban> {
         let list = self.all();
-        let bans = list.values().filter(|ban| !ban.is_over(now));
+        let bans = list.values().filter(|ban| !ban.is_expired(now));
         bans.cloned().collect()
     }
 
-    /// The ban of a client by one of its names, or by its address, in words.
-    pub(crate) fn about(&self, asker: &OwnedPrincipal) -> Option<String> {
+    /// Describes the ban that matches a client's exact client ID, user name or address.
+    pub(crate) fn describe_match(&self, principal: &OwnedPrincipal) -> Option<String> {
         let list = self.all();
-        let address = asker.peer.ip().to_canonical().to_string();
+        let address = principal.peer.ip().to_canonical().to_string();
         let names = [
-            (BannedBy::ClientId, asker.client.as_str()),
-            (BannedBy::ClientId, asker.who().client),
+            (BannedBy::ClientId, principal.client.as_str()),
+            (BannedBy::ClientId, principal.who().client),
             (
                 BannedBy::Username,
-                asker.username.as_deref().unwrap_or_default(),
+                principal.username.as_deref().unwrap_or_default(),
             ),
             (BannedBy::Address, &address),
         ];
@@ -208,138 +211,138 @@ impl BanStore {
         )
     }
 
-    /// Bans these, each in place of an earlier ban of the same: all of them or none. Waits for the disk.
+    /// Adds bans atomically, replacing any with the same kind and value. Blocks on disk I/O.
     ///
     /// # Errors
     ///
     /// [`BanError`].
     pub(crate) fn add(&self, bans: Vec<Ban>, now: UnixMillis) -> Result<(), BanError> {
-        let _changing = locked(&self.changing);
+        let _guard = locked(&self.write_lock);
         let mut new = List::clone(&self.all());
-        let over = new.extract_if(.., |_, ban| ban.is_over(now));
-        let over: Vec<_> = over.map(|((by, who), _)| key(by, &who)).collect();
+        let expired = new.extract_if(.., |_, ban| ban.is_expired(now));
+        let expired: Vec<_> = expired.map(|((by, who), _)| key(by, &who)).collect();
         let has_pattern = bans.iter().any(|ban| ban.by.is_pattern());
         let added = list(bans);
-        let texts = written(&added);
+        let encoded = encode(&added);
         new.extend(added);
         if new.len() > BANS_MAX {
             return Err(BanError::Full);
         }
         let patterns = new.keys().filter(|(by, _)| by.is_pattern());
         if has_pattern && patterns.count() > PATTERNS_MAX {
-            return Err(BanError::FullOfPatterns);
+            return Err(BanError::TooManyPatterns);
         }
-        let held = Held::new(new).map_err(BanError::Who)?;
+        let compiled = Compiled::new(new).map_err(BanError::Invalid)?;
         if let Some(map) = &self.map {
-            map.drop_ended(&over)?;
-            map.change(entries(&texts), &mut head)?;
+            map.remove_expired(&expired)?;
+            map.change(entries(&encoded), &mut header)?;
         }
-        self.hold(held);
+        self.install(compiled);
         Ok(())
     }
 
-    /// Ends a ban; false if there is none. Waits for the disk.
+    /// Removes a ban, and returns whether it existed. Blocks on disk I/O.
     ///
     /// # Errors
     ///
     /// [`BanError::Io`].
     pub(crate) fn remove(&self, by: BannedBy, who: &str) -> Result<bool, BanError> {
-        let _changing = locked(&self.changing);
+        let _guard = locked(&self.write_lock);
         let mut new = List::clone(&self.all());
         if new.remove(&(by, who.into())).is_none() {
             return Ok(false);
         }
-        let held = Held::new(new).map_err(BanError::Who)?;
+        let compiled = Compiled::new(new).map_err(BanError::Invalid)?;
         if let Some(map) = &self.map {
-            map.change([(&key(by, who)[..], None)], &mut head)?;
+            map.change([(&key(by, who)[..], None)], &mut header)?;
         }
-        self.hold(held);
+        self.install(compiled);
         Ok(true)
     }
 
-    /// Ends all bans. Waits for the disk.
+    /// Removes all bans. Blocks on disk I/O.
     pub(crate) fn clear(&self) -> Result<(), BanError> {
-        let _changing = locked(&self.changing);
+        let _guard = locked(&self.write_lock);
         let keys: Vec<_> = self.all().keys().map(|(by, who)| key(*by, who)).collect();
         if let Some(map) = &self.map {
-            map.change(keys.iter().map(|key| (&key[..], None)), &mut head)?;
+            map.change(keys.iter().map(|key| (&key[..], None)), &mut header)?;
         }
-        self.hold(Held::new(List::new()).map_err(BanError::Who)?);
+        self.install(Compiled::new(List::new()).map_err(BanError::Invalid)?);
         Ok(())
     }
 
-    /// Takes over what another node has told; whether any bans are others now.
+    /// Merges another node's changes, and returns whether any was applied.
     pub(super) fn merge(&self, mut remote: RemoteChanges) -> io::Result<bool> {
         let map = self.map()?;
-        let _changing = locked(&self.changing);
+        let _guard = locked(&self.write_lock);
         remote.changes = map.newer(remote.changes)?;
         let mut list = List::clone(&self.all());
         remote.changes.retain(|change| {
             let entry = change.text.as_deref().map_or_else(
-                || split_key(&change.key).map(|place| (place, None)),
+                || split_key(&change.key).map(|id| (id, None)),
                 |text| Ban::read(text).map(|ban| ((ban.by, ban.who.clone()), Some(ban))),
             );
             let entry = entry.filter(|((by, who), ban)| {
-                key(*by, who) == change.key && ban.as_ref().is_none_or(Ban::is_sound)
+                key(*by, who) == change.key && ban.as_ref().is_none_or(Ban::is_valid)
             });
-            let Some((place, ban)) = entry else {
+            let Some((id, ban)) = entry else {
                 let name = String::from_utf8_lossy(&change.key);
                 warn!(code = "ban_not_taken", %name, "Skipped a ban from another node that this version does not understand");
                 return false;
             };
             match ban {
-                Some(ban) => list.insert(place, ban),
-                None => list.remove(&place),
+                Some(ban) => list.insert(id, ban),
+                None => list.remove(&id),
             };
             true
         });
-        let held = Held::new(list).map_err(io::Error::other)?;
-        map.merge(&remote, &mut head)?;
-        self.hold(held);
+        let compiled = Compiled::new(list).map_err(io::Error::other)?;
+        map.merge(&remote, &mut header)?;
+        self.install(compiled);
         Ok(!remote.changes.is_empty())
     }
 
-    /// Takes over bans as they were kept before.
-    pub(super) fn restore(&self, bans: Vec<Ban>) -> io::Result<()> {
+    /// Imports the bans of a legacy file.
+    pub(super) fn import(&self, bans: Vec<Ban>) -> io::Result<()> {
         let bans = list(bans);
-        let texts = written(&bans);
-        self.map()?.change(entries(&texts), &mut head)?;
-        self.hold(Held::new(bans).map_err(io::Error::other)?);
+        let encoded = encode(&bans);
+        self.map()?.change(entries(&encoded), &mut header)?;
+        self.install(Compiled::new(bans).map_err(io::Error::other)?);
         Ok(())
     }
 
-    /// What other nodes read.
+    /// The replicated map.
     pub(super) fn map(&self) -> io::Result<&LwwMap> {
         let map = self.map.as_ref();
         map.ok_or_else(|| io::Error::other("there is no directory for bans"))
     }
 
-    /// What decides about clients, with these bans before it.
+    /// A policy that checks the current bans, then `rest`.
     #[must_use]
-    pub fn before(&self, rest: Arc<dyn Access>) -> Arc<dyn Access> {
-        let bans = self.held().bans;
+    pub fn wrap(&self, rest: Arc<dyn Access>) -> Arc<dyn Access> {
+        let bans = self.compiled().bans;
         if bans.is_empty() {
             return rest;
         }
         Arc::new(BanFilter { bans, rest })
     }
 
-    fn hold(&self, held: Held) {
-        *write_locked(&self.held) = held;
+    fn install(&self, compiled: Compiled) {
+        *write_locked(&self.compiled) = compiled;
     }
 
-    /// The list as it is now.
+    /// The current list, including expired bans.
     fn all(&self) -> Arc<List> {
-        self.held().list
+        self.compiled().list
     }
 
-    fn held(&self) -> Held {
-        read_locked(&self.held).clone()
+    fn compiled(&self) -> Compiled {
+        read_locked(&self.compiled).clone()
     }
 }
 
-impl Held {
-    /// Takes a while if there are many. Clients look into it, and only operators put anything in: the tables need no secret seed.
+impl Compiled {
+    /// Builds the matcher, which is slow for many bans. Only operators insert keys, so its hash tables need no secret seed.
     fn new(list: List) -> Result<Self, String> {
         let mut bans = Bans::new(Seed(0));
         for ban in list.values() {
@@ -353,8 +356,8 @@ impl Held {
     }
 }
 
-/// What stands beside them, however many there are.
-fn head(_more: isize) -> Vec<u8> {
+/// The map's header, which holds only the format version.
+fn header(_delta: isize) -> Vec<u8> {
     FORMAT.to_vec()
 }
 

@@ -11,7 +11,7 @@ use store_model::UnixMillis;
 use tokio::sync::watch;
 use wire_mqtt::ReasonCode;
 
-/// Closed while a new node waits for the cluster's access settings. Clones are the same; the default is open.
+/// Closed while a new node waits for the cluster's access settings. Clones share their state; the default is open.
 #[derive(Clone, Debug, Default)]
 pub struct JoinGate {
     /// While it is closed: the nodes whose users, bans and rules have arrived in full.
@@ -35,24 +35,24 @@ impl JoinGate {
     }
 
     pub(crate) async fn until_open(&self) {
-        // The sender is this gate.
+        // Cannot fail: `self` owns the sender.
         _ = self.sources.subscribe().wait_for(Option::is_none).await;
     }
 
-    /// Notes that the users, bans and rules of `node` have arrived.
+    /// Records that the users, bans and rules of `node` have arrived.
     pub(crate) fn add_source(&self, node: NodeId) {
         self.sources
             .send_if_modified(|sources| sources.as_mut().is_some_and(|it| it.insert(node)));
     }
 
-    /// The IDs of those nodes, as text.
+    /// The IDs of the nodes whose data has arrived.
     pub(crate) fn sources(&self) -> Vec<String> {
         let sources = self.sources.borrow();
         sources.iter().flatten().map(ToString::to_string).collect()
     }
 
-    /// The policy for the shards: `rest`, which admits nobody while the gate is closed.
-    pub(super) fn before(&self, rest: Arc<dyn Access>) -> Arc<dyn Access> {
+    /// Returns `rest` if the gate is open, and otherwise a policy that refuses every connection.
+    pub(super) fn wrap(&self, rest: Arc<dyn Access>) -> Arc<dyn Access> {
         if self.is_closed() {
             Arc::new(Unavailable(rest))
         } else {
@@ -61,17 +61,17 @@ impl JoinGate {
     }
 }
 
-/// Refuses every connection. Stored sessions are still judged by the inner policy.
+/// Refuses every connection. The inner policy still authorizes stored sessions.
 #[derive(Debug)]
 struct Unavailable(Arc<dyn Access>);
 
 impl AclRules for Unavailable {
-    fn permit(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> Permission {
-        self.0.permit(who, intent)
+    fn permit(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
+        self.0.permit(principal, action)
     }
 
-    fn judge(&self, who: &Principal<'_>, intent: &AclAction<'_>) -> (Permission, bool) {
-        self.0.judge(who, intent)
+    fn judge(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> (Permission, bool) {
+        self.0.judge(principal, action)
     }
 }
 
@@ -80,8 +80,8 @@ impl Access for Unavailable {
         AuthDecision::Refuse(ReasonCode::ServerUnavailable)
     }
 
-    fn expels(&self, who: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
-        self.0.expels(who, now)
+    fn expels(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode> {
+        self.0.expels(principal, now)
     }
 
     fn permits_all(&self) -> bool {

@@ -1,4 +1,4 @@
-//! What earlier versions kept in one file, with a line for each change, and is kept in a folder now.
+//! Migration of the legacy user and ban files, which have one line per change.
 
 use std::fs;
 use std::io;
@@ -10,70 +10,71 @@ use tracing::info;
 use super::{Ban, BanStore, UserChange, UserStore};
 use crate::files::sync_folder;
 
-/// Changes of users that are written at once.
+/// Number of user changes per write batch.
 const CHUNK: usize = 10_000;
 
-/// Opens the users of a data folder: see [`open`].
+/// Opens the user store of a data directory: see [`open`].
 pub(super) fn users(data: &Path) -> io::Result<UserStore> {
-    let keep = |users: &UserStore, changes: Vec<UserChange>| {
+    let import = |users: &UserStore, changes: Vec<UserChange>| {
         let mut chunks = changes.chunks(CHUNK);
         chunks.try_for_each(|changes| users.change(changes))
     };
-    open(data, "users", UserStore::open, change_of_user, keep)
+    open(data, "users", UserStore::open, parse_user_change, import)
 }
 
-/// Opens the bans of a data folder: see [`open`].
+/// Opens the ban store of a data directory: see [`open`].
 pub(super) fn bans(data: &Path) -> io::Result<BanStore> {
     let read = |line: &str| Ban::read(line.as_bytes());
-    open(data, "bans", BanStore::open, read, BanStore::restore)
+    open(data, "bans", BanStore::open, read, BanStore::import)
 }
 
-/// Opens a folder. What is in a file of an earlier version is taken over, and the file has another name from then on, `NAME.imported`.
-/// If that does not come to an end, the next start does it again: nobody was served in the meantime.
+/// Opens the store `name`. If a legacy file is at its path, imports that file and renames it to `NAME.imported`.
+///
+/// The next start repeats an interrupted import. That is safe because no request was served in between.
 fn open<T, C>(
     data: &Path,
     name: &str,
     open: impl FnOnce(&Path) -> io::Result<T>,
     line: impl Fn(&str) -> Option<C>,
-    keep: impl FnOnce(&T, Vec<C>) -> io::Result<()>,
+    import: impl FnOnce(&T, Vec<C>) -> io::Result<()>,
 ) -> io::Result<T> {
-    let place = data.join(name);
-    let [moving, done] = ["importing", "imported"].map(|end| place.with_extension(end));
-    if place.is_file() {
-        // What can't be read stays where it is.
-        read(&place, &line)?;
-        fs::rename(&place, &moving)?;
+    let path = data.join(name);
+    let [importing, imported] = ["importing", "imported"].map(|end| path.with_extension(end));
+    if path.is_file() {
+        // Validate first, so that an unreadable file is not renamed.
+        read(&path, &line)?;
+        fs::rename(&path, &importing)?;
     }
-    let opened = open(&place)?;
-    if moving.is_file() {
-        let changes = read(&moving, &line)?;
+    let opened = open(&path)?;
+    if importing.is_file() {
+        let changes = read(&importing, &line)?;
         let lines = changes.len();
-        keep(&opened, changes)?;
-        fs::rename(&moving, &done)?;
-        sync_folder(&done)?;
-        info!(code = "file_taken_over", lines, file = %done.display(), "Migrated a file from an earlier version");
+        import(&opened, changes)?;
+        fs::rename(&importing, &imported)?;
+        sync_folder(&imported)?;
+        info!(code = "file_taken_over", lines, file = %imported.display(), "Migrated a file from an earlier version");
     }
     Ok(opened)
 }
 
-/// The changes in their order.
+/// Parses the changes in a legacy file, in order.
 fn read<C>(path: &Path, change: &impl Fn(&str) -> Option<C>) -> io::Result<Vec<C>> {
-    let wrong = |why: String| io::Error::other(format!("{}: {why}", path.display()));
-    let text = fs::read(path).map_err(|error| wrong(error.to_string()))?;
-    // A line without an end was being written when the power went: nobody was told that it holds.
-    let whole = text.iter().rposition(|byte| *byte == b'\n');
-    let lines = text[..whole.unwrap_or(0)].split(|byte| *byte == b'\n');
-    let lines = lines.filter(|_| whole.is_some()).zip(1..);
+    let invalid = |why: String| io::Error::other(format!("{}: {why}", path.display()));
+    let text = fs::read(path).map_err(|error| invalid(error.to_string()))?;
+    // An unterminated last line is a torn write that was never acknowledged.
+    let last_newline = text.iter().rposition(|byte| *byte == b'\n');
+    let lines = text[..last_newline.unwrap_or(0)].split(|byte| *byte == b'\n');
+    let lines = lines.filter(|_| last_newline.is_some()).zip(1..);
     let changes = lines.map(|(line, number)| {
         let line = core::str::from_utf8(line).ok();
         let change = line.and_then(change);
-        change.ok_or_else(|| wrong(format!("line {number} is damaged")))
+        change.ok_or_else(|| invalid(format!("line {number} is damaged")))
     });
     changes.collect()
 }
 
-/// `name:hash` for a user as he is from then on, `name:` for one who is gone.
-fn change_of_user(line: &str) -> Option<UserChange> {
+/// Parses `name:hash`, which sets a user, or `name:`, which removes one.
+fn parse_user_change(line: &str) -> Option<UserChange> {
     let (name, text) = line.split_once(':').filter(|(name, _)| !name.is_empty())?;
     if text.is_empty() {
         return Some(UserChange::Remove(name.into()));
@@ -87,41 +88,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn users_of_an_earlier_version_are_taken_over_once() {
-        let data = tempfile::tempdir().expect("there is a place");
+    fn legacy_users_are_imported_once() {
+        let data = tempfile::tempdir().expect("a temporary directory");
         let file = data.path().join("users");
         let text = "alice:$plain$x\nbob:$plain$y:superuser\nalice:$plain$z\ncarol:$plain$x\ncarol:\ndave:$pl";
         fs::write(&file, text).expect("written");
-        let known = users(data.path()).expect("they are taken over");
+        let store = users(data.path()).expect("the import succeeds");
         let find = |users: &UserStore, name| users.find(name).expect("readable");
-        assert!(find(&known, "alice").is_some_and(|user| user.password.is(b"z")));
-        assert!(find(&known, "bob").is_some_and(|user| user.superuser));
-        assert_eq!(known.len(), 2);
+        assert!(find(&store, "alice").is_some_and(|user| user.password.is(b"z")));
+        assert!(find(&store, "bob").is_some_and(|user| user.superuser));
+        assert_eq!(store.len(), 2);
         let moved = fs::read_to_string(data.path().join("users.imported"));
         assert!(file.is_dir() && moved.is_ok_and(|moved| moved == text));
-        known
+        store
             .change(&[UserChange::Remove("alice".into())])
-            .expect("kept");
-        drop(known);
-        let known = users(data.path()).expect("as they were left");
-        assert!(find(&known, "alice").is_none() && known.len() == 1);
+            .expect("stored");
+        drop(store);
+        let store = users(data.path()).expect("the store reopens");
+        assert!(find(&store, "alice").is_none() && store.len() == 1);
     }
 
     #[test]
-    fn a_start_that_was_cut_off_is_made_up_for() {
-        let data = tempfile::tempdir().expect("there is a place");
-        let moving = data.path().join("users.importing");
-        fs::write(&moving, "alice:$plain$x\n").expect("written");
-        let users = users(data.path()).expect("they are taken over");
-        assert!(users.len() == 1 && !moving.exists());
+    fn an_interrupted_import_is_repeated() {
+        let data = tempfile::tempdir().expect("a temporary directory");
+        let importing = data.path().join("users.importing");
+        fs::write(&importing, "alice:$plain$x\n").expect("written");
+        let users = users(data.path()).expect("the import succeeds");
+        assert!(users.len() == 1 && !importing.exists());
     }
 
     #[test]
-    fn a_file_that_is_something_else_stays() {
-        let data = tempfile::tempdir().expect("there is a place");
+    fn an_invalid_legacy_file_is_left_in_place() {
+        let data = tempfile::tempdir().expect("a temporary directory");
         let file = data.path().join("users");
         fs::write(&file, "alice:$plain$x\nhello\n").expect("written");
-        let error = users(data.path()).expect_err("that is no user");
+        let error = users(data.path()).expect_err("the user is invalid");
         assert!(
             error.to_string().ends_with("users: line 2 is damaged"),
             "{error}"
@@ -132,12 +133,12 @@ mod tests {
     }
 
     #[test]
-    fn bans_of_an_earlier_version_are_taken_over() {
-        let data = tempfile::tempdir().expect("there is a place");
+    fn legacy_bans_are_imported() {
+        let data = tempfile::tempdir().expect("a temporary directory");
         let line = r#"{"as":"username","who":"mallory","until":null,"at":5,"by":"","reason":""}"#;
         fs::write(data.path().join("bans"), format!("{line}\n")).expect("written");
         for _ in 0..2 {
-            let bans = bans(data.path()).expect("they are taken over");
+            let bans = bans(data.path()).expect("the import succeeds");
             let list = bans.list(store_model::UnixMillis(6));
             assert_eq!(list.len(), 1);
             assert_eq!(&*list[0].who, "mallory");

@@ -1,9 +1,9 @@
-//! A map that all nodes of a cluster have alike: of each key the last change holds, whoever made it.
+//! A persistent last-writer-wins map that is replicated to all nodes of a cluster.
 //!
-//! Beside the texts stands when each was written, and a change log (`lww_map/keys.rs`). Nodes read each other's change logs, and
-//! what is news to them goes into their own.
+//! Besides the values, the table holds a timestamp for each key and a change log (see `lww_map/keys.rs`). Nodes read each
+//! other's logs, and append the changes that they accept to their own.
 //!
-//! Under the empty key stands what the map's owner wants to remember. That is no change of the map, and not told to others.
+//! The empty key holds a header that the map's owner defines. It is neither logged nor replicated.
 
 mod change_log;
 mod keys;
@@ -21,8 +21,8 @@ use tokio::sync::watch;
 use wire_message::Seed;
 
 use self::keys::{
-    Batch, GONE, HEAD, KeyVersion, gone_key, place_key, read_head, split_gone, stamp_key,
-    write_head,
+    Batch, CLOCK, KeyVersion, TOMBSTONE, decode_clock, encode_clock, log_key, split_tombstone_key,
+    tombstone_key, version_key,
 };
 use crate::clock::wall_time;
 use crate::rng::random_bytes;
@@ -31,57 +31,59 @@ use crate::sync::locked;
 pub(crate) use self::change_log::RemoteChanges;
 pub(crate) use self::keys::ChangeLogId;
 
-/// For how long it is known that a key has gone. A node that was away for longer brings it back.
-const GONE_FOR: Duration = Duration::from_hours(30 * 24);
+/// How long a tombstone is kept. A node that was offline for longer resurrects the deleted key.
+const TOMBSTONE_TTL: Duration = Duration::from_hours(30 * 24);
 
-/// What stands under the empty key from now on, made of how many more keys there are.
-pub(crate) type Head<'a> = &'a mut dyn FnMut(isize) -> Vec<u8>;
+/// Builds the new header from the change in the number of keys.
+pub(crate) type HeaderFn<'a> = &'a mut dyn FnMut(isize) -> Vec<u8>;
 
-/// Keys that are forgotten with one change, at the most.
-const FORGOTTEN_AT_ONCE: usize = 64;
+/// Maximum number of expired tombstones removed per write.
+const PURGE_BATCH: usize = 64;
 
-/// Keys that are given their first stamps at once.
-const ADOPTED_AT_ONCE: usize = 10_000;
+/// Keys per batch when replication metadata is created or cleared.
+const METADATA_BATCH: usize = 10_000;
 
-/// The map. All of it may wait for the disk.
+/// The map. Its methods may block on disk I/O.
 #[derive(Debug)]
 pub(crate) struct LwwMap {
     table: Book,
-    /// Held while anything changes.
+    /// Also serializes writes.
     clock: Mutex<Clock>,
-    /// The change log and its last place.
-    places: watch::Sender<(ChangeLogId, u64)>,
+    /// Publishes the ID and last position of the change log.
+    positions: watch::Sender<(ChangeLogId, u64)>,
 }
 
-/// How far a map is.
+/// The replication state of a map.
 #[derive(Clone, Copy, Debug, Default)]
 struct Clock {
-    /// Which change log is this map's.
+    /// The ID of this map's change log.
     log: ChangeLogId,
-    /// The last place of the change log.
-    place: u64,
-    /// The latest time of a stamp.
+    /// The last position in the change log.
+    position: u64,
+    /// The highest timestamp seen.
     time: u64,
 }
 
 impl LwwMap {
-    /// Opens the map in a folder; there may be none. What an earlier version has written down gets stamps, as the oldest there is.
-    /// So does a map that was restored from a backup: it starts a new change log, and changes that other nodes know win.
+    /// Opens the map in `folder`, creating it if necessary.
+    ///
+    /// Entries without replication metadata get the oldest timestamps. So do those of a restored backup: it starts a new
+    /// change log, and the changes on other nodes win.
     ///
     /// # Errors
     ///
-    /// If it can't be read, or another process has it.
+    /// Fails if the table is unreadable, or another process has it open.
     pub(crate) fn open(folder: &Path, cache_bytes: usize) -> io::Result<Self> {
         let table = Book::open(folder, cache_bytes).map_err(io::Error::other)?;
         if table.is_restored() {
-            forget_replication(&table)?;
+            clear_metadata(&table)?;
         }
-        let head = table.find(&[HEAD]).map_err(io::Error::other)?;
-        let is_new = head.is_none();
-        let clock = match head {
-            Some(head) => {
-                let wrong = || io::Error::other(format!("{} is damaged", folder.display()));
-                read_head(&head).ok_or_else(wrong)?
+        let encoded = table.find(&[CLOCK]).map_err(io::Error::other)?;
+        let is_new = encoded.is_none();
+        let clock = match encoded {
+            Some(encoded) => {
+                let invalid = || io::Error::other(format!("{} is damaged", folder.display()));
+                decode_clock(&encoded).ok_or_else(invalid)?
             }
             None => Clock {
                 log: random_bytes()?,
@@ -91,27 +93,27 @@ impl LwwMap {
         let map = Self {
             table,
             clock: Mutex::new(clock),
-            places: watch::Sender::new((clock.log, clock.place)),
+            positions: watch::Sender::new((clock.log, clock.position)),
         };
         if is_new {
-            map.adopt()?;
+            map.initialize_metadata()?;
         }
         Ok(map)
     }
 
-    /// See [`Book::is_restored`].
+    /// Whether the table comes from a backup, and [`Self::finish_restore`] has not been called yet.
     pub(crate) fn is_restored(&self) -> bool {
         self.table.is_restored()
     }
 
-    /// See [`Book::finish_restore`].
+    /// Marks the restore from a backup as complete.
     pub(crate) fn finish_restore(&self) -> io::Result<()> {
         self.table.finish_restore()
     }
 
-    /// Gives everything its first stamp.
-    fn adopt(&self) -> io::Result<()> {
-        let mut clock = self.changing();
+    /// Gives every existing entry a timestamp and a position in the change log.
+    fn initialize_metadata(&self) -> io::Result<()> {
+        let mut clock = self.lock_clock();
         let mut after = Vec::new();
         // A backup wins over what another node was seeded with.
         let time = u64::from(self.is_restored());
@@ -122,9 +124,9 @@ impl LwwMap {
                     key: key.to_vec(),
                     text: Some(text.to_vec()),
                     time,
-                    mark: mark(Some(text)),
+                    mark: tie_breaker(Some(text)),
                 });
-                if changes.len() == ADOPTED_AT_ONCE {
+                if changes.len() == METADATA_BATCH {
                     ControlFlow::Break(())
                 } else {
                     ControlFlow::Continue(())
@@ -132,51 +134,51 @@ impl LwwMap {
             })?;
             let mut batch = Batch::default();
             let Some(last) = changes.last() else {
-                // If this is not reached, the next start begins anew.
+                // The clock is written last, so that the next start repeats an interrupted run.
                 return self.write(&mut clock, &[], None, batch, None);
             };
             after.clone_from(&last.key);
-            self.enter(&mut clock, &changes, None, &mut batch)?;
+            self.stage(&mut clock, &changes, None, &mut batch)?;
             self.commit(&batch)?;
         }
     }
 
-    /// What stands under a key.
+    /// The value of `key`.
     pub(crate) fn find(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
         self.table.find(key).map_err(io::Error::other)
     }
 
-    /// Shows the keys behind `after` with their texts in their order, until `visit` breaks.
+    /// Visits the entries after the key `after` in key order, until `visit` breaks.
     pub(crate) fn walk(&self, after: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
-        let mut visit = |key: &[u8], text: &[u8]| {
-            if key.first().is_some_and(|first| *first >= GONE) {
+        let mut visit = |key: &[u8], value: &[u8]| {
+            if key.first().is_some_and(|first| *first >= TOMBSTONE) {
                 ControlFlow::Break(())
             } else {
-                visit(key, text)
+                visit(key, value)
             }
         };
         self.table.walk(after, &mut visit).map_err(io::Error::other)
     }
 
-    /// Makes these changes, of each key one, and has `head` stand under the empty key. When this is over, they are on the
-    /// disk, and others are told.
+    /// Writes `entries`, whose keys must be distinct, and a new header. On return they are durable, and replication has been
+    /// notified.
     pub(crate) fn change<'a>(
         &self,
         entries: impl IntoIterator<Item = Entry<'a>>,
-        head: Head<'_>,
+        header: HeaderFn<'_>,
     ) -> io::Result<()> {
-        let mut clock = self.changing();
+        let mut clock = self.lock_clock();
         let time = Stamp::at(wall_time()).time.max(clock.time + 1);
-        self.put(&mut clock, time, entries, head)
+        self.put(&mut clock, time, entries, header)
     }
 
-    /// The same for what is there from the beginning: every other change of such a key is later.
-    pub(crate) fn begin_with<'a>(
+    /// Like [`Self::change`], but with timestamp 0, so that any other change to these keys wins.
+    pub(crate) fn bootstrap<'a>(
         &self,
         entries: impl IntoIterator<Item = Entry<'a>>,
-        head: Head<'_>,
+        header: HeaderFn<'_>,
     ) -> io::Result<()> {
-        self.put(&mut self.changing(), 0, entries, head)
+        self.put(&mut self.lock_clock(), 0, entries, header)
     }
 
     fn put<'a>(
@@ -184,28 +186,28 @@ impl LwwMap {
         clock: &mut Clock,
         time: u64,
         entries: impl IntoIterator<Item = Entry<'a>>,
-        head: Head<'_>,
+        header: HeaderFn<'_>,
     ) -> io::Result<()> {
         let changes = entries.into_iter().map(|(key, text)| Change {
             key: key.to_vec(),
             text: text.map(<[u8]>::to_vec),
             time,
-            mark: mark(text),
+            mark: tie_breaker(text),
         });
         let changes: Vec<Change> = changes.collect();
-        self.write(clock, &changes, None, Batch::default(), Some(head))
+        self.write(clock, &changes, None, Batch::default(), Some(header))
     }
 
-    /// Removes what has ended by itself. Others find that out by themselves, and a later change of the same key counts,
-    /// though they made it before they did.
-    pub(crate) fn drop_ended(&self, keys: &[Vec<u8>]) -> io::Result<()> {
+    /// Removes expired keys without advancing their timestamps. Other nodes expire the keys themselves, and any newer write
+    /// there must win, even one made before this removal.
+    pub(crate) fn remove_expired(&self, keys: &[Vec<u8>]) -> io::Result<()> {
         if keys.is_empty() {
             return Ok(());
         }
         let mut changes = Vec::new();
-        let mut clock = self.changing();
+        let mut clock = self.lock_clock();
         for key in keys {
-            if let Some(KeyVersion { stamp, .. }) = self.known(key)? {
+            if let Some(KeyVersion { stamp, .. }) = self.version(key)? {
                 changes.push(Change {
                     key: key.clone(),
                     text: None,
@@ -217,30 +219,30 @@ impl LwwMap {
         self.write(&mut clock, &changes, None, Batch::default(), None)
     }
 
-    /// `source`: who has told of it; `None`: it is from here.
+    /// Commits `changes` together with `batch`. `source` is the log that they came from; `None` if they are local.
     fn write(
         &self,
         clock: &mut Clock,
         changes: &[Change],
         source: Option<ChangeLogId>,
         mut batch: Batch,
-        head: Option<Head<'_>>,
+        header: Option<HeaderFn<'_>>,
     ) -> io::Result<()> {
         let mut after = *clock;
-        self.forget_gone(&mut batch)?;
-        let more = self.enter(&mut after, changes, source, &mut batch)?;
-        if let Some(head) = head {
-            batch.put(Vec::new(), head(more));
+        self.purge_tombstones(&mut batch)?;
+        let delta = self.stage(&mut after, changes, source, &mut batch)?;
+        if let Some(header) = header {
+            batch.put(Vec::new(), header(delta));
         }
-        batch.put(vec![HEAD], write_head(&after));
+        batch.put(vec![CLOCK], encode_clock(&after));
         self.commit(&batch)?;
         *clock = after;
-        self.places.send_replace((after.log, after.place));
+        self.positions.send_replace((after.log, after.position));
         Ok(())
     }
 
-    /// Has `batch` make these changes, and puts them into the change log. How many more keys there are then.
-    fn enter(
+    /// Adds `changes` and their log entries to `batch`. Returns the change in the number of keys.
+    fn stage(
         &self,
         clock: &mut Clock,
         changes: &[Change],
@@ -248,85 +250,85 @@ impl LwwMap {
         batch: &mut Batch,
     ) -> io::Result<isize> {
         let source = source.unwrap_or(clock.log);
-        let mut more = 0;
+        let mut delta = 0;
         for change in changes {
-            more += isize::from(change.text.is_some());
-            if let Some(former) = self.known(&change.key)? {
-                more -= isize::from(!former.is_gone);
-                batch.drop(place_key(former.place));
-                if former.is_gone {
-                    batch.drop(gone_key(former.stamp.time, &change.key));
+            delta += isize::from(change.text.is_some());
+            if let Some(previous) = self.version(&change.key)? {
+                delta -= isize::from(!previous.is_deleted);
+                batch.delete(log_key(previous.position));
+                if previous.is_deleted {
+                    batch.delete(tombstone_key(previous.stamp.time, &change.key));
                 }
             }
-            clock.place += 1;
+            clock.position += 1;
             clock.time = clock.time.max(change.time);
-            let known = KeyVersion {
+            let version = KeyVersion {
                 stamp: stamp(change),
-                place: clock.place,
-                is_gone: change.text.is_none(),
+                position: clock.position,
+                is_deleted: change.text.is_none(),
             };
-            batch.put(stamp_key(&change.key), known.write());
-            batch.put(place_key(clock.place), [&source[..], &change.key].concat());
-            if known.is_gone {
-                batch.put(gone_key(change.time, &change.key), Vec::new());
+            batch.put(version_key(&change.key), version.write());
+            batch.put(log_key(clock.position), [&source[..], &change.key].concat());
+            if version.is_deleted {
+                batch.put(tombstone_key(change.time, &change.key), Vec::new());
             }
             batch.0.push((change.key.clone(), change.text.clone()));
         }
-        Ok(more)
+        Ok(delta)
     }
 
     fn commit(&self, batch: &Batch) -> io::Result<()> {
         let entries = batch.0.iter();
-        let entries = entries.map(|(key, text)| (&key[..], text.as_deref()));
+        let entries = entries.map(|(key, value)| (&key[..], value.as_deref()));
         self.table.change(entries).map_err(io::Error::other)
     }
 
-    /// Has `batch` forget some of the keys that went so long ago that everybody knows.
-    fn forget_gone(&self, batch: &mut Batch) -> io::Result<()> {
+    /// Adds the removal of some expired tombstones to `batch`.
+    fn purge_tombstones(&self, batch: &mut Batch) -> io::Result<()> {
         let before = wall_time()
             .0
-            .saturating_sub(GONE_FOR.as_millis().try_into().unwrap_or(u64::MAX));
+            .saturating_sub(TOMBSTONE_TTL.as_millis().try_into().unwrap_or(u64::MAX));
         let before = Stamp::at(UnixMillis(before)).time;
-        let mut gone = Vec::new();
+        let mut expired = Vec::new();
         let mut visit = |key: &[u8], _: &[u8]| {
-            let found = split_gone(key).filter(|(time, _)| *time < before);
-            let Some((_, name)) = found.filter(|_| gone.len() < FORGOTTEN_AT_ONCE) else {
+            let found = split_tombstone_key(key).filter(|(time, _)| *time < before);
+            let Some((_, name)) = found.filter(|_| expired.len() < PURGE_BATCH) else {
                 return ControlFlow::Break(());
             };
-            gone.push((key.to_vec(), name.to_vec()));
+            expired.push((key.to_vec(), name.to_vec()));
             ControlFlow::Continue(())
         };
         self.table
-            .walk(&[GONE], &mut visit)
+            .walk(&[TOMBSTONE], &mut visit)
             .map_err(io::Error::other)?;
-        for (key, name) in gone {
-            batch.drop(key);
-            if let Some(known) = self.known(&name)? {
-                batch.drop(place_key(known.place));
-                batch.drop(stamp_key(&name));
+        for (key, name) in expired {
+            batch.delete(key);
+            if let Some(version) = self.version(&name)? {
+                batch.delete(log_key(version.position));
+                batch.delete(version_key(&name));
             }
         }
         Ok(())
     }
 
-    fn known(&self, key: &[u8]) -> io::Result<Option<KeyVersion>> {
-        let known = self.find(&stamp_key(key))?;
-        Ok(known.and_then(|known| KeyVersion::read(&known)))
+    fn version(&self, key: &[u8]) -> io::Result<Option<KeyVersion>> {
+        let version = self.find(&version_key(key))?;
+        Ok(version.and_then(|version| KeyVersion::read(&version)))
     }
 
-    fn changing(&self) -> MutexGuard<'_, Clock> {
+    fn lock_clock(&self) -> MutexGuard<'_, Clock> {
         locked(&self.clock)
     }
 }
 
-/// Removes everything that stands beside the texts.
-fn forget_replication(table: &Book) -> io::Result<()> {
-    let mut after = vec![GONE];
+/// Removes all replication metadata, leaving the values and the header.
+fn clear_metadata(table: &Book) -> io::Result<()> {
+    let mut after = vec![TOMBSTONE];
     loop {
         let mut keys = Vec::new();
         let mut visit = |key: &[u8], _: &[u8]| {
             keys.push(key.to_vec());
-            if keys.len() == ADOPTED_AT_ONCE {
+            if keys.len() == METADATA_BATCH {
                 ControlFlow::Break(())
             } else {
                 ControlFlow::Continue(())
@@ -347,9 +349,9 @@ fn stamp(change: &Change) -> Stamp {
     Stamp { time, mark }
 }
 
-/// Follows from what is written, so that two who write the same at the same time agree.
-fn mark(text: Option<&[u8]>) -> u64 {
-    text.map_or(0, |text| Seed(0).hash(text))
+/// Orders writes with equal timestamps. It depends only on the value, so identical concurrent writes compare equal.
+fn tie_breaker(value: Option<&[u8]>) -> u64 {
+    value.map_or(0, |value| Seed(0).hash(value))
 }
 
 #[cfg(test)]

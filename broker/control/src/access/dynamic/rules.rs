@@ -1,7 +1,7 @@
-//! Rules that come and go: in memory, where clients are judged, and in a map on the disk.
+//! The built-in ACL rules, held in memory for authorization and persisted in a replicated map.
 //!
-//! There they stand under a letter for whose they are and his name, as the lines of a file with rules for all. Under the empty key
-//! stands the format.
+//! A key is a letter for the scope, followed by the client ID or user name. Its value is the rules as lines of an ACL file,
+//! with the subject `all`. The empty key holds the format version.
 
 mod difference;
 
@@ -19,69 +19,69 @@ use crate::sync::{locked, read_locked, write_locked};
 
 pub use difference::RulesDifference;
 
-/// Bytes of rules, indexes and filters that are kept in memory beside the rules themselves.
+/// Size of the table's cache, which comes on top of the in-memory rules.
 const CACHE_BYTES: usize = 1 << 20;
 
-/// How rules are written down.
+/// The version of the storage format.
 const FORMAT: &[u8] = b"2";
 
-/// The same, before other nodes were told of them.
-const FORMER_FORMAT: &[u8] = b"1";
+/// The version without replication metadata, which can also be read.
+const LEGACY_FORMAT: &[u8] = b"1";
 
-/// What becomes of rules that somebody has already, when he gets others.
+/// What to do when rules are set for a client or user that already has some.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnExisting {
-    /// They stay, and the others come behind them.
+    /// Append the new rules.
     Extend,
-    /// They stay, and nobody gets others.
+    /// Refuse the whole change.
     Refuse,
-    /// They go.
+    /// Replace the existing rules.
     Replace,
 }
 
-/// What becomes of rules.
+/// A change to the built-in ACL rules.
 #[derive(Clone, Debug)]
 pub enum RulesChange {
-    /// All of them go.
+    /// Remove all rules.
     Clear,
-    /// Somebody's go.
+    /// Remove the rules of one subject.
     Remove(RuleScope, Box<str>),
-    /// These get such rules; none: he has none any more.
+    /// Set the rules of these subjects. Replacing with an empty list removes them.
     Set(Vec<RuleList>, OnExisting),
 }
 
-/// Rules that can't be; nothing has changed.
+/// Why a change to the rules failed. The rules are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum RulesError {
     /// See [`DynamicAclError`].
     #[error("{0}")]
     Full(#[from] DynamicAclError),
-    /// They can't be kept.
+    /// The rules can't be stored.
     #[error("the rules can't be written to the disk: {0}")]
     Io(#[from] io::Error),
     /// See [`OnExisting::Refuse`].
     #[error("`{0}` already has rules")]
-    Known(Box<str>),
+    Exists(Box<str>),
 }
 
-/// Rules that come and go. By default there are none, and can be none.
+/// The ACL rules that operators manage at run time. The default is empty and refuses changes.
 #[derive(Debug, Default)]
 pub struct RuleStore {
     map: Option<LwwMap>,
-    /// Replaced whole, so that nobody who looks waits for the disk.
-    held: RwLock<DynamicAcl>,
-    /// Held while they change.
-    changing: Mutex<()>,
+    /// Replaced as a whole, so that readers never wait for the disk.
+    acl: RwLock<DynamicAcl>,
+    /// Serializes changes.
+    write_lock: Mutex<()>,
 }
 
 impl RuleStore {
-    /// Reads the map in a folder; there may be none.
+    /// Opens the store in `folder`, creating it if necessary.
     pub(super) fn open(folder: &Path) -> io::Result<Self> {
         let map = LwwMap::open(folder, CACHE_BYTES)?;
-        let wrong = |why: &str| io::Error::other(format!("{}: {why}", folder.display()));
+        let invalid = |why: &str| io::Error::other(format!("{}: {why}", folder.display()));
         let (mut lists, mut damaged) = (Vec::new(), None);
         let mut visit = |key: &[u8], text: &[u8]| {
-            if let Some(list) = read(key, text) {
+            if let Some(list) = decode(key, text) {
                 lists.push(list);
                 ControlFlow::Continue(())
             } else {
@@ -90,34 +90,34 @@ impl RuleStore {
             }
         };
         let format = map.find(b"")?;
-        if format.is_some_and(|format| ![FORMAT, FORMER_FORMAT].contains(&&format[..])) {
-            return Err(wrong("has an unsupported format version"));
+        if format.is_some_and(|format| ![FORMAT, LEGACY_FORMAT].contains(&&format[..])) {
+            return Err(invalid("has an unsupported format version"));
         }
         map.walk(b"", &mut visit)?;
         if let Some(name) = damaged {
             let problem = format!("the stored rules of `{name}` are damaged");
-            return Err(wrong(&problem));
+            return Err(invalid(&problem));
         }
-        let held = DynamicAcl::default().changed(lists);
-        let held = held.map_err(|error| wrong(&error.to_string()))?;
+        let acl = DynamicAcl::default().changed(lists);
+        let acl = acl.map_err(|error| invalid(&error.to_string()))?;
         Ok(Self {
             map: Some(map),
-            held: RwLock::new(held),
-            changing: Mutex::default(),
+            acl: RwLock::new(acl),
+            write_lock: Mutex::default(),
         })
     }
 
-    /// The rules as they are now.
+    /// A snapshot of the current rules.
     #[must_use]
     pub fn dynamic_acl(&self) -> DynamicAcl {
-        read_locked(&self.held).clone()
+        read_locked(&self.acl).clone()
     }
 
-    /// Clients or users by name with their rules, those behind `after`, `limit` at the most. May wait for the disk.
+    /// Lists up to `limit` clients or users with their rules, in name order after `after`. May block on disk I/O.
     ///
     /// # Errors
     ///
-    /// If the disk can't be read.
+    /// Fails if the stored rules are unreadable.
     pub fn list(
         &self,
         scope: RuleScope,
@@ -129,7 +129,7 @@ impl RuleStore {
         };
         let (mut lists, mut is_damaged) = (Vec::new(), false);
         let mut visit = |key: &[u8], text: &[u8]| {
-            match read(key, text) {
+            match decode(key, text) {
                 Some((of, name, rules)) if of == scope => lists.push((name, rules)),
                 Some(_) => return ControlFlow::Break(()),
                 None => is_damaged = true,
@@ -148,7 +148,7 @@ impl RuleStore {
         Ok(lists)
     }
 
-    /// Makes a change; `None` if there was nothing to change. Waits for the disk.
+    /// Applies a change; `None` if there was nothing to change. Blocks on disk I/O.
     ///
     /// # Errors
     ///
@@ -157,80 +157,80 @@ impl RuleStore {
         &self,
         change: RulesChange,
     ) -> Result<Option<RulesDifference>, RulesError> {
-        let _changing = locked(&self.changing);
+        let _guard = locked(&self.write_lock);
         let before = self.dynamic_acl();
         let Some(lists) = lists_after(&before, change)? else {
             return Ok(None);
         };
         let after = before.changed(lists.iter().cloned())?;
-        let entries = written(&lists)?;
+        let entries = encode(&lists)?;
         let entries = entries.iter().map(|(key, text)| {
             let text = (!text.is_empty()).then_some(text.as_bytes());
             (&key[..], text)
         });
-        self.map()?.change(entries, &mut head)?;
-        *write_locked(&self.held) = after;
+        self.map()?.change(entries, &mut header)?;
+        *write_locked(&self.acl) = after;
         Ok(Some(RulesDifference::of(&before, &lists)))
     }
 
-    /// What a change would do now. Nothing changes.
+    /// Computes the effect of a change without applying it.
     ///
     /// # Errors
     ///
-    /// [`RulesError`], as if it were made.
-    pub fn try_out(&self, change: RulesChange) -> Result<RulesDifference, RulesError> {
+    /// The [`RulesError`] that applying it would cause.
+    pub fn dry_run(&self, change: RulesChange) -> Result<RulesDifference, RulesError> {
         let before = self.dynamic_acl();
         let lists = lists_after(&before, change)?.unwrap_or_default();
         before.changed(lists.iter().cloned())?;
-        written(&lists)?;
+        encode(&lists)?;
         Ok(RulesDifference::of(&before, &lists))
     }
 
-    /// Takes over what another node has told; whether any rules are others now. Those for which there is no room are left out.
+    /// Merges another node's changes, skipping those that exceed a limit. Returns whether any was applied.
     pub(super) fn merge(&self, mut remote: RemoteChanges) -> io::Result<bool> {
         let map = self.map()?;
-        let _changing = locked(&self.changing);
+        let _guard = locked(&self.write_lock);
         remote.changes = map.newer(remote.changes)?;
         let mut lists = Vec::new();
         remote.changes.retain(|change| {
-            let list = read(&change.key, change.text.as_deref().unwrap_or_default());
+            let list = decode(&change.key, change.text.as_deref().unwrap_or_default());
             if list.is_none() {
-                leave_out(&change.key, "this version does not understand them");
+                log_skipped(&change.key, "this version does not understand them");
             }
             let is_understood = list.is_some();
             lists.extend(list);
             is_understood
         });
         let before = self.dynamic_acl();
-        let held = before.changed(lists.iter().cloned()).unwrap_or_else(|_| {
-            let (mut held, mut lists) = (before, lists.into_iter());
+        let acl = before.changed(lists.iter().cloned()).unwrap_or_else(|_| {
+            let (mut acl, mut lists) = (before, lists.into_iter());
             remote
                 .changes
-                .retain(|change| match held.changed(lists.next()) {
+                .retain(|change| match acl.changed(lists.next()) {
                     Ok(after) => {
-                        held = after;
+                        acl = after;
                         true
                     }
                     Err(error) => {
-                        leave_out(&change.key, &error.to_string());
+                        log_skipped(&change.key, &error.to_string());
                         false
                     }
                 });
-            held
+            acl
         });
-        map.merge(&remote, &mut head)?;
-        *write_locked(&self.held) = held;
+        map.merge(&remote, &mut header)?;
+        *write_locked(&self.acl) = acl;
         Ok(!remote.changes.is_empty())
     }
 
-    /// What other nodes read.
+    /// The replicated map.
     pub(super) fn map(&self) -> io::Result<&LwwMap> {
         let map = self.map.as_ref();
         map.ok_or_else(|| io::Error::other("there is no directory for rules"))
     }
 }
 
-fn leave_out(key: &[u8], reason: &str) {
+fn log_skipped(key: &[u8], reason: &str) {
     let name = name_of(key);
     warn!(
         code = "rules_not_taken",
@@ -238,7 +238,7 @@ fn leave_out(key: &[u8], reason: &str) {
     );
 }
 
-/// What those have after a change whom it is about; `None` if there is nothing to change.
+/// The new rule lists of the subjects that `change` affects; `None` if there is nothing to change.
 fn lists_after(
     before: &DynamicAcl,
     change: RulesChange,
@@ -246,31 +246,31 @@ fn lists_after(
     Ok(match change {
         RulesChange::Clear => {
             let names = before.names();
-            let gone = names.map(|(scope, name)| (scope, name.into(), Vec::new()));
-            Some(gone.collect())
+            let emptied = names.map(|(scope, name)| (scope, name.into(), Vec::new()));
+            Some(emptied.collect())
         }
         RulesChange::Remove(scope, name) => {
-            let is_there = !before.rules(scope, &name).is_empty();
-            is_there.then(|| vec![(scope, name, Vec::new())])
+            let exists = !before.rules(scope, &name).is_empty();
+            exists.then(|| vec![(scope, name, Vec::new())])
         }
-        RulesChange::Set(lists, known) => Some(merged(before, lists, known)?),
+        RulesChange::Set(lists, on_existing) => Some(merged(before, lists, on_existing)?),
     })
 }
 
-/// What these have from now on. Who stands there twice has both.
+/// Combines `lists` with the existing rules. Several lists for one subject are concatenated.
 fn merged(
     before: &DynamicAcl,
     lists: Vec<RuleList>,
-    known: OnExisting,
+    on_existing: OnExisting,
 ) -> Result<Vec<RuleList>, RulesError> {
     let mut merged = BTreeMap::<(RuleScope, Box<str>), Vec<DynamicRule>>::new();
     for (scope, name, rules) in lists {
-        let had = before.rules(scope, &name);
-        if known == OnExisting::Refuse && !had.is_empty() {
-            return Err(RulesError::Known(name));
+        let existing = before.rules(scope, &name);
+        if on_existing == OnExisting::Refuse && !existing.is_empty() {
+            return Err(RulesError::Exists(name));
         }
-        let kept = if known == OnExisting::Extend {
-            had
+        let kept = if on_existing == OnExisting::Extend {
+            existing
         } else {
             &[]
         };
@@ -284,8 +284,8 @@ fn merged(
         .collect())
 }
 
-/// The same as keys and texts; no text: there are no rules.
-fn written(lists: &[RuleList]) -> io::Result<Vec<(Vec<u8>, String)>> {
+/// Encodes rule lists as storage keys and values. An empty value means no rules.
+fn encode(lists: &[RuleList]) -> io::Result<Vec<(Vec<u8>, String)>> {
     let entries = lists.iter().map(|(scope, name, rules)| {
         let lines = rules
             .iter()
@@ -293,10 +293,11 @@ fn written(lists: &[RuleList]) -> io::Result<Vec<(Vec<u8>, String)>> {
         (key(*scope, name), lines.collect::<String>())
     });
     let entries: Vec<_> = entries.collect();
-    // What could not be read again would keep the broker from its next start.
-    let is_lost =
-        |(key, text): &&(Vec<u8>, String)| !text.is_empty() && read(key, text.as_bytes()).is_none();
-    match entries.iter().find(is_lost) {
+    // A stored rule that does not parse would prevent the next start.
+    let is_unparsable = |(key, text): &&(Vec<u8>, String)| {
+        !text.is_empty() && decode(key, text.as_bytes()).is_none()
+    };
+    match entries.iter().find(is_unparsable) {
         None => Ok(entries),
         Some((key, _)) => {
             let problem = format!("a rule of `{}` can't be serialized", name_of(key));
@@ -305,28 +306,32 @@ fn written(lists: &[RuleList]) -> io::Result<Vec<(Vec<u8>, String)>> {
     }
 }
 
-/// In the order in which they are asked.
-const LETTERS: [(u8, RuleScope); 3] = [
+/// The key prefix of each scope, in evaluation order.
+const SCOPE_PREFIXES: [(u8, RuleScope); 3] = [
     (b'c', RuleScope::Client),
     (b'u', RuleScope::User),
     (b'x', RuleScope::All),
 ];
 
 fn key(scope: RuleScope, name: &str) -> Vec<u8> {
-    let letter = LETTERS.iter().find(|(_, known)| *known == scope);
-    let letter = letter.map(|(letter, _)| *letter);
-    letter.into_iter().chain(name.bytes()).collect()
+    let prefix = SCOPE_PREFIXES
+        .iter()
+        .find(|(_, candidate)| *candidate == scope);
+    let prefix = prefix.map(|(prefix, _)| *prefix);
+    prefix.into_iter().chain(name.bytes()).collect()
 }
 
-/// The name behind the letter, for people.
+/// The client ID or user name in a key, for messages.
 fn name_of(key: &[u8]) -> String {
     String::from_utf8_lossy(key.get(1..).unwrap_or_default()).into_owned()
 }
 
-/// Rules as they are written down.
-fn read(key: &[u8], text: &[u8]) -> Option<RuleList> {
-    let (letter, name) = key.split_first()?;
-    let (_, scope) = LETTERS.iter().find(|(known, _)| known == letter)?;
+/// Decodes a stored rule list.
+fn decode(key: &[u8], text: &[u8]) -> Option<RuleList> {
+    let (prefix, name) = key.split_first()?;
+    let (_, scope) = SCOPE_PREFIXES
+        .iter()
+        .find(|(candidate, _)| candidate == prefix)?;
     let lines = parse_rules(core::str::from_utf8(text).ok()?).ok()?;
     let rules = lines.iter().map(|line| {
         let (_, _, mut rules) = DynamicRule::of(line).ok()?.pop()?;
@@ -337,8 +342,8 @@ fn read(key: &[u8], text: &[u8]) -> Option<RuleList> {
     Some((*scope, name.into(), rules))
 }
 
-/// What stands beside them, however many there are.
-fn head(_more: isize) -> Vec<u8> {
+/// The map's header, which holds only the format version.
+fn header(_delta: isize) -> Vec<u8> {
     FORMAT.to_vec()
 }
 

@@ -1,7 +1,7 @@
-//! Users who come and go: a map on the disk in which each is found by his name, however many there are.
+//! The built-in users, looked up by name on disk so that memory does not limit their number.
 //!
-//! What stands under a name is a colon and the user as he stands in a file of users: `:hash`, or `:hash:superuser`. Under the name
-//! that nobody has, the empty one, stand the format and how many there are.
+//! A value is the line of a user file without the name: `:hash` or `:hash:superuser`. The empty key holds the format version
+//! and the number of users.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,35 +16,37 @@ use tracing::warn;
 use super::lww_map::{LwwMap, RemoteChanges};
 use crate::sync::locked;
 
-/// Bytes of users, indexes and filters that are kept in memory.
+/// Size of the table's cache for users, indexes and filters.
 const CACHE_BYTES: usize = 16 << 20;
 
-/// How users are written down.
+/// The version of the storage format.
 const FORMAT: &str = "2";
 
-/// The same, before other nodes were told of them.
-const FORMER_FORMAT: &str = "1";
+/// The version without replication metadata, which can also be read.
+const LEGACY_FORMAT: &str = "1";
 
-/// What becomes of a name.
+/// A change to one user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UserChange {
-    /// There is no such user from now on.
+    /// Remove the user.
     Remove(Box<str>),
-    /// The user is like this from now on.
+    /// Create or replace the user.
     Set(Box<str>, User),
 }
 
-/// Users who come and go. What has changed is on the disk before anybody is told, and holds from then on. All of it may wait for
-/// the disk. By default there are none, and can be none.
+/// The users that operators manage at run time.
+///
+/// A change is durable and in effect when its call returns. Every method may block on disk I/O. The default is empty and
+/// refuses changes.
 #[derive(Debug, Default)]
 pub struct UserStore {
     map: Option<LwwMap>,
-    /// How many there are. Held while that, or anything else, changes.
+    /// The number of users. The lock also serializes changes.
     count: Mutex<usize>,
 }
 
 impl UserChange {
-    /// The name, and what stands under it from now on.
+    /// The storage key and the new value.
     fn entry(&self) -> (&str, Option<String>) {
         match self {
             Self::Remove(name) => (name, None),
@@ -54,30 +56,30 @@ impl UserChange {
 }
 
 impl UserStore {
-    /// Opens the map in a folder; there may be none.
+    /// Opens the store in `folder`, creating it if necessary.
     pub(super) fn open(folder: &Path) -> io::Result<Self> {
         let map = LwwMap::open(folder, CACHE_BYTES)?;
-        let head = map.find(b"")?;
-        let mut count = match &head {
+        let header = map.find(b"")?;
+        let mut count = match &header {
             None => 0,
-            Some(head) => {
-                let text = core::str::from_utf8(head).ok();
+            Some(header) => {
+                let text = core::str::from_utf8(header).ok();
                 let numbers = text.and_then(|text| text.split_once(' '));
                 let count = numbers.and_then(|(format, count)| {
                     let count = count.parse().ok();
-                    count.filter(|_| [FORMAT, FORMER_FORMAT].contains(&format))
+                    count.filter(|_| [FORMAT, LEGACY_FORMAT].contains(&format))
                 });
-                let wrong = || format!("{} has an unsupported format version", folder.display());
-                count.ok_or_else(|| io::Error::other(wrong()))?
+                let invalid = || format!("{} has an unsupported format version", folder.display());
+                count.ok_or_else(|| io::Error::other(invalid()))?
             }
         };
-        if head.is_some() && map.is_restored() {
+        if header.is_some() && map.is_restored() {
             count = 0;
             map.walk(b"", &mut |_, _| {
                 count += 1;
                 ControlFlow::Continue(())
             })?;
-            map.change([], &mut |_| self::head(count, 0, &mut 0))?;
+            map.change([], &mut |_| self::header(count, 0, &mut 0))?;
         }
         Ok(Self {
             map: Some(map),
@@ -85,32 +87,32 @@ impl UserStore {
         })
     }
 
-    /// The user of that name.
+    /// Looks up a user by name.
     ///
     /// # Errors
     ///
-    /// If the disk can't be read.
+    /// Fails if the stored user is unreadable.
     pub fn find(&self, name: &str) -> io::Result<Option<User>> {
         let Some(map) = self.map.as_ref().filter(|_| !name.is_empty()) else {
             return Ok(None);
         };
         let text = map.find(name.as_bytes())?;
-        text.map(|text| read(name.as_bytes(), &text).map(|(_, user)| user))
+        text.map(|text| decode(name.as_bytes(), &text).map(|(_, user)| user))
             .transpose()
     }
 
-    /// Users by name, those behind `after`, `limit` at the most.
+    /// Lists up to `limit` users, in name order after `after`.
     ///
     /// # Errors
     ///
-    /// If the disk can't be read.
+    /// Fails if a stored user is unreadable.
     pub fn list(&self, after: Option<&str>, limit: usize) -> io::Result<Vec<(Box<str>, User)>> {
         let Some(map) = self.map.as_ref().filter(|_| limit > 0) else {
             return Ok(Vec::new());
         };
         let mut users = Vec::new();
         let mut visit = |name: &[u8], text: &[u8]| {
-            users.push(read(name, text));
+            users.push(decode(name, text));
             if users.len() == limit {
                 ControlFlow::Break(())
             } else {
@@ -121,106 +123,106 @@ impl UserStore {
         users.into_iter().collect()
     }
 
-    /// How many there are.
+    /// The number of users.
     #[must_use]
     pub fn len(&self) -> usize {
         *locked(&self.count)
     }
 
-    /// Whether there is none.
+    /// Whether there are no users.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Has all of these changes hold, or none.
+    /// Applies `changes` atomically.
     ///
     /// # Errors
     ///
-    /// If they can't be kept.
+    /// Fails if they can't be stored.
     pub fn change(&self, changes: &[UserChange]) -> io::Result<()> {
-        self.keep(&mut locked(&self.count), changes)
+        self.write(&mut locked(&self.count), changes)
     }
 
-    /// Has what `change` makes of a user hold, and nobody changes him in the meantime. `None` leaves him as he is: then
-    /// it is false.
+    /// Reads and modifies a user atomically. If `change` returns `None`, writes nothing and returns false.
     ///
     /// # Errors
     ///
-    /// If it can't be kept.
-    pub fn revise(
+    /// Fails if the user can't be read or stored.
+    pub fn update(
         &self,
         name: &str,
         change: impl FnOnce(Option<User>) -> Option<UserChange>,
     ) -> io::Result<bool> {
         let mut count = locked(&self.count);
         match change(self.find(name)?) {
-            Some(change) => self.keep(&mut count, &[change]).map(|()| true),
+            Some(change) => self.write(&mut count, &[change]).map(|()| true),
             None => Ok(false),
         }
     }
 
-    /// Whether nobody has changed anything here, ever.
+    /// Whether the store has never been written to.
     ///
     /// # Errors
     ///
-    /// If the disk can't be read.
-    pub fn are_new(&self) -> io::Result<bool> {
+    /// Fails if the store is unreadable.
+    pub fn is_uninitialized(&self) -> io::Result<bool> {
         Ok(self.map()?.find(b"")?.is_none())
     }
 
-    /// Has these users be there from the beginning, all or none, and says how many they are; `None`: it has begun. Whatever operators
-    /// say of them, on any node and at any time, counts for more.
+    /// Adds the initial users atomically and returns their number; `None` if the store is already initialized.
+    ///
+    /// An operator's change to such a user always wins, on whichever node and at whatever time it is made.
     ///
     /// # Errors
     ///
-    /// If they can't be kept.
-    pub fn begin_with(&self, users: &[UserChange]) -> io::Result<Option<usize>> {
+    /// Fails if they can't be stored.
+    pub fn bootstrap(&self, users: &[UserChange]) -> io::Result<Option<usize>> {
         let mut count = locked(&self.count);
-        if !self.are_new()? {
+        if !self.is_uninitialized()? {
             return Ok(None);
         }
         let (changes, mut after) = (last_changes(users), 0);
-        let head = &mut |more| head(0, more, &mut after);
-        self.map()?.begin_with(entries(&changes), head)?;
+        let header = &mut |delta| header(0, delta, &mut after);
+        self.map()?.bootstrap(entries(&changes), header)?;
         *count = after;
         Ok(Some(after))
     }
 
-    fn keep(&self, count: &mut usize, changes: &[UserChange]) -> io::Result<()> {
+    fn write(&self, count: &mut usize, changes: &[UserChange]) -> io::Result<()> {
         let (changes, mut after) = (last_changes(changes), *count);
-        let head = &mut |more| head(*count, more, &mut after);
-        self.map()?.change(entries(&changes), head)?;
+        let header = &mut |delta| header(*count, delta, &mut after);
+        self.map()?.change(entries(&changes), header)?;
         *count = after;
         Ok(())
     }
 
-    /// Takes over what another node has told. It holds from then on.
+    /// Merges another node's changes, which take effect immediately.
     pub(super) fn merge(&self, mut remote: RemoteChanges) -> io::Result<()> {
         let map = self.map()?;
         let mut count = locked(&self.count);
         remote.changes = map.newer(remote.changes)?;
         remote.changes.retain(|change| {
             let text = change.text.as_deref();
-            let read = text.map_or(Ok(()), |text| read(&change.key, text).map(drop));
-            read.inspect_err(|error| {
+            let decoded = text.map_or(Ok(()), |text| decode(&change.key, text).map(drop));
+            decoded.inspect_err(|error| {
                 warn!(code = "user_not_taken", %error, "Skipped a user from another node that this version does not understand");
             }).is_ok()
         });
         let mut after = *count;
-        map.merge(&remote, &mut |more| head(*count, more, &mut after))?;
+        map.merge(&remote, &mut |delta| header(*count, delta, &mut after))?;
         *count = after;
         Ok(())
     }
 
-    /// What other nodes read.
+    /// The replicated map.
     pub(super) fn map(&self) -> io::Result<&LwwMap> {
         let map = self.map.as_ref();
         map.ok_or_else(|| io::Error::other("there is no directory for users"))
     }
 }
 
-/// The last change of each name, which counts.
+/// Keeps the last change for each name.
 fn last_changes(changes: &[UserChange]) -> BTreeMap<&str, Option<String>> {
     changes.iter().map(UserChange::entry).collect()
 }
@@ -230,14 +232,14 @@ fn entries<'a>(changes: &'a BTreeMap<&str, Option<String>>) -> impl Iterator<Ite
     entries.map(|(name, text)| (name.as_bytes(), text.as_deref().map(str::as_bytes)))
 }
 
-/// What stands under the empty name when there are so many more than `before`; `after` is how many there are then.
-fn head(before: usize, more: isize, after: &mut usize) -> Vec<u8> {
-    *after = before.saturating_add_signed(more);
+/// Encodes the header for `before + delta` users, and stores that number in `after`.
+fn header(before: usize, delta: isize, after: &mut usize) -> Vec<u8> {
+    *after = before.saturating_add_signed(delta);
     format!("{FORMAT} {after}").into_bytes()
 }
 
-/// A user as he is written down.
-fn read(name: &[u8], text: &[u8]) -> io::Result<(Box<str>, User)> {
+/// Decodes a stored user.
+fn decode(name: &[u8], text: &[u8]) -> io::Result<(Box<str>, User)> {
     let user = || {
         let text = core::str::from_utf8(text).ok()?.strip_prefix(':')?;
         let name = core::str::from_utf8(name).ok()?;

@@ -1,33 +1,33 @@
-//! How often something happens: now, lately, and at the most.
+//! A meter for the current, average and peak rate of events.
 
-/// Seconds that are remembered.
+/// The length of the sliding window.
 const SECONDS: u64 = 300;
-const PLACES: usize = 300;
+const SLOTS: usize = 300;
 
-/// How often something has happened in each of the last seconds.
+/// A ring buffer of event counts, one per second.
 #[derive(Debug)]
 pub(super) struct RateMeter {
-    counts: [u32; PLACES],
-    /// The second that is under way.
+    counts: [u32; SLOTS],
+    /// The current second.
     now: u64,
     highest: u32,
 }
 
-/// How often something happens in a second.
+/// Rates in events per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Rates {
-    /// In the last one.
+    /// The rate in the last complete second.
     pub last: u32,
-    /// On average over five minutes.
+    /// The average over five minutes.
     pub last_five_minutes: f64,
-    /// In the one with the most.
+    /// The peak rate.
     pub highest: u32,
 }
 
 impl Default for RateMeter {
     fn default() -> Self {
         Self {
-            counts: [0; PLACES],
+            counts: [0; SLOTS],
             now: 0,
             highest: 0,
         }
@@ -35,18 +35,18 @@ impl Default for RateMeter {
 }
 
 impl RateMeter {
-    /// Counts once more. Seconds never go back; one that does counts for the last.
-    pub(super) fn note(&mut self, second: u64) {
-        self.go_on(second);
+    /// Counts one event. A `second` in the past is treated as the current one.
+    pub(super) fn record(&mut self, second: u64) {
+        self.advance(second);
         let count = self.count(self.now);
         *count = count.saturating_add(1);
         self.highest = self.highest.max(*self.count(self.now));
     }
 
     pub(super) fn rates(&mut self, second: u64) -> Rates {
-        self.go_on(second);
+        self.advance(second);
         let sum: u64 = self.counts.iter().copied().map(u64::from).sum();
-        #[expect(clippy::cast_precision_loss, reason = "five minutes are no 2^52")]
+        #[expect(clippy::cast_precision_loss, reason = "the sum stays below 2^52")]
         let last_five_minutes = sum as f64 / SECONDS as f64;
         Rates {
             last: *self.count(self.now % SECONDS + SECONDS - 1),
@@ -56,12 +56,12 @@ impl RateMeter {
     }
 
     fn count(&mut self, second: u64) -> &mut u32 {
-        let place = usize::try_from(second % SECONDS).unwrap_or_default();
-        &mut self.counts[place]
+        let index = usize::try_from(second % SECONDS).unwrap_or_default();
+        &mut self.counts[index]
     }
 
-    fn go_on(&mut self, second: u64) {
-        // Whatever lies further back is forgotten by then.
+    fn advance(&mut self, second: u64) {
+        // After a long gap, clearing one full window is enough.
         self.now = self.now.max(second.saturating_sub(SECONDS));
         while self.now < second {
             self.now += 1;
@@ -75,10 +75,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_those_of_the_last_second_of_five_minutes_and_of_the_best() {
+    fn the_meter_reports_current_average_and_peak_rates() {
         let mut meter = RateMeter::default();
         for (second, times) in [(0, 1), (10, 6), (11, 2)] {
-            (0..times).for_each(|_| meter.note(second));
+            (0..times).for_each(|_| meter.record(second));
         }
         for (second, last, sum) in [
             (11, 6, 9.0),
@@ -95,7 +95,7 @@ mod tests {
             };
             assert_eq!(meter.rates(second), expected, "{second}");
         }
-        meter.note(7);
+        meter.record(7);
         assert_eq!(meter.rates(0).highest, 6, "time does not go back");
     }
 }

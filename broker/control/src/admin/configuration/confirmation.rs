@@ -1,4 +1,4 @@
-//! Finding out whether a change is in force on every node.
+//! Confirming that every node has applied a change.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use crate::admin::state::Shared;
 use crate::cluster::{APPLIED, Cluster, MemberState, MemberView};
 
 /// How long a node may take to apply a version.
-const APPLY_TIME: Duration = Duration::from_secs(5);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Deserialize, Serialize)]
-struct Question {
+struct ConfirmRequest {
     lineage: u64,
     version: u64,
     /// The keys that were given values.
@@ -29,7 +29,7 @@ struct Question {
 }
 
 /// The nodes on which `applied` is not in force, or which override a value of `change`.
-pub(super) async fn gather(
+pub(super) async fn failed_nodes(
     shared: &Shared,
     cluster: &Cluster,
     applied: &Applied,
@@ -37,7 +37,7 @@ pub(super) async fn gather(
 ) -> Vec<NodeFailure> {
     let keys = change.values.iter().filter(|(_, value)| value.is_some());
     let keys = keys.filter_map(|(key, _)| Changes::key(key));
-    let question = Question {
+    let request = ConfirmRequest {
         lineage: applied.lineage,
         version: applied.state.version,
         keys: keys
@@ -46,15 +46,15 @@ pub(super) async fn gather(
     };
     let (view, text) = (
         cluster.view(),
-        serde_json::to_vec(&question).unwrap_or_default(),
+        serde_json::to_vec(&request).unwrap_or_default(),
     );
     let ask = async |member: &MemberView| {
         if member.state == MemberState::Down {
             return Err("it is down, and will catch up when it returns".to_owned());
         }
         let answer = timeout(
-            APPLY_TIME * 6 / 5,
-            cluster.ask_applied(member.id, text.clone()),
+            APPLY_TIMEOUT * 6 / 5,
+            cluster.confirm_applied(member.id, text.clone()),
         )
         .await;
         let answer = answer.map_err(|_| "it did not answer in time".to_owned())?;
@@ -66,14 +66,14 @@ pub(super) async fn gather(
         .iter()
         .filter(|member| member.is_expected())
         .collect();
-    let mut asked = Vec::new();
+    let mut pending = Vec::new();
     for member in &members {
-        asked.push(ask(member));
+        pending.push(ask(member));
     }
-    let answers: Vec<Result<(), String>> = join_all(asked).await;
+    let answers: Vec<Result<(), String>> = join_all(pending).await;
     let own = (
         &view.name,
-        check_overrides(shared, &question.keys, true).await,
+        check_overrides(shared, &request.keys, true).await,
     );
     let answers = [own]
         .into_iter()
@@ -86,20 +86,20 @@ pub(super) async fn gather(
         .collect()
 }
 
-/// The route of [`confirm`], and the API behind it.
+/// The route of [`confirm`], with the API as fallback.
 pub(crate) fn routes(shared: Arc<Shared>, api: Router) -> Router {
     let confirm = post(move |body: Bytes| async move { confirm(&shared, &body).await });
     Router::new().route(APPLIED, confirm).fallback_service(api)
 }
 
-/// Answers another node's [`Question`].
-async fn confirm(shared: &Shared, question: &[u8]) -> Vec<u8> {
+/// Answers another node's [`ConfirmRequest`].
+async fn confirm(shared: &Shared, request: &[u8]) -> Vec<u8> {
     let answer = async {
-        let Question {
+        let ConfirmRequest {
             lineage,
             version,
             keys,
-        } = serde_json::from_slice(question).map_err(|error| error.to_string())?;
+        } = serde_json::from_slice(request).map_err(|error| error.to_string())?;
         let is_reached = |attempt: &Option<Attempt>| {
             attempt.as_ref().is_some_and(|it| {
                 it.applied.lineage == lineage && it.applied.state.version >= version
@@ -107,7 +107,7 @@ async fn confirm(shared: &Shared, question: &[u8]) -> Vec<u8> {
         };
         let mut attempts = shared.configuration.attempt.subscribe();
         let reached = async { attempts.wait_for(is_reached).await.ok()?.clone() };
-        let attempt = timeout(APPLY_TIME, reached).await.ok().flatten();
+        let attempt = timeout(APPLY_TIMEOUT, reached).await.ok().flatten();
         match attempt.ok_or("it has not received the change yet")?.error {
             Some(error) => Err(error),
             None => check_overrides(shared, &keys, false).await,
@@ -116,8 +116,8 @@ async fn confirm(shared: &Shared, question: &[u8]) -> Vec<u8> {
     serde_json::to_vec(&answer.await).unwrap_or_default()
 }
 
-/// Fails if this node has a value of its own for one of `keys`. On the node that was asked, only those set by `node=` remain.
-async fn check_overrides(shared: &Shared, keys: &[String], was_asked: bool) -> Result<(), String> {
+/// Fails if this node overrides one of `keys`. On the node that received the change, only overrides set by `node=` remain.
+async fn check_overrides(shared: &Shared, keys: &[String], is_origin: bool) -> Result<(), String> {
     let config = shared.config();
     for value in config
         .iter()
@@ -133,7 +133,7 @@ async fn check_overrides(shared: &Shared, keys: &[String], was_asked: bool) -> R
     let changes = history::read_changes(shared.configuration.data_dir.clone()).await;
     let mut own = changes.0.iter().filter(|(_, change)| match change.scope {
         Scope::Cluster(_) => false,
-        Scope::Inherited => !was_asked,
+        Scope::Inherited => !is_origin,
         Scope::Node => true,
     });
     let overlap = own.find(|(own, _)| {

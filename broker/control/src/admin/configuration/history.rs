@@ -1,4 +1,4 @@
-//! The history of the changes that concern one node, which for a single broker are all.
+//! The history of a node's own configuration changes. On a standalone broker, that is every change.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -19,7 +19,7 @@ pub struct NodeHistory {
 }
 
 impl NodeHistory {
-    /// Reads it; a missing or damaged file is an empty history. `current` are the node's own values.
+    /// Reads the history, which is empty if the file is missing or damaged. `current` holds the node's own values.
     #[must_use]
     pub fn read(data_dir: &Path, current: &Changes) -> Self {
         let file = data_dir.join(HISTORY_FILE);

@@ -17,10 +17,10 @@ use super::{Attempt, Configuration};
 use crate::admin::state::Shared;
 
 /// The pause between two checks whether the node has joined.
-const PAUSE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The state with which a node without a configuration log founds a group: that of a restored backup, or the values that it had
-/// while it was alone.
+/// The state with which a node without a configuration log founds a group: that of a restored backup, or its values from
+/// standalone operation.
 pub(crate) async fn initial_state(data_dir: Option<PathBuf>) -> State {
     if let Some(path) = data_dir.as_ref().map(|it| it.join(CLUSTER_STATE)) {
         let read = spawn_blocking(move || read_backup(&path)).await;
@@ -73,7 +73,7 @@ pub(crate) async fn until_joined(shared: &Shared, wait: Duration) {
             if !sources.is_empty() && cluster.consensus.has_joined(&sources).await {
                 return;
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     if timeout(wait, joined).await.is_err() {

@@ -7,10 +7,10 @@ use super::BrokerHandle;
 use crate::access::{BanError, deciding_rule, is_unmatched};
 
 impl BrokerHandle {
-    /// What the ACL says about a client's request, and which rule decides.
+    /// Evaluates the ACL for a client's request, and names the deciding rule.
     ///
-    /// The result is [`Permission::Undecided`] if an external source would be asked. The user name
-    /// counts as proved whenever an authenticator is enabled.
+    /// The result is [`Permission::Undecided`] if an external source would be queried. The user name counts as authenticated
+    /// whenever an authenticator is enabled.
     pub async fn test_access(
         &self,
         mut client: OwnedPrincipal,

@@ -1,4 +1,4 @@
-//! Archives of what is stored.
+//! Creating, reading and restoring archives.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use super::BrokerHandle;
 use crate::admin::state::Shared;
 use crate::backup::{Archive, ArchiveError};
 
-/// Each of these reads or writes the disk, and goes on to its end if whoever wants it goes away.
+/// These methods do disk I/O, which runs to completion even if the caller is cancelled.
 impl BrokerHandle {
     async fn with_disk<T: Send + 'static>(
         &self,
@@ -17,17 +17,17 @@ impl BrokerHandle {
         done.map_err(|error| ArchiveError::Failed(error.to_string()))?
     }
 
-    /// Writes all that is stored by now into one file of this name.
+    /// Writes all stored data to the archive `name`.
     ///
     /// # Errors
     ///
-    /// [`ArchiveError`]. The same for the others.
-    pub async fn make_archive(&self, name: String) -> Result<Archive, ArchiveError> {
-        self.with_disk(move |shared| shared.make_archive(&name))
+    /// [`ArchiveError`].
+    pub async fn create_archive(&self, name: String) -> Result<Archive, ArchiveError> {
+        self.with_disk(move |shared| shared.create_archive(&name))
             .await
     }
 
-    /// All such files, the newest first.
+    /// Lists the archives, newest first.
     ///
     /// # Errors
     ///
@@ -36,7 +36,7 @@ impl BrokerHandle {
         self.with_disk(|shared| shared.archives.list()).await
     }
 
-    /// Bytes of one of them from `position` on, `bytes` at the most; none at its end.
+    /// Reads up to `bytes` bytes of an archive from `position`. The result is empty at the end of the file.
     ///
     /// # Errors
     ///
@@ -51,7 +51,7 @@ impl BrokerHandle {
             .await
     }
 
-    /// Deletes one of them.
+    /// Deletes an archive.
     ///
     /// # Errors
     ///
@@ -61,24 +61,24 @@ impl BrokerHandle {
             .await
     }
 
-    /// Has the next start read one of them in, which is checked now. `replace`: its run-time settings replace the present ones
-    /// instead of being merged with them.
+    /// Verifies an archive and schedules its restore for the next start. With `replace`, its run-time settings replace the
+    /// current ones instead of being merged with them.
     ///
     /// # Errors
     ///
     /// [`ArchiveError`].
-    pub async fn choose_archive(&self, name: String, replace: bool) -> Result<(), ArchiveError> {
-        self.with_disk(move |shared| shared.archives.choose(&name, replace))
+    pub async fn schedule_restore(&self, name: String, replace: bool) -> Result<(), ArchiveError> {
+        self.with_disk(move |shared| shared.archives.schedule_restore(&name, replace))
             .await
     }
 
-    /// Has the next start read nothing in; false if it would not have.
+    /// Cancels the scheduled restore, and returns whether there was one.
     ///
     /// # Errors
     ///
     /// [`ArchiveError`].
-    pub async fn forget_chosen_archive(&self) -> Result<bool, ArchiveError> {
-        self.with_disk(|shared| shared.archives.forget_choice())
+    pub async fn cancel_restore(&self) -> Result<bool, ArchiveError> {
+        self.with_disk(|shared| shared.archives.cancel_restore())
             .await
     }
 }

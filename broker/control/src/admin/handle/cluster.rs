@@ -13,12 +13,12 @@ use super::BrokerHandle;
 use crate::admin::configuration::NodeHistory;
 
 impl BrokerHandle {
-    /// Sends a request to the API of another node, which finds [`crate::FromNode`] in it.
+    /// Sends a request to another node's API, where it is marked with [`crate::FromNode`].
     ///
     /// # Errors
     ///
     /// If the node can't be reached.
-    pub async fn ask_node(
+    pub async fn send_to_node(
         &self,
         node: NodeId,
         request: Request<Body>,
@@ -27,7 +27,7 @@ impl BrokerHandle {
         cluster.send(node, request).await
     }
 
-    /// The history of the cluster's configuration; that of this node's own values if `is_node_only`, or if it is alone.
+    /// The history of the cluster's configuration, or of this node's own values if it is standalone or `is_node_only` is set.
     pub async fn config_history(&self, is_node_only: bool) -> Arc<State> {
         if let Some(cluster) = self
             .0
@@ -48,11 +48,11 @@ impl BrokerHandle {
         Arc::new(state.ok().flatten().unwrap_or_default())
     }
 
-    /// Restores a majority for the configuration, and returns the version from which it goes on.
+    /// Restores a quorum for the configuration, and returns the version from which it continues.
     ///
     /// # Errors
     ///
-    /// In one sentence why not.
+    /// The reason why recovery failed.
     pub async fn recover_config(&self) -> Result<u64, String> {
         let cluster = self.0.cluster.get().filter(|cluster| !cluster.has_left());
         cluster

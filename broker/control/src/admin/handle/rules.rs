@@ -14,22 +14,22 @@ use crate::monitoring::Alarm;
 use crate::sync::locked;
 
 impl BrokerHandle {
-    /// Has the shards run these rules. When this returns they do, unless one was silent for a second.
+    /// Installs these rules on the shards, and waits until each has them or has timed out.
     pub async fn set_rules(&self, set: Arc<RuleSet>) {
         self.0.dispatcher.set_rules(set).await;
     }
 
-    /// Has a shard apply `effects`, and waits until they are durable; false if the broker is stopping.
+    /// Applies `effects` on a shard, and waits until they are durable; false if the broker is stopping.
     pub async fn apply_effects(&self, shard: ShardId, effects: RuleEffects) -> bool {
         self.0.dispatcher.apply_effects(shard, effects).await
     }
 
-    /// Has the store remove entries from an action's buffer.
+    /// Removes entries from an action's buffer in the store.
     pub async fn release_entries(&self, release: Release) {
         self.0.dispatcher.release(release).await;
     }
 
-    /// All that shards have reported about rules since the start. Only the first caller gets it.
+    /// The receiver of all rule reports since startup. Only the first caller gets it.
     #[must_use]
     pub fn take_rule_reports(&self) -> Option<mpsc::UnboundedReceiver<RuleReport>> {
         self.0.dispatcher.take_rule_reports()
@@ -41,18 +41,18 @@ impl BrokerHandle {
         self.0.store.clone()
     }
 
-    /// Reports a problem of a component, or that it is over. The alarm follows at the next check.
+    /// Reports a component's problem, or clears it with `None`. The alarm follows at the next check.
     pub fn set_alarm(&self, name: &str, message: Option<String>) {
         self.0.alarms.set_external(name, message);
     }
 
-    /// The alarms that begin or end from now on.
+    /// Subscribes to alarms being activated and cleared.
     #[must_use]
     pub fn alarm_changes(&self) -> broadcast::Receiver<Alarm> {
         self.0.alarms.changes.subscribe()
     }
 
-    /// Adds metrics to those that monitoring systems get.
+    /// Registers a further source of exported metrics.
     pub fn add_metrics(&self, source: MetricsSource) {
         locked(&self.0.metrics_sources).push(source);
     }

@@ -1,4 +1,4 @@
-//! Orders and what follows from them, without shards.
+//! Tests of the phases of an evacuation, without shards.
 
 use cluster_link::Peer;
 use cluster_link::membership::Member;
@@ -16,7 +16,7 @@ struct Node {
 }
 
 fn node() -> Node {
-    let (commands, said) = mpsc::channel(16);
+    let (commands, command_receiver) = mpsc::channel(16);
     let (nodes, ordered) = nodes();
     let reference = Some("configured:1883".into());
     Node {
@@ -28,7 +28,7 @@ fn node() -> Node {
         )),
         nodes,
         orders: ordered,
-        commands: said,
+        commands: command_receiver,
     }
 }
 
@@ -42,17 +42,17 @@ fn order() -> EvacuationOrder {
         rate: 10,
         wait: Duration::from_mins(1),
         server_reference: None,
-        is_for_good: false,
+        is_permanent: false,
     }
 }
 
 impl Node {
-    /// What shards were told about clients, and the gossip about this node's weight, since the last call.
-    fn told(&mut self) -> (Vec<Option<Arc<Evacuation>>>, Vec<u16>) {
+    /// The evacuation orders sent to shards and the weights sent to gossip since the last call.
+    fn sent(&mut self) -> (Vec<Option<Arc<Evacuation>>>, Vec<u16>) {
         let (mut orders, mut weights) = (Vec::new(), Vec::new());
         while let Ok((_, order)) = self.orders.try_recv() {
-            if let ClusterOrder::Evacuate(terms) = order {
-                orders.push(Some(terms));
+            if let ClusterOrder::Evacuate(evacuation) = order {
+                orders.push(Some(evacuation));
             } else if matches!(order, ClusterOrder::Stay) {
                 orders.push(None);
             }
@@ -67,34 +67,34 @@ impl Node {
 }
 
 #[tokio::test(start_paused = true)]
-async fn clients_are_told_after_the_time_for_load_balancers() {
+async fn clients_are_redirected_after_the_load_balancer_delay() {
     let mut node = node();
     node.nodes.up(&other(100));
     assert_eq!(node.evacuations.begin(order(), None), Ok(()));
     assert_eq!(
         node.evacuations.begin(order(), None),
-        Err(EvacuationError::UnderWay)
+        Err(EvacuationError::InProgress)
     );
     tokio::time::sleep(Duration::from_secs(59)).await;
     let state = |node: &Node| node.evacuations.view().map(|view| view.state);
     assert_eq!(state(&node), Some(EvacuationState::Waiting));
-    assert_eq!(node.told(), (vec![], vec![]));
+    assert_eq!(node.sent(), (vec![], vec![]));
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(state(&node), Some(EvacuationState::Leaving));
-    let terms = Some(Arc::new(Evacuation {
+    let evacuation = Some(Arc::new(Evacuation {
         rate: 10,
         reason: ReasonCode::UseAnotherServer,
         server_reference: Some("configured:1883".into()),
         is_whole: true,
     }));
-    assert_eq!(node.told(), (vec![terms; SHARDS], vec![0]));
+    assert_eq!(node.sent(), (vec![evacuation; SHARDS], vec![0]));
     assert!(node.evacuations.end() && !node.evacuations.end());
-    assert_eq!(node.told(), (vec![None; SHARDS], vec![100]));
+    assert_eq!(node.sent(), (vec![None; SHARDS], vec![100]));
     assert_eq!(state(&node), None);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_order_that_was_taken_back_in_time_sends_nobody_away() {
+async fn an_evacuation_stopped_during_the_delay_moves_no_client() {
     let mut node = node();
     node.nodes.up(&other(100));
     assert_eq!(node.evacuations.begin(order(), None), Ok(()));
@@ -105,44 +105,40 @@ async fn an_order_that_was_taken_back_in_time_sends_nobody_away() {
         ..order()
     };
     assert_eq!(node.evacuations.begin(rebalance, None), Ok(()));
-    node.told();
+    node.sent();
     tokio::time::sleep(Duration::from_secs(90)).await;
-    assert_eq!(node.told(), (vec![], vec![]));
+    assert_eq!(node.sent(), (vec![], vec![]));
     tokio::time::sleep(Duration::from_secs(20)).await;
-    assert_eq!(
-        node.told().1,
-        [0_u16; 0],
-        "a node that rebalances stays what it is"
-    );
+    assert_eq!(node.sent().1, [0_u16; 0], "a rebalance keeps the weight");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_weight_holds_as_soon_as_the_node_takes_clients() {
+async fn a_weight_change_waits_until_the_evacuation_stops() {
     let mut node = node();
     node.evacuations.set_weight(100);
-    assert_eq!(node.told().1, [0_u16; 0], "it has that");
+    assert_eq!(node.sent().1, [0_u16; 0], "the weight is unchanged");
     node.evacuations.set_weight(300);
-    assert_eq!(node.told().1, [300]);
+    assert_eq!(node.sent().1, [300]);
     node.nodes.up(&other(100));
     assert_eq!(node.evacuations.begin(order(), None), Ok(()));
     tokio::time::sleep(Duration::from_secs(61)).await;
     node.evacuations.set_weight(200);
-    assert_eq!(node.told().1, [0]);
+    assert_eq!(node.sent().1, [0]);
     assert!(node.evacuations.end());
-    assert_eq!(node.told().1, [200]);
+    assert_eq!(node.sent().1, [200]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_goes_without_a_place_to_go_to() {
+async fn an_evacuation_needs_a_target_and_a_valid_reference() {
     let node = node();
     assert_eq!(
         node.evacuations.begin(order(), None),
-        Err(EvacuationError::NoTaker)
+        Err(EvacuationError::NoTarget)
     );
     node.nodes.up(&other(0));
     assert_eq!(
         node.evacuations.begin(order(), None),
-        Err(EvacuationError::NoTaker)
+        Err(EvacuationError::NoTarget)
     );
     node.nodes.up(&other(100));
     let reference = EvacuationOrder {
@@ -155,6 +151,6 @@ async fn nobody_goes_without_a_place_to_go_to() {
     );
     assert_eq!(node.evacuations.view(), None);
     assert_eq!(node.nodes.departing(), None);
-    let known = node.nodes.view().members;
-    assert!(known.len() == 1 && known[usize::from(Peer(0).0)].takes_clients);
+    let members = node.nodes.view().members;
+    assert!(members.len() == 1 && members[usize::from(Peer(0).0)].takes_clients);
 }

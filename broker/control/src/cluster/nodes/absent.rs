@@ -1,5 +1,6 @@
-//! Nodes that are away: they are forgotten after a while, or at once if operators say that they won't come back. Those tell one
-//! node, and it tells all others.
+//! Forgetting nodes that are down: after a timeout, or immediately when an operator removes them.
+//!
+//! A removal is requested on one node and replicated to the others.
 
 use std::time::{Duration, Instant};
 
@@ -12,28 +13,28 @@ use tracing::{info, warn};
 
 use super::{MemberState, Node, Nodes};
 
-/// How long a node may be away before it is forgotten: then its interest, and what is kept for it, are given up.
+/// How long a node may be down before its interest and its spooled messages are dropped.
 const ABSENCE_MAX: Duration = Duration::from_mins(10);
 
-/// Removed nodes that are remembered. Full: whoever has not heard of the first one yet forgets it after [`ABSENCE_MAX`].
+/// Maximum number of remembered removals. Full: the oldest is dropped, and nodes that missed it wait for [`ABSENCE_MAX`].
 const REMOVALS_MAX: usize = 128;
 
-/// Why a node stays in the cluster, or out of it.
+/// Why leaving the cluster or removing a node failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DepartureError {
-    /// This broker is no node.
+    /// The broker is standalone.
     #[error("this broker is not in a cluster: `cluster.key_file` is not set")]
-    Alone,
-    /// This node is none any more.
+    Standalone,
+    /// This node has already left the cluster.
     #[error("this node has left the cluster; it rejoins when it is restarted")]
     Left,
-    /// A node can't be gone that answers.
+    /// The name is this node's own.
     #[error("a node can't remove itself; use `skein cluster leave`")]
     Own,
-    /// This node has not heard of it, or it is removed already.
+    /// The node is unknown or already removed.
     #[error("no cluster member has that name or ID")]
     Unknown,
-    /// It would be back at once.
+    /// The node is up, and would rejoin immediately.
     #[error("the node is up; stop it first")]
     Up,
 }
@@ -42,12 +43,12 @@ pub enum DepartureError {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::cluster) struct Removal {
     removed: Removed,
-    /// It has come back since.
-    is_over: bool,
+    /// Whether the node has rejoined since.
+    is_cancelled: bool,
 }
 
 impl Nodes {
-    /// Forgets nodes that have been away for too long, or won't come back.
+    /// Forgets the down nodes that have timed out or were removed.
     pub(in crate::cluster) fn forget_absent(&self) {
         let mut table = self.table();
         for (peer, node) in (0..=u8::MAX).map(Peer).zip(&mut table.nodes) {
@@ -68,29 +69,28 @@ impl Nodes {
         self.publish_known_peers(&table);
     }
 
-    /// Removes the nodes of this name or id that are away. There may be several: machines that one after the other had the same
-    /// name.
+    /// Removes the down nodes with this name or ID. Several match if successive machines used the same name.
     pub(in crate::cluster) fn remove(
         &self,
         name: &str,
         now: UnixMillis,
     ) -> Result<(), DepartureError> {
-        if self.is_parted() {
+        if self.has_left() {
             return Err(DepartureError::Left);
         }
-        let (mut away, mut is_up) = (Vec::new(), false);
+        let (mut down, mut is_up) = (Vec::new(), false);
         for node in &self.table().nodes {
-            if *node.name != *name && node.id.to_string() != name || self.is_over(node) {
+            if *node.name != *name && node.id.to_string() != name || self.is_purged(node) {
                 continue;
             }
             if node.state == MemberState::Up {
                 is_up = true;
             } else {
                 let (node, run, at) = (node.id.0, node.run, now.0);
-                away.push(Removed { node, run, at });
+                down.push(Removed { node, run, at });
             }
         }
-        if away.is_empty() {
+        if down.is_empty() {
             let is_own = *self.own.name == *name || self.own.node.to_string() == name;
             return Err(match (is_up, is_own) {
                 (true, _) => DepartureError::Up,
@@ -98,18 +98,18 @@ impl Nodes {
                 (false, false) => DepartureError::Unknown,
             });
         }
-        for removed in away {
-            self.give_up(removed);
+        for removed in down {
+            self.record_removal(removed);
         }
         Ok(())
     }
 
-    /// A node was removed, here or on another node: it is forgotten as soon as it is down here, and others are told.
-    pub(in crate::cluster) fn give_up(&self, removed: Removed) {
+    /// Records and replicates a local or remote removal. The node is forgotten as soon as this node sees it as down.
+    pub(in crate::cluster) fn record_removal(&self, removed: Removed) {
         if removed.node == self.own.node.0 {
             return;
         }
-        let is_news = self.removals.send_if_modified(|removals| {
+        let is_changed = self.removals.send_if_modified(|removals| {
             let mut known = removals.iter();
             let known = known.position(|it| it.removed.node == removed.node);
             if let Some(known) = known {
@@ -123,21 +123,21 @@ impl Nodes {
             }
             removals.push(Removal {
                 removed,
-                is_over: false,
+                is_cancelled: false,
             });
             true
         });
-        if is_news {
+        if is_changed {
             self.forget_absent();
         }
     }
 
-    /// A node is up: that it was removed counts no more, and nobody need hear of it.
-    pub(super) fn is_back(&self, node: NodeId) {
+    /// Cancels the removal of a node that is up again, so that it is no longer replicated.
+    pub(super) fn cancel_removal(&self, node: NodeId) {
         self.removals.send_if_modified(|removals| {
             let removals = removals.iter_mut();
             for removal in removals.filter(|it| it.removed.node == node.0) {
-                removal.is_over = true;
+                removal.is_cancelled = true;
             }
             false
         });
@@ -145,25 +145,25 @@ impl Nodes {
 
     fn is_removed(&self, node: &Node) -> bool {
         let removals = self.removals.borrow();
-        let mut removals = removals.iter().filter(|it| !it.is_over);
+        let mut removals = removals.iter().filter(|it| !it.is_cancelled);
         removals.any(|it| it.removed.node == node.id.0 && it.removed.run >= node.run)
     }
 
     /// Whether a node is removed and forgotten.
-    pub(super) fn is_over(&self, node: &Node) -> bool {
+    pub(super) fn is_purged(&self, node: &Node) -> bool {
         node.state == MemberState::Gone && self.is_removed(node)
     }
 
-    /// Tells of those that are removed, whenever there are more.
+    /// Subscribes to new removals.
     pub(in crate::cluster) fn removals(&self) -> watch::Receiver<Vec<Removal>> {
         self.removals.subscribe()
     }
 
-    /// The others go on without this node. To it they are all down, and it looks for them no more.
-    pub(in crate::cluster) fn part(&self) {
+    /// Switches to standalone operation: marks all other nodes as down and stops dialling them.
+    pub(in crate::cluster) fn detach(&self) {
         let mut up = Vec::new();
         let table = self.table();
-        self.parted.send_replace(true);
+        self.detached.send_replace(true);
         for node in &table.nodes {
             node.address.send_replace(None);
             up.extend((node.state == MemberState::Up).then_some(node.id));
@@ -174,21 +174,25 @@ impl Nodes {
         }
     }
 
-    /// Whether the others go on without this node.
-    pub(in crate::cluster) fn is_parted(&self) -> bool {
-        *self.parted.borrow()
+    /// Whether this node has left the cluster.
+    pub(in crate::cluster) fn has_left(&self) -> bool {
+        *self.detached.borrow()
     }
 
-    /// Waits until they do.
-    pub(in crate::cluster) async fn until_parted(&self) {
-        // It is as old as this.
-        _ = self.parted.subscribe().wait_for(|parted| *parted).await;
+    /// Waits until this node has left the cluster.
+    pub(in crate::cluster) async fn until_left(&self) {
+        // Cannot fail: `self` owns the sender.
+        _ = self
+            .detached
+            .subscribe()
+            .wait_for(|detached| *detached)
+            .await;
     }
 }
 
 impl Removal {
-    /// What others are told; none if the node is back.
-    pub(in crate::cluster) fn word(self) -> Option<Removed> {
-        (!self.is_over).then_some(self.removed)
+    /// The message that replicates this removal; `None` if the node has rejoined.
+    pub(in crate::cluster) fn message(self) -> Option<Removed> {
+        (!self.is_cancelled).then_some(self.removed)
     }
 }

@@ -1,4 +1,4 @@
-//! Which nodes belong to the cluster, in a file: after a start those that are away are waited for as before.
+//! The persisted list of peers, which lets a restarted node keep spooling for those that are down.
 
 use core::net::SocketAddr;
 use std::fs;
@@ -17,7 +17,7 @@ use tracing::{info, warn};
 use super::{MemberState, Nodes, Table};
 use crate::files::write_private;
 
-/// Another node that is there, or is waited for.
+/// Another node that is up or expected back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cluster) struct KnownPeer {
     pub(in crate::cluster) id: NodeId,
@@ -28,7 +28,7 @@ pub(in crate::cluster) struct KnownPeer {
     weight: u16,
 }
 
-/// The same as it is written down.
+/// The stored form of a [`KnownPeer`].
 #[derive(Debug, Deserialize, PartialEq, Eq, Serialize)]
 struct PeerRecord {
     id: Box<str>,
@@ -49,7 +49,7 @@ impl PeerRecord {
         }
     }
 
-    /// Nobody is there before gossip says so.
+    /// A restored peer counts as down until gossip reports it.
     fn peer(self) -> Option<KnownPeer> {
         Some(KnownPeer {
             id: NodeId::parse(&self.id)?,
@@ -63,9 +63,9 @@ impl PeerRecord {
 }
 
 impl Nodes {
-    /// Takes up those that an earlier run of this process knew. They have as long as others to come back.
-    pub(in crate::cluster) fn recall(self: &Arc<Self>, former: Vec<KnownPeer>) {
-        for known in former.into_iter().take(PEERS_MAX) {
+    /// Adds the peers of the previous incarnation as down. Each gets the full time to come back.
+    pub(in crate::cluster) fn restore_peers(self: &Arc<Self>, previous: Vec<KnownPeer>) {
+        for known in previous.into_iter().take(PEERS_MAX) {
             let Some(peer) = self.number(known.id, true) else {
                 continue;
             };
@@ -76,15 +76,15 @@ impl Nodes {
             (node.run, node.weight, node.name) = (known.run, known.weight, known.name);
             (node.state, node.since) = (MemberState::Down, Instant::now());
             node.address.send_replace(Some(known.address));
-            self.tell_roster(&table);
+            self.publish_members(&table);
             self.order_all(|| ClusterOrder::Recall(peer));
             self.order_all(|| ClusterOrder::Down(peer));
         }
     }
 
-    /// Tells whoever wants to know which nodes there are. One that goes on alone still belongs to those that it has left.
+    /// Publishes the list of peers. It is frozen once this node has left, so that the node rejoins them after a restart.
     pub(super) fn publish_known_peers(&self, table: &Table) {
-        if self.is_parted() {
+        if self.has_left() {
             return;
         }
         let nodes = table.nodes.iter();
@@ -101,19 +101,19 @@ impl Nodes {
         });
         let known: Vec<KnownPeer> = known.collect();
         self.known_peers.send_if_modified(|before| {
-            let is_news = *before != known;
+            let is_changed = *before != known;
             *before = known;
-            is_news
+            is_changed
         });
     }
 
-    /// Which nodes there are besides this one, whenever that changes.
+    /// Subscribes to the list of peers.
     pub(in crate::cluster) fn known_peers(&self) -> watch::Receiver<Vec<KnownPeer>> {
         self.known_peers.subscribe()
     }
 }
 
-/// What an earlier run has written; nothing if there is no such file. One that makes no sense is no reason not to start.
+/// Reads the stored peers. A missing or damaged file gives an empty list and does not prevent startup.
 pub(in crate::cluster) fn read(file: &Path) -> Vec<KnownPeer> {
     let read = match fs::read(file) {
         Ok(text) => parse(&text).map_err(io::Error::other),
@@ -128,21 +128,21 @@ pub(in crate::cluster) fn read(file: &Path) -> Vec<KnownPeer> {
 }
 
 fn parse(text: &[u8]) -> serde_json::Result<Vec<KnownPeer>> {
-    let lines: Vec<PeerRecord> = serde_json::from_slice(text)?;
-    Ok(lines.into_iter().filter_map(PeerRecord::peer).collect())
+    let records: Vec<PeerRecord> = serde_json::from_slice(text)?;
+    Ok(records.into_iter().filter_map(PeerRecord::peer).collect())
 }
 
 fn write(known: &[KnownPeer]) -> Vec<u8> {
-    let lines: Vec<PeerRecord> = known.iter().map(PeerRecord::of).collect();
-    let mut text = serde_json::to_vec_pretty(&lines).unwrap_or_default();
+    let records: Vec<PeerRecord> = known.iter().map(PeerRecord::of).collect();
+    let mut text = serde_json::to_vec_pretty(&records).unwrap_or_default();
     text.push(b'\n');
     text
 }
 
-/// Writes down which nodes there are, whenever that changes.
-pub(in crate::cluster) async fn keep(file: PathBuf, nodes: Arc<Nodes>) {
+/// Writes the list of peers to `file` whenever it changes.
+pub(in crate::cluster) async fn persist(file: PathBuf, nodes: Arc<Nodes>) {
     let (mut known, mut written) = (nodes.known_peers(), Vec::new());
-    // The sender is as old as this.
+    // `nodes` owns the sender, so this runs until shutdown.
     while known.changed().await.is_ok() {
         let text = write(&known.borrow_and_update());
         if text == written {

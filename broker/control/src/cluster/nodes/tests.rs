@@ -1,4 +1,4 @@
-//! Which nodes there are, and who may connect, without shards.
+//! Tests of the member table and the admission of peers, without shards.
 
 use core::time::Duration;
 
@@ -10,14 +10,14 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use super::*;
 use crate::cluster::tls::Tls;
 
-/// Shards of the node.
+/// The number of local shards.
 pub(in crate::cluster) const SHARDS: usize = 2;
 
 const OTHER: NodeId = NodeId([2; 16]);
 
 const NOW: UnixMillis = UnixMillis(1000);
 
-/// A node that knows nobody, and the orders to its shards.
+/// An empty member table, and the receiver of its orders to the shards.
 pub(in crate::cluster) fn nodes() -> (Arc<Nodes>, UnboundedReceiver<(ShardId, ClusterOrder)>) {
     let (orders, ordered) = mpsc::unbounded_channel();
     let own = LocalNode {
@@ -33,19 +33,19 @@ pub(in crate::cluster) fn nodes() -> (Arc<Nodes>, UnboundedReceiver<(ShardId, Cl
         },
         tls: Tls::default(),
     };
-    let figures = (0..SHARDS).map(|_| Arc::default()).collect();
+    let metrics = (0..SHARDS).map(|_| Arc::default()).collect();
     let nodes = Nodes::new(
         own,
         100,
         SHARDS,
         orders,
         mpsc::unbounded_channel().0,
-        figures,
+        metrics,
     );
     (Arc::new(nodes), ordered)
 }
 
-/// Another node, as gossip tells of it.
+/// Another node, as gossip reports it.
 pub(in crate::cluster) fn other(run: u64, weight: u16) -> Member {
     let address = "127.0.0.1:1".parse().unwrap_or_else(|_| unreachable!());
     let mut profile = Profile::new("other", address);
@@ -57,7 +57,7 @@ pub(in crate::cluster) fn other(run: u64, weight: u16) -> Member {
     }
 }
 
-/// Whether the other node may connect in this run.
+/// Whether this incarnation of the other node may connect.
 fn admits(nodes: &Nodes, run: u64) -> bool {
     nodes.admits(&Greeting {
         node: OTHER,
@@ -68,9 +68,9 @@ fn admits(nodes: &Nodes, run: u64) -> bool {
 }
 
 #[tokio::test]
-async fn a_forgotten_node_may_connect_when_gossip_has_heard_of_it_again() {
+async fn a_forgotten_node_may_connect_once_gossip_reports_it() {
     let (nodes, _orders) = nodes();
-    assert!(admits(&nodes, 5), "nobody has heard of it yet");
+    assert!(admits(&nodes, 5), "an unknown node is admitted");
     nodes.up(&other(5, 100));
     nodes.down(OTHER);
     assert!(admits(&nodes, 5), "it may be back before gossip knows");
@@ -81,7 +81,7 @@ async fn a_forgotten_node_may_connect_when_gossip_has_heard_of_it_again() {
 }
 
 #[tokio::test]
-async fn of_two_processes_that_are_one_node_the_earlier_one_may_not_connect() {
+async fn an_older_incarnation_may_not_connect() {
     let (nodes, _orders) = nodes();
     nodes.up(&other(5, 100));
     assert!(!admits(&nodes, 4) && admits(&nodes, 5));
@@ -89,10 +89,10 @@ async fn of_two_processes_that_are_one_node_the_earlier_one_may_not_connect() {
 }
 
 #[tokio::test]
-async fn a_node_that_others_go_on_without_takes_them_for_down_and_looks_for_none() {
+async fn a_detached_node_marks_its_peers_down_and_stops_dialling() {
     let (nodes, mut orders) = nodes();
     nodes.up(&other(5, 100));
-    nodes.part();
+    nodes.detach();
     let known = nodes.view().members.remove(0);
     assert_eq!((known.state, known.address), (MemberState::Down, None));
     let mut down = 0;
@@ -100,15 +100,18 @@ async fn a_node_that_others_go_on_without_takes_them_for_down_and_looks_for_none
         down += usize::from(matches!(order, ClusterOrder::Down(_)));
     }
     assert_eq!(down, SHARDS);
-    nodes.take_missed([other(5, 100)].into_iter());
+    nodes.add_missing([other(5, 100)].into_iter());
     assert_eq!(nodes.view().members[0].state, MemberState::Down);
-    assert!(!admits(&nodes, 6), "nobody may come");
+    assert!(!admits(&nodes, 6), "no peer is admitted");
     assert!(!nodes.connect(ShardId(0), ClusterOrder::Compare));
-    assert!(orders.try_recv().is_err(), "nor who was about to");
+    assert!(
+        orders.try_recv().is_err(),
+        "a pending connection is dropped"
+    );
     assert_eq!(nodes.remove("other", NOW), Err(DepartureError::Left));
 }
 
-/// Orders to forget a node since the last call.
+/// The number of `Forget` orders since the last call.
 fn forgotten(orders: &mut UnboundedReceiver<(ShardId, ClusterOrder)>) -> usize {
     let orders = core::iter::from_fn(|| orders.try_recv().ok());
     let forget = orders.filter(|(_, order)| matches!(order, ClusterOrder::Forget(_)));
@@ -134,7 +137,7 @@ async fn a_node_that_is_removed_is_forgotten_at_once_and_joins_as_a_new_one() {
     assert_eq!(nodes.remove("other", NOW), Err(DepartureError::Unknown));
     nodes.up(&other(6, 100));
     nodes.down(OTHER);
-    assert_eq!(forgotten(&mut orders), 0, "it is waited for again");
+    assert_eq!(forgotten(&mut orders), 0, "the removal is cancelled");
     assert_eq!(nodes.view().members[0].state, MemberState::Down);
 }
 
@@ -146,30 +149,34 @@ async fn a_node_that_is_removed_elsewhere_is_forgotten_when_it_is_down_here_too(
         run,
         at,
     };
-    let told = || -> Vec<Removed> {
+    let replicated = || -> Vec<Removed> {
         let removals = nodes.removals().borrow().clone();
-        removals.into_iter().filter_map(Removal::word).collect()
+        removals.into_iter().filter_map(Removal::message).collect()
     };
     nodes.up(&other(5, 100));
-    nodes.give_up(removed(5, 1));
+    nodes.record_removal(removed(5, 1));
     assert_eq!(nodes.view().members[0].state, MemberState::Up);
-    assert_eq!(told(), [removed(5, 1)], "others may not know yet");
+    assert_eq!(replicated(), [removed(5, 1)], "others may not know yet");
     nodes.down(OTHER);
     assert_eq!(forgotten(&mut orders), SHARDS);
-    // It was out of reach only, and somebody has not heard yet that it is back.
+    // The node was only unreachable, and a peer repeats the stale removal.
     nodes.up(&other(5, 100));
-    nodes.give_up(removed(5, 1));
-    assert!(told().is_empty());
+    nodes.record_removal(removed(5, 1));
+    assert!(replicated().is_empty());
     nodes.down(OTHER);
     assert_eq!(forgotten(&mut orders), 0);
-    nodes.give_up(removed(4, 2));
-    assert_eq!(forgotten(&mut orders), 0, "that was an earlier run");
-    nodes.give_up(removed(5, 3));
+    nodes.record_removal(removed(4, 2));
+    assert_eq!(
+        forgotten(&mut orders),
+        0,
+        "the removal is for an older incarnation"
+    );
+    nodes.record_removal(removed(5, 3));
     assert_eq!(forgotten(&mut orders), SHARDS);
 }
 
 #[tokio::test]
-async fn a_new_node_gets_the_number_of_one_that_is_gone_for_good_when_no_other_is_left() {
+async fn a_full_table_reuses_the_number_of_a_forgotten_node() {
     let (nodes, mut orders) = nodes();
     let member = |number: u8| Member {
         node: NodeId([number; 16]),
@@ -182,19 +189,19 @@ async fn a_new_node_gets_the_number_of_one_that_is_gone_for_good_when_no_other_i
     nodes.up(&new);
     assert!(
         !nodes.table().numbers.contains_key(&new.node),
-        "all are there"
+        "the table is full"
     );
     nodes.table().nodes[7].state = MemberState::Gone;
     while orders.try_recv().is_ok() {}
-    // It goes on to connect, and gossip does not tell of it again.
+    // The new node keeps connecting, but gossip raises no second event for it.
     let greeting = Greeting {
         node: new.node,
         run: new.run,
         shard: 0,
         shards: 1,
     };
-    assert!(nodes.partner(&greeting).is_none());
-    nodes.take_missed([member(2), new.clone()].into_iter());
+    assert!(nodes.incarnation(&greeting).is_none());
+    nodes.add_missing([member(2), new.clone()].into_iter());
     let known = nodes.view().members.remove(7);
     assert_eq!(known.state, MemberState::Up);
     assert_eq!(known.address, Some(new.profile.address));
@@ -204,7 +211,7 @@ async fn a_new_node_gets_the_number_of_one_that_is_gone_for_good_when_no_other_i
     let first = orders.try_recv();
     assert!(
         matches!(first, Ok((_, ClusterOrder::Roster(_)))),
-        "shards hear first who it is: {first:?}"
+        "the member set is sent first: {first:?}"
     );
 }
 

@@ -13,7 +13,7 @@ impl Nodes {
     pub(in crate::cluster) fn view(&self) -> ClusterView {
         let table = self.table();
         let members = table.nodes.iter();
-        let members = members.filter(|node| !self.is_over(node));
+        let members = members.filter(|node| !self.is_purged(node));
         let members = members.map(|node| MemberView {
             id: node.id,
             name: node.name.clone(),
@@ -31,9 +31,9 @@ impl Nodes {
             weight: node.weight / Profile::WEIGHT,
             is_replaced: self.is_replaced(node, &table),
         });
-        let sum = |figure: fn(&ClusterFigures) -> u64| {
-            let figures = self.figures.iter();
-            figures.map(|figures| figure(figures)).sum()
+        let sum = |metric: fn(&ClusterFigures) -> u64| {
+            let metrics = self.metrics.iter();
+            metrics.map(|metrics| metric(metrics)).sum()
         };
         ClusterView {
             cluster: self.own.cluster.clone(),
@@ -46,7 +46,7 @@ impl Nodes {
             frames_dropped: sum(ClusterFigures::dropped),
             kept_bytes: self.kept_bytes(),
             disk_bytes: self.disk_bytes(),
-            has_left: self.is_parted(),
+            has_left: self.has_left(),
             tls_failures: self.own.tls.failures(),
             evacuation: None,
             configuration: ConfigGroup::default(),

@@ -1,4 +1,4 @@
-//! A file that says where other nodes are, and may be written anew at any time.
+//! The seed file, which may be rewritten at any time.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
-/// Bytes of such a file. Full: it is not taken over.
+/// Maximum size of the file. A larger one is rejected.
 const BYTES_MAX: usize = 64 << 10;
 
-/// The file as it was taken over last.
+/// A seed file and its last accepted content.
 #[derive(Debug)]
 pub(super) struct SeedsFile {
     path: PathBuf,
     seeds: Vec<String>,
-    /// What it said last, or why it could not be read, and whether anything was made of that.
+    /// The result of the last read, and whether it has been processed.
     last: Option<(Result<String, String>, bool)>,
 }
 
@@ -36,33 +36,33 @@ impl SeedsFile {
         &self.seeds
     }
 
-    /// Reads it; whether other addresses hold now.
-    pub(super) async fn look(&mut self) -> bool {
+    /// Reads the file, and returns whether the seeds changed.
+    pub(super) async fn poll(&mut self) -> bool {
         let path = self.path.clone();
         let read = spawn_blocking(move || read(&path)).await;
         let read = read.map_err(io::Error::other).flatten();
-        self.take(read.map_err(|error| error.to_string()))
+        self.update(read.map_err(|error| error.to_string()))
     }
 
-    /// Takes over what the file says if it has said so twice: somebody may be writing it. What was there before holds as long as it
-    /// makes no sense.
-    fn take(&mut self, says: Result<String, String>) -> bool {
+    /// Processes a read, and returns whether the seeds changed. Except at first, content must be read twice in a row, in case
+    /// the file is being written. Invalid content leaves the seeds unchanged.
+    fn update(&mut self, content: Result<String, String>) -> bool {
         let is_first = self.last.is_none();
         match &mut self.last {
-            Some((last, is_done)) if *last == says => {
+            Some((last, is_done)) if *last == content => {
                 if core::mem::replace(is_done, true) {
                     return false;
                 }
             }
             last => {
-                *last = Some((says.clone(), is_first));
+                *last = Some((content.clone(), is_first));
                 if !is_first {
                     return false;
                 }
             }
         }
         let file = self.path.display();
-        match says.and_then(|text| parse(&text)) {
+        match content.and_then(|text| parse(&text)) {
             Ok(seeds) => {
                 let has_changed = seeds != self.seeds;
                 if has_changed {
@@ -93,7 +93,7 @@ fn read(path: &Path) -> io::Result<String> {
     broker_config::text_of(broker_config::open_regular(path)?, BYTES_MAX)
 }
 
-/// One name or address on each line, or nothing; from `#` on stands what people want to know.
+/// Parses one `host:port` per line. Blank lines are ignored, and `#` starts a comment.
 fn parse(text: &str) -> Result<Vec<String>, String> {
     let mut seeds = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
@@ -119,9 +119,9 @@ mod tests {
         SeedsFile::new("seeds".into())
     }
 
-    /// Takes what the file says; whether that holds now.
-    fn take(file: &mut SeedsFile, text: &str) -> bool {
-        file.take(Ok(text.to_owned()))
+    /// Simulates a read of `text`, and returns whether the seeds changed.
+    fn update(file: &mut SeedsFile, text: &str) -> bool {
+        file.update(Ok(text.to_owned()))
     }
 
     #[test]
@@ -137,27 +137,27 @@ mod tests {
     }
 
     #[test]
-    fn what_is_being_written_does_not_hold() {
+    fn new_content_applies_after_two_identical_reads() {
         let mut file = file();
         assert!(
-            take(&mut file, "a:1\nb:1\n"),
-            "nobody writes it at the start"
+            update(&mut file, "a:1\nb:1\n"),
+            "the first read applies immediately"
         );
-        assert!(!take(&mut file, "a:1\n"));
-        assert!(!take(&mut file, "a:1\nc:1\n"));
+        assert!(!update(&mut file, "a:1\n"));
+        assert!(!update(&mut file, "a:1\nc:1\n"));
         assert_eq!(file.seeds(), ["a:1", "b:1"]);
-        assert!(take(&mut file, "a:1\nc:1\n"));
-        assert!(!take(&mut file, "a:1\nc:1\n"));
+        assert!(update(&mut file, "a:1\nc:1\n"));
+        assert!(!update(&mut file, "a:1\nc:1\n"));
         assert_eq!(file.seeds(), ["a:1", "c:1"]);
     }
 
     #[test]
-    fn a_file_that_is_gone_or_makes_no_sense_changes_nothing() {
+    fn a_missing_or_invalid_file_keeps_the_previous_seeds() {
         let mut file = file();
-        take(&mut file, "a:1\n");
-        for says in [Err("it is gone".to_owned()), Ok("a\n".to_owned())] {
+        update(&mut file, "a:1\n");
+        for content in [Err("it is gone".to_owned()), Ok("a\n".to_owned())] {
             for _ in 0..3 {
-                assert!(!file.take(says.clone()));
+                assert!(!file.update(content.clone()));
             }
             assert_eq!(file.seeds(), ["a:1"]);
         }
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn a_file_that_is_too_long_is_not_read() {
-        let folder = tempfile::tempdir().expect("there is a place");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let path = folder.path().join("seeds");
         let line = "a:1\n";
         for (lines, is_read) in [(BYTES_MAX / 4, true), (BYTES_MAX / 4 + 1, false)] {

@@ -1,4 +1,4 @@
-//! Asks the machine's name servers for SRV records, which name hosts with their ports.
+//! DNS lookup of SRV records.
 
 use core::str::FromStr as _;
 use std::io;
@@ -9,9 +9,9 @@ use domain::rdata::Srv;
 use domain::resolv::StubResolver;
 use domain::resolv::stub::conf::ResolvOptions;
 
-/// Hosts with their ports.
+/// Resolves a service name to a list of `host:port`.
 pub(super) async fn look_up(service: &str) -> io::Result<Vec<String>> {
-    // Their addresses may have changed since the last time.
+    // A new resolver each time, because the system's name servers may have changed.
     look_up_with(&StubResolver::new(), service).await
 }
 
@@ -36,8 +36,8 @@ fn candidates(options: &ResolvOptions, service: &str) -> Vec<String> {
     let suffixes = options.search.as_slice().iter().filter(|it| !it.is_root());
     let mut names: Vec<_> = suffixes.map(|it| format!("{service}.{it}")).collect();
     let is_qualified = service.matches('.').count() >= options.ndots;
-    let place = if is_qualified { 0 } else { names.len() };
-    names.insert(place, service.to_owned());
+    let index = if is_qualified { 0 } else { names.len() };
+    names.insert(index, service.to_owned());
     names
 }
 
@@ -63,20 +63,20 @@ mod tests {
 
     use super::*;
 
-    /// Answers one question with these records.
+    /// Answers one DNS query with these records.
     async fn answer(server: &UdpSocket, hosts: &[(&str, u16)]) {
         let mut buffer = [0; 512];
         let (bytes, from) = server.recv_from(&mut buffer).await.expect("asked");
         let question = Message::from_octets(&buffer[..bytes]).expect("a question");
         let answer = MessageBuilder::new_vec();
         let answer = answer.start_answer(&question, Rcode::NOERROR);
-        let mut answer = answer.expect("there is room");
+        let mut answer = answer.expect("within the limit");
         let asked = question.sole_question().expect("one question");
         assert_eq!(asked.qtype(), Rtype::SRV);
         for (host, port) in hosts {
             let host = Name::<Vec<u8>>::from_str(host).expect("a name");
             let record = (asked.qname(), Class::IN, 60, Srv::new(0, 0, *port, host));
-            answer.push(record).expect("there is room");
+            answer.push(record).expect("within the limit");
         }
         let answer = answer.finish();
         server.send_to(&answer, from).await.expect("sent");
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn records_tell_hosts_with_their_ports() {
+    async fn srv_records_resolve_to_hosts_and_ports() {
         let server = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
         let mut conf = ResolvConf::new();
         let address = server.local_addr().expect("bound");

@@ -1,6 +1,6 @@
-//! What can be the matter, told from two looks at the broker.
+//! Alarm conditions, evaluated from two successive snapshots.
 //!
-//! Each condition is bad, good, or between the two; between them an alarm stays as it is.
+//! A condition is bad, good or neutral. Neutral means within the hysteresis or unknown, and leaves the alarm as it is.
 
 mod losses;
 
@@ -16,35 +16,35 @@ use crate::monitoring::history::difference::store_latency;
 use crate::process::MachineMetrics;
 use crate::shards::Snapshot;
 
-/// From when on something is the matter.
+/// The alarm thresholds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AlarmLimits {
-    /// Percent of the machine's processor time that are in use. The alarm is over with ten less, as are the next two.
+    /// CPU usage of the machine, in percent. This alarm and the next two clear ten points below their thresholds.
     pub cpu: u64,
-    /// Percent of the memory that the machine has, or the process may have.
+    /// Memory usage, in percent of the machine's memory or of the process's limit.
     pub memory: u64,
-    /// Percent of the open files that the process may have.
+    /// Open files, in percent of the process's limit.
     pub open_files: u64,
-    /// Time in which 99 of 100 groups of changes are on the disk. The alarm is over with half of it.
+    /// The 99th percentile of group commit latency. The alarm clears at half of it.
     pub store_latency: Duration,
-    /// Time before the end of a certificate.
+    /// The remaining validity of a certificate.
     pub certificate_expiry: Duration,
 }
 
-/// Percent below its limit at which a share is good again.
-const SHARE_GAP: u64 = 10;
+/// Percentage points below its threshold at which a usage is good again.
+const HYSTERESIS: u64 = 10;
 
-/// What is busy for a moment only is not the matter.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// How long a load condition must stay bad, so that short spikes raise no alarm.
+const ACTIVATION_DELAY: Duration = Duration::from_secs(30);
 
-/// Free bytes of a disk that are few even if the store leaves none alone.
+/// Free disk space below this is low, even if the store has no reserve.
 const FREE_BYTES_MIN: u64 = 256 << 20;
 
-/// How something is.
+/// The state of a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     Bad,
-    Between,
+    Neutral,
     Good,
 }
 
@@ -54,16 +54,16 @@ impl State {
     }
 }
 
-/// How something is, seen once.
+/// The result of evaluating one condition.
 #[derive(Clone, Debug)]
 pub(super) struct Condition {
     pub(super) name: Box<str>,
     pub(super) state: State,
-    /// For how long it has to be bad to be the matter.
-    pub(super) patience: Duration,
-    /// What is the matter if it is bad.
+    /// How long it must stay bad before the alarm is activated.
+    pub(super) delay: Duration,
+    /// The alarm's message.
     pub(super) message: String,
-    /// The figures behind that.
+    /// The measured values.
     pub(super) details: BTreeMap<Box<str>, u64>,
 }
 
@@ -72,7 +72,7 @@ impl Condition {
         Self {
             name: name.into(),
             state,
-            patience: Duration::ZERO,
+            delay: Duration::ZERO,
             message: message.into(),
             details: BTreeMap::new(),
         }
@@ -83,24 +83,25 @@ impl Condition {
         self
     }
 
-    /// It is the matter only after a while.
-    fn lasting(mut self) -> Self {
-        self.patience = PATIENCE;
+    /// Activates the alarm only after [`ACTIVATION_DELAY`].
+    fn sustained(mut self) -> Self {
+        self.delay = ACTIVATION_DELAY;
         self
     }
 }
 
-/// What conditions are told from.
+/// The input from which conditions are evaluated.
 #[derive(Clone, Copy)]
 pub(crate) struct Observation<'a> {
-    /// The last at which all shards answered.
+    /// The last snapshot to which all shards responded.
     pub(crate) before: Option<&'a Snapshot>,
     pub(crate) now: &'a Snapshot,
     pub(crate) cluster: Option<&'a ClusterView>,
 }
 
-/// Every condition; `machines` are its figures at the last look and now, `certificates` are listeners and the ends of their certificates. One that can't be told this time is
-/// between; one that is missing has ended.
+/// Evaluates every condition. One that is unknown is neutral, and one that is absent counts as good.
+///
+/// `machines` holds the previous and current machine metrics, and `certificates` the expiry time for each listener.
 pub(super) fn conditions(
     observation: &Observation<'_>,
     machines: (MachineMetrics, MachineMetrics),
@@ -110,23 +111,23 @@ pub(super) fn conditions(
     let mut all = machine(observation.now, machines, limits);
     all.extend(store(observation, limits));
     all.extend(shards(observation));
-    all.extend(others(observation));
+    all.extend(dependencies(observation));
     all.extend(expiring(certificates, observation.now.now, limits));
     all
 }
 
-/// How a share of a whole compares with its limit in percent.
-fn share(part: u64, whole: u64, limit: u64) -> (State, u64) {
+/// Returns the state of a usage against `limit`, and the usage, both in percent.
+fn usage(part: u64, whole: u64, limit: u64) -> (State, u64) {
     if whole == 0 {
-        return (State::Between, 0);
+        return (State::Neutral, 0);
     }
     let percent = part.saturating_mul(100) / whole;
     let state = if percent >= limit {
         State::Bad
-    } else if percent <= limit.saturating_sub(SHARE_GAP) {
+    } else if percent <= limit.saturating_sub(HYSTERESIS) {
         State::Good
     } else {
-        State::Between
+        State::Neutral
     };
     (state, percent)
 }
@@ -136,7 +137,7 @@ fn machine(
     (before, machine): (MachineMetrics, MachineMetrics),
     limits: &AlarmLimits,
 ) -> Vec<Condition> {
-    let shares = [
+    let usages = [
         (
             "high_cpu_usage",
             machine.cpu_busy.saturating_sub(before.cpu_busy),
@@ -167,12 +168,12 @@ fn machine(
         ),
     ];
     let condition = |(name, part, whole, limit, what)| {
-        let (state, percent) = share(part, whole, limit);
+        let (state, percent) = usage(part, whole, limit);
         let condition = Condition::new(name, state, format!("{percent}% {what}"));
         condition.with("usage", percent).with("limit", limit)
     };
-    let mut conditions: Vec<_> = shares.map(condition).into();
-    conditions[0].patience = PATIENCE;
+    let mut conditions: Vec<_> = usages.map(condition).into();
+    conditions[0].delay = ACTIVATION_DELAY;
     conditions
 }
 
@@ -193,7 +194,7 @@ fn store(observation: &Observation<'_>, limits: &AlarmLimits) -> Vec<Condition> 
     } else if took <= limits.store_latency / 2 {
         State::Good
     } else {
-        State::Between
+        State::Neutral
     };
     let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
     let why = if is_stuck {
@@ -203,8 +204,8 @@ fn store(observation: &Observation<'_>, limits: &AlarmLimits) -> Vec<Condition> 
     };
     let mut slow = Condition::new("store_slow", slow, why).with("latency_ms", took_ms);
     if is_stuck {
-        // While somebody looks on, the last look was a moment ago.
-        slow.patience = limits.store_latency;
+        // While the history is polled, the previous sample is only a second old.
+        slow.delay = limits.store_latency;
     }
     let mut conditions = vec![
         Condition::new("store_full", is(StoreState::Full), full),
@@ -212,13 +213,13 @@ fn store(observation: &Observation<'_>, limits: &AlarmLimits) -> Vec<Condition> 
         slow,
     ];
     if let Some(space) = &store.space {
-        let few = space.reserve_bytes.saturating_mul(2).max(FREE_BYTES_MIN);
-        let state = if space.free_bytes < few {
+        let threshold = space.reserve_bytes.saturating_mul(2).max(FREE_BYTES_MIN);
+        let state = if space.free_bytes < threshold {
             State::Bad
-        } else if space.free_bytes > few + few / 4 {
+        } else if space.free_bytes > threshold + threshold / 4 {
             State::Good
         } else {
-            State::Between
+            State::Neutral
         };
         let megabytes = space.free_bytes >> 20;
         let message = format!(
@@ -230,7 +231,7 @@ fn store(observation: &Observation<'_>, limits: &AlarmLimits) -> Vec<Condition> 
     conditions
 }
 
-/// Whether what was there to be written at the last look still is, and nothing has been written since.
+/// Whether writes were pending at the previous snapshot, and none has completed since.
 fn is_stuck(before: &Snapshot, now: &Snapshot) -> bool {
     let written = |snapshot: &Snapshot| snapshot.store.as_ref().map_or(0, |store| store.batches);
     written(before) == written(now) && before.counters().store_batches > written(now)
@@ -259,20 +260,20 @@ fn shards(observation: &Observation<'_>) -> Vec<Condition> {
         observation.before.map(Snapshot::counters),
         observation.now.counters(),
     );
-    let is_known = observation.now.is_whole();
-    let mut grows = |name: &str, figure: fn(&Counters) -> u64, what: &str| {
-        let more = figure(&new).saturating_sub(old.as_ref().map_or(0, figure));
+    let is_known = observation.now.is_complete();
+    let mut grows = |name: &str, counter: fn(&Counters) -> u64, what: &str| {
+        let increase = counter(&new).saturating_sub(old.as_ref().map_or(0, counter));
         let state = if is_known {
-            State::of(more > 0)
+            State::of(increase > 0)
         } else {
-            State::Between
+            State::Neutral
         };
         let condition = Condition::new(
             name,
             state,
-            format!("{more} times since the last check, {what}"),
+            format!("{increase} times since the last check, {what}"),
         );
-        conditions.push(condition.with("times", more).lasting());
+        conditions.push(condition.with("times", increase).sustained());
     };
     grows(
         "ring_full",
@@ -292,21 +293,21 @@ fn shards(observation: &Observation<'_>) -> Vec<Condition> {
     conditions
 }
 
-/// Clients that are slow for long. They are one alarm, however many they are.
+/// One condition for all persistently slow clients.
 fn congestion(now: &Snapshot) -> Condition {
     let slow = now.gauges().congested_connections;
     let message = format!(
         "{slow} clients have been reading too slowly for longer than `alarms.client_congestion`"
     );
-    let state = if slow == 0 && !now.is_whole() {
-        State::Between
+    let state = if slow == 0 && !now.is_complete() {
+        State::Neutral
     } else {
         State::of(slow > 0)
     };
     Condition::new("clients_congested", state, message).with("clients", slow)
 }
 
-/// Shards that refuse clients, now or since the last look. They have been patient themselves.
+/// Whether shards refuse clients, or did since the previous snapshot. It needs no delay, because the shards apply their own.
 fn overload(observation: &Observation<'_>) -> Condition {
     let overloaded = observation.now.loops.iter().filter(|it| it.is_overloaded);
     let (shards, count) = (overloaded.count(), observation.now.loops.len());
@@ -315,21 +316,21 @@ fn overload(observation: &Observation<'_>) -> Condition {
     let refused = refused(observation.now).saturating_sub(before);
     let message =
         format!("{shards} of {count} shards are overloaded, and {refused} clients were refused");
-    let state = if shards == 0 && refused == 0 && !observation.now.is_whole() {
-        // The one that is silent may be the one that was overloaded.
-        State::Between
+    let state = if shards == 0 && refused == 0 && !observation.now.is_complete() {
+        // The unresponsive shard may be the overloaded one.
+        State::Neutral
     } else {
         State::of(shards > 0 || refused > 0)
     };
     Condition::new("shard_overloaded", state, message).with("refused", refused)
 }
 
-/// Those that others are the matter of: one for each of them.
-fn others(observation: &Observation<'_>) -> Vec<Condition> {
-    let backends = observation.now.backends.iter().map(|(name, figures)| {
+/// One condition for each backend and each other node.
+fn dependencies(observation: &Observation<'_>) -> Vec<Condition> {
+    let backends = observation.now.backends.iter().map(|(name, metrics)| {
         let message = format!("{name} is not responding: clients that depend on it can't connect");
         let name = format!("backend_down/{name}");
-        Condition::new(name, State::of(!figures.is_up), message)
+        Condition::new(name, State::of(!metrics.is_up), message)
     });
     let members = observation
         .cluster

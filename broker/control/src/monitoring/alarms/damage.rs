@@ -1,4 +1,4 @@
-//! The alarm about writes that a start found lost in a damaged write-ahead log.
+//! The alarm for writes that recovery found lost in a damaged write-ahead log.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -33,7 +33,7 @@ impl Damage {
         (!sentences.is_empty()).then(|| Condition {
             name: "store_damaged".into(),
             state: State::Bad,
-            patience: Duration::ZERO,
+            delay: Duration::ZERO,
             message: sentences.join(". "),
             details: BTreeMap::from([("incidents".into(), sentences.len() as u64)]),
         })

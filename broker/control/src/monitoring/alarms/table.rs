@@ -1,4 +1,4 @@
-//! Which alarms there are and were.
+//! The table of active and cleared alarms.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -8,24 +8,24 @@ use store_model::UnixMillis;
 
 use super::conditions::{Condition, State};
 
-/// Alarms that are over and remembered. Full: the oldest is forgotten.
+/// Maximum number of cleared alarms kept. Full: the oldest is dropped.
 const PAST_MAX: usize = 1000;
 
-/// For how long all has to be well before an alarm is over.
-const QUIET: Duration = Duration::from_secs(30);
+/// How long a condition must stay good before its alarm is cleared.
+const CLEAR_DELAY: Duration = Duration::from_secs(30);
 
-/// Something that is or was the matter.
+/// An active or cleared alarm.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub struct Alarm {
-    /// What it is, such as `high_cpu_usage`; with what it is about behind a slash if there can be several.
+    /// The name, such as `high_cpu_usage`. If there can be several of a kind, a slash and the subject follow.
     pub name: Box<str>,
-    /// The same for people, as it was last.
+    /// The latest description.
     pub message: String,
-    /// The figures behind that.
+    /// The measured values.
     pub details: BTreeMap<Box<str>, u64>,
-    /// Since when, milliseconds since 1970.
+    /// When it was activated, in Unix milliseconds.
     pub since: u64,
-    /// Until when; `None`: it still is.
+    /// When it was cleared; `None` while it is active.
     pub until: Option<u64>,
 }
 
@@ -33,25 +33,25 @@ pub struct Alarm {
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub(super) struct AlarmTable {
     active: BTreeMap<Box<str>, Alarm>,
-    /// The newest last.
+    /// Cleared alarms, oldest first.
     past: VecDeque<Alarm>,
-    /// Since when something is bad that is no alarm yet.
+    /// When each bad condition turned bad.
     #[serde(skip)]
     bad: BTreeMap<Box<str>, Duration>,
-    /// Since when something is well that is still an alarm.
+    /// When the condition of each still active alarm turned good.
     #[serde(skip)]
     good: BTreeMap<Box<str>, Duration>,
 }
 
 impl AlarmTable {
-    /// Takes in how everything is at a time, by the clock and by one that is never set. Gives alarms that begin or end.
-    pub(super) fn judge(
+    /// Applies `conditions` at wall time `now` and monotonic time `at`. Returns the alarms that were activated or cleared.
+    pub(super) fn evaluate(
         &mut self,
         conditions: Vec<Condition>,
         UnixMillis(now): UnixMillis,
         at: Duration,
     ) -> Vec<Alarm> {
-        let mut remote = Vec::new();
+        let mut changed = Vec::new();
         let mut ended: Vec<Box<str>> = self.active.keys().cloned().collect();
         for condition in conditions {
             let name = &condition.name;
@@ -63,7 +63,7 @@ impl AlarmTable {
                     if let Some(alarm) = self.active.get_mut(name) {
                         alarm.message = condition.message;
                         alarm.details = condition.details;
-                    } else if at.saturating_sub(since) >= condition.patience {
+                    } else if at.saturating_sub(since) >= condition.delay {
                         let alarm = Alarm {
                             name: condition.name,
                             message: condition.message,
@@ -72,10 +72,10 @@ impl AlarmTable {
                             until: None,
                         };
                         self.active.insert(alarm.name.clone(), alarm.clone());
-                        remote.push(alarm);
+                        changed.push(alarm);
                     }
                 }
-                State::Between => {
+                State::Neutral => {
                     self.good.remove(name);
                     self.bad.remove(name);
                     ended.retain(|other| other != name);
@@ -85,33 +85,33 @@ impl AlarmTable {
         }
         for name in ended {
             let since = *self.good.entry(name.clone()).or_insert(at);
-            if at.saturating_sub(since) >= QUIET
+            if at.saturating_sub(since) >= CLEAR_DELAY
                 && let Some(mut alarm) = self.active.remove(&name)
             {
                 self.good.remove(&name);
                 alarm.until = Some(now);
                 self.past.push_back(alarm.clone());
-                remote.push(alarm);
+                changed.push(alarm);
             }
         }
         while self.past.len() > PAST_MAX {
             self.past.pop_front();
         }
-        remote
+        changed
     }
 
-    /// Those that are there, by name.
+    /// The active alarms, sorted by name.
     pub(super) fn active(&self) -> Vec<Alarm> {
         self.active.values().cloned().collect()
     }
 
-    /// Those that are over, the newest first.
+    /// The cleared alarms, newest first.
     pub(super) fn past(&self) -> Vec<Alarm> {
         self.past.iter().rev().cloned().collect()
     }
 
-    /// Forgets those that are over.
-    pub(super) fn forget(&mut self) {
+    /// Deletes the cleared alarms.
+    pub(super) fn clear_history(&mut self) {
         self.past.clear();
     }
 }
@@ -120,24 +120,24 @@ impl AlarmTable {
 mod tests {
     use super::*;
 
-    fn condition(name: &str, state: State, patience_s: u64) -> Condition {
+    fn condition(name: &str, state: State, delay_s: u64) -> Condition {
         Condition {
             name: name.into(),
             state,
-            patience: Duration::from_secs(patience_s),
+            delay: Duration::from_secs(delay_s),
             message: format!("{state:?}"),
             details: BTreeMap::new(),
         }
     }
 
-    /// What begins (`+`) or ends (`-`) with each state, one every ten seconds.
-    fn story(patience_s: u64, states: &[State]) -> String {
+    /// Applies one state every ten seconds, and marks where the alarm is activated (`+`) and cleared (`-`).
+    fn transitions(delay_s: u64, states: &[State]) -> String {
         let mut table = AlarmTable::default();
         let step = |(number, state): (u64, &State)| {
-            let condition = condition("a", *state, patience_s);
+            let condition = condition("a", *state, delay_s);
             let at = Duration::from_secs(number * 10);
-            let remote = table.judge(vec![condition], UnixMillis(number), at);
-            match &*remote {
+            let changed = table.evaluate(vec![condition], UnixMillis(number), at);
+            match &*changed {
                 [] => '.',
                 [alarm] if alarm.until.is_none() => '+',
                 [_, ..] => '-',
@@ -147,33 +147,36 @@ mod tests {
     }
 
     #[test]
-    fn alarms_begin_and_end_with_patience() {
-        use State::{Bad, Between, Good};
+    fn alarms_activate_and_clear_after_their_delays() {
+        use State::{Bad, Good, Neutral};
         let calm = [Good; 4];
         assert_eq!(
-            story(0, &[&[Good, Bad, Bad], &calm[..]].concat()),
+            transitions(0, &[&[Good, Bad, Bad], &calm[..]].concat()),
             ".+....-"
         );
-        assert_eq!(story(30, &[&[Bad; 5], &calm[..]].concat()), "...+....-");
-        // What comes and goes is none, and ends none.
         assert_eq!(
-            story(30, &[Bad, Good, Bad, Bad, Between, Bad, Bad, Bad]),
+            transitions(30, &[&[Bad; 5], &calm[..]].concat()),
+            "...+....-"
+        );
+        // A flapping condition neither activates nor clears an alarm.
+        assert_eq!(
+            transitions(30, &[Bad, Good, Bad, Bad, Neutral, Bad, Bad, Bad]),
             "........"
         );
-        let wavering = [Bad, Good, Good, Good, Between, Good, Good, Good, Good];
-        assert_eq!(story(0, &wavering), "+.......-");
+        let flapping = [Bad, Good, Good, Good, Neutral, Good, Good, Good, Good];
+        assert_eq!(transitions(0, &flapping), "+.......-");
         assert_eq!(
-            story(0, &[Bad, Good, Good, Good, Bad, Good, Good, Good, Good]),
+            transitions(0, &[Bad, Good, Good, Good, Bad, Good, Good, Good, Good]),
             "+.......-"
         );
     }
 
     #[test]
-    fn what_is_not_looked_at_any_more_ends() {
+    fn an_alarm_clears_when_its_condition_disappears() {
         let mut table = AlarmTable::default();
         let observation = |table: &mut AlarmTable, all: Vec<Condition>, s: u64| {
             table
-                .judge(all, UnixMillis(s * 1000), Duration::from_secs(s))
+                .evaluate(all, UnixMillis(s * 1000), Duration::from_secs(s))
                 .len()
         };
         let gone = || vec![condition("node_down/b", State::Bad, 0)];
@@ -183,19 +186,19 @@ mod tests {
         assert!(table.active().is_empty());
         let past = table.past();
         assert_eq!((past[0].since, past[0].until), (0, Some(40_000)));
-        table.forget();
+        table.clear_history();
         assert!(table.past().is_empty());
     }
 
     #[test]
-    fn the_past_has_an_end() {
+    fn the_alarm_history_is_bounded() {
         let mut table = AlarmTable::default();
         for number in 0..=PAST_MAX as u64 {
             let at = Duration::from_hours(number);
             let bad = vec![condition("a", State::Bad, 0)];
-            table.judge(bad, UnixMillis(number), at);
-            table.judge(Vec::new(), UnixMillis(number), at + QUIET / 2);
-            table.judge(Vec::new(), UnixMillis(number), at + QUIET * 2);
+            table.evaluate(bad, UnixMillis(number), at);
+            table.evaluate(Vec::new(), UnixMillis(number), at + CLEAR_DELAY / 2);
+            table.evaluate(Vec::new(), UnixMillis(number), at + CLEAR_DELAY * 2);
         }
         let past = table.past();
         assert_eq!((past.len(), past[0].since), (PAST_MAX, PAST_MAX as u64));

@@ -1,4 +1,4 @@
-//! What happened between two looks at the broker.
+//! Computing a history sample from two snapshots.
 
 use core::time::Duration;
 
@@ -8,12 +8,12 @@ use shard_runtime::GroupLatency;
 
 use crate::shards::Snapshot;
 
-/// What happened since `before`, or since the start of the process. All shards have to have answered.
+/// The sample for the time since `before`, or since startup. All shards must have responded.
 pub(crate) fn sample(before: Option<&Snapshot>, now: &Snapshot) -> Sample {
     let old = before.map(Snapshot::counters).unwrap_or_default();
     let (new, gauges) = (now.counters(), now.gauges());
-    let since = |figure: fn(&Counters) -> u64| figure(&new).saturating_sub(figure(&old));
-    // What the start took is no figure of the few seconds since then.
+    let since = |counter: fn(&Counters) -> u64| counter(&new).saturating_sub(counter(&old));
+    // Exclude the CPU time of startup from the first sample.
     let cpu = before.map_or(now.process.cpu, |before| before.process.cpu);
     let cpu = now.process.cpu.saturating_sub(cpu);
     Sample {
@@ -38,7 +38,7 @@ pub(crate) fn sample(before: Option<&Snapshot>, now: &Snapshot) -> Sample {
     }
 }
 
-/// The time within which 99 of 100 groups were written; nothing if there was none.
+/// The 99th percentile of group commit latency between two snapshots; zero if there was no commit.
 pub(crate) fn store_latency(before: Option<&Snapshot>, now: &Snapshot) -> Duration {
     let of = |snapshot: &Snapshot| Some(snapshot.store.as_ref()?.latency.clone());
     let old = before.and_then(of).unwrap_or_default();
@@ -74,14 +74,14 @@ mod tests {
     }
 
     #[test]
-    fn one_of_a_hundred_may_be_slower() {
+    fn the_quantile_is_the_99th_percentile() {
         let micros = |old: &GroupLatency, new: &GroupLatency| quantile(old, new).as_micros();
         let none = GroupLatency::default();
         assert_eq!(micros(&none, &latency(0, 0, 0)), 0);
         assert_eq!(micros(&none, &latency(99, 1, 0)), 100);
         assert_eq!(micros(&none, &latency(98, 2, 0)), 250);
         assert_eq!(micros(&none, &latency(0, 0, 5)), 250);
-        // What was before does not count.
+        // Earlier commits are excluded.
         assert_eq!(micros(&latency(1000, 0, 0), &latency(1000, 3, 0)), 250);
     }
 }

@@ -1,4 +1,4 @@
-//! Figures of clients that had to prove who they are, and of those who were asked about them.
+//! Metrics of authentication, backends and ACL sources.
 
 use broker_access::Purpose;
 use broker_backends::BackendFigures;
@@ -8,98 +8,102 @@ use super::{Distribution, Families, Family, Kind, SampleValue};
 use crate::access::Providers;
 use crate::shards::Snapshot;
 
-/// A figure of a backend: name, kind, meaning, and where it stands.
+/// The name, kind, help text and accessor of a backend metric.
 type BackendMetric = (&'static str, Kind, &'static str, fn(&BackendFigures) -> f64);
 
 #[expect(
     clippy::cast_precision_loss,
-    reason = "exact for a million questions a second in a hundred years"
+    reason = "exact for a century at a million requests per second"
 )]
 const BACKENDS: [BackendMetric; 6] = [
     (
         "skein_backend_up",
         Kind::Gauge,
         "1 if the backend is up, 0 while it is not responding",
-        |figures| f64::from(u8::from(figures.is_up)),
+        |metrics| f64::from(u8::from(metrics.is_up)),
     ),
     (
         "skein_backend_answered_total",
         Kind::Counter,
         "Requests that the backend answered",
-        |figures| figures.answered as f64,
+        |metrics| metrics.answered as f64,
     ),
     (
         "skein_backend_failed_total",
         Kind::Counter,
         "Backend requests that timed out or got an invalid response",
-        |figures| figures.failed as f64,
+        |metrics| metrics.failed as f64,
     ),
     (
         "skein_backend_remembered_total",
         Kind::Counter,
         "Backend requests served from the cache",
-        |figures| figures.remembered as f64,
+        |metrics| metrics.remembered as f64,
     ),
     (
         "skein_backend_unasked_total",
         Kind::Counter,
         "Backend requests skipped because the backend was down or too many were pending",
-        |figures| figures.unasked as f64,
+        |metrics| metrics.unasked as f64,
     ),
     (
         "skein_backend_seconds_total",
         Kind::Counter,
         "Total duration of backend requests",
-        |figures| figures.time.as_secs_f64(),
+        |metrics| metrics.time.as_secs_f64(),
     ),
 ];
 
 pub(super) fn write(snapshot: &Snapshot, all: &mut Families) {
-    let figures = &snapshot.auth_stats;
+    let metrics = &snapshot.auth_stats;
     let counters = [
         (
             "skein_authentication_allowed_total",
             "Clients that authenticated successfully",
-            figures.allowed,
+            metrics.allowed,
         ),
         (
             "skein_authentication_refused_total",
             "Clients refused for a wrong password or token, or as unknown",
-            figures.refused,
+            metrics.refused,
         ),
         (
             "skein_authentication_delayed_total",
             "Clients refused without a check because of earlier failed logins",
-            figures.delayed,
+            metrics.delayed,
         ),
         (
             "skein_authentication_unanswered_total",
             "Clients whose credentials could not be checked in time",
-            figures.unanswered,
+            metrics.unanswered,
         ),
     ];
     for (name, help, value) in counters {
-        all.alone(name, Kind::Counter, help, value);
+        all.single(name, Kind::Counter, help, value);
     }
     if snapshot.backends.is_empty() {
         return;
     }
-    for (name, kind, help, figure) in BACKENDS {
+    for (name, kind, help, value) in BACKENDS {
         all.family(name, kind, help);
-        for (backend, figures) in &snapshot.backends {
-            all.sample(&[("backend", backend)], figure(figures));
+        for (backend, metrics) in &snapshot.backends {
+            all.sample(&[("backend", backend)], value(metrics));
         }
     }
     let help = "Duration of backend requests";
     all.family("skein_backend_question_seconds", Kind::Histogram, help);
-    for (backend, figures) in &snapshot.backends {
-        let count = figures.answered + figures.failed;
-        let spread = Distribution::of(&figures.up_to(), count, figures.time, &Histogram::default());
-        all.sample(&[("backend", backend)], SampleValue::Distribution(spread));
+    for (backend, metrics) in &snapshot.backends {
+        let count = metrics.answered + metrics.failed;
+        let distribution =
+            Distribution::of(&metrics.up_to(), count, metrics.time, &Histogram::default());
+        all.sample(
+            &[("backend", backend)],
+            SampleValue::Distribution(distribution),
+        );
     }
 }
 
-/// What everybody has said who is asked about clients, but for rules that shards look into themselves.
+/// The result counters of each provider, except the ACL sources that shards evaluate locally.
 #[must_use]
 pub fn of_providers(providers: &Providers) -> Vec<Family> {
     let mut all = Families::default();
@@ -118,19 +122,19 @@ pub fn of_providers(providers: &Providers) -> Vec<Family> {
         let is_counted = |kind: &str| {
             purpose == Purpose::Authentication || !["built_in_database", "file"].contains(&kind)
         };
-        let asked = providers.of(purpose);
-        let asked = asked.filter(|it| it.is_enabled && is_counted(&it.kind));
-        let asked: Vec<_> = asked.collect();
-        if asked.is_empty() {
+        let counted = providers.of(purpose);
+        let counted = counted.filter(|it| it.is_enabled && is_counted(&it.kind));
+        let counted: Vec<_> = counted.collect();
+        if counted.is_empty() {
             continue;
         }
         all.family(name, Kind::Counter, help);
-        for provider in asked {
+        for provider in counted {
             let stats = provider.stats();
             for (answer, count) in [
                 ("allow", stats.allowed),
                 ("deny", stats.denied),
-                ("nomatch", stats.unsure),
+                ("nomatch", stats.no_match),
             ] {
                 all.sample(&[("id", &provider.id), ("answer", answer)], count);
             }
@@ -145,7 +149,7 @@ mod tests {
     use crate::monitoring::metrics::text;
 
     #[test]
-    fn whoever_is_asked_is_counted_by_his_name() {
+    fn provider_results_are_labelled_by_id() {
         let mut providers = Providers::default();
         providers.add(Purpose::Authentication, "jwt", "authentication[0]", true);
         providers.add(
@@ -154,10 +158,10 @@ mod tests {
             "authorization.sources[0]",
             true,
         );
-        providers.note("authentication[0]", Some(false));
-        let told = text(&of_providers(&providers));
+        providers.record("authentication[0]", Some(false));
+        let page = text(&of_providers(&providers));
         let line = "skein_authenticator_answers_total{id=\"jwt\",answer=\"deny\"} 1\n";
-        assert!(told.contains(line), "{told}");
-        assert!(!told.contains("source"), "{told}");
+        assert!(page.contains(line), "{page}");
+        assert!(!page.contains("source"), "{page}");
     }
 }

@@ -1,16 +1,16 @@
-//! Figures of the cluster, as this node sees it.
+//! Metrics of the cluster, as this node sees it.
 
 use shard_engine::Latencies;
 
-use super::{Families, Family, Kind, spread};
+use super::{Families, Family, Kind, histogram};
 use crate::cluster::{ClusterView, MemberState};
 
-/// All of them. `delays` are those of all shards.
+/// The cluster metrics. `latencies` is the sum over all shards.
 #[must_use]
-pub fn of_cluster(view: &ClusterView, delays: &Latencies) -> Vec<Family> {
+pub fn of_cluster(view: &ClusterView, latencies: &Latencies) -> Vec<Family> {
     let mut all = Families::default();
-    let about = "Other nodes by state";
-    all.family("skein_cluster_nodes", Kind::Gauge, about);
+    let help = "Other nodes by state";
+    all.family("skein_cluster_nodes", Kind::Gauge, help);
     for state in [MemberState::Up, MemberState::Down, MemberState::Gone] {
         all.sample(&[("state", state.name())], view.count(state) as u64);
     }
@@ -44,7 +44,7 @@ pub fn of_cluster(view: &ClusterView, delays: &Latencies) -> Vec<Family> {
         ),
     ];
     for (name, help, value) in gauges {
-        all.alone(name, Kind::Gauge, help, value);
+        all.single(name, Kind::Gauge, help, value);
     }
     let counters = [
         (
@@ -64,18 +64,18 @@ pub fn of_cluster(view: &ClusterView, delays: &Latencies) -> Vec<Family> {
         ),
     ];
     for (name, help, value) in counters {
-        all.alone(name, Kind::Counter, help, value);
+        all.single(name, Kind::Counter, help, value);
     }
-    let about = "Connections with other nodes that failed at TLS or fell back to no TLS, by reason";
-    all.family("skein_cluster_tls_failures_total", Kind::Counter, about);
+    let help = "Connections with other nodes that failed at TLS or fell back to no TLS, by reason";
+    all.family("skein_cluster_tls_failures_total", Kind::Counter, help);
     for (reason, count) in view.tls_failures {
         all.sample(&[("reason", reason)], count);
     }
-    let about = "Time from announcing subscriptions to other nodes to the last acknowledgement";
+    let help = "Time from announcing subscriptions to other nodes to the last acknowledgement";
     let name = "skein_cluster_subscription_seconds";
-    spread(name, about, &delays.known, &mut all);
-    let about = "Time for a shard to converge after a membership change";
+    histogram(name, help, &latencies.known, &mut all);
+    let help = "Time for a shard to converge after a membership change";
     let name = "skein_cluster_settling_seconds";
-    spread(name, about, &delays.settled, &mut all);
+    histogram(name, help, &latencies.settled, &mut all);
     all.0
 }

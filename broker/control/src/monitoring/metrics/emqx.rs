@@ -14,10 +14,10 @@ pub(crate) fn of_node(snapshot: &Snapshot, cluster: Option<&ClusterView>) -> Vec
     let mut all = Families::default();
     let name = |dotted: &str| format!("emqx_{}", dotted.replace('.', "_"));
     for (dotted, help, value) in snapshot.counters().iter() {
-        all.alone(&name(dotted), Kind::Counter, help, value);
+        all.single(&name(dotted), Kind::Counter, help, value);
     }
-    for (dotted, help, value) in snapshot.gauges().iter().chain(snapshot.most.highest()) {
-        all.alone(&name(dotted), Kind::Gauge, help, value);
+    for (dotted, help, value) in snapshot.gauges().iter().chain(snapshot.peaks.highest()) {
+        all.single(&name(dotted), Kind::Gauge, help, value);
     }
     let members = cluster.iter().flat_map(|cluster| &cluster.members);
     let count = |state| members.clone().filter(|it| it.state == state).count() as u64;
@@ -50,7 +50,7 @@ pub(crate) fn of_node(snapshot: &Snapshot, cluster: Option<&ClusterView>) -> Vec
             snapshot.process.resident_bytes,
         ),
     ] {
-        all.alone(&name(dotted), Kind::Gauge, help, value);
+        all.single(&name(dotted), Kind::Gauge, help, value);
     }
     all.0
 }
@@ -88,11 +88,11 @@ pub(crate) fn of_access(purpose: Purpose, entries: &[(Provider, bool)]) -> Vec<F
         it.stats().denied
     });
     family("nomatch", Kind::Counter, "Requests passed on", |it, _| {
-        it.stats().unsure
+        it.stats().no_match
     });
     family("total", Kind::Counter, "Requests", |it, _| {
         let stats = it.stats();
-        stats.allowed + stats.denied + stats.unsure
+        stats.allowed + stats.denied + stats.no_match
     });
     all.0
 }

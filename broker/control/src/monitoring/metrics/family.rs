@@ -1,69 +1,69 @@
-//! Figures with names, labels and meanings, whoever is told of them, and their form for Prometheus.
+//! The data model of metrics, shared by all exporters, and its Prometheus text format.
 
 use core::fmt::{self, Write as _};
 use core::time::Duration;
 
 use shard_engine::Histogram;
 
-/// How a figure behaves.
+/// The type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It only grows, from the start of the process on.
+    /// A value that only grows while the process runs.
     Counter,
-    /// It goes up and down.
+    /// A value that can rise and fall.
     Gauge,
-    /// It counts how often something took how long.
+    /// A distribution of durations.
     Histogram,
 }
 
-/// Figures that have a name and a meaning in common, and differ in their labels.
+/// A metric family: samples that share a name and differ in their labels.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Family {
-    /// As Prometheus names it: letters, digits and `_`, its unit in it; that of a counter ends with `_total`.
+    /// The Prometheus name: letters, digits and `_`, including the unit. A counter's ends in `_total`.
     pub name: String,
-    /// How they behave.
+    /// The metric type.
     pub kind: Kind,
-    /// What they mean, in a sentence without its dot.
+    /// The help text: one sentence without a full stop.
     pub help: String,
-    /// The figures. No two have the same labels.
+    /// The samples, each with distinct labels.
     pub samples: Vec<Sample>,
 }
 
-/// One figure.
+/// One sample of a metric.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
-    /// Names and values.
+    /// The label names and values.
     pub labels: Vec<(&'static str, String)>,
-    /// Where it stands.
-    pub figure: SampleValue,
+    /// The current value.
+    pub value: SampleValue,
 }
 
-/// Where a figure stands.
+/// The value of a sample.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SampleValue {
     /// A count or a size.
-    Whole(u64),
-    /// Seconds, for one.
+    Integer(u64),
+    /// A fractional value, such as seconds.
     Real(f64),
     /// A distribution.
     Distribution(Distribution),
 }
 
-/// How often something took how long.
+/// A histogram of durations in seconds.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Distribution {
-    /// Upper bounds, growing, with how many were not above them.
+    /// Cumulative buckets: ascending upper bounds with their counts.
     pub up_to: Vec<(f64, u64)>,
-    /// How many there were.
+    /// The number of observations.
     pub count: u64,
-    /// All of them added up.
+    /// The sum of all observations.
     pub sum: f64,
-    /// The same as `up_to`, told apart more finely; all zero if nobody has counted that.
+    /// The finer buckets of the native histogram; all zero if they are not recorded.
     pub steps: Histogram,
 }
 
 impl Distribution {
-    /// `up_to` are upper bounds, growing, with how many were not above them.
+    /// Converts durations to seconds. `up_to` holds the cumulative buckets.
     pub(super) fn of(
         up_to: &[(Duration, u64)],
         count: u64,
@@ -82,7 +82,7 @@ impl Distribution {
     }
 }
 
-/// All figures, in the order in which they are told.
+/// A builder for metric families, in output order.
 #[derive(Debug, Default)]
 pub(super) struct Families(pub(super) Vec<Family>);
 
@@ -97,15 +97,15 @@ impl Families {
         });
     }
 
-    /// Adds a figure to the last family.
+    /// Adds a sample to the last family.
     ///
     /// # Panics
     ///
-    /// If there is none.
+    /// If no family has been started.
     pub(super) fn sample(
         &mut self,
         labels: &[(&'static str, &str)],
-        figure: impl Into<SampleValue>,
+        value: impl Into<SampleValue>,
     ) {
         let family = self.0.last_mut();
         let family = family.expect("a family is begun before its first sample");
@@ -114,32 +114,32 @@ impl Families {
             .map(|(name, value)| (*name, (*value).to_owned()));
         family.samples.push(Sample {
             labels: labels.collect(),
-            figure: figure.into(),
+            value: value.into(),
         });
     }
 
-    /// A family of one figure without labels.
-    pub(super) fn alone(
+    /// Adds a family with one unlabelled sample.
+    pub(super) fn single(
         &mut self,
         name: &str,
         kind: Kind,
         help: &str,
-        figure: impl Into<SampleValue>,
+        value: impl Into<SampleValue>,
     ) {
         self.family(name, kind, help);
-        self.sample(&[], figure);
+        self.sample(&[], value);
     }
 }
 
 impl From<u64> for SampleValue {
     fn from(value: u64) -> Self {
-        Self::Whole(value)
+        Self::Integer(value)
     }
 }
 
 impl From<bool> for SampleValue {
     fn from(value: bool) -> Self {
-        Self::Whole(value.into())
+        Self::Integer(value.into())
     }
 }
 
@@ -159,7 +159,7 @@ impl fmt::Display for Kind {
     }
 }
 
-/// As Prometheus reads it: the text format 0.0.4.
+/// The Prometheus text format 0.0.4.
 impl fmt::Display for Family {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
@@ -169,25 +169,25 @@ impl fmt::Display for Family {
             samples,
         } = self;
         writeln!(f, "# HELP {name} {help}\n# TYPE {name} {kind}")?;
-        for Sample { labels, figure } in samples {
+        for Sample { labels, value } in samples {
             let labels: Vec<_> = labels
                 .iter()
                 .map(|(name, value)| format!("{name}=\"{}\"", escaped(value)))
                 .collect();
-            match figure {
-                SampleValue::Whole(value) => writeln!(f, "{name}{} {value}", braced(&labels))?,
+            match value {
+                SampleValue::Integer(value) => writeln!(f, "{name}{} {value}", braced(&labels))?,
                 SampleValue::Real(value) => writeln!(f, "{name}{} {value}", braced(&labels))?,
-                SampleValue::Distribution(spread) => {
-                    let bounds = spread.up_to.iter();
+                SampleValue::Distribution(distribution) => {
+                    let bounds = distribution.up_to.iter();
                     let bounds = bounds.map(|(bound, count)| (bound.to_string(), *count));
-                    for (bound, count) in bounds.chain([("+Inf".to_owned(), spread.count)]) {
+                    for (bound, count) in bounds.chain([("+Inf".to_owned(), distribution.count)]) {
                         let mut labels = labels.clone();
                         labels.push(format!("le=\"{bound}\""));
                         writeln!(f, "{name}_bucket{} {count}", braced(&labels))?;
                     }
                     let labels = braced(&labels);
-                    writeln!(f, "{name}_sum{labels} {}", spread.sum)?;
-                    writeln!(f, "{name}_count{labels} {}", spread.count)?;
+                    writeln!(f, "{name}_sum{labels} {}", distribution.sum)?;
+                    writeln!(f, "{name}_count{labels} {}", distribution.count)?;
                 }
             }
         }
@@ -198,13 +198,13 @@ impl fmt::Display for Family {
 fn braced(labels: &[String]) -> String {
     let mut text = String::new();
     if !labels.is_empty() {
-        // A String takes everything.
+        // Writing to a `String` cannot fail.
         _ = write!(text, "{{{}}}", labels.join(","));
     }
     text
 }
 
-/// A text between quotes.
+/// Escapes a label value.
 fn escaped(text: &str) -> String {
     text.replace('\\', "\\\\")
         .replace('"', "\\\"")

@@ -1,5 +1,4 @@
-//! Figures in Prometheus' binary form, in which histograms are native ones, too: `io.prometheus.client`, each family behind its
-//! length.
+//! The Prometheus protobuf format, which adds native histograms: length-delimited `io.prometheus.client` messages.
 
 use prost::Message;
 use shard_engine::Histogram as Buckets;
@@ -10,10 +9,10 @@ use super::{Distribution, Family, Kind, Sample, SampleValue};
 pub const PROTOBUF_TYPE: &str =
     "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited";
 
-/// Steps from a number to its double, as the power of two that there are.
+/// The native histogram schema: the base-2 logarithm of the number of buckets per doubling.
 const SCHEMA: i32 = Buckets::PER_DOUBLING.ilog2().cast_signed();
 
-/// The numbers that kinds of figures have there.
+/// The values of the `MetricType` enum.
 const COUNTER: i32 = 0;
 const GAUGE: i32 = 1;
 const HISTOGRAM: i32 = 4;
@@ -73,12 +72,12 @@ struct Histogram {
     zero_count: u64,
     #[prost(message, repeated, tag = "12")]
     positive_span: Vec<BucketSpan>,
-    /// How many more, or less, there are in a bucket than in the one before.
+    /// Each bucket's count, as the difference from the previous bucket.
     #[prost(sint64, repeated, tag = "13")]
     positive_delta: Vec<i64>,
 }
 
-/// A bucket with a bound of its own.
+/// A classic bucket with an explicit upper bound.
 #[derive(Clone, PartialEq, Message)]
 struct Bucket {
     #[prost(uint64, tag = "1")]
@@ -87,28 +86,28 @@ struct Bucket {
     upper_bound: f64,
 }
 
-/// Native buckets one after the other.
+/// A run of consecutive native buckets.
 #[derive(Clone, PartialEq, Message)]
 struct BucketSpan {
-    /// Empty ones between the last of the span before and the first of this.
+    /// The number of empty buckets since the previous span.
     #[prost(sint32, tag = "1")]
     offset: i32,
     #[prost(uint32, tag = "2")]
     length: u32,
 }
 
-/// All figures in that form.
+/// Encodes metrics in the protobuf format.
 #[must_use]
 pub fn protobuf(families: &[Family]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for family in families {
-        // A vector takes everything.
+        // Encoding into a `Vec` cannot fail.
         _ = MetricFamily::of(family).encode_length_delimited(&mut bytes);
     }
     bytes
 }
 
-/// Whether somebody with this `Accept` has that rather than text.
+/// Whether this `Accept` header prefers protobuf to text.
 #[must_use]
 pub fn wants_protobuf(accept: &str) -> bool {
     let (mut binary, mut text) = (0.0, 0.0);
@@ -164,49 +163,49 @@ impl Metric {
         };
         #[expect(
             clippy::cast_precision_loss,
-            reason = "there are no other numbers there"
+            reason = "the format has only floating-point values"
         )]
-        let value = match &sample.figure {
-            SampleValue::Whole(value) => *value as f64,
+        let value = match &sample.value {
+            SampleValue::Integer(value) => *value as f64,
             SampleValue::Real(value) => *value,
-            SampleValue::Distribution(spread) => {
-                metric.histogram = Some(Histogram::of(spread));
+            SampleValue::Distribution(distribution) => {
+                metric.histogram = Some(Histogram::of(distribution));
                 return metric;
             }
         };
-        let place = match kind {
+        let slot = match kind {
             Kind::Counter => &mut metric.counter,
             Kind::Gauge | Kind::Histogram => &mut metric.gauge,
         };
-        *place = Some(Value { value });
+        *slot = Some(Value { value });
         metric
     }
 }
 
 impl Histogram {
-    fn of(spread: &Distribution) -> Self {
+    fn of(distribution: &Distribution) -> Self {
         let bucket = |(bound, count): &(f64, u64)| Bucket {
             cumulative_count: *count,
             upper_bound: *bound,
         };
         let mut histogram = Self {
-            sample_count: spread.count,
-            sample_sum: spread.sum,
-            bucket: spread.up_to.iter().map(bucket).collect(),
+            sample_count: distribution.count,
+            sample_sum: distribution.sum,
+            bucket: distribution.up_to.iter().map(bucket).collect(),
             ..Self::default()
         };
-        let total = spread.steps.total();
-        // Nobody has told them apart.
-        if total == 0 && spread.count > 0 {
+        let total = distribution.steps.total();
+        // Native buckets are not recorded for this metric.
+        if total == 0 && distribution.count > 0 {
             return histogram;
         }
-        // Both are counted one after the other, and read meanwhile. Whoever reads this adds the steps up.
+        // The count and the buckets are not read atomically, and scrapers expect the buckets to add up to the count.
         histogram.sample_count = total;
         histogram.schema = SCHEMA;
         histogram.zero_threshold = Buckets::LEAST_S;
-        histogram.zero_count = spread.steps.least();
+        histogram.zero_count = distribution.steps.least();
         let (mut next, mut before) = (0, 0);
-        for (step, count) in spread.steps.counts() {
+        for (step, count) in distribution.steps.counts() {
             match histogram.positive_span.last_mut() {
                 Some(span) if step == next => span.length += 1,
                 _ => histogram.positive_span.push(BucketSpan {
@@ -231,7 +230,7 @@ mod tests {
     const NATIVE: &str = "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited";
 
     #[test]
-    fn the_binary_form_is_for_who_accepts_it() {
+    fn protobuf_is_used_if_the_accept_header_prefers_it() {
         let text = "text/plain;version=0.0.4;q=0.5,*/*;q=0.1";
         assert!(wants_protobuf(&format!("{NATIVE},{text}")));
         assert!(wants_protobuf(&format!("{text}, {NATIVE};q=0.7")));
@@ -254,25 +253,25 @@ mod tests {
         for (took_ms, times) in [(0, 2), (500, 3), (510, 1), (4000, 4)] {
             steps.count(Duration::from_millis(took_ms), times);
         }
-        let spread = Distribution {
+        let distribution = Distribution {
             up_to: vec![(1.0, 6)],
             count: 10,
             sum: 18.0,
             steps,
         };
-        let figure = |kind, figure| Family {
+        let family = |kind, value| Family {
             name: "a".to_owned(),
             kind,
             help: "What it is".to_owned(),
             samples: vec![Sample {
                 labels: vec![("shard", "0".to_owned())],
-                figure,
+                value,
             }],
         };
         let families = [
-            figure(Kind::Counter, SampleValue::Whole(7)),
-            figure(Kind::Gauge, SampleValue::Real(0.0)),
-            figure(Kind::Histogram, SampleValue::Distribution(spread)),
+            family(Kind::Counter, SampleValue::Integer(7)),
+            family(Kind::Gauge, SampleValue::Real(0.0)),
+            family(Kind::Histogram, SampleValue::Distribution(distribution)),
         ];
         let bytes = protobuf(&families);
         let mut rest = &bytes[..];
@@ -283,10 +282,10 @@ mod tests {
         assert_eq!(counter.metric[0].label[0].name, "shard");
         assert_eq!(counter.metric[0].counter, Some(Value { value: 7.0 }));
         assert_eq!(gauge.metric[0].gauge, Some(Value { value: 0.0 }));
-        let found = histogram.metric[0].histogram.clone().expect("it is one");
+        let found = histogram.metric[0].histogram.clone().expect("a histogram");
         assert_eq!((found.sample_count, found.zero_count), (10, 2));
         assert_eq!((found.schema, found.bucket[0].cumulative_count), (3, 6));
-        // Half a second ends the step -8, and four seconds the step 16.
+        // Half a second is the upper bound of bucket -8, and four seconds that of bucket 16.
         let spans = found.positive_span.iter();
         let spans: Vec<_> = spans.map(|span| (span.offset, span.length)).collect();
         assert_eq!(spans, [(-8, 2), (22, 1)]);

@@ -1,11 +1,11 @@
-//! Figures of the store.
+//! Metrics of the store.
 
 use shard_runtime::{GroupLatency, StoreFigures, StoreSpace};
 use store_model::StoreState;
 
 use super::{Distribution, Families, Kind, SampleValue};
 
-/// Everything that the store says.
+/// Adds all metrics of the store.
 pub(super) fn write(store: &StoreFigures, all: &mut Families) {
     state(store.state, all);
     counters(store, all);
@@ -16,8 +16,8 @@ pub(super) fn write(store: &StoreFigures, all: &mut Families) {
 }
 
 fn state(now: StoreState, all: &mut Families) {
-    let about = "1 for the current state of the store";
-    all.family("skein_store_state", Kind::Gauge, about);
+    let help = "1 for the current state of the store";
+    all.family("skein_store_state", Kind::Gauge, help);
     for (state, text) in [
         (StoreState::Healthy, "healthy"),
         (StoreState::Full, "full"),
@@ -64,15 +64,15 @@ fn counters(store: &StoreFigures, all: &mut Families) {
         ),
     ] {
         let name = format!("skein_store_{name}_total");
-        all.alone(&name, Kind::Counter, help, value);
+        all.single(&name, Kind::Counter, help, value);
     }
 }
 
 fn latency(latency: &GroupLatency, all: &mut Families) {
-    let about = "Duration of a group commit, from its first batch to the write, including fsync if one is needed";
-    all.family("skein_store_group_latency_seconds", Kind::Histogram, about);
-    let spread = Distribution::of(&latency.up_to, latency.count, latency.sum, &latency.steps);
-    all.sample(&[], SampleValue::Distribution(spread));
+    let help = "Duration of a group commit, from its first batch to the write, including fsync if one is needed";
+    all.family("skein_store_group_latency_seconds", Kind::Histogram, help);
+    let distribution = Distribution::of(&latency.up_to, latency.count, latency.sum, &latency.steps);
+    all.sample(&[], SampleValue::Distribution(distribution));
 }
 
 fn space(space: &StoreSpace, all: &mut Families) {
@@ -117,13 +117,13 @@ fn space(space: &StoreSpace, all: &mut Families) {
         ),
     ] {
         let name = format!("skein_store_{name}");
-        all.alone(&name, Kind::Gauge, help, value);
+        all.single(&name, Kind::Gauge, help, value);
     }
-    let about = "Failed compactions and other background operations";
+    let help = "Failed compactions and other background operations";
     let name = "skein_store_background_errors_total";
-    all.alone(name, Kind::Counter, about, space.background_errors);
-    let about = "Estimated number of records, by column family";
-    all.family("skein_store_records", Kind::Gauge, about);
+    all.single(name, Kind::Counter, help, space.background_errors);
+    let help = "Estimated number of records, by column family";
+    all.family("skein_store_records", Kind::Gauge, help);
     for (family, records) in &space.records {
         all.sample(&[("family", family)], *records);
     }

@@ -1,4 +1,4 @@
-//! The figures of all shards.
+//! The metrics collected from all shards.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,14 @@ use crate::shards::snapshot::ShardMetrics;
 /// What the shards reported.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
-    /// In order; none for a shard that did not answer in time.
+    /// Indexed by shard; `None` for one that did not reply in time.
     pub(crate) shards: Vec<Option<ShardMetrics>>,
-    /// What such shards had said the last time, by their numbers.
+    /// The previous reports of the shards that did not reply, by index.
     pub(crate) late: BTreeMap<usize, ShardMetrics>,
 }
 
 impl Reports {
-    /// What a shard has said last.
+    /// The most recent report of a shard.
     pub(super) fn of(&self, shard: usize) -> Option<&ShardMetrics> {
         let answered = self.shards.get(shard).and_then(Option::as_ref);
         answered.or_else(|| self.late.get(&shard))

@@ -1,4 +1,4 @@
-//! Reasons as operators read them.
+//! Tests of the explanations of denials.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use wire_message::{ClientId, Qos, Seed};
 use super::*;
 use crate::access::authenticate::tests::credentials;
 
-fn asker(client: &str) -> OwnedPrincipal {
+fn principal(client: &str) -> OwnedPrincipal {
     OwnedPrincipal {
         client: ClientId::new(client),
         username: Some("eve".into()),
@@ -49,14 +49,14 @@ fn access() -> AccessChain {
     }
 }
 
-fn why(client: &str, act: DeniedAction, deny_reason: DenyReason, reason: ReasonCode) -> String {
+fn explain(client: &str, act: DeniedAction, deny_reason: DenyReason, reason: ReasonCode) -> String {
     let denial = Denial {
-        asker: asker(client),
+        asker: principal(client),
         act,
         deny_reason,
         reason,
     };
-    let event = denied(&access(), &denial);
+    let event = shard_event(&access(), &denial);
     assert_eq!(
         (&*event.client, &*event.username, event.times),
         (client, "eve", 1)
@@ -81,16 +81,16 @@ fn a_denial_names_the_rule_and_its_line() {
             "keep b: acl line 3: `deny user eve publish b/#`",
         ),
     ] {
-        assert_eq!(why("c", act, access, no), expected);
+        assert_eq!(explain("c", act, access, no), expected);
     }
-    let banned = why("bot-7", DeniedAction::Stay, access, ReasonCode::Banned);
+    let banned = explain("bot-7", DeniedAction::Stay, access, ReasonCode::Banned);
     assert_eq!(banned, "stay : the ban `client ~bot-.*`");
-    let unknown = why("c", DeniedAction::Connect, access, no);
+    let unknown = explain("c", DeniedAction::Connect, access, no);
     assert!(
         unknown.starts_with("connect : anonymous clients are not allowed"),
         "{unknown}"
     );
-    let flapping = why(
+    let flapping = explain(
         "c",
         DeniedAction::Connect,
         DenyReason::Flapping,
@@ -119,15 +119,15 @@ fn a_denial_by_a_limit_names_its_setting() {
         (DenyReason::Limit, fast, "max_conn_rate"),
         (DenyReason::Load, busy, "overload_protection"),
     ] {
-        let why = why("c", DeniedAction::Connect, deny_reason, reason);
+        let why = explain("c", DeniedAction::Connect, deny_reason, reason);
         assert!(why.contains(expected), "{why}");
     }
-    let why = why("c", subscribe, DenyReason::Limit, many);
+    let why = explain("c", subscribe, DenyReason::Limit, many);
     assert!(why.contains("max_subscriptions"), "{why}");
 }
 
 #[test]
-fn what_no_rule_is_behind_has_reasons_too() {
+fn denials_without_a_rule_are_explained() {
     let publish = publish("$SYS/a");
     let (no, none) = (ReasonCode::NotAuthorized, ReasonCode::TopicNameInvalid);
     for (act, deny_reason, reason, expected) in [
@@ -147,18 +147,18 @@ fn what_no_rule_is_behind_has_reasons_too() {
             "max_topic_levels",
         ),
     ] {
-        let why = why("c", act, deny_reason, reason);
+        let why = explain("c", act, deny_reason, reason);
         assert!(why.contains(expected), "{why}");
     }
 }
 
 #[test]
-fn a_page_that_does_not_count_as_local_is_called_so() {
+fn a_non_local_websocket_origin_is_explained() {
     let page = OwnedPrincipal {
         peer: ([0, 0, 0, 0], 5).into(),
-        ..asker("c")
+        ..principal("c")
     };
-    let why = outside(&access(), &page, ReasonCode::NotAuthorized);
+    let why = admission_reason(&access(), &page, ReasonCode::NotAuthorized);
     assert!(why.contains("`websocket.check_origins`"), "{why}");
 }
 
@@ -171,14 +171,14 @@ fn rules_that_came_with_the_client_are_named_as_such() {
     };
     let asker = OwnedPrincipal {
         grant: Some(Arc::new(grant)),
-        ..asker("c")
+        ..principal("c")
     };
-    let why = forbidden(&access(), &asker, &publish("a"));
+    let why = deciding_rule(&access(), &asker, &publish("a"));
     assert_eq!(why, "an ACL rule from its token or authentication backend");
 }
 
 #[test]
-fn a_token_in_place_of_a_name_is_told_to_nobody() {
+fn a_token_in_the_user_name_is_not_reported() {
     let settings = TokenSettings {
         in_username: true,
         claims: Vec::new(),
@@ -197,13 +197,13 @@ fn a_token_in_place_of_a_name_is_told_to_nobody() {
         let denial = Denial {
             asker: OwnedPrincipal {
                 is_user,
-                ..asker("c")
+                ..principal("c")
             },
             act: DeniedAction::Connect,
             deny_reason: DenyReason::Flapping,
             reason: ReasonCode::Banned,
         };
-        assert_eq!(&*denied(&access, &denial).username, expected);
+        assert_eq!(&*shard_event(&access, &denial).username, expected);
         let credentials = Credentials {
             username: Some("eve".into()),
             password: None,
@@ -211,14 +211,14 @@ fn a_token_in_place_of_a_name_is_told_to_nobody() {
             is_named: is_user,
             ..credentials("")
         };
-        let event = refused(&access, &credentials, None, ReasonCode::ServerBusy);
+        let event = authentication_event(&access, &credentials, None, ReasonCode::ServerBusy);
         assert_eq!(&*event.username, expected);
     }
 }
 
-/// Or a few such clients would take the place of all others.
+/// Otherwise a few clients could evict the events of all others.
 #[test]
-fn of_what_is_very_long_the_beginning_is_told() {
+fn long_texts_are_truncated() {
     let long = "\u{fc}".repeat(30_000);
     let rules = rules_of_file("acl", &format!("deny all publish {long}")).expect("valid");
     let policy = Policy::new(PolicySettings {
@@ -232,13 +232,13 @@ fn of_what_is_very_long_the_beginning_is_told() {
     let denial = Denial {
         asker: OwnedPrincipal {
             username: Some(long.as_str().into()),
-            ..asker(&long)
+            ..principal(&long)
         },
         act: DeniedAction::Wish(publish(&long)),
         deny_reason: DenyReason::Access,
         reason: ReasonCode::NotAuthorized,
     };
-    let event = denied(&access, &denial);
+    let event = shard_event(&access, &denial);
     for text in [event.client, event.username, event.topic, event.why] {
         assert!((1_000..=1024).contains(&text.len()), "{}", text.len());
     }

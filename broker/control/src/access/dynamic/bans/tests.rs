@@ -1,4 +1,4 @@
-//! What is kept of bans, and what becomes of them.
+//! Tests of the ban store: persistence, atomicity and limits.
 
 use store_rocks::Book;
 
@@ -18,10 +18,10 @@ fn ban(by: BannedBy, who: &str, until: Option<u64>) -> Ban {
 }
 
 #[test]
-fn bans_are_there_again_after_a_start() {
-    let folder = tempfile::tempdir().expect("there is a place");
+fn bans_survive_a_restart() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let path = folder.path();
-    let bans = BanStore::open(path).expect("a new one");
+    let bans = BanStore::open(path).expect("a new store opens");
     let mallory = ban(BannedBy::Username, "mallory", None);
     let bot = ban(BannedBy::ClientIdPattern, "bot-.*", Some(2000));
     for ban in [&mallory, &bot] {
@@ -29,27 +29,27 @@ fn bans_are_there_again_after_a_start() {
     }
     assert!(matches!(
         bans.add(vec![ban(BannedBy::ClientIdPattern, "(", None)], NOW),
-        Err(BanError::Who(_))
+        Err(BanError::Invalid(_))
     ));
     drop(bans);
-    let bans = BanStore::open(path).expect("as it was written");
+    let bans = BanStore::open(path).expect("the stored data is valid");
     assert_eq!(bans.list(NOW), [bot, mallory.clone()]);
     assert_eq!(bans.list(UnixMillis(2000)), [mallory]);
     assert!(bans.remove(BannedBy::Username, "mallory").expect("written"));
     assert!(!bans.remove(BannedBy::Username, "mallory").expect("written"));
     drop(bans);
-    let bans = BanStore::open(path).expect("as it was written");
+    let bans = BanStore::open(path).expect("the stored data is valid");
     assert_eq!(bans.list(NOW).len(), 1);
 }
 
 #[test]
-fn of_many_bans_all_hold_or_none() {
-    let folder = tempfile::tempdir().expect("there is a place");
-    let bans = BanStore::open(folder.path()).expect("a new one");
-    let places = ["192.0.2.1", "here"].map(|who| ban(BannedBy::Address, who, None));
-    let refused = bans.add(places.into(), NOW);
-    let told = refused.expect_err("that is no address").to_string();
-    assert!(told.starts_with("peerhost here: "), "{told}");
+fn adding_bans_is_atomic() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let bans = BanStore::open(folder.path()).expect("a new store opens");
+    let addresses = ["192.0.2.1", "here"].map(|who| ban(BannedBy::Address, who, None));
+    let refused = bans.add(addresses.into(), NOW);
+    let message = refused.expect_err("the address is invalid").to_string();
+    assert!(message.starts_with("peerhost here: "), "{message}");
     assert!(bans.list(NOW).is_empty());
     let named = |who: &str| ban(BannedBy::ClientId, who, None);
     let (first, second) = (named("a"), named("b"));
@@ -60,7 +60,7 @@ fn of_many_bans_all_hold_or_none() {
     let twice = vec![first, second.clone(), later.clone()];
     bans.add(twice, NOW).expect("written");
     drop(bans);
-    let bans = BanStore::open(folder.path()).expect("as it was written");
+    let bans = BanStore::open(folder.path()).expect("the stored data is valid");
     assert_eq!(bans.list(NOW), [later, second]);
     let full = (0..=BANS_MAX).map(|number| named(&number.to_string()));
     assert!(matches!(bans.add(full.collect(), NOW), Err(BanError::Full)));
@@ -68,34 +68,36 @@ fn of_many_bans_all_hold_or_none() {
 }
 
 #[test]
-fn expressions_are_few() {
+fn pattern_bans_are_limited() {
     let bans = BanStore::default();
     for number in 0..PATTERNS_MAX {
         let pattern = format!("bot{number}-.*");
         let ban = ban(BannedBy::ClientIdPattern, &pattern, Some(2000));
-        bans.add(vec![ban], NOW).expect("there is room");
+        bans.add(vec![ban], NOW).expect("within the limit");
     }
     let another = ban(BannedBy::UsernamePattern, "x.*", None);
     let refused = bans.add(vec![another.clone()], NOW);
-    assert!(matches!(refused, Err(BanError::FullOfPatterns)));
+    assert!(matches!(refused, Err(BanError::TooManyPatterns)));
     let name = ban(BannedBy::Username, "x", None);
-    bans.add(vec![name], NOW).expect("names are none");
+    bans.add(vec![name], NOW)
+        .expect("exact names do not count as patterns");
     let later = UnixMillis(2000);
-    bans.add(vec![another], later).expect("the others are over");
+    bans.add(vec![another], later)
+        .expect("the other bans have expired");
 }
 
 #[test]
-fn what_others_have_written_is_refused() {
-    for (key, text, told) in [
+fn damaged_data_and_unknown_formats_are_refused() {
+    for (key, text, message) in [
         ("username x", "nonsense", "a stored ban is damaged"),
         ("", "2", "has an unsupported format version"),
     ] {
-        let folder = tempfile::tempdir().expect("there is a place");
-        let table = Book::open(folder.path(), CACHE_BYTES).expect("free");
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let table = Book::open(folder.path(), CACHE_BYTES).expect("not in use");
         let entry = (key.as_bytes(), Some(text.as_bytes()));
         table.change([entry]).expect("written");
         drop(table);
-        let error = BanStore::open(folder.path()).expect_err(told);
-        assert!(error.to_string().ends_with(told), "{error}");
+        let error = BanStore::open(folder.path()).expect_err(message);
+        assert!(error.to_string().ends_with(message), "{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! What nodes tell each other of a map: its change log.
+//! Replication of a map through its change log.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,81 +9,86 @@ use store_model::Stamp;
 use tokio::sync::watch;
 
 use super::keys::{
-    Batch, ChangeLogId, GONE, HEAD, KeyVersion, READ, place_key, read_key, split_place, write_head,
+    Batch, CLOCK, ChangeLogId, KeyVersion, READ_POSITION, TOMBSTONE, encode_clock, log_key,
+    read_position_key, split_log_entry,
 };
-use super::{Clock, Head, LwwMap, stamp};
+use super::{Clock, HeaderFn, LwwMap, stamp};
 use crate::rng::random_bytes;
 
-/// Changes that are told at once, at the most.
-pub(super) const TOLD_AT_ONCE: usize = 1000;
+/// Maximum number of changes in a replication batch.
+pub(super) const BATCH_CHANGES_MAX: usize = 1000;
 
-/// Bytes of texts behind which no more are told at once.
-pub(super) const TOLD_BYTES: usize = 1 << 20;
+/// A replication batch ends when its values reach this size.
+pub(super) const BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// Behind the latest time that a clock shows, in the year 6429. After a later one no change would be the last any more.
+/// The highest accepted timestamp, in the year 6429. A later one could leave no room for a newer write.
 const TIME_MAX: u64 = u64::MAX / 2;
 
-/// What another node has told.
+/// A batch of changes received from another node.
 #[derive(Debug)]
 pub(crate) struct RemoteChanges {
-    /// In which change log.
+    /// The sender's change log.
     pub(crate) log: ChangeLogId,
-    /// The last place of it that was read then.
-    pub(crate) place: u64,
-    /// The reader's own change log, from which the other node has told nothing.
+    /// The position in that log up to which the batch reaches.
+    pub(crate) position: u64,
+    /// The receiver's change log. The sender omitted the changes that came from it.
     pub(crate) own: ChangeLogId,
-    /// Each key once.
+    /// At most one change per key.
     pub(crate) changes: Vec<Change>,
 }
 
 impl LwwMap {
-    /// Those changes that are later than what is known here, of each key one. What no node writes is left out: it would damage
-    /// the map.
+    /// Keeps the newest change of each key, if it is newer than the local version. Drops changes with a reserved key or an
+    /// impossible timestamp, which would corrupt the map.
     pub(crate) fn newer(&self, changes: Vec<Change>) -> io::Result<Vec<Change>> {
         let mut newer = BTreeMap::new();
         for change in changes {
-            let is_text = change.key.first().is_some_and(|first| *first < GONE);
-            if !is_text || change.time > TIME_MAX {
+            let is_data_key = change.key.first().is_some_and(|first| *first < TOMBSTONE);
+            if !is_data_key || change.time > TIME_MAX {
                 continue;
             }
-            let known = self.known(&change.key)?.map(|known| known.stamp);
-            let known = known.max(newer.get(&change.key).map(stamp));
-            if known.is_none_or(|known| known < stamp(&change)) {
+            let version = self.version(&change.key)?.map(|version| version.stamp);
+            let version = version.max(newer.get(&change.key).map(stamp));
+            if version.is_none_or(|version| version < stamp(&change)) {
                 newer.insert(change.key.clone(), change);
             }
         }
         Ok(newer.into_values().collect())
     }
 
-    /// The same as [`Self::change`] for what another node has told, without what [`Self::newer`] has left out.
+    /// Applies a batch that [`Self::newer`] has filtered, and stores the read position.
     ///
     /// # Errors
     ///
-    /// Also if the change log has begun anew since the other node was asked.
-    pub(crate) fn merge(&self, remote: &RemoteChanges, head: Head<'_>) -> io::Result<()> {
-        let mut clock = self.changing();
+    /// Fails on an I/O error, or if the local change log was reset after the batch was requested.
+    pub(crate) fn merge(&self, remote: &RemoteChanges, header: HeaderFn<'_>) -> io::Result<()> {
+        let mut clock = self.lock_clock();
         if clock.log != remote.own {
             return Err(io::Error::other(
                 "the other node needs a full resynchronization",
             ));
         }
         let mut batch = Batch::default();
-        batch.put(read_key(&remote.log), remote.place.to_be_bytes().to_vec());
+        batch.put(
+            read_position_key(&remote.log),
+            remote.position.to_be_bytes().to_vec(),
+        );
         self.write(
             &mut clock,
             &remote.changes,
             Some(remote.log),
             batch,
-            Some(head),
+            Some(header),
         )
     }
 
-    /// Another node has read the change log up to `place`. If that is more than there is, the folder is an older copy of itself: then
-    /// the change log begins anew, so that others read all of it, and they are read from their starts. Until now they have left out what
-    /// they had from here.
-    pub(crate) fn compare(&self, log: &ChangeLogId, place: u64) -> io::Result<()> {
-        let mut clock = self.changing();
-        if clock.log != *log || place <= clock.place {
+    /// Resets the change log if another node has read it up to a `position` beyond its end.
+    ///
+    /// That means that the directory was rolled back to an older copy. The log gets a new ID, so that other nodes read all of
+    /// it. Their logs are also read again from the start, because they omitted the changes that came from the old ID.
+    pub(crate) fn reset_if_rolled_back(&self, log: &ChangeLogId, position: u64) -> io::Result<()> {
+        let mut clock = self.lock_clock();
+        if clock.log != *log || position <= clock.position {
             return Ok(());
         }
         let after = Clock {
@@ -91,49 +96,53 @@ impl LwwMap {
             ..*clock
         };
         let mut batch = Batch::default();
-        batch.put(vec![HEAD], write_head(&after));
+        batch.put(vec![CLOCK], encode_clock(&after));
         let mut visit = |key: &[u8], _: &[u8]| {
-            if key.first() != Some(&READ) {
+            if key.first() != Some(&READ_POSITION) {
                 return ControlFlow::Break(());
             }
-            batch.drop(key.to_vec());
+            batch.delete(key.to_vec());
             ControlFlow::Continue(())
         };
         self.table
-            .walk(&[READ], &mut visit)
+            .walk(&[READ_POSITION], &mut visit)
             .map_err(io::Error::other)?;
         self.commit(&batch)?;
         *clock = after;
-        self.places.send_replace((after.log, after.place));
+        self.positions.send_replace((after.log, after.position));
         Ok(())
     }
 
-    /// What has changed behind a place of the change log, and the place up to which that is told. What comes from one of the change logs
-    /// `but` is left out.
-    pub(crate) fn since(&self, place: u64, but: &[ChangeLogId]) -> io::Result<(u64, Vec<Change>)> {
-        // Nothing changes between the reads.
-        let _clock = self.changing();
-        let (mut told, mut found, mut seen) = (place, Vec::new(), 0);
+    /// Returns the end position and the changes of the next batch after `position`. Omits changes that came from an
+    /// `excluded` log.
+    pub(crate) fn changes_since(
+        &self,
+        position: u64,
+        excluded: &[ChangeLogId],
+    ) -> io::Result<(u64, Vec<Change>)> {
+        // Block writes, so that the reads are consistent.
+        let _clock = self.lock_clock();
+        let (mut end, mut found, mut seen) = (position, Vec::new(), 0);
         let mut visit = |key: &[u8], text: &[u8]| {
-            if let Some((place, source, name)) = split_place(key, text) {
-                told = place;
-                if !but.contains(source) {
-                    found.push((place, name.to_vec()));
+            if let Some((position, source, name)) = split_log_entry(key, text) {
+                end = position;
+                if !excluded.contains(source) {
+                    found.push((position, name.to_vec()));
                 }
             }
             seen += 1;
-            if seen == TOLD_AT_ONCE {
+            if seen == BATCH_CHANGES_MAX {
                 ControlFlow::Break(())
             } else {
                 ControlFlow::Continue(())
             }
         };
         self.table
-            .walk(&place_key(place), &mut visit)
+            .walk(&log_key(position), &mut visit)
             .map_err(io::Error::other)?;
         let (mut changes, mut bytes) = (Vec::new(), 0);
-        for (place, key) in found {
-            let Some(KeyVersion { stamp, .. }) = self.known(&key)? else {
+        for (position, key) in found {
+            let Some(KeyVersion { stamp, .. }) = self.version(&key)? else {
                 continue;
             };
             let text = self.find(&key)?;
@@ -145,33 +154,33 @@ impl LwwMap {
                 time,
                 mark,
             });
-            if bytes >= TOLD_BYTES {
-                return Ok((place, changes));
+            if bytes >= BATCH_BYTES_MAX {
+                return Ok((position, changes));
             }
         }
-        Ok((told, changes))
+        Ok((end, changes))
     }
 
-    /// Which change log is this map's.
+    /// The ID of this map's change log.
     pub(crate) fn log(&self) -> ChangeLogId {
-        self.places.borrow().0
+        self.positions.borrow().0
     }
 
-    /// Waits until it is another one than this.
-    pub(crate) async fn until_anew(&self, log: ChangeLogId) {
-        // It is as old as this.
-        _ = self.places().wait_for(|(now, _)| *now != log).await;
+    /// Waits until the change log's ID differs from `log`.
+    pub(crate) async fn until_reset(&self, log: ChangeLogId) {
+        // Cannot fail: `self` owns the sender.
+        _ = self.positions().wait_for(|(now, _)| *now != log).await;
     }
 
-    /// The last place in another node's change log that was read; 0: none.
-    pub(crate) fn place_in(&self, log: &ChangeLogId) -> io::Result<u64> {
-        let place = self.find(&read_key(log))?;
-        let place = place.and_then(|place| place.try_into().ok());
-        Ok(place.map_or(0, u64::from_be_bytes))
+    /// The position up to which another node's `log` has been read; 0 if it never was.
+    pub(crate) fn read_position(&self, log: &ChangeLogId) -> io::Result<u64> {
+        let position = self.find(&read_position_key(log))?;
+        let position = position.and_then(|position| position.try_into().ok());
+        Ok(position.map_or(0, u64::from_be_bytes))
     }
 
-    /// Tells of the change log and its last place, whenever there is a new one.
-    pub(crate) fn places(&self) -> watch::Receiver<(ChangeLogId, u64)> {
-        self.places.subscribe()
+    /// Subscribes to the ID and last position of the change log.
+    pub(crate) fn positions(&self) -> watch::Receiver<(ChangeLogId, u64)> {
+        self.positions.subscribe()
     }
 }

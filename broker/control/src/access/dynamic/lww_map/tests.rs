@@ -1,16 +1,16 @@
-//! Maps that read each other.
+//! Tests of replication between maps.
 
 use std::collections::BTreeMap;
 use std::fs;
 
 use tempfile::TempDir;
 
-use super::change_log::{TOLD_AT_ONCE, TOLD_BYTES};
+use super::change_log::{BATCH_BYTES_MAX, BATCH_CHANGES_MAX};
 use super::*;
 
-const HEAD_TEXT: &[u8] = b"head";
+const HEADER: &[u8] = b"head";
 
-/// A map in a folder that goes with it.
+/// A map in a temporary directory.
 struct Replica {
     map: LwwMap,
     folder: TempDir,
@@ -18,12 +18,12 @@ struct Replica {
 
 impl Replica {
     fn new() -> Self {
-        let folder = tempfile::tempdir().expect("there is a place");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let map = open(&folder);
         Self { map, folder }
     }
 
-    fn again(self) -> Self {
+    fn reopen(self) -> Self {
         drop(self.map);
         let map = open(&self.folder);
         let folder = self.folder;
@@ -33,17 +33,17 @@ impl Replica {
     fn set(&self, key: &str, text: Option<&str>) {
         let entry = (key.as_bytes(), text.map(str::as_bytes));
         self.map
-            .change([entry], &mut |_| HEAD_TEXT.to_vec())
+            .change([entry], &mut |_| HEADER.to_vec())
             .expect("written");
     }
 
-    /// The folder as it is now, in another place.
+    /// Returns this replica and one opened from a copy of its directory.
     fn copied(self) -> (Self, Self) {
         drop(self.map);
-        let copy = tempfile::tempdir().expect("there is a place");
+        let copy = tempfile::tempdir().expect("a temporary directory");
         for file in fs::read_dir(self.folder.path()).expect("readable") {
             let file = file.expect("readable");
-            fs::copy(file.path(), copy.path().join(file.file_name())).expect("there is room");
+            fs::copy(file.path(), copy.path().join(file.file_name())).expect("within the limit");
         }
         let [map, again] = [&self.folder, &copy].map(open);
         let folder = self.folder;
@@ -54,115 +54,121 @@ impl Replica {
         (Self { map, folder }, copy)
     }
 
-    /// Takes over what is new at another one, as nodes do. How much that was.
-    fn read(&self, other: &Self) -> usize {
+    /// Replicates one batch from `other`, and returns the number of changes sent.
+    fn pull(&self, other: &Self) -> usize {
         let (mine, theirs) = (&self.map, &other.map);
         let log = theirs.log();
-        let before = mine.place_in(&log).expect("readable");
-        theirs.compare(&log, before).expect("written");
+        let before = mine.read_position(&log).expect("readable");
+        theirs.reset_if_rolled_back(&log, before).expect("written");
         if theirs.log() != log {
-            return self.read(other);
+            return self.pull(other);
         }
-        let (place, changes) = theirs.since(before, &[mine.log()]).expect("readable");
-        let (told, changes) = (changes.len(), mine.newer(changes).expect("readable"));
+        let (position, changes) = theirs
+            .changes_since(before, &[mine.log()])
+            .expect("readable");
+        let (sent, changes) = (changes.len(), mine.newer(changes).expect("readable"));
         let remote = RemoteChanges {
             log,
-            place,
+            position,
             own: mine.log(),
             changes,
         };
-        mine.merge(&remote, &mut |_| HEAD_TEXT.to_vec())
+        mine.merge(&remote, &mut |_| HEADER.to_vec())
             .expect("written");
-        told
+        sent
     }
 
-    fn texts(&self) -> String {
-        let mut texts = BTreeMap::new();
+    fn contents(&self) -> String {
+        let mut contents = BTreeMap::new();
         let mut visit = |key: &[u8], text: &[u8]| {
-            texts.insert(key.to_vec(), text.to_vec());
+            contents.insert(key.to_vec(), text.to_vec());
             ControlFlow::Continue(())
         };
         self.map.walk(b"", &mut visit).expect("readable");
-        let texts = texts.into_iter().map(|(key, text)| {
+        let contents = contents.into_iter().map(|(key, text)| {
             [key, text]
-                .map(|part| String::from_utf8(part).expect("as it was written"))
+                .map(|part| String::from_utf8(part).expect("the stored data is valid"))
                 .join("=")
         });
-        texts.collect::<Vec<_>>().join(" ")
+        contents.collect::<Vec<_>>().join(" ")
     }
 }
 
 fn open(folder: &TempDir) -> LwwMap {
-    LwwMap::open(folder.path(), 1 << 20).expect("free")
+    LwwMap::open(folder.path(), 1 << 20).expect("not in use")
 }
 
 #[test]
-fn what_one_node_writes_is_everywhere_and_told_once() {
+fn a_write_reaches_every_replica_and_is_not_resent() {
     let [one, two, three] = [Replica::new(), Replica::new(), Replica::new()];
     one.set("a", Some("1"));
     one.set("b", Some("1"));
     two.set("a", Some("2"));
-    assert_eq!((two.read(&one), one.read(&two)), (2, 1));
-    // It has never met the first one.
-    assert_eq!(three.read(&two), 2);
-    for place in [&one, &two, &three] {
-        assert_eq!(place.texts(), "a=2 b=1");
+    assert_eq!((two.pull(&one), one.pull(&two)), (2, 1));
+    // The third replica gets the first one's changes indirectly.
+    assert_eq!(three.pull(&two), 2);
+    for replica in [&one, &two, &three] {
+        assert_eq!(replica.contents(), "a=2 b=1");
     }
     assert_eq!(
-        (one.read(&two), two.read(&one), three.read(&two)),
+        (one.pull(&two), two.pull(&one), three.pull(&two)),
         (0, 0, 0)
     );
     three.set("b", None);
-    assert_eq!(one.read(&three), 2, "with what it has from the second one");
-    assert_eq!(two.read(&one), 1, "it has the other one from there");
-    let [one, two, three] = [one.again(), two.again(), three.again()];
-    for place in [&one, &two, &three] {
-        assert_eq!(place.texts(), "a=2");
+    assert_eq!(
+        one.pull(&three),
+        2,
+        "includes the change from the second replica"
+    );
+    assert_eq!(two.pull(&one), 1, "its own change is not sent back");
+    let [one, two, three] = [one.reopen(), two.reopen(), three.reopen()];
+    for replica in [&one, &two, &three] {
+        assert_eq!(replica.contents(), "a=2");
         assert_eq!(
-            place.map.find(b"").expect("readable").as_deref(),
-            Some(HEAD_TEXT)
+            replica.map.find(b"").expect("readable").as_deref(),
+            Some(HEADER)
         );
     }
-    assert_eq!(two.read(&one), 0, "it knows where it was");
+    assert_eq!(two.pull(&one), 0, "the read position is persistent");
 }
 
 #[test]
-fn the_last_writer_wins_whatever_comes_first() {
+fn the_last_writer_wins_in_any_replication_order() {
     for order in [true, false] {
         let [one, two] = [Replica::new(), Replica::new()];
         one.set("a", Some("early"));
-        two.read(&one);
+        two.pull(&one);
         one.set("a", None);
         two.set("a", Some("late"));
         if order {
-            one.read(&two);
-            two.read(&one);
+            one.pull(&two);
+            two.pull(&one);
         } else {
-            two.read(&one);
-            one.read(&two);
+            two.pull(&one);
+            one.pull(&two);
         }
-        assert_eq!([one.texts(), two.texts()], ["a=late", "a=late"]);
+        assert_eq!([one.contents(), two.contents()], ["a=late", "a=late"]);
     }
 }
 
 #[test]
-fn what_ends_by_itself_does_not_take_a_later_change_along() {
+fn expiry_does_not_override_a_newer_write() {
     let [one, two] = [Replica::new(), Replica::new()];
     one.set("ban", Some("until noon"));
-    two.read(&one);
+    two.pull(&one);
     two.set("ban", Some("until night"));
-    one.map.drop_ended(&[b"ban".to_vec()]).expect("written");
-    assert_eq!(one.texts(), "");
-    two.read(&one);
-    assert_eq!(two.texts(), "ban=until night");
-    one.read(&two);
-    assert_eq!(one.texts(), "ban=until night");
+    one.map.remove_expired(&[b"ban".to_vec()]).expect("written");
+    assert_eq!(one.contents(), "");
+    two.pull(&one);
+    assert_eq!(two.contents(), "ban=until night");
+    one.pull(&two);
+    assert_eq!(one.contents(), "ban=until night");
 }
 
 #[test]
-fn a_book_of_an_earlier_version_is_told_to_others_and_is_older_than_what_they_say() {
-    let folder = tempfile::tempdir().expect("there is a place");
-    let table = Book::open(folder.path(), 1 << 20).expect("free");
+fn legacy_entries_are_replicated_and_lose_conflicts() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let table = Book::open(folder.path(), 1 << 20).expect("not in use");
     let entries = [("a", "old"), ("b", "old"), ("", "1")];
     let entries = entries.map(|(key, text)| (key.as_bytes(), Some(text.as_bytes())));
     table.change(entries).expect("written");
@@ -173,89 +179,95 @@ fn a_book_of_an_earlier_version_is_told_to_others_and_is_older_than_what_they_sa
     };
     let new = Replica::new();
     new.set("a", Some("new"));
-    assert_eq!((new.read(&old), old.read(&new)), (2, 1));
-    assert_eq!([old.texts(), new.texts()], ["a=new b=old", "a=new b=old"]);
+    assert_eq!((new.pull(&old), old.pull(&new)), (2, 1));
+    assert_eq!(
+        [old.contents(), new.contents()],
+        ["a=new b=old", "a=new b=old"]
+    );
 }
 
 #[test]
-fn much_is_told_in_parts() {
+fn large_change_sets_are_sent_in_batches() {
     let [one, two] = [Replica::new(), Replica::new()];
-    let keys: Vec<String> = (0..=TOLD_AT_ONCE)
+    let keys: Vec<String> = (0..=BATCH_CHANGES_MAX)
         .map(|number| number.to_string())
         .collect();
     let entries = keys.iter().map(|key| (key.as_bytes(), Some(&b"x"[..])));
     one.map
-        .change(entries, &mut |_| HEAD_TEXT.to_vec())
+        .change(entries, &mut |_| HEADER.to_vec())
         .expect("written");
     assert_eq!(
-        [two.read(&one), two.read(&one), two.read(&one)],
-        [TOLD_AT_ONCE, 1, 0]
+        [two.pull(&one), two.pull(&one), two.pull(&one)],
+        [BATCH_CHANGES_MAX, 1, 0]
     );
-    let long = "x".repeat(TOLD_BYTES);
+    let long = "x".repeat(BATCH_BYTES_MAX);
     one.set("long", Some(&long));
     one.set("short", Some("x"));
-    assert_eq!([two.read(&one), two.read(&one), two.read(&one)], [1, 1, 0]);
+    assert_eq!([two.pull(&one), two.pull(&one), two.pull(&one)], [1, 1, 0]);
 }
 
 #[test]
-fn who_reads_is_told_that_there_is_something() {
-    let place = Replica::new();
-    let mut places = place.map.places();
-    assert!(!places.has_changed().expect("open"));
-    place.set("a", Some("1"));
-    assert_eq!(*places.borrow_and_update(), (place.map.log(), 1));
+fn a_write_notifies_subscribers() {
+    let replica = Replica::new();
+    let mut positions = replica.map.positions();
+    assert!(!positions.has_changed().expect("open"));
+    replica.set("a", Some("1"));
+    assert_eq!(*positions.borrow_and_update(), (replica.map.log(), 1));
 }
 
-/// As a machine that is set back to where it was yesterday.
+/// For example, a machine that is restored from yesterday's disk snapshot.
 #[test]
-fn an_older_copy_learns_what_it_has_told_since_and_is_heard() {
+fn a_rolled_back_replica_resynchronizes_in_both_directions() {
     let [one, two] = [Replica::new(), Replica::new()];
     one.set("a", Some("1"));
     two.set("b", Some("1"));
-    assert_eq!((two.read(&one), one.read(&two)), (1, 1));
+    assert_eq!((two.pull(&one), one.pull(&two)), (1, 1));
     let (one, copy) = one.copied();
     one.set("a", None);
     one.set("b", Some("2"));
     one.set("c", Some("1"));
-    assert_eq!(two.read(&one), 3);
+    assert_eq!(two.pull(&one), 3);
     copy.set("d", Some("1"));
-    let former = copy.map.log();
-    assert!(two.read(&copy) > 0);
-    assert_ne!(copy.map.log(), former);
-    assert!(copy.read(&two) > 0);
-    assert_eq!([copy.texts(), two.texts()], ["b=2 c=1 d=1", "b=2 c=1 d=1"]);
-    // What it has begun to hear before counts no more.
+    let previous = copy.map.log();
+    assert!(two.pull(&copy) > 0);
+    assert_ne!(copy.map.log(), previous);
+    assert!(copy.pull(&two) > 0);
+    assert_eq!(
+        [copy.contents(), two.contents()],
+        ["b=2 c=1 d=1", "b=2 c=1 d=1"]
+    );
+    // A batch that was requested before the reset is rejected.
     let late = RemoteChanges {
         log: two.map.log(),
-        place: 100,
-        own: former,
+        position: 100,
+        own: previous,
         changes: Vec::new(),
     };
-    assert!(copy.map.merge(&late, &mut |_| HEAD_TEXT.to_vec()).is_err());
-    let copy = copy.again();
-    assert_eq!((copy.read(&two), two.read(&copy)), (0, 0));
+    assert!(copy.map.merge(&late, &mut |_| HEADER.to_vec()).is_err());
+    let copy = copy.reopen();
+    assert_eq!((copy.pull(&two), two.pull(&copy)), (0, 0));
 }
 
 #[test]
-fn what_no_node_writes_does_no_harm() {
-    let place = Replica::new();
-    place.set("a", Some("1"));
+fn invalid_remote_changes_are_dropped() {
+    let replica = Replica::new();
+    replica.set("a", Some("1"));
     let change = |key: &[u8], text: Option<&str>, time| Change {
         key: key.to_vec(),
         text: text.map(|text| text.as_bytes().to_vec()),
         time,
         mark: 0,
     };
-    let later = place.map.known(b"a").expect("readable");
-    let later = later.expect("it is there").stamp.time + 1;
+    let later = replica.map.version(b"a").expect("readable");
+    let later = later.expect("it exists").stamp.time + 1;
     let changes = vec![
         change(b"", None, later),
-        change(&[HEAD], None, later),
-        change(&[GONE, 0], Some("x"), later),
+        change(&[CLOCK], None, later),
+        change(&[TOMBSTONE, 0], Some("x"), later),
         change(b"a", Some("for ever"), u64::MAX),
         change(b"a", Some("3"), later + 1),
         change(b"a", Some("2"), later),
     ];
-    let newer = place.map.newer(changes).expect("readable");
+    let newer = replica.map.newer(changes).expect("readable");
     assert_eq!(newer, [change(b"a", Some("3"), later + 1)]);
 }

@@ -1,46 +1,45 @@
-//! How many rules a change is about.
+//! Counting the rules that a change adds and removes.
 
 use broker_access::{DynamicAcl, DynamicRule, RuleList};
 
-/// What a change makes of the rules that there are.
+/// The effect of a change on the ACL rules.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RulesDifference {
-    /// Rules that there are only after it.
+    /// The number of rules added.
     pub added: usize,
-    /// Rules that there were only before it. One that stands elsewhere among those of the same client or user is both: the
-    /// first that fits decides.
+    /// The number of rules removed. A rule that moves within its list counts as both, because the first match decides.
     pub removed: usize,
 }
 
 impl RulesDifference {
-    /// What differs if these have such rules from now on.
+    /// Compares `lists` with the lists of the same subjects in `before`.
     pub(super) fn of(before: &DynamicAcl, lists: &[RuleList]) -> Self {
         let mut difference = Self::default();
         for (scope, name, after) in lists {
             let before = before.rules(*scope, name);
-            let kept = kept(before, after);
-            difference.added += after.len() - kept;
-            difference.removed += before.len() - kept;
+            let unchanged = lcs_length(before, after);
+            difference.added += after.len() - unchanged;
+            difference.removed += before.len() - unchanged;
         }
         difference
     }
 }
 
-/// How many rules two lists have in common in the same order: the longest common subsequence. A list has a hundred at the most.
-fn kept(before: &[DynamicRule], after: &[DynamicRule]) -> usize {
+/// The length of the longest common subsequence. Quadratic, but a list has at most a hundred rules.
+fn lcs_length(before: &[DynamicRule], after: &[DynamicRule]) -> usize {
     if before == after {
         return before.len();
     }
-    // For each place in `after`: how many up to there, of the rules that were looked at.
+    // `counts[n]` is the result for `after[..n]` and the rules of `before` processed so far.
     let mut counts = vec![0; after.len() + 1];
     for rule in before {
         let mut diagonal = 0;
-        for (place, other) in after.iter().enumerate() {
-            let above = counts[place + 1];
-            counts[place + 1] = if rule == other {
+        for (index, other) in after.iter().enumerate() {
+            let above = counts[index + 1];
+            counts[index + 1] = if rule == other {
                 diagonal + 1
             } else {
-                above.max(counts[place])
+                above.max(counts[index])
             };
             diagonal = above;
         }

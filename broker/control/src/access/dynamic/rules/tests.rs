@@ -1,4 +1,4 @@
-//! What is kept of rules, and what becomes of them.
+//! Tests of the ACL rule store: persistence, validation and dry runs.
 
 use broker_access::{Actions, Effect, Pattern};
 use store_rocks::Book;
@@ -14,12 +14,12 @@ fn rule(topic: &str) -> DynamicRule {
     }
 }
 
-fn set(scope: RuleScope, lists: &[(&str, &[&str])], known: OnExisting) -> RulesChange {
+fn set(scope: RuleScope, lists: &[(&str, &[&str])], on_existing: OnExisting) -> RulesChange {
     let lists = lists.iter().map(|(name, topics)| {
         let rules = topics.iter().map(|topic| rule(topic));
         (scope, (*name).into(), rules.collect())
     });
-    RulesChange::Set(lists.collect(), known)
+    RulesChange::Set(lists.collect(), on_existing)
 }
 
 /// All rules as lines.
@@ -46,9 +46,9 @@ fn lines(rules: &RuleStore) -> Vec<String> {
 }
 
 #[test]
-fn rules_are_there_again_after_a_start() {
-    let folder = tempfile::tempdir().expect("there is a place");
-    let rules = RuleStore::open(folder.path()).expect("a new one");
+fn rules_survive_a_restart() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let rules = RuleStore::open(folder.path()).expect("a new store opens");
     for change in [
         set(
             RuleScope::User,
@@ -82,7 +82,7 @@ fn rules_are_there_again_after_a_start() {
         &[("new", &["a"]), ("bob", &["a"])],
         OnExisting::Refuse,
     ));
-    assert!(matches!(refused, Err(RulesError::Known(name)) if &*name == "bob"));
+    assert!(matches!(refused, Err(RulesError::Exists(name)) if &*name == "bob"));
     let expected = [
         "allow client \"c 1\" publish,subscribe \"a b\"",
         "allow user alice publish,subscribe ${username}/+",
@@ -93,7 +93,7 @@ fn rules_are_there_again_after_a_start() {
     ];
     assert_eq!(lines(&rules), expected);
     drop(rules);
-    let rules = RuleStore::open(folder.path()).expect("as it was written");
+    let rules = RuleStore::open(folder.path()).expect("the stored data is valid");
     assert_eq!(lines(&rules), expected);
     let rest = rules
         .list(RuleScope::User, Some("alice"), 1)
@@ -102,14 +102,14 @@ fn rules_are_there_again_after_a_start() {
     let cleared = rules.change(RulesChange::Clear).expect("written");
     assert_eq!(cleared.map(|it| (it.added, it.removed)), Some((0, 6)));
     drop(rules);
-    let rules = RuleStore::open(folder.path()).expect("as it was written");
+    let rules = RuleStore::open(folder.path()).expect("the stored data is valid");
     assert_eq!(lines(&rules), [""; 0]);
 }
 
 #[test]
-fn what_could_not_be_read_again_is_refused() {
-    let folder = tempfile::tempdir().expect("there is a place");
-    let rules = RuleStore::open(folder.path()).expect("a new one");
+fn unparsable_rules_are_neither_stored_nor_loaded() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let rules = RuleStore::open(folder.path()).expect("a new store opens");
     let change = set(
         RuleScope::User,
         &[("alice", &["a\nallow all"])],
@@ -118,29 +118,29 @@ fn what_could_not_be_read_again_is_refused() {
     assert!(matches!(rules.change(change), Err(RulesError::Io(_))));
     assert_eq!(lines(&rules), [""; 0]);
     drop(rules);
-    for (key, text, told) in [
+    for (key, text, message) in [
         ("ualice", "nonsense", "`alice` are damaged"),
         ("", "99", "has an unsupported format version"),
     ] {
-        let table = Book::open(folder.path(), CACHE_BYTES).expect("free");
+        let table = Book::open(folder.path(), CACHE_BYTES).expect("not in use");
         let entry = (key.as_bytes(), Some(text.as_bytes()));
         table.change([entry]).expect("written");
         drop(table);
         let error = RuleStore::open(folder.path()).expect_err(text);
-        assert!(error.to_string().ends_with(told), "{error}");
+        assert!(error.to_string().ends_with(message), "{error}");
     }
 }
 
 #[test]
-fn it_is_told_how_many_rules_a_change_is_about_before_and_after() {
-    let folder = tempfile::tempdir().expect("there is a place");
-    let rules = RuleStore::open(folder.path()).expect("a new one");
-    let lists = |lists: &[(RuleScope, &[&str])], known| {
+fn a_dry_run_reports_the_same_difference_as_the_change() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let rules = RuleStore::open(folder.path()).expect("a new store opens");
+    let lists = |lists: &[(RuleScope, &[&str])], on_existing| {
         let lists = lists.iter().map(|(scope, topics)| {
             let rules = topics.iter().map(|topic| rule(topic));
             (*scope, "a".into(), rules.collect())
         });
-        RulesChange::Set(lists.collect(), known)
+        RulesChange::Set(lists.collect(), on_existing)
     };
     let (client, user) = (RuleScope::Client, RuleScope::User);
     for (change, added, removed) in [
@@ -161,7 +161,7 @@ fn it_is_told_how_many_rules_a_change_is_about_before_and_after() {
             2,
             2,
         ),
-        // One that goes to the front may decide from then on.
+        // Moving a rule to the front can change decisions.
         (
             lists(&[(user, &["4", "0", "1", "3", "5"])], OnExisting::Replace),
             1,
@@ -172,15 +172,15 @@ fn it_is_told_how_many_rules_a_change_is_about_before_and_after() {
     ] {
         let before = lines(&rules);
         let expected = RulesDifference { added, removed };
-        assert_eq!(rules.try_out(change.clone()).expect("possible"), expected);
+        assert_eq!(rules.dry_run(change.clone()).expect("possible"), expected);
         assert_eq!(lines(&rules), before);
         assert_eq!(rules.change(change).expect("written"), Some(expected));
     }
     let many = lists(&[(client, &["x"; 99])], OnExisting::Extend);
-    for problem in [rules.try_out(many.clone()).err(), rules.change(many).err()] {
-        let told = problem.map(|problem| problem.to_string());
+    for problem in [rules.dry_run(many.clone()).err(), rules.change(many).err()] {
+        let message = problem.map(|problem| problem.to_string());
         assert_eq!(
-            told.as_deref(),
+            message.as_deref(),
             Some("the client `a` would have more than 100 rules")
         );
     }

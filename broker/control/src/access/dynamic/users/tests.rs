@@ -1,4 +1,4 @@
-//! What is kept of users, and what becomes of them.
+//! Tests of the user store: persistence, updates and bootstrapping.
 
 use store_rocks::Book;
 
@@ -23,12 +23,12 @@ fn names(users: &UserStore) -> String {
 }
 
 #[test]
-fn users_are_there_again_after_a_start() {
-    let folder = tempfile::tempdir().expect("there is a place");
-    let users = UserStore::open(folder.path()).expect("a new one");
+fn users_survive_a_restart() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let users = UserStore::open(folder.path()).expect("a new store opens");
     let all = ["bob", "alice", "-carol", "da:ve:"].map(|name| set(name, "x"));
     users.change(&all).expect("written");
-    // Twice, and the last one counts.
+    // The last change to a name wins.
     let again = [
         remove("bob"),
         set("alice", "y"),
@@ -39,7 +39,7 @@ fn users_are_there_again_after_a_start() {
     users.change(&[remove("nobody")]).expect("written");
     assert_eq!(names(&users), "-carol alice da:ve:");
     drop(users);
-    let users = UserStore::open(folder.path()).expect("as it was written");
+    let users = UserStore::open(folder.path()).expect("the stored data is valid");
     assert_eq!(names(&users), "-carol alice da:ve:");
     let find = |name| users.find(name).expect("readable");
     assert!(find("alice").is_some_and(|user| user.password.is(b"y") && !user.superuser));
@@ -50,80 +50,80 @@ fn users_are_there_again_after_a_start() {
 }
 
 #[test]
-fn who_was_deleted_does_not_come_back_by_a_change() {
-    let folder = tempfile::tempdir().expect("there is a place");
-    let users = UserStore::open(folder.path()).expect("a new one");
-    users.change(&[set("alice", "x")]).expect("kept");
-    let again = |known: Option<User>| {
-        let user = known?;
+fn an_update_does_not_recreate_a_deleted_user() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let users = UserStore::open(folder.path()).expect("a new store opens");
+    users.change(&[set("alice", "x")]).expect("stored");
+    let again = |existing: Option<User>| {
+        let user = existing?;
         Some(UserChange::Set("alice".into(), user))
     };
-    assert!(users.revise("alice", again).expect("kept"));
-    users.change(&[remove("alice")]).expect("kept");
-    assert!(!users.revise("alice", again).expect("nothing to keep"));
+    assert!(users.update("alice", again).expect("stored"));
+    users.change(&[remove("alice")]).expect("stored");
+    assert!(!users.update("alice", again).expect("nothing to write"));
     assert!(users.is_empty());
 }
 
 #[test]
-fn what_operators_say_counts_for_more_than_what_there_was_at_the_beginning() {
+fn operator_changes_win_over_bootstrapped_users() {
     let open = || {
-        let folder = tempfile::tempdir().expect("there is a place");
-        let users = UserStore::open(folder.path()).expect("a new one");
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let users = UserStore::open(folder.path()).expect("a new store opens");
         (folder, users)
     };
     let first = [set("alice", "x"), set("bob", "x"), set("bob", "y")];
     let (folder, users) = open();
-    assert!(users.are_new().expect("readable"));
-    assert_eq!(users.begin_with(&first).expect("kept"), Some(2));
+    assert!(users.is_uninitialized().expect("readable"));
+    assert_eq!(users.bootstrap(&first).expect("stored"), Some(2));
     users
         .change(&[remove("alice"), set("bob", "z")])
-        .expect("kept");
+        .expect("stored");
     drop(users);
-    let users = UserStore::open(folder.path()).expect("as it was written");
-    assert_eq!(users.begin_with(&first).expect("nothing to keep"), None);
+    let users = UserStore::open(folder.path()).expect("the stored data is valid");
+    assert_eq!(users.bootstrap(&first).expect("nothing to write"), None);
     assert_eq!(names(&users), "bob");
-    // A node that begins later is told of all that, and tells of what it began with.
+    // A node that is bootstrapped later replicates in both directions.
     let (_other, later) = open();
-    later.begin_with(&first).expect("kept");
+    later.bootstrap(&first).expect("stored");
     for (from, to) in [(&users, &later), (&later, &users)] {
-        let map = from.map().expect("there is one");
-        let (place, changes) = map.since(0, &[]).expect("readable");
+        let map = from.map().expect("it exists");
+        let (position, changes) = map.changes_since(0, &[]).expect("readable");
         let log = map.log();
         to.merge(RemoteChanges {
             log,
-            place,
-            own: to.map().expect("there is one").log(),
+            position,
+            own: to.map().expect("it exists").log(),
             changes,
         })
-        .expect("kept");
+        .expect("stored");
     }
     for users in [users, later] {
         assert_eq!(names(&users), "bob");
-        let bob = users.find("bob").expect("readable").expect("there");
+        let bob = users.find("bob").expect("readable").expect("it exists");
         assert!(bob.password.is(b"z"));
     }
     let (_folder, users) = open();
-    assert_eq!(users.begin_with(&[]).expect("kept"), Some(0));
+    assert_eq!(users.bootstrap(&[]).expect("stored"), Some(0));
     assert!(
-        !users.are_new().expect("readable"),
-        "nobody is a beginning, too"
+        !users.is_uninitialized().expect("readable"),
+        "an empty bootstrap also initializes the store"
     );
 }
 
 #[test]
-fn what_others_have_written_is_refused() {
-    let folder = tempfile::tempdir().expect("there is a place");
+fn damaged_data_and_unknown_formats_are_refused() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let write = |key: &[u8], text: &[u8]| {
-        let table = Book::open(folder.path(), CACHE_BYTES).expect("free");
+        let table = Book::open(folder.path(), CACHE_BYTES).expect("not in use");
         table.change([(key, Some(text))]).expect("written");
     };
     write(b"alice", b"nonsense");
-    let users = UserStore::open(folder.path()).expect("a new one");
-    let error = users.find("alice").expect_err("that is no user");
+    let users = UserStore::open(folder.path()).expect("a new store opens");
+    let error = users.find("alice").expect_err("the user is invalid");
     assert!(error.to_string().contains("alice"), "{error}");
     drop(users);
     write(b"", b"3 7");
-    let error = UserStore::open(folder.path()).expect_err("that is of a later version");
+    let error = UserStore::open(folder.path()).expect_err("the format is unknown");
     assert!(
         error
             .to_string()

@@ -1,25 +1,25 @@
-//! A node that starts again knows whom it knew before.
+//! Tests of restoring the list of peers after a restart.
 
 use super::super::tests::{SHARDS, nodes, other};
 use super::*;
 
-/// What a run knows of others, as a later one reads it.
+/// Writes the peers to a file and reads them back.
 fn reread(nodes: &Nodes) -> Vec<KnownPeer> {
-    let folder = tempfile::tempdir().expect("there is a place");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let file = folder.path().join("nodes");
     fs::write(&file, write(&nodes.known_peers().borrow())).expect("written");
     read(&file)
 }
 
 #[tokio::test]
-async fn a_node_that_starts_again_waits_for_those_that_are_away() {
+async fn known_peers_are_restored_as_down() {
     let (before, _orders) = nodes();
     before.up(&other(5, 100));
     let (after, mut orders) = nodes();
-    after.recall(reread(&before));
+    after.restore_peers(reread(&before));
     let member = after.view().members.remove(0);
     assert_eq!((&*member.name, member.state), ("other", MemberState::Down));
-    assert!(member.address.is_some(), "it is looked for");
+    assert!(member.address.is_some(), "the peer is dialled");
     let orders = core::iter::from_fn(|| orders.try_recv().ok());
     let down = orders.filter(|(_, order)| matches!(order, ClusterOrder::Down(_)));
     assert_eq!(down.count(), SHARDS);
@@ -28,7 +28,7 @@ async fn a_node_that_starts_again_waits_for_those_that_are_away() {
 }
 
 #[tokio::test]
-async fn who_was_forgotten_is_not_waited_for_after_a_start() {
+async fn a_removed_peer_is_not_restored() {
     let (nodes, _orders) = nodes();
     nodes.up(&other(5, 100));
     nodes.down(other(5, 100).node);
@@ -40,16 +40,16 @@ async fn who_was_forgotten_is_not_waited_for_after_a_start() {
 }
 
 #[tokio::test]
-async fn a_node_that_has_left_knows_the_others_when_it_starts_again() {
+async fn a_detached_node_keeps_its_peers_for_the_next_start() {
     let (nodes, _orders) = nodes();
     nodes.up(&other(5, 100));
-    nodes.part();
+    nodes.detach();
     assert_eq!(reread(&nodes).len(), 1);
 }
 
 #[test]
-fn a_file_that_makes_no_sense_tells_of_nobody() {
-    let folder = tempfile::tempdir().expect("there is a place");
+fn a_missing_or_damaged_file_gives_no_peers() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let file = folder.path().join("nodes");
     assert!(read(&file).is_empty(), "there is none");
     let id = "07".repeat(16);

@@ -13,12 +13,12 @@ pub(super) fn conditions(observation: &Observation<'_>) -> [Condition; 2] {
     let since = |counter: fn(&Counters) -> u64| {
         counter(&now).saturating_sub(before.as_ref().map_or(0, counter))
     };
-    // A shard that does not answer may be the one that knows.
+    // An unresponsive shard may be the affected one.
     let state = |is_bad: bool| {
-        if is_bad || observation.now.is_whole() {
+        if is_bad || observation.now.is_complete() {
             State::of(is_bad)
         } else {
-            State::Between
+            State::Neutral
         }
     };
     let dropped = since(|counters| counters.delivery_dropped_acknowledged);

@@ -1,4 +1,4 @@
-//! Each condition turns at its limit.
+//! Tests of the threshold of each alarm condition.
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
@@ -19,13 +19,13 @@ const LIMITS: AlarmLimits = AlarmLimits {
     certificate_expiry: Duration::from_hours(24),
 };
 
-/// How everything is.
-struct Now {
+/// The metrics of the broker and its machine.
+struct Sampled {
     snapshot: Snapshot,
     machine: MachineMetrics,
 }
 
-impl Deref for Now {
+impl Deref for Sampled {
     type Target = Snapshot;
 
     fn deref(&self) -> &Snapshot {
@@ -33,14 +33,14 @@ impl Deref for Now {
     }
 }
 
-impl DerefMut for Now {
+impl DerefMut for Sampled {
     fn deref_mut(&mut self) -> &mut Snapshot {
         &mut self.snapshot
     }
 }
 
-/// All is well.
-fn well() -> Now {
+/// Metrics with which every condition is good.
+fn healthy() -> Sampled {
     let machine = MachineMetrics {
         cpu_busy: 0,
         cpu_total: 100,
@@ -48,7 +48,7 @@ fn well() -> Now {
         available_bytes: 1000,
         process_bytes_max: 100,
     };
-    Now {
+    Sampled {
         snapshot: snapshot(),
         machine,
     }
@@ -67,7 +67,7 @@ fn snapshot() -> Snapshot {
             open_files_max: 100,
         },
         now: SystemTime::UNIX_EPOCH + Duration::from_hours(1000),
-        most: shard_engine::Gauges::default(),
+        peaks: shard_engine::Gauges::default(),
         shards: vec![Some(ShardMetrics::default())],
         late: BTreeMap::new(),
         loops: Vec::new(),
@@ -92,10 +92,10 @@ fn snapshot() -> Snapshot {
     }
 }
 
-/// What is not good after a change.
-fn found(change: impl FnOnce(&mut Now)) -> Vec<(String, State)> {
+/// The conditions that are not good after `change` is applied to healthy metrics.
+fn evaluate(change: impl FnOnce(&mut Sampled)) -> Vec<(String, State)> {
     let before = snapshot();
-    let mut now = well();
+    let mut now = healthy();
     change(&mut now);
     let observation = Observation {
         before: Some(&before),
@@ -105,20 +105,20 @@ fn found(change: impl FnOnce(&mut Now)) -> Vec<(String, State)> {
     let end = SystemTime::UNIX_EPOCH + Duration::from_hours(2000);
     let machines = (MachineMetrics::default(), now.machine);
     let all = conditions(&observation, machines, &[("ssl:a".into(), end)], &LIMITS).into_iter();
-    let unwell = all.filter(|condition| condition.state != State::Good);
-    unwell.map(|it| (it.name.into(), it.state)).collect()
+    let unhealthy = all.filter(|condition| condition.state != State::Good);
+    unhealthy.map(|it| (it.name.into(), it.state)).collect()
 }
 
 fn store(now: &mut Snapshot) -> &mut StoreFigures {
-    now.store.as_mut().expect("there is one")
+    now.store.as_mut().expect("it exists")
 }
 
 fn counters(now: &mut Snapshot) -> &mut Counters {
-    let shard = now.shards[0].as_mut().expect("there is one");
+    let shard = now.shards[0].as_mut().expect("it exists");
     &mut shard.counters
 }
 
-/// 100 groups that took so long.
+/// A histogram of 100 group commits with this latency.
 fn took(latency: Duration) -> GroupLatency {
     GroupLatency {
         up_to: vec![(latency, 100)],
@@ -129,9 +129,9 @@ fn took(latency: Duration) -> GroupLatency {
 }
 
 #[test]
-fn nothing_is_the_matter_when_all_is_well() {
-    assert_eq!(found(|_| {}), []);
-    // Nor if there is nothing to compare with, no store and no figure of the kernel.
+fn a_healthy_broker_has_no_bad_condition() {
+    assert_eq!(evaluate(|_| {}), []);
+    // Nor without a previous snapshot, a store or machine metrics.
     let mut now = snapshot();
     now.store = None;
     let observation = Observation {
@@ -147,16 +147,16 @@ fn nothing_is_the_matter_when_all_is_well() {
 }
 
 #[test]
-fn each_condition_turns_at_its_limit() {
-    use State::{Bad, Between};
-    type Change = fn(&mut Now);
+fn each_condition_changes_at_its_threshold() {
+    use State::{Bad, Neutral};
+    type Change = fn(&mut Sampled);
     let cases: [(&str, State, Change); 20] = [
         ("high_cpu_usage", Bad, |now| now.machine.cpu_busy = 90),
-        ("high_cpu_usage", Between, |now| now.machine.cpu_busy = 89),
+        ("high_cpu_usage", Neutral, |now| now.machine.cpu_busy = 89),
         ("high_system_memory_usage", Bad, |now| {
             now.machine.available_bytes = 150;
         }),
-        ("high_system_memory_usage", Between, |now| {
+        ("high_system_memory_usage", Neutral, |now| {
             now.machine.available_bytes = 240;
         }),
         ("high_process_memory_usage", Bad, |now| {
@@ -165,7 +165,7 @@ fn each_condition_turns_at_its_limit() {
         ("too_many_open_files", Bad, |now| {
             now.process.open_files = 80;
         }),
-        ("too_many_open_files", Between, |now| {
+        ("too_many_open_files", Neutral, |now| {
             now.process.open_files = 71;
         }),
         ("store_full", Bad, |now| store(now).state = StoreState::Full),
@@ -175,7 +175,7 @@ fn each_condition_turns_at_its_limit() {
         ("store_slow", Bad, |now| {
             store(now).latency = took(Duration::from_secs(1));
         }),
-        ("store_slow", Between, |now| {
+        ("store_slow", Neutral, |now| {
             store(now).latency = took(Duration::from_millis(600));
         }),
         ("store_nearly_full", Bad, |now| {
@@ -191,7 +191,7 @@ fn each_condition_turns_at_its_limit() {
             counters(now).client_overload_refused = 1;
         }),
         ("clients_congested", Bad, |now| {
-            let shard = now.shards[0].as_mut().expect("there is one");
+            let shard = now.shards[0].as_mut().expect("it exists");
             shard.gauges.congested_connections = 1;
         }),
         ("ring_full", Bad, |now| counters(now).ring_full = 1),
@@ -209,13 +209,13 @@ fn each_condition_turns_at_its_limit() {
         }),
     ];
     for (name, state, change) in cases {
-        assert_eq!(found(change), [(name.to_owned(), state)]);
+        assert_eq!(evaluate(change), [(name.to_owned(), state)]);
     }
 }
 
 #[test]
-fn a_silent_shard_is_told_and_hides_what_only_it_knows() {
-    let found = found(|now| now.shards.push(None));
+fn an_unresponsive_shard_is_reported_and_makes_shard_conditions_neutral() {
+    let found = evaluate(|now| now.shards.push(None));
     let hidden = [
         "shard_overloaded",
         "clients_congested",
@@ -225,7 +225,7 @@ fn a_silent_shard_is_told_and_hides_what_only_it_knows() {
         "queue_full",
         "waiting_full",
     ];
-    let hidden = hidden.map(|name| (name.to_owned(), State::Between));
+    let hidden = hidden.map(|name| (name.to_owned(), State::Neutral));
     let silent = ("shard_silent".to_owned(), State::Bad);
     let expected: Vec<_> = [silent].into_iter().chain(hidden).collect();
     assert_eq!(found, expected);
