@@ -225,6 +225,18 @@ def test_a_message_is_delivered_or_not_acknowledged_while_its_server_is_down(bro
     reader.quiet()
 
 
+def test_a_message_is_not_acknowledged_while_its_authorization_server_is_down(broker, provider):
+    server = provider(["client.authorize"], OnClientAuthorize=lambda _it, _: proto.Valued(bool_result=False))
+    ok(broker, "POST", "/exhooks", server.settings())
+    old, new = broker.client("old", wire.V311), broker.client("new")
+    until(lambda: new.publish("denied", "x", 1).code == 0x87, "the hook is in force")
+    old.publish("denied", "x", 1)
+    server.stop()
+    assert new.publish("t", "x", 1).code == 0x87
+    old.send(wire.publish("t", "x", 1, 9, version=wire.V311))
+    old.expect_closed()
+
+
 def test_a_silent_server_delays_only_the_packets_that_wait_for_it(broker, provider):
     release = threading.Event()
 

@@ -48,6 +48,7 @@ pub enum ControlInput {
         /// That of the question.
         occasion: AclTrigger,
         /// One for each wish, in order. What is undecided even there is denied, unless the client has it already.
+        /// An MQTT 3 publisher gets no acknowledgement for such a message.
         verdicts: Vec<Permission>,
         /// For how long the connection need not ask the same again.
         lasts: Duration,

@@ -1,8 +1,9 @@
 //! Publish and subscribe hooks: their order, the paths that they close, and packets that wait for them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use shard_engine::{ControlInput, ControlOutput, RuleOptions, RuleSet, Settings};
+use shard_engine::{ControlInput, ControlOutput, Permission, RuleOptions, RuleSet, Settings};
 use shard_plugins::{Plugin, PluginSettings};
 use shard_rules::{
     Evaluation, EventKind, EventSet, Hook, HookContext, HookInterest, HookMessage, Message,
@@ -11,7 +12,7 @@ use shard_rules::{
 use wire_message::Qos;
 use wire_mqtt::{ReasonCode, Version};
 
-use super::clients::payloads;
+use super::clients::{EXTERNAL_ACL, acl_answer, payloads, settings_with_access};
 use super::harness::{Broker, Client};
 use super::rules::acks;
 
@@ -187,6 +188,51 @@ fn a_hook_for_all_topics_sees_those_that_begin_with_a_dollar() {
             broker.publish(publisher, "$thing/up", "C", qos);
         }
         assert_eq!(payloads(&mut broker, reader), [expected; 3]);
+    }
+}
+
+#[test]
+fn an_mqtt_3_publisher_gets_no_acknowledgement_when_authorization_is_undecided() {
+    for (version, qos, verdict, expected) in [
+        (
+            Version::V311,
+            Qos::AtMostOnce,
+            Permission::Undecided,
+            (0, false),
+        ),
+        (
+            Version::V311,
+            Qos::AtLeastOnce,
+            Permission::Undecided,
+            (0, true),
+        ),
+        (
+            Version::V311,
+            Qos::ExactlyOnce,
+            Permission::Undecided,
+            (0, true),
+        ),
+        (
+            Version::V311,
+            Qos::AtLeastOnce,
+            Permission::Deny,
+            (1, false),
+        ),
+        (
+            Version::V5,
+            Qos::AtLeastOnce,
+            Permission::Undecided,
+            (1, false),
+        ),
+    ] {
+        let mut broker = Broker::with(settings_with_access(EXTERNAL_ACL), 1);
+        let publisher = broker.client(version, "p");
+        let (_, connection) = broker.place_of(publisher);
+        broker.publish(publisher, "t", "x", qos);
+        broker.tell_first(acl_answer(connection, vec![verdict], Duration::ZERO));
+        let acknowledgements = acks(&mut broker, publisher).len();
+        let outcome = (acknowledgements, broker.is_closed(publisher));
+        assert_eq!(outcome, expected, "{version:?} {qos:?} {verdict:?}");
     }
 }
 

@@ -138,7 +138,7 @@ impl Engine {
     /// Answers a PUBLISH that a hook has dropped, or has failed on. A 3.x client would take an acknowledgement of the latter for
     /// success, so it is disconnected instead.
     #[cold]
-    fn end_hooked(
+    pub(super) fn end_hooked(
         &mut self,
         key: ConnectionKey,
         publish: &Publish<'_>,
