@@ -83,7 +83,12 @@ def guide_blocks(language):
 
 def children(broker):
     lists = Path(f"/proc/{broker.process.pid}/task").glob("*/children")
-    return [int(pid) for path in lists for pid in path.read_text().split()]
+    try:
+        return [int(pid) for path in lists for pid in path.read_text().split()]
+    except (FileNotFoundError, ProcessLookupError):
+        # A thread has ended meanwhile, and another one has its children.
+        assert broker.process.poll() is None
+        return children(broker)
 
 
 def state(pid):
